@@ -1,14 +1,16 @@
 # The image of both the operator and the members: three static programs, no shell, not root.
 # docs/guides/containers.md shows its use.
 # Go compiles for the target platform, so `docker buildx build --platform linux/amd64,linux/arm64` needs no emulator.
-FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
+# Docker without BuildKit sets neither BUILDPLATFORM nor TARGETARCH, and builds for its own platform.
+FROM --platform=${BUILDPLATFORM:-linux} golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 ARG TARGETARCH
 # The settings of the Makefile.
 ENV CGO_ENABLED=0 GOFLAGS="-trimpath -gcflags=all=-dwarf=false"
 
-# A scratch image has no program that could create directories. `devcluster image` reads these two lines as well.
+# A scratch image has no program that could create directories. `devcluster image` reads these lines as well.
 RUN install -d -m 1777 -o 0 -g 0 /out/directories/tmp
 RUN install -d -m 0700 -o 65532 -g 65532 /out/directories/var/lib/raftsman
+RUN install -d -m 0700 -o 65532 -g 65532 /out/directories/backups
 
 WORKDIR /etcdctl
 COPY hack/devcluster/programs/go.mod hack/devcluster/programs/go.sum ./
@@ -24,7 +26,7 @@ FROM scratch
 LABEL org.opencontainers.image.description="Raftsman, with etcdctl by the etcd Authors (go.etcd.io/etcd/etcdctl)"
 LABEL org.opencontainers.image.licenses=Apache-2.0
 COPY LICENSE /usr/share/doc/raftsman/LICENSE
-# A new named volume inherits the owner of the data directory. There is no VOLUME: a container runtime would add a
+# A new named volume inherits the owner of its directory. There is no VOLUME: a container runtime would add a
 # writable directory on the node to every Pod that mounts nothing there, such as the operator's.
 COPY --from=build /out/directories/ /
 COPY --from=build /out/etcdctl /usr/local/bin/etcdctl

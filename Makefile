@@ -147,10 +147,11 @@ test-integration: build bin/devcluster ## run the tests of large volumes, and wi
 
 ## with the options of e2e
 .PHONY: test-e2e
-test-e2e: ## run the tests that need root: full disks, the image, a Kubernetes cluster
+test-e2e: ## run the tests that need root: full disks, Docker, systemd, a Kubernetes cluster
 	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make test-e2e" >&2; exit 1; }
 	hack/scripts/test-tagged.sh root
-	cd hack/devcluster && DEVCLUSTER_REAL=1 $(GO_TEST) -count=1 -timeout 20m -skip TestReal ./...
+	cd hack/devcluster && $(GO_TEST) -count=1 ./internal/...
+	$(MAKE) suite RUN=guides ONLY='(Containers|Systemd|Nginx|Space)'
 	$(MAKE) e2e RUN='$(quoted_run)'
 
 .PHONY: test-all
@@ -163,6 +164,7 @@ test-all: ## run all tests in full length, with all seeds; needs root and about 
 	$(MAKE) suite RUN=page
 	$(MAKE) suite RUN=monitoring
 	$(MAKE) suite RUN=devcluster
+	$(MAKE) suite RUN=guides ONLY=Readme
 	$(MAKE) suite RUN=signer
 	hack/upgrade/test.sh
 	$(MAKE) torture ALL=yes
@@ -187,7 +189,7 @@ e2e: ## run the short end-to-end scenarios on a development cluster (root)
 		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' .
 
 ## RUN=clients|clients-extra|snapshots|monitoring|page|screenshots
-## RUN=storage|devcluster|signer|upgrade|fuzz
+## RUN=storage|guides|devcluster|signer|upgrade|fuzz
 .PHONY: suite
 suite: ## run one further suite of tests
 	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(quoted_run)'

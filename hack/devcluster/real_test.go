@@ -5,6 +5,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"raftsman.dev/hack/devcluster/internal/retry"
 )
 
 // askedFor is the environment variable that enables the tests with real clusters. They need root and take a few
@@ -67,13 +70,19 @@ func (d tool) must(args ...string) string {
 // await runs the tool until its output satisfies ok.
 func (d tool) await(what string, ok func(out string, err error) bool, args ...string) string {
 	d.t.Helper()
+	ctx, cancel := context.WithTimeout(d.t.Context(), settle)
+	defer cancel()
+
 	var out string
-	eventually(d.t, func() (err error) {
+	err := retry.Until(ctx, 100*time.Millisecond, func() (err error) {
 		if out, err = d.run(args...); ok(out, err) {
 			return nil
 		}
 		return fmt.Errorf("waiting for %s: devcluster %s: %s\n%s", what, strings.Join(args, " "), fmt.Sprint(err), out)
 	})
+	if err != nil {
+		d.t.Fatal(err)
+	}
 	return out
 }
 

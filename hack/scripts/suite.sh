@@ -22,6 +22,8 @@ usage: make suite RUN=NAME [OPTION=VALUE ...]
                    ONLY=Rules   only the tests whose names begin with TestRules
   page           the live page in Chromium; as root it installs Chromium and npm
   screenshots    take the pictures of the live page in docs/images, and more in dist/screenshots
+  guides         the README and the guides for containers and systemd, with the real programs (root, micromamba)
+                   ONLY=Systemd  only the tests whose names begin with TestSystemd
   devcluster     the development cluster and the quickstart (root)
   signer         the signer of Pod certificates, on the API server of Kubernetes 1.37
   upgrade        build a next release from the patches in hack/upgrade; upgrade to it, go back, and finalize (root)
@@ -94,6 +96,12 @@ case ${1:-} in
   screenshots)
     build
     hack/scripts/page.sh screenshots
+    ;;
+
+  guides)
+    downloads=${XDG_CACHE_HOME:-$HOME/.cache}/raftsman/guides
+    hack/e2e/guides/download.sh "$downloads"
+    RAFTSMAN_GUIDES=$downloads run_tests hack/e2e ./guides -timeout 40m -run "Test${ONLY:-}"
     ;;
 
   devcluster)

@@ -28,7 +28,7 @@ services:
       - --initial-advertise-peer-urls=http://a:2380
       - --advertise-client-urls=http://a:2379
     ports: ["127.0.0.1:2379:2379"]
-    volumes: ["a:/var/lib/raftsman"]
+    volumes: ["data-a:/var/lib/raftsman"]
 
   b:
     <<: *member
@@ -38,7 +38,7 @@ services:
       - --initial-advertise-peer-urls=http://b:2380
       - --advertise-client-urls=http://b:2379
     ports: ["127.0.0.1:2389:2379"]
-    volumes: ["b:/var/lib/raftsman"]
+    volumes: ["data-b:/var/lib/raftsman"]
 
   c:
     <<: *member
@@ -48,9 +48,10 @@ services:
       - --initial-advertise-peer-urls=http://c:2380
       - --advertise-client-urls=http://c:2379
     ports: ["127.0.0.1:2399:2379"]
-    volumes: ["c:/var/lib/raftsman"]
+    volumes: ["data-c:/var/lib/raftsman"]
 
+# Compose would take a name of one letter for a drive of Windows.
 volumes:
-  a:
-  b:
-  c:
+  data-a:
+  data-b:
+  data-c:

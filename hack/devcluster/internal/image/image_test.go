@@ -135,6 +135,7 @@ func TestRepositoryImage(t *testing.T) {
 		"/usr/local/bin/etcdctl": "755 0:0 etcdctl",
 		"/tmp":                   "1777 0:0 ",
 		"/var/lib":               "755 0:0 ",
+		"/backups":               "700 " + config.Config.User + " ",
 		"/var/lib/raftsman":      "700 " + config.Config.User + " ",
 	} {
 		h := entries[path]
