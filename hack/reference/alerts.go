@@ -20,8 +20,8 @@ func (p *page) alerts() error {
 	var file struct {
 		Groups []struct {
 			Rules []struct {
-				Alert, For          string
-				Labels, Annotations map[string]string
+				Alert, For string
+				Labels     map[string]string
 			}
 		}
 	}
@@ -30,11 +30,11 @@ func (p *page) alerts() error {
 	}
 
 	p.paragraph("## Alerts")
-	p.paragraph("Each name links to its runbook. The expressions are in " + code(alertsFile) + ".")
-	p.table("alert", "severity", "fires after", "meaning")
+	p.paragraph("Each name links to its meaning and runbook. The expressions are in " + code(alertsFile) + ".")
+	p.table("alert", "severity", "fires after")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
-			p.row(runbookLink(rule.Alert), rule.Labels["severity"], rule.For, rule.Annotations["summary"])
+			p.row(runbookLink(rule.Alert), rule.Labels["severity"], rule.For)
 		}
 	}
 	return nil

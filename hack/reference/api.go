@@ -72,6 +72,14 @@ var sharedTypes = []struct{ kind, path, link string }{
 	{"RaftBackup", "", "[RaftBackup](api-backups.md#raftbackup)"},
 }
 
+// bookkeeping are the objects in which the operator keeps notes for itself. The page leaves out their fields.
+var bookkeeping = []string{
+	"status.members[].lastKnownState",
+	"status.operation",
+	"status.requestedRestore",
+	"status.rollout",
+}
+
 // readKinds returns the schemas of the CRDs in a directory, by kind.
 func readKinds(dir string) (map[string]schema, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
@@ -167,8 +175,8 @@ func (f *fieldTables) addRows(p *page, object schema, prefix, name string) {
 	if f.part == "spec" && slices.Contains(object.Required, name) {
 		details += "; **required**"
 	}
-	p.row(code(path), details, field.Description)
-	if known != "" {
+	p.row(code(path), details, withoutName(name, field.Description))
+	if known != "" || slices.Contains(bookkeeping, f.part+"."+path) {
 		return
 	}
 
@@ -177,8 +185,27 @@ func (f *fieldTables) addRows(p *page, object schema, prefix, name string) {
 		path += "[]"
 	}
 	for _, child := range fieldOrder(field) {
-		f.addRows(p, field, path+".", child)
+		if !f.repeatsRestore(path, child) {
+			f.addRows(p, field, path+".", child)
+		}
 	}
+}
+
+// repeatsRestore reports whether a field of the object at path is one that status.restoreInPlace has from
+// status.restore. The page lists it only there.
+func (f *fieldTables) repeatsRestore(path, name string) bool {
+	_, inRestore := f.kinds["RaftCluster"].Properties["status"].Properties["restore"].Properties[name]
+	return f.part == "status" && path == "restoreInPlace" && inRestore
+}
+
+// withoutName turns "Leader is the name of..." into "The name of...", because the row already names the field.
+func withoutName(name, description string) string {
+	opening := regexp.MustCompile(`(?s)^(\w+) (?:is|are) ((?:the|a|how|when|true|further)\s.*)`)
+	m := opening.FindStringSubmatch(description)
+	if m == nil || !strings.EqualFold(m[1], name) {
+		return description
+	}
+	return strings.ToUpper(m[2][:1]) + m[2][1:]
 }
 
 // fieldOrder returns the names of an object's fields: required fields, then plain values, then nested objects.

@@ -36,18 +36,24 @@ func (p *page) conditions() error {
 		}
 	}
 
-	p.paragraph("## Reasons")
-	p.paragraph("A reason that needs a person links to its runbook.")
-	p.table("reason", "means that")
+	var links []string
+	var others []word
 	slices.SortFunc(words, func(a, b word) int { return strings.Compare(a.value, b.value) })
 	for _, w := range words {
 		switch {
 		case !strings.HasPrefix(w.name, "Reason"):
 		case strings.Contains(string(runbooks), "# "+w.value+"\n"):
-			p.row(runbookLink(w.value), w.meaning)
+			links = append(links, runbookLink(w.value))
 		default:
-			p.row(code(w.value), w.meaning)
+			others = append(others, w)
 		}
+	}
+
+	p.paragraph("## Reasons")
+	p.paragraph("These reasons need a person, and their runbooks explain them:\n" + strings.Join(links, ",\n") + ".")
+	p.table("other reason", "means that")
+	for _, w := range others {
+		p.row(code(w.value), w.meaning)
 	}
 	return nil
 }

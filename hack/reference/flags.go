@@ -9,22 +9,95 @@ import (
 	"strings"
 )
 
-// commandFlags lists the flags of a command and of its subcommands, as their help prints them.
-func (p *page) commandFlags(binary string, command []string) error {
-	name := strings.Join(append([]string{filepath.Base(binary)}, command...), " ")
-	cmd := exec.Command(binary, append(slices.Clone(command), "--help")...)
+// sharedFlagUses is the number of commands that must have the same flag before the page describes it only once.
+const sharedFlagUses = 2
+
+// command is a program or one of its subcommands.
+type command struct {
+	name  string
+	flags []flag
+}
+
+// programFlags lists the flags of all commands of some programs, as their help prints them.
+func (p *page) programFlags(binaries ...string) error {
+	var commands []command
+	for _, binary := range binaries {
+		found, err := readCommands(binary, nil)
+		if err != nil {
+			return err
+		}
+		commands = append(commands, found...)
+	}
+
+	shared := sharedFlags(commands)
+	for _, c := range commands {
+		p.commandFlags(c, shared)
+	}
+
+	p.paragraph("## Shared flags")
+	p.flagsTable(shared)
+	return nil
+}
+
+// commandFlags describes the flags of a command, but only names those that are shared.
+func (p *page) commandFlags(c command, shared []flag) {
+	var own []flag
+	var names []string
+	for _, f := range c.flags {
+		if slices.Contains(shared, f) {
+			names = append(names, f.name)
+		} else {
+			own = append(own, f)
+		}
+	}
+
+	p.paragraph("## " + c.name)
+	if len(names) > 0 {
+		p.paragraph("[Shared flags](#shared-flags): " + code(names...) + ".")
+	}
+	if len(own) > 0 {
+		p.flagsTable(own)
+	}
+}
+
+func (p *page) flagsTable(flags []flag) {
+	p.table("flag", "value", "description")
+	for _, f := range flags {
+		p.row(code(f.name), f.value, f.description)
+	}
+}
+
+// sharedFlags returns the flags that are the same in several commands, sorted by name. Each name occurs only once.
+func sharedFlags(commands []command) (shared []flag) {
+	uses := map[flag]int{}
+	taken := map[string]bool{}
+	for _, c := range commands {
+		for _, f := range c.flags {
+			uses[f]++
+			if uses[f] == sharedFlagUses && !taken[f.name] {
+				taken[f.name] = true
+				shared = append(shared, f)
+			}
+		}
+	}
+
+	slices.SortFunc(shared, func(a, b flag) int { return strings.Compare(a.name, b.name) })
+	return shared
+}
+
+// readCommands returns a command and its subcommands, without those that have no flags.
+func readCommands(binary string, args []string) ([]command, error) {
+	name := strings.Join(append([]string{filepath.Base(binary)}, args...), " ")
+	cmd := exec.Command(binary, append(slices.Clone(args), "--help")...)
 	cmd.Env = []string{} // some defaults come from the environment
 	help, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("%s --help: %w", name, err)
+		return nil, fmt.Errorf("%s --help: %w", name, err)
 	}
 
+	var commands []command
 	if flags := parseFlags(helpSections(string(help), "Flags:")); len(flags) > 0 {
-		p.paragraph("## " + name)
-		p.table("flag", "value", "description")
-		for _, f := range flags {
-			p.row(code(f.name), f.value, f.description)
-		}
+		commands = append(commands, command{name, flags})
 	}
 
 	for line := range strings.Lines(helpSections(string(help), "Commands:")) {
@@ -32,11 +105,13 @@ func (p *page) commandFlags(binary string, command []string) error {
 		if sub == "help" || sub == "completion" {
 			continue
 		}
-		if err := p.commandFlags(binary, append(slices.Clone(command), sub)); err != nil {
-			return err
+		below, err := readCommands(binary, append(slices.Clone(args), sub))
+		if err != nil {
+			return nil, err
 		}
+		commands = append(commands, below...)
 	}
-	return nil
+	return commands, nil
 }
 
 // helpSections returns the lines of all sections of a help text whose titles have a suffix.
@@ -60,6 +135,10 @@ func parseFlags(section string) (flags []flag) {
 		} else if len(flags) > 0 {
 			flags[len(flags)-1].description += " " + line
 		}
+	}
+
+	for i, f := range flags { // each command wraps a description in other places
+		flags[i].description = strings.Join(strings.Fields(f.description), " ")
 	}
 	return slices.DeleteFunc(flags, func(f flag) bool { return f.name == "--help" || f.name == "--version" })
 }

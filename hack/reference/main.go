@@ -41,8 +41,7 @@ func write(programs, crds, docs string) error {
 		metrics.operatorMetrics(),
 		metrics.alerts(),
 		conditions.conditions(),
-		flags.commandFlags(filepath.Join(programs, "raftsman"), nil),
-		flags.commandFlags(filepath.Join(programs, "raftsman-operator"), nil),
+		flags.programFlags(filepath.Join(programs, "raftsman"), filepath.Join(programs, "raftsman-operator")),
 	)
 	if err != nil {
 		return err
