@@ -102,7 +102,7 @@ func connect(t *testing.T, machines []sandbox, names []string) {
 	hub.run("ip link add hub up type bridge")
 
 	for i, s := range machines {
-		// Only this machine knows both process IDs. The first sandbox has the program ip, even if this machine does not.
+		// Only this machine knows both process IDs, but it may lack the program ip.
 		link := fmt.Sprintf("link add eth0 netns %d type veth peer name port%d netns %d", s.pid, i, hub.pid)
 		args := append([]string{"--mount", "--net", "--target", fmt.Sprint(hub.pid), "ip"}, strings.Fields(link)...)
 		if out, err := exec.Command("nsenter", args...).CombinedOutput(); err != nil {
