@@ -1,14 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/term"
+	"google.golang.org/grpc/connectivity"
 
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/node/backup/etcdclient"
@@ -70,11 +76,17 @@ func keyArguments(most int) cobra.PositionalArgs {
 // asKeyCommand adds the flags of the connection to a command, and makes run its action. run's context ends after the
 // time limit of one request.
 func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) error) *cobra.Command {
+	cmd.Long = cmd.Short + ".\n\nPut -- before an argument that begins with a dash. For further options, use etcdctl."
+
 	var flags clientFlags
 	flags.register(cmd, defaultEndpoint)
 	cmd.Flags().Lookup("user").Usage = "user name; its password is read from " + passwordVariable
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := rejectEndpointVariables(cmd); err != nil {
+			return err
+		}
+
 		r, err := newKeyRequest(cmd, args)
 		if err != nil {
 			return err
@@ -91,8 +103,7 @@ func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) erro
 
 		err = run(r, ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = fmt.Errorf("no answer from %s within %v, so the outcome is unknown: check --endpoints, --cacert, "+
-				"and that the cluster runs (%w)", strings.Join(flags.endpoints, ","), etcdclient.RequestTimeout, err)
+			err = r.explainTimeout(err)
 		}
 		if err != nil {
 			return fmt.Errorf("%s %q: %w", cmd.Name(), r.key, err)
@@ -100,6 +111,38 @@ func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) erro
 		return nil
 	}
 	return cmd
+}
+
+// rejectEndpointVariables keeps a request away from the default endpoint if the user seems to mean another cluster.
+func rejectEndpointVariables(cmd *cobra.Command) error {
+	for _, name := range []string{"ETCDCTL_ENDPOINTS", "RAFTSMAN_ENDPOINTS"} {
+		if os.Getenv(name) != "" && !cmd.Flags().Changed("endpoints") {
+			return fmt.Errorf(`%s is set, but this command reads only flags: add --endpoints "$%[1]s"`, name)
+		}
+	}
+	return nil
+}
+
+// explainTimeout says why a request has had no answer. etcd's client waits for a connection, and drops the reason why
+// there is none. A plain gRPC call fails at once with that reason.
+func (r keyRequest) explainTimeout(err error) error {
+	what := fmt.Sprintf("no answer from %s within %v",
+		strings.Join(r.client.Endpoints(), ","), etcdclient.RequestTimeout)
+	if name := r.cmd.Name(); name == "put" || name == "del" {
+		what += ", so the outcome is unknown"
+	}
+
+	conn := r.client.ActiveConnection()
+	if conn.GetState() == connectivity.Ready {
+		return fmt.Errorf("%s: `raftsman status` shows whether the cluster has a quorum (%w)", what, err)
+	}
+
+	ctx, cancel := context.WithTimeout(r.cmd.Context(), time.Second)
+	defer cancel()
+	_, cause := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+
+	return fmt.Errorf("%s: list all members in --endpoints, and with TLS set --cacert, --cert and --key (%w)",
+		what, cmp.Or(cause, err))
 }
 
 // newKeyRequest reads the arguments of a command and, for a put without a value, standard input.
@@ -113,6 +156,10 @@ func newKeyRequest(cmd *cobra.Command, args []string) (keyRequest, error) {
 	case len(args) == 2:
 		r.value = args[1]
 	case cmd.Name() == "put":
+		if in, ok := cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
+			cmd.PrintErrln("type the value, and end it with Ctrl-D")
+		}
+
 		value, err := io.ReadAll(cmd.InOrStdin())
 		if err != nil {
 			return r, fmt.Errorf("read the value from standard input: %w", err)
@@ -161,7 +208,8 @@ func (r keyRequest) watch(ctx context.Context) error {
 		return err
 	}
 
-	untilSignal, stop := process.UntilSignal(r.cmd.Context())
+	// As in etcdctl, the watch ends if its member loses the leader. Otherwise it would look as if nothing changed.
+	untilSignal, stop := process.UntilSignal(clientv3.WithRequireLeader(r.cmd.Context()))
 	defer stop()
 
 	afterRead := clientv3.WithRev(now.Header.Revision + 1)

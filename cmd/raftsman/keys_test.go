@@ -90,7 +90,17 @@ func TestKeyCommandNamesSilentEndpoint(t *testing.T) {
 	endpoint := nodetest.FreeAddress(t)
 
 	err := runKeyCommand(t.Context(), endpoint, "", io.Discard, "watch", "a")
-	if err == nil || !strings.Contains(err.Error(), "no answer from "+endpoint) {
-		t.Errorf("a watch without a member: got %v, want an error that names %s", err, endpoint)
+	for _, want := range []string{"no answer from " + endpoint, "connection refused"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("a watch without a member: got %v, want an error with %q", err, want)
+		}
 	}
+}
+
+func TestKeyCommandMistakes(t *testing.T) {
+	wantError(t, "raftsman set a b", "raftsman put")
+	wantError(t, "raftsman delete a", "raftsman del")
+
+	t.Setenv("ETCDCTL_ENDPOINTS", "other.example:2379")
+	wantError(t, "raftsman get a", "ETCDCTL_ENDPOINTS is set")
 }

@@ -80,6 +80,8 @@ func newRootCommand() *cobra.Command {
 	for _, name := range []string{"txn", "lease", "member", "endpoint"} {
 		help.Instead(root, name, "use `etcdctl "+name+"`")
 	}
+	help.Instead(root, "set", "use `raftsman put`")
+	help.Instead(root, "delete", "use `raftsman del` for a key, or `raftsman backup delete` for a backup")
 	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image; `make image` builds it")
 	help.Install(root)
 	return root

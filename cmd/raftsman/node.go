@@ -266,9 +266,11 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 
 	o.env.warn(cfg.Log)
 	if len(*o.listen[certs.Client]) == 0 && runsInContainer() {
-		logging.Warn(cfg.Log, "listening only on the container's own loopback, which a published port does not reach: "+
-			"add `node --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379 "+
-			"--insecure` after the image's name, or use TLS (docs/guides/containers.md)")
+		logging.Warn(cfg.Log, "listening only on loopback, which a published port does not reach: "+
+			"with -p 127.0.0.1:2379:2379, add `node --listen-client-urls http://0.0.0.0:2379 "+
+			"--advertise-client-urls http://127.0.0.1:2379 --insecure` after the image's name. "+
+			"With another -p or the host's network, that gives full access to other machines: "+
+			"use TLS there (docs/guides/containers.md)")
 	}
 	cfg.Started = func() { notifySystemd(cfg.Log) }
 

@@ -83,12 +83,21 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 // they need no certificate. A member with default settings has none.
 func discoverOnLoopback(ctx context.Context, client admin.Client, tlsConfig *tls.Config) (*status.Cluster, error) {
 	metricsPorts := withScheme(tlsConfig, "127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401")
-	if cluster, err := status.Discover(ctx, client, status.Endpoints{URLs: metricsPorts, Default: true}); err == nil {
-		return cluster, nil
+	clientPorts := withScheme(tlsConfig, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399")
+
+	first, err := status.Discover(ctx, client, status.Endpoints{URLs: metricsPorts, Default: true})
+	if err != nil {
+		return status.Discover(ctx, client, status.Endpoints{URLs: clientPorts, Default: true})
 	}
 
-	clientPorts := withScheme(tlsConfig, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399")
-	return status.Discover(ctx, client, status.Endpoints{URLs: clientPorts, Default: true})
+	// Only some members may have a metrics port.
+	if silent := len(first.Silent()); silent > 0 {
+		second, err := status.Discover(ctx, client, status.Endpoints{URLs: clientPorts, Default: true})
+		if err == nil && second.ClusterID == first.ClusterID && len(second.Silent()) < silent {
+			return second, nil
+		}
+	}
+	return first, nil
 }
 
 // withScheme returns the URLs of endpoints that may lack their scheme.

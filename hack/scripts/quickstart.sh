@@ -316,6 +316,7 @@ print_next_steps() {
   suggest "etcdctl get greeting" "read the key"
   if [ "$mode" = loopback ]; then
     suggest "etcdctl endpoint status -w table" "show the members and their leader"
+    suggest "bin/raftsman status --endpoints ${endpoints%%,*}" "show their health"
   else
     suggest "$kubectl get raftcluster demo -o wide" "show the state of the cluster"
     suggest "$kubectl scale raftcluster/demo --replicas=5" "add members"

@@ -130,7 +130,7 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 	}
 
 	// If every silent member has an endpoint that refuses, it does not matter which member has which.
-	allRefuse := len(refused) == unanswered && len(refused) == len(c.silent())
+	allRefuse := len(refused) == unanswered && len(refused) == len(c.Silent())
 	for i, m := range c.Members {
 		if m.Report == nil && (allRefuse || slices.Contains(refused, guessed[m.ID])) {
 			c.Members[i].Probe = admin.ProbeStopped

@@ -77,8 +77,8 @@ func (c *Cluster) joined() (reports []*admin.Status) {
 	return reports
 }
 
-// silent returns the names of the members without a report.
-func (c *Cluster) silent() (names []string) {
+// Silent returns the names of the members without a report.
+func (c *Cluster) Silent() (names []string) {
 	for _, m := range c.Members {
 		if m.Report == nil {
 			names = append(names, m.Name)
@@ -310,7 +310,7 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 
 // passIfAllAnswer adds a check that has passed if it rests on the reports of all members, and else an unknown check.
 func (c *Cluster) passIfAllAnswer(topic, message string) {
-	silent := c.silent()
+	silent := c.Silent()
 	switch {
 	case len(silent) == len(c.Members):
 		c.Undetermined(topic, "no member has answered")
