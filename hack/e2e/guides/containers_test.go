@@ -10,6 +10,7 @@ func TestContainers(t *testing.T) {
 
 	followOneContainer(s, guide)
 	followCompose(s, guide)
+	s.follow(guide.next("Clean up"))
 
 	// Another user than the image's can write to /tmp, and nowhere else.
 	s.run("docker run -d --name local --user 1000:1000 localhost/raftsman local")

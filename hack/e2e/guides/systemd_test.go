@@ -61,7 +61,7 @@ func checkSignals(s sandbox) {
 // checkRestoreIntoKeptDirectory empties the service's directory, as one must if it is a mount point. systemd would not
 // give root's files in it to the service. So the restore must refuse, and its advice must work.
 func checkRestoreIntoKeptDirectory(s sandbox, restore docpage.Block) {
-	const move = "mv /var/lib/raftsman /var/lib/raftsman.old"
+	const move = "mv /var/lib/raftsman /var/lib/raftsman.$(date +%s)"
 
 	_, err := s.try(s.t.Context(), strings.Replace(restore.Text, move, "rm -r /var/lib/raftsman/*", 1))
 	advice := "chown -R 0 /var/lib/raftsman"
