@@ -6,7 +6,6 @@ import (
 
 	"github.com/go-logr/logr"
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
@@ -24,26 +23,14 @@ type Observer struct {
 	slowLogs *logging.Limit
 	writes   *metrics.Histogram
 
-	calls        callMetrics
-	countUnary   grpc.UnaryServerInterceptor
+	calls       *grpcprom.ServerMetrics
+	countUnary  grpc.UnaryServerInterceptor
+	countStream grpc.StreamServerInterceptor
+
+	// Lock and Campaign are counted, but not timed. They wait until another client gives way, which etcd's alert
+	// etcdGRPCRequestsSlow would take for a slow member.
+	waitingCalls *grpcprom.ServerMetrics
 	countWaiting grpc.UnaryServerInterceptor
-	countStream  grpc.StreamServerInterceptor
-}
-
-// callMetrics are the metrics of all calls. Lock and Campaign are counted, but not timed: they wait until another
-// client gives way, which etcd's alert etcdGRPCRequestsSlow would take for a slow member.
-type callMetrics struct {
-	timed   *grpcprom.ServerMetrics
-	waiting *grpcprom.ServerMetrics
-}
-
-// Describe implements prometheus.Collector. The waiting calls only add series to the metrics of the timed calls.
-func (c callMetrics) Describe(to chan<- *prometheus.Desc) { c.timed.Describe(to) }
-
-// Collect implements prometheus.Collector.
-func (c callMetrics) Collect(to chan<- prometheus.Metric) {
-	c.timed.Collect(to)
-	c.waiting.Collect(to)
 }
 
 // NewObserver returns an observer. work is called for every unary call, and must be cheap.
@@ -52,11 +39,8 @@ func NewObserver(log logr.Logger, work func() Work) *Observer {
 	for _, bound := range requestBounds {
 		buckets = append(buckets, bound.Seconds())
 	}
-	durations := grpcprom.WithServerHandlingTimeHistogram(grpcprom.WithHistogramBuckets(buckets))
-	calls := callMetrics{
-		timed:   grpcprom.NewServerMetrics(durations),
-		waiting: grpcprom.NewServerMetrics(),
-	}
+	calls := grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram(grpcprom.WithHistogramBuckets(buckets)))
+	waitingCalls := grpcprom.NewServerMetrics()
 
 	return &Observer{
 		log:          log,
@@ -64,9 +48,10 @@ func NewObserver(log logr.Logger, work func() Work) *Observer {
 		slowLogs:     logging.NewLimit(),
 		writes:       metrics.NewHistogram(requestBounds),
 		calls:        calls,
-		countUnary:   calls.timed.UnaryServerInterceptor(),
-		countWaiting: calls.waiting.UnaryServerInterceptor(),
-		countStream:  calls.timed.StreamServerInterceptor(),
+		countUnary:   calls.UnaryServerInterceptor(),
+		countStream:  calls.StreamServerInterceptor(),
+		waitingCalls: waitingCalls,
+		countWaiting: waitingCalls.UnaryServerInterceptor(),
 	}
 }
 
@@ -82,7 +67,7 @@ var requestBounds = []time.Duration{
 // administrative methods would triple the size of a scrape, and appear with their first call.
 func (o *Observer) AddMethods(services map[string]grpc.ServiceInfo) {
 	for _, name := range []string{"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease"} {
-		o.calls.timed.InitializeMetrics(serviceInfo{name: services[name]})
+		o.calls.InitializeMetrics(serviceInfo{name: services[name]})
 	}
 }
 
@@ -138,7 +123,7 @@ func (o *Observer) RegisterMetrics(r *metrics.Registry) {
 		return metrics.Metric{Name: name, Type: kind, Labels: labels, Help: help}
 	}
 
-	r.RegisterCollector(o.calls,
+	r.RegisterCollector(metrics.Merged{Collector: o.calls, More: o.waitingCalls},
 		byMethod("grpc_server_started_total", metrics.TypeCounter,
 			"Calls of clients that have begun. A method outside KV, Watch and Lease appears with its first call."),
 		byMethod("grpc_server_handled_total", metrics.TypeCounter, "Calls of clients that have ended.", "grpc_code"),
