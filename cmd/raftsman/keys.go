@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/term"
 	"google.golang.org/grpc/connectivity"
@@ -123,8 +122,7 @@ func rejectEndpointVariables(cmd *cobra.Command) error {
 	return nil
 }
 
-// explainTimeout says why a request has had no answer. etcd's client waits for a connection, and drops the reason why
-// there is none. A plain gRPC call fails at once with that reason.
+// explainTimeout says why a request has had no answer.
 func (r keyRequest) explainTimeout(err error) error {
 	what := fmt.Sprintf("no answer from %s within %v",
 		strings.Join(r.client.Endpoints(), ","), etcdclient.RequestTimeout)
@@ -132,14 +130,13 @@ func (r keyRequest) explainTimeout(err error) error {
 		what += ", so the outcome is unknown"
 	}
 
-	conn := r.client.ActiveConnection()
-	if conn.GetState() == connectivity.Ready {
+	if r.client.ActiveConnection().GetState() == connectivity.Ready {
 		return fmt.Errorf("%s: `raftsman status` shows whether the cluster has a quorum (%w)", what, err)
 	}
 
 	ctx, cancel := context.WithTimeout(r.cmd.Context(), time.Second)
 	defer cancel()
-	_, cause := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+	_, cause := etcdclient.Status(ctx, r.client)
 
 	return fmt.Errorf("%s: list all members in --endpoints, and with TLS set --cacert, --cert and --key (%w)",
 		what, cmp.Or(cause, err))
@@ -211,6 +208,7 @@ func (r keyRequest) watch(ctx context.Context) error {
 	// As in etcdctl, the watch ends if its member loses the leader. Otherwise it would look as if nothing changed.
 	untilSignal, stop := process.UntilSignal(clientv3.WithRequireLeader(r.cmd.Context()))
 	defer stop()
+	go r.reportOutages(untilSignal)
 
 	afterRead := clientv3.WithRev(now.Header.Revision + 1)
 	for response := range r.client.Watch(untilSignal, r.key, append(r.options, afterRead)...) {
@@ -222,4 +220,19 @@ func (r keyRequest) watch(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// reportOutages prints a line whenever the client has lost all endpoints, until ctx ends. The client resumes a watch by
+// itself and reports no error, so an outage would look as if nothing changed.
+func (r keyRequest) reportOutages(ctx context.Context) {
+	conn := r.client.ActiveConnection()
+	state := connectivity.Ready
+
+	for conn.WaitForStateChange(ctx, state) {
+		state = conn.GetState()
+		if state == connectivity.TransientFailure {
+			r.cmd.PrintErrf("no connection to %s: the watch resumes when a member is back\n",
+				strings.Join(r.client.Endpoints(), ","))
+		}
+	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -16,11 +17,13 @@ func runKeyCommand(ctx context.Context, endpoint, input string, out io.Writer, a
 	root.SetArgs(append(args, "--endpoints", endpoint))
 	root.SetIn(strings.NewReader(input))
 	root.SetOut(out)
+	root.SetErr(out)
 	return root.ExecuteContext(ctx)
 }
 
 func TestPutGetAndDel(t *testing.T) {
 	endpoint := nodetest.StartCluster(t, nil, "a").Member("a").ClientAddress()
+	t.Setenv("ETCDCTL_ENDPOINTS", "other.example:2379") // no obstacle together with --endpoints
 
 	for _, step := range []struct{ command, input, want string }{
 		{"put a/1 one", "", "OK\n"},
@@ -52,36 +55,72 @@ func TestPutGetAndDel(t *testing.T) {
 	}
 }
 
-func TestWatchPrintsChanges(t *testing.T) {
+// startWatch watches the prefix a/ at a member until ctx ends. The output ends with the command's error.
+func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, member string) *bufio.Reader {
+	t.Helper()
+	endpoint := cluster.Member(member).ClientAddress()
+	reader, writer := io.Pipe()
+	t.Cleanup(func() { reader.Close() })
+
+	go func() { writer.CloseWithError(runKeyCommand(ctx, endpoint, "", writer, "watch", "a/", "--prefix")) }()
+
+	nodetest.Eventually(t, "the start of the watch", func() error {
+		if cluster.Metric(member, "raftsman_watchers") == 0 {
+			return errors.New("the member has no watcher")
+		}
+		return nil
+	})
+	return bufio.NewReader(reader)
+}
+
+func TestWatchAcrossRestart(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	endpoint := cluster.Member("a").ClientAddress()
-	ctx, stop := context.WithCancel(nodetest.Context(t))
-	defer stop()
+	ctx, interrupt := context.WithCancel(nodetest.Context(t))
+	defer interrupt()
+	output := startWatch(ctx, t, cluster, "a")
 
-	reader, writer := io.Pipe()
-	ended := make(chan error, 1)
-	go func() {
-		ended <- runKeyCommand(ctx, endpoint, "", writer, "watch", "a/", "--prefix")
-		writer.Close()
-	}()
-
-	// The command does not say when it has begun, so the key is written until it prints something.
-	go func() {
-		for ctx.Err() == nil {
-			_ = runKeyCommand(ctx, endpoint, "", io.Discard, "put", "a/1", "one") // the output of the watch tells
+	run := func(command string) {
+		t.Helper()
+		if err := runKeyCommand(ctx, endpoint, "", io.Discard, strings.Fields(command)...); err != nil {
+			t.Fatal(err)
 		}
-	}()
-
-	const want = "PUT\na/1\none\n"
-	got, _ := bufio.NewReader(reader).Peek(len(want))
-	if string(got) != want {
-		t.Errorf("watch prints %q, want %q", got, want)
+	}
+	expect := func(lines ...string) {
+		t.Helper()
+		for _, want := range lines {
+			if got, err := output.ReadString('\n'); got != want+"\n" {
+				t.Fatalf("watch prints %q with the error %v, want %q", got, err, want)
+			}
+		}
 	}
 
-	stop()
-	reader.Close()
-	if err := <-ended; err != nil {
-		t.Errorf("an interrupted watch ends with the error %v", err)
+	run("put a/1 one")
+	expect("PUT", "a/1", "one")
+
+	cluster.Stop("a")
+	expect("no connection to " + endpoint + ": the watch resumes when a member is back")
+
+	cluster.Start(cluster.Config("a"))
+	cluster.AwaitReady("a")
+	run("del a/1")
+	expect("DELETE", "a/1", "")
+
+	interrupt()
+	if rest, err := io.ReadAll(output); len(rest) > 0 || err != nil {
+		t.Errorf("an interrupted watch prints %q, and ends with the error %v", rest, err)
+	}
+}
+
+func TestWatchEndsWithoutLeader(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	output := startWatch(nodetest.Context(t), t, cluster, "a")
+
+	cluster.Crash("b")
+	if _, err := io.ReadAll(output); err == nil || !strings.Contains(err.Error(), "no leader") {
+		t.Errorf("the watch ends with the error %v, want one that names the missing leader", err)
 	}
 }
 

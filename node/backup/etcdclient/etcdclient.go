@@ -130,7 +130,12 @@ func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse
 
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	// Unlike the client's own method, this one fails at once, with the reason why there is no connection.
+	return Status(ctx, client)
+}
+
+// Status requests the status of one of a client's endpoints. The client's own methods wait for a connection, and drop
+// the reason why there is none. Status fails at once, with that reason.
+func Status(ctx context.Context, client *clientv3.Client) (*pb.StatusResponse, error) {
 	return pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
 }
 
