@@ -66,7 +66,9 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("endpoints") {
 		cluster, err = status.Discover(ctx, client, status.Endpoints{URLs: withScheme(tlsConfig, cfg.Endpoints...)})
 	} else {
-		cluster, err = discoverOnLoopback(ctx, client, tlsConfig)
+		metricsURLs := withScheme(tlsConfig, "127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401")
+		clientURLs := withScheme(tlsConfig, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399")
+		cluster, err = findCluster(ctx, client, metricsURLs, clientURLs)
 	}
 	if err != nil {
 		return err
@@ -79,23 +81,20 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	return status.Exit(cluster)
 }
 
-// discoverOnLoopback looks for a cluster at the usual ports of this machine. It tries the metrics ports first, because
-// they need no certificate. A member with default settings has none.
-func discoverOnLoopback(ctx context.Context, client admin.Client, tlsConfig *tls.Config) (*status.Cluster, error) {
-	metricsPorts := withScheme(tlsConfig, "127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401")
-	clientPorts := withScheme(tlsConfig, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399")
-
-	first, err := status.Discover(ctx, client, status.Endpoints{URLs: metricsPorts, Default: true})
-	if err != nil {
-		return status.Discover(ctx, client, status.Endpoints{URLs: clientPorts, Default: true})
+// findCluster looks for a cluster at URLs that the user has not named. It tries the metrics ports first, because they
+// need no certificate. A member with default settings has none, so the client ports count if more members answer there.
+func findCluster(ctx context.Context, client admin.Client, metricsURLs, clientURLs []string) (*status.Cluster, error) {
+	first, firstErr := status.Discover(ctx, client, status.Endpoints{URLs: metricsURLs, Default: true})
+	if firstErr == nil && len(first.Silent()) == 0 {
+		return first, nil
 	}
 
-	// Only some members may have a metrics port.
-	if silent := len(first.Silent()); silent > 0 {
-		second, err := status.Discover(ctx, client, status.Endpoints{URLs: clientPorts, Default: true})
-		if err == nil && second.ClusterID == first.ClusterID && len(second.Silent()) < silent {
-			return second, nil
-		}
+	second, err := status.Discover(ctx, client, status.Endpoints{URLs: clientURLs, Default: true})
+	if firstErr != nil {
+		return second, err
+	}
+	if err == nil && second.ClusterID == first.ClusterID && len(second.Silent()) < len(first.Silent()) {
+		return second, nil
 	}
 	return first, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -64,5 +65,45 @@ func TestStatusWithoutAnswer(t *testing.T) {
 	_, err := statusScreen(t, "http://"+nodetest.FreeAddress(t))
 	if err == nil || !strings.Contains(err.Error(), "connection refused: its process does not run") {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestStatusFallsBackToClientPorts(t *testing.T) {
+	metricsOnlyOnA := func(cfg *node.Config) {
+		if cfg.Name != "a" {
+			cfg.ListenMetrics = ""
+		}
+	}
+	cluster := nodetest.StartCluster(t, metricsOnlyOnA, "a", "b", "c")
+	other := nodetest.StartCluster(t, nil, "other")
+
+	clientURLs := func(c *nodetest.Cluster) (urls []string) {
+		for _, m := range c.Members() {
+			urls = append(urls, "http://"+m.ClientAddress())
+		}
+		return urls
+	}
+	metricsOfA := withScheme(nil, cluster.Member("a").MetricsAddress())
+	closed := withScheme(nil, nodetest.FreeAddress(t))
+
+	for _, test := range []struct {
+		name    string
+		metrics []string
+		clients []string
+		silent  int
+	}{
+		{"no metrics port", closed, clientURLs(cluster), 0},
+		{"one metrics port", metricsOfA, clientURLs(cluster), 0},
+		{"no client port", metricsOfA, closed, 2},
+		{"client ports of another cluster", metricsOfA, clientURLs(other), 2},
+	} {
+		found, err := findCluster(nodetest.Context(t), admin.Client{}, test.metrics, test.clients)
+		if err != nil {
+			t.Fatalf("%s: %v", test.name, err)
+		}
+		if len(found.Members) != 3 || len(found.Silent()) != test.silent {
+			t.Errorf("%s: %d of %d members are silent, want %d of 3",
+				test.name, len(found.Silent()), len(found.Members), test.silent)
+		}
 	}
 }
