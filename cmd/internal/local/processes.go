@@ -100,7 +100,7 @@ func (g *group) noteExit(process *launch.Process, consequence string) string {
 		g.store(m)
 		g.record(fmt.Sprintf("The process of %s ended (%s).", m.Name, m.exit), true)
 
-		if m.exit == "signal: "+syscall.SIGKILL.String() { // its log cannot say why
+		if process.Killed() { // its log cannot say why
 			return fmt.Sprintf("member %s ended (%s)%s\n", m.Name, m.exit, consequence)
 		}
 		return fmt.Sprintf("member %s ended (%s)%s; the end of its log:\n%s",

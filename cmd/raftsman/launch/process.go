@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -93,7 +94,7 @@ type Process struct {
 	Pid   int
 	os    *os.Process
 	ended chan struct{}
-	state string // how it ended; valid once ended is closed
+	state *os.ProcessState // how it ended; valid once ended is closed
 }
 
 // Start starts a program with its arguments, and appends its output to the file log. The program ends with the thread
@@ -120,7 +121,7 @@ func Start(log string, command ...string) (*Process, error) {
 	p := &Process{Pid: cmd.Process.Pid, os: cmd.Process, ended: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait() // the state contains its result
-		p.state = cmd.ProcessState.String()
+		p.state = cmd.ProcessState
 		close(p.ended)
 	}()
 
@@ -142,10 +143,17 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 func (p *Process) State() (state string, done bool) {
 	select {
 	case <-p.ended:
-		return p.state, true
+		return p.state.String(), true
 	default:
 		return "", false
 	}
+}
+
+// Killed waits for the end of the process, and reports whether SIGKILL has ended it.
+func (p *Process) Killed() bool {
+	<-p.ended
+	status, ok := p.state.Sys().(syscall.WaitStatus)
+	return ok && status.Signal() == syscall.SIGKILL
 }
 
 // Stop interrupts all processes, and kills those that have not exited within the timeout. The error names the
