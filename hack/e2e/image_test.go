@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -138,20 +139,27 @@ func (s *suite) loadedImage(t *testing.T) {
 	}
 }
 
-// exportImage exports the image from a node's container runtime.
-func (s *suite) exportImage(t *testing.T) v1.Image {
+// nodeImages runs `ctr images` on the kubelet's images of a node, and returns the output.
+func (s *suite) nodeImages(t *testing.T, node int, args ...string) string {
 	t.Helper()
 	ctr, err := s.dev.Run(t.Context(), "tool", "ctr")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	archive := filepath.Join(t.TempDir(), "image.tar")
-	_, err = s.dev.Run(t.Context(), "exec", "--node", "1", "--",
-		ctr, "--namespace", "k8s.io", "images", "export", archive, s.image)
+	command := []string{"exec", "--node", strconv.Itoa(node), "--", ctr, "--namespace", "k8s.io", "images"}
+	out, err := s.dev.Run(t.Context(), append(command, args...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return out
+}
+
+// exportImage exports the image from a node's container runtime.
+func (s *suite) exportImage(t *testing.T) v1.Image {
+	t.Helper()
+	archive := filepath.Join(t.TempDir(), "image.tar")
+	s.nodeImages(t, 1, "export", archive, s.image)
 
 	tag, err := reference.NewTag(s.image)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -62,25 +61,14 @@ func (s *suite) released(t *testing.T) {
 // also store the image under that digest, but an import does not.
 func (s *suite) loadWithDigest(t *testing.T, archive, image string) string {
 	t.Helper()
-	devcluster := func(args ...string) string {
-		out, err := s.dev.Run(t.Context(), args...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.TrimSpace(out)
+	if _, err := s.dev.Run(t.Context(), "load", archive); err != nil {
+		t.Fatal(err)
 	}
 
-	ctr := devcluster("tool", "ctr")
-	images := func(node int, args ...string) string {
-		command := []string{"exec", "--node", strconv.Itoa(node), "--", ctr, "--namespace", "k8s.io", "images"}
-		return devcluster(append(command, args...)...)
-	}
-
-	devcluster("load", archive)
-	digest := regexp.MustCompile(`sha256:[0-9a-f]{64}`).FindString(images(0, "list", "name=="+image))
+	digest := regexp.MustCompile(`sha256:[0-9a-f]{64}`).FindString(s.nodeImages(t, 0, "list", "name=="+image))
 	repository, _, _ := strings.Cut(image, ":")
 	for node := range nodes {
-		images(node, "tag", image, repository+"@"+digest)
+		s.nodeImages(t, node, "tag", image, repository+"@"+digest)
 	}
 	return digest
 }
