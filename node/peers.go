@@ -43,7 +43,8 @@ func (m *Member) dialPeer(ctx context.Context, address string) (net.Conn, error)
 }
 
 // connectTCP gives TCP little time, because the address may be outdated. Once a machine has answered, TLS may take what
-// ctx allows. The limit grows with the election timeout, so that a link which is quick enough for Raft also connects.
+// ctx allows. The limit grows with the election timeout, so that a slow link also connects, up to the 5 s that the
+// transport allows for TCP and TLS together.
 func (m *Member) connectTCP(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*max(time.Second, m.cfg.ElectionTimeout))
 	defer cancel()

@@ -90,7 +90,7 @@ func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err
 	}
-	if !t.Closed { // the operator runs an import as the member's user, whoever owns the volume
+	if !t.Closed { // under the operator, the import and the member run as the same user
 		if err := checkOwner(t.DataDir); err != nil {
 			return datadir.Identity{}, err
 		}
