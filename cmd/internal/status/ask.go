@@ -103,6 +103,14 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 	}
 	if len(c.Members) == 0 {
 		c.Members = asked.namedRows()
+	} else {
+		c.checkEndpoints(asked, endpoints.URLs)
+	}
+
+	// The other commands use only the first default endpoint, so they would not reach this cluster.
+	isFirstURL := func(m Member) bool { return m.Name == endpoints.URLs[0] }
+	if len(c.Silent()) == 0 && !slices.ContainsFunc(asked.Members, isFirstURL) {
+		c.Add(topicEndpoints, Note, "", "this cluster was found at %s, not at the default endpoint", first.base)
 	}
 
 	// A running member also refuses connections, at a port that it has not opened or published. So with a quorum, only
@@ -113,6 +121,31 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 
 	slices.SortFunc(c.Members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return c, nil
+}
+
+// topicEndpoints is the topic of the checks that Discover adds.
+const topicEndpoints = "endpoints"
+
+// checkEndpoints warns of the endpoints that lead to no member of this cluster, and so have no row. For example, a
+// machine that has lost its data and its settings forms a cluster of its own, which looks healthy by itself.
+func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
+	for _, m := range asked.Members {
+		if !slices.Contains(endpoints, m.Name) {
+			continue
+		}
+
+		r := m.Report
+		switch {
+		case r != nil && r.State == admin.StateJoined && r.ClusterID != c.ClusterID:
+			c.Add(topicEndpoints, Warning, "", "%s belongs to another cluster, %s, with other data: "+
+				"correct --endpoints, or stop the member that is wrong", m.Name, r.ClusterID)
+		case len(c.Silent()) > 0: // it may be the endpoint of a silent member, which gets its own warning
+		case r == nil:
+			c.Add(topicEndpoints, Warning, "", "%s: %s", m.Name, m.Silence)
+		case !slices.ContainsFunc(c.Members, func(row Member) bool { return row.ID == r.MemberID }):
+			c.Add(topicEndpoints, Warning, "", "%s is not a member of this cluster: its log says why", m.Name)
+		}
+	}
 }
 
 // markStopped marks the members whose endpoints refuse connections. A URL that is only guessed proves nothing, because

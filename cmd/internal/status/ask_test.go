@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -80,6 +81,40 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the status lacks %q:\n%s", want, text)
+		}
+	}
+}
+
+// The first answer selects the cluster. Whichever that is, the status must not hide an endpoint outside of it.
+func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
+	serveAlone := func(clusterID string) string {
+		_, report := healthy()
+		report.ClusterID = clusterID
+		report.MemberID = "a" + clusterID
+		report.Membership.Members = []admin.Member{{ID: report.MemberID, Name: "a", Suffrage: admin.SuffrageVoter}}
+		return serveReport(t, report).URL
+	}
+	one := serveAlone("1")
+	other := serveAlone("2")
+	empty := serveReport(t, &admin.Status{MemberID: "new", State: admin.StateUnjoined}).URL
+	stopped := serveReport(t, nil)
+	stopped.Close()
+
+	for _, test := range []struct {
+		urls      []string
+		isDefault bool
+		want      string // a pattern for the end of the screen
+	}{
+		{[]string{one, other}, false, `warning .* belongs to another cluster.*`},
+		{[]string{one, other}, true, `warning .* belongs to another cluster.*`},
+		{[]string{one, empty}, false, `warning .* is not a member of this cluster.*`},
+		{[]string{one, stopped.URL}, false, `warning .* connection refused.*`},
+		{[]string{one, stopped.URL}, true, `a +leader .*`},
+		{[]string{stopped.URL, one}, true, `note .* was found at ` + one + `.*`},
+	} {
+		text := screenOf(t, Endpoints{URLs: test.urls, Default: test.isDefault})
+		if !regexp.MustCompile(test.want + `\n$`).MatchString(text) {
+			t.Errorf("the status does not end with %q:\n%s", test.want, text)
 		}
 	}
 }
