@@ -183,7 +183,7 @@ func (g *group) watch(ctx context.Context) error {
 		case call := <-g.calls:
 			call()
 		case process := <-g.ended:
-			fmt.Fprint(g.cfg.Out, g.noteExit(process, "; the others continue"))
+			fmt.Fprint(g.cfg.Out, g.noteExit(process, ""))
 		}
 	}
 	return errors.New("every member has ended")
