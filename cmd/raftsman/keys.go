@@ -169,12 +169,19 @@ func newKeyRequest(cmd *cobra.Command, args []string) (keyRequest, error) {
 	return r, nil
 }
 
+// printf writes a result to standard output.
+func (r keyRequest) printf(format string, args ...any) error {
+	if _, err := fmt.Fprintf(r.cmd.OutOrStdout(), format, args...); err != nil {
+		return fmt.Errorf("the request has succeeded, but its result cannot be printed: %w", err)
+	}
+	return nil
+}
+
 func (r keyRequest) put(ctx context.Context) error {
 	if _, err := r.client.Put(ctx, r.key, r.value); err != nil {
 		return err
 	}
-	fmt.Fprintln(r.cmd.OutOrStdout(), "OK")
-	return nil
+	return r.printf("OK\n")
 }
 
 func (r keyRequest) get(ctx context.Context) error {
@@ -184,7 +191,9 @@ func (r keyRequest) get(ctx context.Context) error {
 	}
 
 	for _, kv := range response.Kvs {
-		fmt.Fprintf(r.cmd.OutOrStdout(), "%s\n%s\n", kv.Key, kv.Value)
+		if err := r.printf("%s\n%s\n", kv.Key, kv.Value); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -194,8 +203,7 @@ func (r keyRequest) del(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(r.cmd.OutOrStdout(), response.Deleted)
-	return nil
+	return r.printf("%d\n", response.Deleted)
 }
 
 func (r keyRequest) watch(ctx context.Context) error {
@@ -216,7 +224,9 @@ func (r keyRequest) watch(ctx context.Context) error {
 			return err
 		}
 		for _, e := range response.Events {
-			fmt.Fprintf(r.cmd.OutOrStdout(), "%s\n%s\n%s\n", e.Type, e.Kv.Key, e.Kv.Value)
+			if err := r.printf("%s\n%s\n%s\n", e.Type, e.Kv.Key, e.Kv.Value); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

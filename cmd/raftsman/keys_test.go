@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 
 	"raftsman.dev/node/nodetest"
@@ -55,6 +56,41 @@ func TestPutGetAndDel(t *testing.T) {
 	}
 }
 
+// A script such as `raftsman get a > file && raftsman del a` must stop if the file's disk is full.
+func TestCommandsReportFailedOutput(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	endpoint := cluster.Member("a").ClientAddress()
+	ctx := nodetest.Context(t)
+	reader, closed := io.Pipe()
+	reader.Close()
+
+	run := func(command string) {
+		err := runKeyCommand(ctx, endpoint, "", closed, strings.Fields(command)...)
+		if !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("%s: got %v, want the error of its output", command, err)
+		}
+	}
+
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	watch.Go(func() { run("watch a") })
+	awaitWatcher(t, cluster, "a")
+
+	for _, command := range []string{"put a one", "get a", "del a", "status"} {
+		run(command)
+	}
+}
+
+func awaitWatcher(t *testing.T, cluster *nodetest.Cluster, member string) {
+	t.Helper()
+	nodetest.Eventually(t, "a watcher on "+member, func() error {
+		if cluster.Metric(member, "raftsman_watchers") == 0 {
+			return errors.New("it has none")
+		}
+		return nil
+	})
+}
+
 // startWatch watches the prefix a/ at a member until ctx ends. The output ends with the command's error.
 func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, member string) *bufio.Reader {
 	t.Helper()
@@ -64,12 +100,7 @@ func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, me
 
 	go func() { writer.CloseWithError(runKeyCommand(ctx, endpoint, "", writer, "watch", "a/", "--prefix")) }()
 
-	nodetest.Eventually(t, "the start of the watch", func() error {
-		if cluster.Metric(member, "raftsman_watchers") == 0 {
-			return errors.New("the member has no watcher")
-		}
-		return nil
-	})
+	awaitWatcher(t, cluster, member)
 	return bufio.NewReader(reader)
 }
 
@@ -142,4 +173,5 @@ func TestKeyCommandMistakes(t *testing.T) {
 
 	t.Setenv("ETCDCTL_ENDPOINTS", "other.example:2379")
 	wantError(t, "raftsman get a", "ETCDCTL_ENDPOINTS is set")
+	wantError(t, "raftsman status", "ETCDCTL_ENDPOINTS is set")
 }

@@ -49,6 +49,10 @@ raftsman local and the sample for Compose.
 }
 
 func (o *statusOptions) run(cmd *cobra.Command) error {
+	if err := rejectEndpointVariables(cmd); err != nil {
+		return err
+	}
+
 	cfg, err := o.client.config()
 	if err != nil {
 		return err

@@ -70,8 +70,9 @@ func (f *Format) Write(w io.Writer, value any, asText func(io.Writer)) error {
 		return err
 	}
 
-	asText(w)
-	return nil
+	buffered := bufio.NewWriter(w) // it keeps the first error
+	asText(buffered)
+	return buffered.Flush()
 }
 
 // ExitCode is an error that ends a program with this code and without a message: the command has written its result.
