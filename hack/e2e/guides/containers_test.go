@@ -49,9 +49,11 @@ func followCompose(s sandbox, guide *page) {
 		s.await("raftsman get greeting --endpoints 127.0.0.1:"+port, "hello")
 	}
 
-	s.follow(guide.next("Back up and restore"))
+	backup := guide.next("Back up and restore")
+	restore := guide.next("Back up and restore")
+	s.follow(backup)
 	s.run("raftsman put greeting 'after the backup'")
-	s.follow(guide.next("Back up and restore"))
+	s.follow(restore)
 	s.await("raftsman status", healthy)
 
 	s.run("docker compose rm --stop --force a && docker volume rm raftsman_data-a")
@@ -60,4 +62,10 @@ func followCompose(s sandbox, guide *page) {
 	s.await("docker compose logs a", "member add a")
 	s.follow(guide.next("Replace a lost volume"))
 	s.await("raftsman status", healthy)
+
+	// With the backups of two clusters, the restore stops before it deletes anything.
+	s.run("docker compose down --volumes && docker compose up --wait && raftsman put greeting 'second cluster'")
+	s.follow(backup)
+	s.await(restore.Text, "several clusters")
+	s.await("raftsman get greeting", "second cluster")
 }
