@@ -99,7 +99,7 @@ func TestStatusFallsBackToClientPorts(t *testing.T) {
 	} {
 		found, err := findCluster(nodetest.Context(t), admin.Client{}, test.metrics, test.clients)
 		if err != nil {
-			t.Fatalf("%s: %v", test.name, err)
+			t.Fatalf("%s: no cluster was found: %v", test.name, err)
 		}
 		if len(found.Members) != 3 || len(found.Silent()) != test.silent {
 			t.Errorf("%s: %d of %d members are silent, want %d of 3",
