@@ -18,7 +18,6 @@ func runKeyCommand(ctx context.Context, endpoint, input string, out io.Writer, a
 	root.SetArgs(append(args, "--endpoints", endpoint))
 	root.SetIn(strings.NewReader(input))
 	root.SetOut(out)
-	root.SetErr(out)
 	return root.ExecuteContext(ctx)
 }
 
@@ -98,7 +97,11 @@ func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, me
 	reader, writer := io.Pipe()
 	t.Cleanup(func() { reader.Close() })
 
-	go func() { writer.CloseWithError(runKeyCommand(ctx, endpoint, "", writer, "watch", "a/", "--prefix")) }()
+	root := newRootCommand()
+	root.SetArgs([]string{"watch", "a/", "--prefix", "--endpoints", endpoint})
+	root.SetOut(writer)
+	root.SetErr(writer) // so that events and outages appear in their order
+	go func() { writer.CloseWithError(root.ExecuteContext(ctx)) }()
 
 	awaitWatcher(t, cluster, member)
 	return bufio.NewReader(reader)
