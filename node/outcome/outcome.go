@@ -46,8 +46,8 @@ var (
 	// ErrLearnerNotReady: the learner has not caught up.
 	ErrLearnerNotReady = errors.New("learner has not caught up")
 	ErrBadPeerURL      = errors.New("peer URLs cannot be used")
-	// ErrUnhealthy: another change is in flight, or the leader is new.
-	ErrUnhealthy = errors.New("another membership change is in flight or the leader is new")
+	// ErrUnhealthy: the active voters would not be a quorum, another change is in flight, or the leader is new.
+	ErrUnhealthy = errors.New("the membership cannot be changed safely now")
 	// ErrLastVoter: the change would leave no voter.
 	ErrLastVoter = errors.New("change would leave no voter")
 	// ErrBadTransferTarget: leadership can only go to a voter.

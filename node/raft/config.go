@@ -27,8 +27,8 @@ type Config struct {
 	// TailBytes bounds the payload of the applied entries that are kept in memory for followers. Older entries are read
 	// from the log. Default 32 MiB.
 	TailBytes int
-	// CaughtUpLag is how many entries a learner may be behind the leader's commit index and still be promoted. Default
-	// 64.
+	// CaughtUpLag is how many entries a learner may be behind the leader's commit index and still be promoted.
+	// MaxAppendBytes bounds their size. Default 64.
 	CaughtUpLag Index
 	// Rand randomizes the election timeouts. Required; seeded by the caller and used only by the core.
 	Rand *rand.Rand

@@ -9,7 +9,7 @@ import (
 // refusals names every Refusal, in order, for scripts and tables.
 var refusals = [...]string{
 	"not refused", "no leader", "busy", "transferring", "stale config", "in flight", "unknown member", "exists",
-	"lagging", "invalid", "no space",
+	"lagging", "invalid", "no space", "no quorum",
 }
 
 // kind returns the name of a message body, as scripts and tables use it.

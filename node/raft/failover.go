@@ -7,8 +7,17 @@ package raft
 // leases are confirmed by a quorum, not by a leader lease.
 
 // PeerStopped reports that the process of a peer seems to have ended. If this member follows that peer, it stops doing
-// so, and campaigns at once if it may. The report may be false or late: the next message of the leader undoes it.
+// so, and campaigns at once if it may. A leader no longer relies on that peer for a transfer or a membership change.
+// The report may be false or late: the next messages of the peer undo it.
 func (c *Core) PeerStopped(peer MemberID) {
+	if c.role == RoleLeader {
+		// The transport has reported this already, but the peer's last acks may have arrived after that report.
+		c.Unreachable(peer)
+		if c.transferTarget != 0 && c.transferTarget == peer {
+			c.abortTransfer()
+		}
+		return
+	}
 	if c.role != RoleFollower || c.leader == 0 || c.leader != peer {
 		return
 	}

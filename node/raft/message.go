@@ -180,6 +180,8 @@ const (
 	RefusedInvalid
 	// RefusedNoSpace: the disks of the leader, or of too many voters, have too little free space.
 	RefusedNoSpace
+	// RefusedNoQuorum: the active voters would not be a quorum after the membership change. It is never sent to a peer.
+	RefusedNoQuorum
 )
 
 // Refused answers a local request that was refused. Forwarded is set if another member refused it. This is about one

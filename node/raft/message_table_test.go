@@ -537,7 +537,7 @@ func inputTable() []cell {
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
 		{"PeerStopped", "", [4]string{
-			"becomes pre-candidate, sends VoteRequest, refuses to clients", "ignored", "ignored", "ignored",
+			"becomes pre-candidate, sends VoteRequest, refuses to clients", "ignored", "ignored", "updates its state",
 		}},
 		{"Backlogged", "", [4]string{
 			"updates its state", "updates its state", "updates its state", "updates its state",

@@ -112,6 +112,9 @@ func (c *Core) yieldLeadership() {
 	}
 }
 
+// isSlow reports whether a peer's disk or links delay a write by an election timeout or more.
+func (c *Core) isSlow(p *progress) bool { return p.delay >= c.cfg.ElectionTicks }
+
 // isClearlyFaster reports whether a peer has had a much shorter delay for long enough, and keeps up with the log.
 func (c *Core) isClearlyFaster(p *progress) bool {
 	return p.advantage >= c.clearAdvantage() && p.match >= c.commit

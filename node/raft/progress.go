@@ -67,6 +67,10 @@ func (p *progress) ready() bool { return p.spaceReported && p.alive() }
 // peers would seem to be down just after each check.
 func (p *progress) alive() bool { return p.active || p.activeBefore }
 
+// replicating reports whether the peer is alive, has acknowledged an append of this leader, and has not been reported
+// unreachable since. Unlike alive, it ends as soon as the peer's process does, and a new leader does not assume it.
+func (p *progress) replicating() bool { return p.alive() && p.mode == ModeStream }
+
 func (p *progress) becomeProbe(next Index) {
 	p.mode, p.next = ModeProbe, max(next, p.match+1)
 	p.probeSent, p.fetching = false, false

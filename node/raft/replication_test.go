@@ -310,10 +310,75 @@ func TestPlansOfMembership(t *testing.T) {
 	}
 }
 
+// TestChangeNeedsAnActiveQuorum: however member 3 has failed, it is the only voter of three that can be removed.
+func TestChangeNeedsAnActiveQuorum(t *testing.T) {
+	report := func(r HeartbeatReply) func(*harness) {
+		return func(l *harness) {
+			l.step(3, l.hard.Term, r)
+			l.propose("missed")
+			l.ack(2, 4)
+		}
+	}
+
+	for name, fail := range map[string]func(*harness){
+		"unreachable": func(l *harness) { l.Unreachable(3) },
+		"exited":      func(l *harness) { l.PeerStopped(3) },
+		"disk hangs":  report(HeartbeatReply{Delay: 100}),
+		"disk full":   report(HeartbeatReply{Space: Space{Low: true, Out: true}}),
+		"silent": func(l *harness) {
+			for range 2 * l.cfg.ElectionTicks {
+				l.tick(1)
+				l.ack(2, 4)
+			}
+		},
+	} {
+		l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
+		l.lead()
+		l.ack(2, 3, 4)
+		fail(l)
+
+		for _, c := range []struct {
+			change Change
+			want   Refusal
+		}{
+			{Change{Remove: []MemberID{1}}, RefusedNoQuorum},
+			{Change{Remove: []MemberID{2}}, RefusedNoQuorum},
+			{Change{Remove: []MemberID{3}}, NotRefused},
+			{Change{Remove: []MemberID{4}}, NotRefused},
+			{Change{Remove: []MemberID{2}, Promote: []MemberID{4}}, NotRefused},
+			{Change{AddLearners: []Member{{ID: 5}}}, NotRefused},
+		} {
+			if _, got := l.planChange(c.change); got != c.want {
+				t.Errorf("%s: %+v: %s, want %s", name, c.change, refusals[got], refusals[c.want])
+			}
+		}
+	}
+}
+
+// TestTransferEndsWhenItsTargetExits: the next transfer need not wait for the election timeout.
+func TestTransferEndsWhenItsTargetExits(t *testing.T) {
+	l := newHarness(t, 1, voters(5))
+	l.lead()
+	l.ack(2, 3, 4, 5)
+	l.Unreachable(2)
+
+	l.Transfer(1, 0)
+	l.PeerStopped(5)
+	if l.transferTarget != 3 {
+		t.Fatalf("the first target is %v, want 3", l.transferTarget)
+	}
+
+	l.PeerStopped(3)
+	l.Transfer(2, 0)
+	if l.transferTarget != 4 {
+		t.Errorf("the second target is %v, want 4", l.transferTarget)
+	}
+}
+
 // TestCaughtUpAtTheBound: a learner in stream mode may be promoted if it lacks CaughtUpLag entries, and not if it lacks
 // one more.
 func TestCaughtUpAtTheBound(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	l := newHarness(t, 1, voters(3), slices.Repeat([]Term{1}, 19)...)
 	l.commit, l.cfg.CaughtUpLag = 20, 5
 	for _, c := range []struct {
 		mode  Mode

@@ -41,13 +41,18 @@ func (c *Core) tickTransfer() {
 			// The link of this leader may be too slow for the rest of its log. The faster members are a quorum, and can
 			// elect one of them without those entries, which their origins then propose again.
 			c.send(c.transferTarget, TimeoutNow{})
-			c.yielding = false
 		}
-		c.peer(c.transferTarget).transferFailed = true
-		c.transferTarget = 0
+		c.abortTransfer()
 	}
 
 	c.yieldLeadership()
+}
+
+// abortTransfer ends the transfer in progress. The next transfer prefers another target.
+func (c *Core) abortTransfer() {
+	c.peer(c.transferTarget).transferFailed = true
+	c.transferTarget = 0
+	c.yielding = false
 }
 
 // maybeFinishTransfer sends TimeoutNow to the transfer target once it holds the whole log. With a shorter log its
@@ -68,21 +73,22 @@ func (c *Core) votesInNewHalf(id MemberID) bool {
 // nil if there is none. The cases below are in order of importance: the first difference between two peers decides.
 func (c *Core) bestTransferTarget() *progress {
 	var best *progress
-	slow := func(p *progress) bool { return p.delay >= c.cfg.ElectionTicks }
 	better := func(p *progress) bool {
 		switch {
 		case best == nil:
 			return true
 		case p.alive() != best.alive():
 			return p.alive()
+		case p.replicating() != best.replicating():
+			return p.replicating()
 		case p.transferFailed != best.transferFailed:
 			return best.transferFailed
 		case p.space.Out != best.space.Out:
 			return best.space.Out
 		case p.differs() != best.differs():
 			return best.differs()
-		case slow(p) != slow(best):
-			return slow(best)
+		case c.isSlow(p) != c.isSlow(best):
+			return c.isSlow(best)
 		case c.isClearlyFaster(p) != c.isClearlyFaster(best):
 			return c.isClearlyFaster(p)
 		}

@@ -12,21 +12,27 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
 // requestTimeout is how long a change waits for another one that is in progress. It is etcd's request timeout.
 const requestTimeout = 5 * time.Second
+
+// retryInterval is the pause before a change or a leadership transfer is requested from the core again.
+const retryInterval = 20 * time.Millisecond
 
 // Config configures a Service.
 type Config struct {
@@ -79,10 +85,23 @@ func (s *Service) Change(ctx context.Context, c raft.Change) (raft.Position, err
 	return s.Runner.ChangeMembership(ctx, c)
 }
 
+// A changePlan checks a client's request against a membership, and returns the change that fulfills the request.
+type changePlan func(raft.Membership) (raft.Change, error)
+
+// always returns the plan for a change that needs no checks besides those of the core.
+func always(c raft.Change) changePlan {
+	return func(raft.Membership) (raft.Change, error) { return c, nil }
+}
+
 // changeAndWait makes a change. It returns once the change is committed and no joint configuration is in force, or with
 // outcome.ErrLeaderChanged once a later leader's log turns out to lack it.
-func (s *Service) changeAndWait(ctx context.Context, c raft.Change) (raft.Membership, error) {
-	at, err := s.changeWhenSettled(ctx, c)
+func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Membership, error) {
+	c, at, err := s.startChange(ctx, plan)
+	if refusalOf(err) == raft.RefusedNoQuorum {
+		// The client only gets etcd's text, "unhealthy cluster".
+		logging.Warn(s.Logger, "rejected a membership change, because the active voters would not be a quorum after it",
+			"next", "start or remove the failed members first")
+	}
 	if err != nil {
 		return raft.Membership{}, clientError(err)
 	}
@@ -134,32 +153,41 @@ func hasEffect(m raft.Membership, c raft.Change) bool {
 	return true
 }
 
-// changeWhenSettled starts a change. While another change is in progress, it retries for at most requestTimeout: the
-// leader itself makes changes when members have started with new client URLs, see Maintain.
-func (s *Service) changeWhenSettled(ctx context.Context, c raft.Change) (raft.Position, error) {
-	retrying, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
+// startChange plans a change on the membership in force, and starts it. It plans again after a refusal that may pass.
+func (s *Service) startChange(ctx context.Context, plan changePlan) (raft.Change, raft.Position, error) {
+	began := time.Now()
 	for {
-		before := s.Runner.Status()
-		at, err := s.Change(ctx, c)
-		var refused *replica.RefusedError
-		if !errors.As(err, &refused) || refused.Reason != raft.RefusedInFlight {
-			return at, err
+		now := s.Runner.Status()
+		c, err := plan(now.Membership)
+		if err != nil {
+			return c, raft.Position{}, err
 		}
 
-		// The leader's answer changes only with a commit, or with the end of its leadership.
-		_, err = s.Runner.AwaitStatus(retrying, func(now *runner.Status) bool {
-			settled := now.Commit > before.Commit && now.ConfigSettled()
-			return settled || now.LeaderTerm() != before.LeaderTerm()
-		})
-		if errors.Is(err, outcome.ErrStopped) {
-			return raft.Position{}, err
-		}
-		if err != nil {
-			return raft.Position{}, refused
+		c.ExpectedConfig = now.Config
+		at, err := s.Change(ctx, c)
+		if time.Since(began) >= s.retryTime(refusalOf(err)) || wait.Sleep(ctx, retryInterval) != nil {
+			return c, at, err
 		}
 	}
+}
+
+// retryTime returns for how long a change is retried while the core refuses it for a reason.
+func (s *Service) retryTime(reason raft.Refusal) time.Duration {
+	switch reason {
+	case raft.RefusedInFlight, raft.RefusedStaleConfig:
+		return requestTimeout // other clients make changes too, and so does the leader itself: see Maintain
+	case raft.RefusedNoQuorum:
+		return s.ElectionTimeout // after an election or a restart, a healthy voter may not have answered yet
+	}
+	return 0
+}
+
+// refusalOf returns why the core has refused a request, or raft.NotRefused for nil and for any other error.
+func refusalOf(err error) raft.Refusal {
+	if refused, ok := errors.AsType[*replica.RefusedError](err); ok {
+		return refused.Reason
+	}
+	return raft.NotRefused
 }
 
 // awaitStatus reports whether the status has met a condition before the timeout, the end of ctx and the runner's stop.
@@ -173,8 +201,8 @@ func (s *Service) awaitStatus(ctx context.Context, timeout time.Duration, condit
 
 // clientError translates a refusal of the core to an error of package outcome.
 func clientError(err error) error {
-	var refused *replica.RefusedError
-	if !errors.As(err, &refused) {
+	reason := refusalOf(err)
+	if reason == raft.NotRefused {
 		return err
 	}
 
@@ -187,7 +215,7 @@ func clientError(err error) error {
 		raft.RefusedNoSpace:       outcome.ErrNoSpace,
 	}
 
-	return cmp.Or(known[refused.Reason], outcome.ErrUnhealthy)
+	return cmp.Or(known[reason], outcome.ErrUnhealthy)
 }
 
 // Transfer transfers leadership to a voter, or to any voter if to is 0. It waits for the new leader, at most two
@@ -214,22 +242,31 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	for ctx.Err() == nil {
-		before := s.Runner.Status()
-		voters, _ := before.Membership.Voters()
-		if !before.Leads() || len(voters) <= 1 {
-			return
-		}
-
-		// A transfer that is refused or fails is repeated after an election timeout.
+	now := s.Runner.Status()
+	for ctx.Err() == nil && now.Leads() && s.hasSuccessor(now.Membership) {
+		// The request has no effect while a transfer is in progress. The core ends a transfer after an election
+		// timeout, or as soon as its target exits, and this request then starts a transfer to another voter.
 		if err := s.Runner.TransferLeadership(ctx, 0); errors.Is(err, outcome.ErrStopped) {
 			return
 		}
-		s.awaitStatus(ctx, s.ElectionTimeout, func(now *runner.Status) bool { return !now.Leads() })
+		s.awaitStatus(ctx, retryInterval, func(now *runner.Status) bool { return !now.Leads() })
 
-		s.awaitStatus(ctx, timeout, func(now *runner.Status) bool {
-			electing := now.Term > before.Term && !now.Leads() && now.OtherLeader() == 0
+		term := now.Term
+		var err error
+		now, err = s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool {
+			electing := now.Term > term && !now.Leads() && now.OtherLeader() == 0
 			return !electing
 		})
+		if err != nil {
+			return
+		}
 	}
+}
+
+// hasSuccessor reports whether the membership has another voter whose process is not known to have exited.
+func (s *Service) hasSuccessor(m raft.Membership) bool {
+	voters, _ := m.Voters()
+	return slices.ContainsFunc(s.Transport.Peers(), func(p transport.PeerStatus) bool {
+		return slices.Contains(voters, p.ID) && (p.Connected || !p.Contact.Stopped)
+	})
 }

@@ -48,6 +48,7 @@ var reasons = [...]string{
 	raft.RefusedLagging:       "the learner to be promoted has not caught up",
 	raft.RefusedInvalid:       "the change is empty, contradicts itself, or would leave no voter",
 	raft.RefusedNoSpace:       "too little disk space is left",
+	raft.RefusedNoQuorum:      "the active voters would not be a quorum after the change",
 }
 
 // Outcome is the answer to a proposal. If Err is nil, Result is the result of the command; otherwise Err is an
