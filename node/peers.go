@@ -80,6 +80,13 @@ func (m *Member) reports() membership.Reports {
 			m.endStreams()
 			m.runner.RejectRequests()
 		},
+		RemovalRecorded: func() {
+			// An etcd member exits when it is removed. The operator must see the member's report instead, and deletes
+			// the Pod itself.
+			if !m.cfg.Managed {
+				close(m.removed)
+			}
+		},
 		Fail: func(err error) {
 			m.cancel() // an isolated member has nothing to drain
 			m.fail(err)

@@ -215,12 +215,25 @@ func TestOnlyPortsOfEtcdByDefault(t *testing.T) {
 	}
 }
 
+// TestListPrintedByMemberAdd: etcdctl prints another member that has not started without a name.
+func TestListPrintedByMemberAdd(t *testing.T) {
+	const list = "--name=c --initial-cluster=a=http://[::1]:1,=http://[::1]:2,c=http://[::1]:3"
+
+	got := configure(list + " --initial-cluster-state=existing")
+	if got.err != nil || len(got.cfg.InitialCluster) != 2 || !got.cfg.JoinOnly {
+		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
+	}
+	if configure(list).err == nil {
+		t.Error("a new cluster accepts a member without a name")
+	}
+}
+
 // TestExistingMemberKeepsItsList: a member with data needs the list to find its peers, and to detect a second cluster.
 func TestExistingMemberKeepsItsList(t *testing.T) {
 	dir := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 
 	got := configure("--name=a --initial-cluster=a=http://[::1]:1 --initial-cluster-state=existing --data-dir=" + dir)
-	if got.err != nil || len(got.cfg.InitialCluster) != 1 {
+	if got.err != nil || len(got.cfg.InitialCluster) != 1 || got.cfg.JoinOnly {
 		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -336,7 +337,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	if err := errors.Join(o.applyURLs(&cfg), o.checkCertAuth(cmd)); err != nil {
 		return cfg, err
 	}
-	if err := cfg.SetInitialCluster(o.initialCluster); err != nil {
+	if err := cfg.SetInitialCluster(o.listedMembers()); err != nil {
 		return cfg, err
 	}
 	if o.cfg.DataDir == "" {
@@ -406,16 +407,19 @@ func (o *nodeOptions) applyInitialState(cfg *node.Config) error {
 	if o.initialState != "new" && o.initialState != "existing" {
 		return fmt.Errorf("--initial-cluster-state is %q: it must be new or existing", o.initialState)
 	}
-	if o.initialState == "new" || datadir.HasJoined(vfs.OS(), cfg.DataDir) {
-		return nil
+
+	cfg.JoinOnly = o.initialState == "existing" && !datadir.HasJoined(vfs.OS(), cfg.DataDir)
+	return nil
+}
+
+// listedMembers returns --initial-cluster. `etcdctl member add` prints the other unstarted members without a name, and
+// such an entry is of no use to a member that joins.
+func (o *nodeOptions) listedMembers() string {
+	entries := config.SplitList(o.initialCluster)
+	if o.initialState == "existing" {
+		entries = slices.DeleteFunc(entries, func(entry string) bool { return strings.HasPrefix(entry, "=") })
 	}
-
-	// The next start uses the list, so a mistake in it must be reported now.
-	withList := *cfg
-	withList.Default()
-
-	cfg.InitialCluster = nil
-	return withList.Validate()
+	return strings.Join(entries, ",")
 }
 
 // checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. As

@@ -63,6 +63,8 @@ type Config struct {
 	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper.
 	// Later it only helps to find peers. If it is empty, an empty member waits until it is added to a cluster.
 	InitialCluster membership.InitialCluster
+	// JoinOnly keeps the member out of a bootstrap: InitialCluster then only helps to find peers.
+	JoinOnly bool
 	// BootstrapDelay is membership.BootstrapConfig.Delay.
 	BootstrapDelay time.Duration
 	// Discover is a host:port whose name resolves to the addresses of all members (a headless Service). It is resolved

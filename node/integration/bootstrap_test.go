@@ -281,7 +281,7 @@ func testListDoesNotAddARemovedMember(t *testing.T) {
 	g.wipe("c")
 	g.start("abc")
 	g.AwaitReady("a", "b")
-	g.awaitWaiting("c", "member add c .* --learner")
+	g.awaitWaiting("c", "to add it, run the command.* member add c ")
 	if members := g.Member("a").Runner.Status().Membership.Members; len(members) != 2 {
 		t.Errorf("after a restart the members are %v", members)
 	}
@@ -331,7 +331,7 @@ func testTwoLostDisksNeedARecovery(t *testing.T) {
 
 	g.start("abc")
 	for _, name := range []string{"a", "b"} {
-		g.awaitWaiting(name, "member add "+name+" .* --learner")
+		g.awaitWaiting(name, "to add it, run the command.* member add "+name)
 		g.Join(pb.NewClusterClient(g.Dial("c")), name)
 	}
 	g.awaitComplete()

@@ -22,33 +22,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
-	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 )
-
-// TestAddBeforeStart: with etcd a member is added before it starts. Here that fails with an error that says what to do
-// instead.
-func TestAddBeforeStart(t *testing.T) {
-	t.Parallel()
-	cluster := nodetest.StartCluster(t, nil, "a")
-	members := pb.NewClusterClient(cluster.Dial("a"))
-	other := cluster.NewConfig("b")
-	other.InitialCluster = config.Alone(other.Name)
-	cluster.Start(other)
-
-	for address, want := range map[string]string{
-		"127.0.0.1:1":                  "start the new member first",
-		cluster.Config("b").ListenPeer: "belongs to another cluster",
-	} {
-		_, err := members.MemberAdd(nodetest.Context(t), &pb.MemberAddRequest{
-			PeerURLs:  []string{"http://" + address},
-			IsLearner: true,
-		})
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
-			t.Errorf("add %s: %v; want %q", address, err, want)
-		}
-	}
-}
 
 // TestWaitingIsExplained: a member without a cluster logs how to create or join one.
 func TestWaitingIsExplained(t *testing.T) { inVirtualTime(t, testWaitingIsExplained) }

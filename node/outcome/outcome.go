@@ -46,6 +46,8 @@ var (
 	// ErrLearnerNotReady: the learner has not caught up.
 	ErrLearnerNotReady = errors.New("learner has not caught up")
 	ErrBadPeerURL      = errors.New("peer URLs cannot be used")
+	// ErrTooManyLearners: too many members were added and have not started.
+	ErrTooManyLearners = errors.New("too many members have not started")
 	// ErrUnhealthy: the active voters would not be a quorum, another change is in flight, or the leader is new.
 	ErrUnhealthy = errors.New("the membership cannot be changed safely now")
 	// ErrLastVoter: the change would leave no voter.

@@ -135,7 +135,7 @@ func (w *world) syncRandom() {
 	}
 }
 
-// request requests a membership change, a transfer, or nothing.
+// request requests a membership change, a transfer, or the confirmation of claims.
 func (w *world) request(n *node) {
 	switch w.rng.IntN(5) {
 	case 0, 1:
@@ -146,6 +146,8 @@ func (w *world) request(n *node) {
 		}
 		w.nextRef++
 		w.input(n, func(core *Core) { core.Transfer(w.nextRef, 0) })
+	default:
+		w.pollClaims(n)
 	}
 }
 
@@ -279,7 +281,9 @@ func (w *world) randomChange() {
 		dice := w.rng.IntN(6)
 		switch {
 		case !ok && dice == 0 && w.nodes[id].core.BasicStatus().Last == 0:
-			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id)})
+			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id), Unclaimed: id%2 == 0})
+		case m.Unclaimed, m.Claimant != 0 && dice == 5: // the leader must refuse a second claim
+			c.Claims = append(c.Claims, Claim{ID: id, Claimant: 100*id + MemberID(dice)})
 		case ok && m.Suffrage == SuffrageLearner && dice < 4:
 			c.Promote = append(c.Promote, id)
 		case ok && m.Suffrage == SuffrageVoter && dice == 0 && len(in.Members) > 3:
@@ -288,6 +292,15 @@ func (w *world) randomChange() {
 	}
 
 	w.change(n, c)
+}
+
+// pollClaims asks a member about each claim that it knows, on behalf of the claimant.
+func (w *world) pollClaims(n *node) {
+	for _, x := range n.core.Membership().Members {
+		if n.core.Answer(x.Claimant, Question{Report: ReportClaimed}).Verdict == VerdictYes {
+			w.rules.ConfirmedClaim(n.id, x.ID, x.Claimant)
+		}
+	}
 }
 
 // checkConverged checks that there is one leader, and that all its members hold and have applied the same log.

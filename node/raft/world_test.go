@@ -50,6 +50,7 @@ type Rules interface {
 	Synced(id MemberID, hard HardState, last Position, lost []Index)
 	Applied(MemberID, Position)
 	Installed(MemberID, LogStart)
+	ConfirmedClaim(by, id, claimant MemberID)
 	ReadBegan() int
 	ReadGranted(id MemberID, read int, index Index)
 	Reached() map[string]int

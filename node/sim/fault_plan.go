@@ -170,7 +170,7 @@ func (w *World) recur(mean int64, inject func(*World)) {
 }
 
 func (w *World) restartOne() {
-	if down := w.selectHosts(func(h *host) bool { return !h.up() && !h.diskFault.dataLost }); len(down) > 0 {
+	if down := w.selectHosts((*host).canRestart); len(down) > 0 {
 		pick(w, down).restart()
 	}
 }

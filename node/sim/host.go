@@ -89,6 +89,13 @@ func (w *World) add() *host { return w.addNamed(fmt.Sprint("m", len(w.hosts)+1))
 
 // addNamed starts a host with an empty disk.
 func (w *World) addNamed(name string) *host {
+	h := w.newHost(name)
+	h.start()
+	return h
+}
+
+// newHost creates a host with an empty disk and the next ID.
+func (w *World) newHost(name string) *host {
 	h := &host{
 		w:           w,
 		id:          raft.MemberID(len(w.hosts) + 1),
@@ -98,7 +105,6 @@ func (w *World) addNamed(name string) *host {
 		peerHistory: map[raft.MemberID]transport.PeerRecord{},
 	}
 	w.hosts = append(w.hosts, h)
-	h.start()
 	return h
 }
 
@@ -326,11 +332,15 @@ func (h *host) crash() {
 	}
 }
 
-// restart starts the process if it is down and its data is not lost.
+// restart starts the process if it is down and has its data.
 func (h *host) restart() {
-	if !h.up() && !h.diskFault.dataLost {
+	if h.canRestart() {
 		h.start()
 	}
+}
+
+func (h *host) canRestart() bool {
+	return !h.up() && !h.diskFault.dataLost && h.diskFault.kind != notStarted
 }
 
 // powerOff leaves on the disk what survives a power loss. If only the process was killed, everything survives.

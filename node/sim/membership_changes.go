@@ -33,7 +33,7 @@ func (w *World) changeMembership() {
 	mayAdd := len(s.Membership.Members) < maxMembers && len(w.hosts) < maxHostsOfChanges
 	switch {
 	case len(change.Promote) == 0 && mayAdd && w.rng.IntN(2) == 0:
-		change.AddLearners = []raft.Member{w.add().member()}
+		change.AddLearners = []raft.Member{w.newMember()}
 		name = "membership change: add"
 	case len(incoming) > 3:
 		change.Remove = []raft.MemberID{pick(w, incoming)}
@@ -46,6 +46,14 @@ func (w *World) changeMembership() {
 	}
 
 	w.change(l, incoming, change, name)
+}
+
+// newMember returns a member to be added, which starts either now or later.
+func (w *World) newMember() raft.Member {
+	if w.rng.IntN(2) == 0 {
+		return w.addUnstarted()
+	}
+	return w.add().member()
 }
 
 // change requests a membership change from the leader, unless too few voters are healthy when the leader handles it.

@@ -236,7 +236,7 @@ func (w *World) heal() {
 		if h.diskFault.damaged && !h.diskFault.dataLost && !h.up() {
 			h.start() // this start must fail
 		}
-		if !h.diskFault.dataLost {
+		if !h.diskFault.dataLost && h.diskFault.kind != notStarted {
 			h.diskFault = diskFault{}
 		}
 

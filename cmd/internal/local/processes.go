@@ -98,9 +98,10 @@ func (g *group) noteExit(process *launch.Process, consequence string) string {
 		m.state = page.ProcessStopped
 		m.exit, _ = process.State()
 		g.store(m)
-		g.record(fmt.Sprintf("The process of %s ended (%s).", m.Name, m.exit), true)
+		g.record(fmt.Sprintf("The process of %s ended (%s).", m.Name, m.exit), !process.Succeeded())
 
-		if process.Killed() { // its log cannot say why
+		// A removed member exits without an error, and the log of a killed member cannot say why.
+		if process.Succeeded() || process.Killed() {
 			return fmt.Sprintf("member %s ended (%s)%s\n", m.Name, m.exit, consequence)
 		}
 		return fmt.Sprintf("member %s ended (%s)%s; the end of its log:\n%s",

@@ -174,6 +174,10 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 // rowOf returns the row of a member from rows by URL. base is where it was expected.
 func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	m := Member{Name: e.Name, ID: e.ID, Silence: "its address is not known: add it to --endpoints"}
+	if e.Name == "" { // a member that was added before its start has only its peer address
+		m.Name = e.PeerAddress
+	}
+
 	for _, asked := range c.Members {
 		switch {
 		case asked.Report != nil && asked.Report.MemberID == e.ID:

@@ -324,7 +324,12 @@ func (c *Cluster) passIfAllAnswer(topic, message string) {
 // problemOf returns the most important problem of a member; empty if it has none.
 func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	r := m.Report
+	isStandalone := c.Recorded == nil
 	switch {
+	case isStandalone && m.Role == RoleLearner && obstacleTo(leader, m.ID) != "":
+		return fmt.Sprintf("it was added, but the leader cannot connect to it (%s). Start it and check its log, "+
+			"correct its peer URL with `etcdctl member update %s --peer-urls=URL`, "+
+			"or run `etcdctl member remove %[2]s`", obstacleTo(leader, m.ID), m.ID)
 	case m.Silence != "" && leader != nil && leader.KeepsUp(m.ID):
 		return m.Silence + "; it has recently answered the leader"
 	case m.Silence != "":

@@ -105,6 +105,11 @@ func TestAssess(t *testing.T) {
 		{"c: the leader cannot connect to it (DNS)", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
 		}},
+		{"c: it was added, but the leader cannot connect to it (DNS)", ExitWarning, func(c *Cluster, l *admin.Status) {
+			c.Members[2] = Member{Name: "c", ID: "c", Silence: "no answer"}
+			l.Membership.Members[2].Suffrage = admin.SuffrageLearner
+			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
+		}},
 		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}

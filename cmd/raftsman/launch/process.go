@@ -149,6 +149,12 @@ func (p *Process) State() (state string, done bool) {
 	}
 }
 
+// Succeeded waits for the end of the process, and reports whether it has exited without an error.
+func (p *Process) Succeeded() bool {
+	<-p.ended
+	return p.state.Success()
+}
+
 // Killed waits for the end of the process, and reports whether SIGKILL has ended it.
 func (p *Process) Killed() bool {
 	<-p.ended

@@ -26,7 +26,7 @@ func (l *Limited) RemoveMember(ctx context.Context, client pb.ClusterClient, i i
 	return os.RemoveAll(l.Members[i].Dir)
 }
 
-// AddLearner starts an empty member in the place of the removed member i, and adds it as a learner. began is the start
+// AddLearner adds a learner in the place of the removed member i, and starts it without data. began is the start
 // of its process. AddLearner repeats a rejected request until ctx ends, and then returns the last error.
 func (l *Limited) AddLearner(
 	ctx context.Context,
@@ -40,18 +40,8 @@ func (l *Limited) AddLearner(
 		return err
 	}
 
-	// etcd starts a member that was added, and Raftsman adds a member that runs.
-	if l.Name == "etcd" {
-		if err := (Wait{}).Until(ctx, add); err != nil {
-			return 0, began, err
-		}
-		return id, time.Now(), l.StartMember(i, "--initial-cluster-state=existing")
-	}
-
-	began = time.Now()
-	if err := l.StartMember(i); err != nil {
+	if err := (Wait{}).Until(ctx, add); err != nil {
 		return 0, began, err
 	}
-	err = Wait{}.Until(ctx, add)
-	return id, began, err
+	return id, time.Now(), l.StartMember(i, "--initial-cluster-state=existing")
 }

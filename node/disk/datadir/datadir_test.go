@@ -456,3 +456,20 @@ func TestErrorsNameTheCause(t *testing.T) {
 		t.Errorf("%v does not match the sentinels that the status for the operator depends on", name)
 	}
 }
+
+// A process that still runs with the previous ID must not join, and a member that has joined must keep its ID.
+func TestTakeID(t *testing.T) {
+	disk := vfstest.NewMem()
+	d := open(t, disk, "a")
+	if err := d.TakeID(7); err != nil || d.Join(9) == nil {
+		t.Fatalf("the member joins without a restart, or cannot take the ID: %v", err)
+	}
+
+	d = open(t, disk.Crash(rand.New(rand.NewPCG(1, 1))), "a")
+	if err := d.Join(9); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.TakeID(8); !errors.Is(err, ErrForeign) || d.Identity().Member != 7 {
+		t.Errorf("after joining, the member has the ID %v: %v", d.Identity().Member, err)
+	}
+}

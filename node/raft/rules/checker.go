@@ -16,6 +16,7 @@ func New(first raft.Membership, fail func(error)) *Checker {
 		contents:    map[raft.Position]uint32{},
 		memberships: []membership{membershipOf(root, first)},
 		committed:   root,
+		owners:      map[raft.MemberID]raft.MemberID{},
 		report:      report{fail: fail, reached: map[string]int{}, recent: map[raft.MemberID]*recent{}},
 	}
 }

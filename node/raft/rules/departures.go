@@ -12,7 +12,7 @@ import (
 
 // Departures is the number of departures that a search can reach. The last row of the table needs a forged message, and
 // has tests of its own.
-const Departures = 28
+const Departures = 29
 
 // Departure returns the name under which Checker.Reached counts a departure.
 func Departure(row int) string { return fmt.Sprintf("departure %02d of divergence.md", row) }

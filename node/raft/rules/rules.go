@@ -42,6 +42,9 @@ type Checker struct {
 	memberships []membership             // each membership entry, in the order of their creation
 	committed   raft.Position            // the newest entry that any leader has committed
 
+	// owners holds, for each member that was added before its start, the directory whose claim was confirmed.
+	owners map[raft.MemberID]raft.MemberID
+
 	// Reads are numbered in the order in which they begin.
 	reads          []raft.Index // for each read, the highest committed index when it began
 	confirmedReads int          // this many reads have been confirmed by a quorum, see confirmReads
@@ -62,6 +65,7 @@ type term struct {
 type membership struct {
 	at                   raft.Position
 	oldVoters, newVoters []raft.MemberID
+	members              []raft.Member
 }
 
 // member is what is known about one member.
@@ -532,6 +536,7 @@ func (c *Checker) checkMembershipChange(m *member, before state, next membership
 	// Adding a learner or changing an address leaves the voters as they are.
 	c.require(m, "voters change only through a joint membership (§4.3, departure 4)",
 		slices.Equal(next.oldVoters, previous.newVoters) && !(previous.isJoint() && next.isJoint()))
+	c.checkClaims(m, previous, next)
 	c.memberships = append(c.memberships, next)
 }
 
@@ -550,6 +555,40 @@ func (ms membership) isQuorum(meets func(raft.MemberID) bool) bool {
 		}
 	}
 	return true
+}
+
+// Claiming an ID. All rules above assume that a member has one disk. A member that is added before its start gets its
+// disk later: an empty data directory, the claimant, takes its ID once members confirm the claim.
+
+// checkClaims checks the members that a leader keeps from one membership to the next.
+func (c *Checker) checkClaims(m *member, previous, next membership) {
+	for _, now := range next.members {
+		i := slices.IndexFunc(previous.members, func(x raft.Member) bool { return x.ID == now.ID })
+		if i < 0 || previous.members[i].Unclaimed {
+			continue
+		}
+
+		sameClaimant := now.Claimant == 0 || now.Claimant == previous.members[i].Claimant
+		c.require(m, "a member that has a data directory is never offered to another one (departure 29)",
+			!now.Unclaimed && sameClaimant)
+	}
+}
+
+// ConfirmedClaim reports that a member has told a claimant that it may take an ID.
+func (c *Checker) ConfirmedClaim(by, id, claimant raft.MemberID) {
+	m := c.member(by)
+	c.note(29, true)
+
+	isClaim := func(x raft.Member) bool { return x.ID == id && x.Claimant == claimant }
+	committed := slices.ContainsFunc(c.memberships, func(ms membership) bool {
+		return c.isCommitted(ms.at) && slices.ContainsFunc(ms.members, isClaim)
+	})
+	c.require(m, "a member confirms only a committed claim (departure 29)", committed)
+
+	// This should follow from the two rules before.
+	c.require(m, "a member ID belongs to at most one data directory (departure 29)",
+		c.owners[id] == 0 || c.owners[id] == claimant)
+	c.owners[id] = claimant
 }
 
 // Reading. A leader may have been deposed without noticing. So it sends a numbered round of heartbeats, and if a quorum
@@ -625,7 +664,7 @@ func (c *Checker) membershipIn(log raft.Position) membership {
 }
 
 func membershipOf(at raft.Position, m raft.Membership) membership {
-	ms := membership{at: at}
+	ms := membership{at: at, members: m.Members}
 	for _, x := range m.Members {
 		if x.Suffrage == raft.SuffrageVoter || x.Suffrage == raft.SuffrageOutgoing {
 			ms.oldVoters = append(ms.oldVoters, x.ID)

@@ -14,11 +14,12 @@ import (
 func (s *testService) reports() (Reports, *atomic.Int64) {
 	var rejections atomic.Int64
 	return Reports{
-		Service:       s.Service,
-		Boot:          1,
-		RejectClients: func() { rejections.Add(1) },
-		Fail:          func(err error) { s.t.Errorf("the member stops: %v", err) },
-		StorageFailed: s.StorageFailed,
+		Service:         s.Service,
+		Boot:            1,
+		RejectClients:   func() { rejections.Add(1) },
+		Fail:            func(err error) { s.t.Errorf("the member stops: %v", err) },
+		StorageFailed:   s.StorageFailed,
+		RemovalRecorded: func() {},
 	}, &rejections
 }
 

@@ -48,6 +48,13 @@ func (l *Local) Join(cluster raft.ClusterID) error {
 	return nil
 }
 
+// takeID is datadir.Dir.TakeID.
+func (l *Local) takeID(id raft.MemberID) error {
+	l.joining.Lock()
+	defer l.joining.Unlock()
+	return l.dir.TakeID(id)
+}
+
 // awaitCluster returns once the member belongs to a cluster. Errors: the context's.
 func (l *Local) awaitCluster(ctx context.Context) error {
 	return l.joined.Until(ctx, func() bool { return l.Cluster() != 0 })

@@ -83,10 +83,8 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	}
 	if b.joinOnly() {
 		return newObstacle("this member has no cluster yet: to create one, start its members with --initial-cluster "+
-			"and --initial-cluster-state=new; to join an existing one, run the command with its endpoints, and then "+
-			"the second one",
-			"command", "etcdctl "+b.addArguments(self, self.PeerAddress)+" --learner",
-			"then", "etcdctl member promote "+self.ID.String())
+			"and --initial-cluster-state=new; to join an existing one, run the command with its endpoints",
+			"command", "etcdctl "+b.addArguments(self, self.PeerAddress))
 	}
 
 	var problems []string
@@ -183,18 +181,26 @@ func (b *Bootstrapper) awaitMembers(problems []string, seen survey) *obstacle {
 // explainCluster says how this member, whose log is empty, gets into the cluster of another member.
 func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	cluster := newest.Cluster.String()
-	_, isMember := newest.membership.Find(b.service.Self.ID)
+	self := b.service.Self
+	isAdded := slices.ContainsFunc(newest.membership.Members, func(x raft.Member) bool {
+		leadsHere := x.PeerAddress == self.PeerAddress || seen.answers[x.PeerAddress].Member == self.ID
+		mayClaim := x.Unclaimed && leadsHere && b.service.Local.Cluster() == 0
+		return x.ID == self.ID || mayClaim
+	})
 
 	switch {
 	case len(newest.membership.Members) == 0:
 		return b.explainLostFounder(seen)
 	case !newest.HasLeader:
 		return b.explainNoLeader(newest, seen)
-	case isMember:
-		return newObstacle("this member was added to the cluster, and waits for its leader to connect",
-			"cluster", cluster)
+	case isAdded:
+		return newObstacle("this member was added to the cluster, and waits for its leader to connect: "+
+			"check --listen-peer-urls, the certificates and the firewall", "cluster", cluster)
 	case !newest.Open:
 		return newObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
+	case b.service.Local.Cluster() != 0:
+		return newObstacle("this member was removed before it received any data: "+
+			"stop it, empty its data directory, and add it again", "cluster", cluster)
 	}
 	return b.explainJoining(newest, seen)
 }
@@ -228,7 +234,7 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	for _, x := range newest.membership.Members {
 		_, addressAnswers := seen.answers[x.PeerAddress]
 		switch {
-		case seen.answered(x.ID):
+		case seen.answered(x.ID) || x.Unclaimed:
 		case addressAnswers: // with another ID
 			votes[x.ID] = false
 			lost = append(lost, x.Name)
@@ -276,22 +282,28 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	i := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
 		return x.Name == self.Name && !seen.answered(x.ID)
 	})
+	unclaimed := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool { return x.Unclaimed })
+	if i < 0 && unclaimed >= 0 {
+		x := newest.membership.Members[unclaimed]
+		return newObstacle("this member is empty, and the cluster expects a new member at another peer URL: "+
+			"if that URL is a mistake, correct it with the command; otherwise add this member too",
+			"cluster", newest.Cluster.String(),
+			"expected", b.service.PeerURL(x.PeerAddress),
+			"command", etcdctl+b.updateArguments(x.ID),
+			"otherwise", etcdctl+b.addArguments(self, self.PeerAddress))
+	}
 	if i < 0 {
-		return newObstacle("this member is empty, and its peers belong to a cluster: "+
-			"to add it, run the command, and the second one once it has caught up",
+		return newObstacle("this member is empty, and its peers belong to a cluster: to add it, run the command",
 			"cluster", newest.Cluster.String(),
 			"member", self.ID.String(),
-			"command", etcdctl+b.addArguments(self, self.PeerAddress)+" --learner",
-			"then", etcdctl+"member promote "+self.ID.String())
+			"command", etcdctl+b.addArguments(self, self.PeerAddress))
 	}
 
 	// A member is replaced at its address. The membership may have another name for this one, or an earlier address.
 	old := newest.membership.Members[i]
 	command := etcdctl + b.addArguments(self, old.PeerAddress)
 	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
-		command = fmt.Sprintf("%smember update %v --peer-urls=%s && %s",
-			etcdctl, old.ID, shellWord(b.service.PeerURL(self.PeerAddress)),
-			etcdctl+b.addArguments(self, self.PeerAddress))
+		command = etcdctl + b.updateArguments(old.ID) + " && " + etcdctl + b.addArguments(self, self.PeerAddress)
 	}
 	return newObstacle("this member is empty, and the cluster has a member of its name: "+
 		"if the data of that predecessor is lost, run the command, with your certificates or --user, to replace it",
@@ -304,6 +316,12 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 // addArguments returns the arguments with which etcdctl adds a member at an address.
 func (b *Bootstrapper) addArguments(x raft.Member, address string) string {
 	return fmt.Sprintf("member add %s --peer-urls=%s", shellWord(x.Name), shellWord(b.service.PeerURL(address)))
+}
+
+// updateArguments returns the arguments with which etcdctl moves a member to this member's address.
+func (b *Bootstrapper) updateArguments(id raft.MemberID) string {
+	s := b.service
+	return fmt.Sprintf("member update %v --peer-urls=%s", id, shellWord(s.PeerURL(s.Self.PeerAddress)))
 }
 
 // shellWord quotes a text for a shell, if it needs that. Parts of the commands come from peers.

@@ -20,6 +20,8 @@ type Reports struct {
 	RejectClients func()
 	// Fail stops an isolated member, and StorageFailed one whose disk has failed.
 	Fail, StorageFailed func(error)
+	// RemovalRecorded is called once the removal of this member is on its disk.
+	RemovalRecorded func()
 }
 
 // RolledBack handles a peer's report of a newer state of this member. Once a quorum confirms it, the member stops, and
@@ -77,18 +79,20 @@ func (r Reports) isolated(report raft.Report, problem error) {
 }
 
 // Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used
-// again. Its clients must move to other members at once: the process may run much longer.
+// again. Its clients must move to other members at once: under an operator, the process may run much longer.
 func (r Reports) Removed() {
 	r.Service.PendingReports.Add(PendingReport{
 		Question: raft.Question{Report: raft.ReportRemoved},
 		Confirmed: func() {
 			r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(),
-				"next", "restart the process: it archives its data and gets a new member ID")
+				"next", "at its next start, it moves its data aside and waits to be added as a new member")
 			r.RejectClients()
 			if err := r.Service.Local.MarkRemoved(); err != nil {
 				r.StorageFailed(err)
+				return
 			}
 			runner.Peers{Runner: r.Service.Runner}.ConfirmRemoval()
+			r.RemovalRecorded()
 		},
 	})
 }

@@ -32,6 +32,9 @@ func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 	for _, x := range now.Members {
 		supported, ok := connected[x.ID]
 		switch {
+		case x.Unclaimed:
+			return fmt.Errorf("%w to %v: member %v was added but has not started: start it or remove it",
+				ErrCannotFinalize, to, x.ID)
 		case !ok || !s.answers(ctx, x.ID):
 			return fmt.Errorf("%w to %v: member %s (%v) is not connected: start it, update its URL or remove it",
 				ErrCannotFinalize, to, x.Name, x.ID)

@@ -98,6 +98,7 @@ func (t *Transport) serve(c net.Conn) error {
 	case kindQuestion:
 		return answerQuestion(t.ctx, c, in.Member, t.cfg.Handler)
 	case kindDescription:
+		t.redial(in.Address)
 		return t.describe(c)
 	case kindSnapshot:
 		return t.receiveSnapshot(c, in)

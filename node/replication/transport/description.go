@@ -53,6 +53,19 @@ func (t *Transport) describe(c net.Conn) error {
 	return err
 }
 
+// redial ends the backoff of the peers at an address, because an empty member has started there. That member opens no
+// connection for messages, which would have the same effect.
+func (t *Transport) redial(address string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	for _, p := range t.mu.peers {
+		if slices.Contains(p.hints, address) {
+			p.endBackoff()
+		}
+	}
+}
+
 // Callers returns the addresses of members of a cluster that have tried to send messages to another member at this
 // member's address, while this member had no cluster. That other member may be its predecessor on a lost disk. The
 // callers have named these addresses themselves.

@@ -92,9 +92,12 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 // dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from
 // discovery, then the address that the peer sent itself. It also records the addresses of other members that answer.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
+	last, hints, claimed := t.addresses(id)
 	tried := map[string]bool{}
 	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
 	obstacle := ObstacleNone
+	var occupant Occupant
+
 	try := func(addresses []string) (net.Conn, hello, bool) {
 		for _, address := range addresses {
 			if address == "" || tried[address] || ctx.Err() != nil {
@@ -116,17 +119,19 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 			if !isOther {
 				obstacle = max(obstacle, obstacleOf(err))
 			}
+			if isOther && slices.Contains(hints, address) {
+				occupant = Occupant{Identity: answer.Identity, DialedAt: address}
+			}
 		}
 		return nil, hello{}, false
 	}
 
-	last, hints, claimed := t.addresses(id)
 	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
 		return c, answer, nil
 	}
 
 	// A failure at a discovered address may belong to any member, so it says nothing about this peer.
-	peerObstacle := obstacle
+	peerObstacle := max(obstacle, occupant.obstacle())
 	if t.cfg.Discover != nil {
 		discovered, err := t.cfg.Discover(ctx)
 		if err != nil {
@@ -139,13 +144,13 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 	}
 
 	if claimed == "" || tried[claimed] {
-		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle}
+		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle, occupant}
 	}
 
 	// This is not a known address, so what the peer says there is neither recorded nor acted on.
 	c, answer, err := t.open(ctx, kind, claimed, id)
 	if err != nil {
-		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle}
+		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle, occupant}
 	}
 	answer.unknownAddress = claimed
 	return c, answer, nil

@@ -131,6 +131,7 @@
 //
 //	report                    before that                                  with a quorum
 //	added to a cluster        the dialer is refused                        joins
+//	claim committed           nothing                                      takes the ID that it has claimed
 //	removed                   nothing                                      gives up its ID
 //	volume rolled back        isolated if one known address agrees         marks the volume, stops
 //	copy of another process   isolated if one known address agrees         stops
@@ -138,7 +139,7 @@
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //	store is replaceable      keeps its damaged or outdated store          deletes the store to make room
 //
-// For the first two and the last, the quorum is counted in the membership in the answers. There are two exceptions. A
+// For the first three and the last, the quorum is counted in the membership in the answers. There are two exceptions. A
 // member without a cluster that reaches no member of any cluster at a known address believes its dialer. An only voter
 // that reaches none is isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
 //

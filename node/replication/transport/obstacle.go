@@ -20,6 +20,8 @@ const (
 	ObstacleUnknownName // DNS works; in Kubernetes a Pod that does not run has no record
 	ObstacleDNS
 	ObstacleHandshake
+	ObstacleOtherMember // see Occupant
+	ObstacleEmptyMember
 )
 
 // String returns the obstacle for people; empty for ObstacleNone.
@@ -30,6 +32,8 @@ func (o Obstacle) String() string {
 		ObstacleUnknownName: "name not found in DNS: not running, or a wrong name",
 		ObstacleDNS:         "DNS lookups fail",
 		ObstacleHandshake:   "the TLS or peer handshake fails: see the log",
+		ObstacleOtherMember: "a member with other data answers at its address",
+		ObstacleEmptyMember: "an empty member with another ID answers at its address",
 	}[o]
 }
 
@@ -52,10 +56,27 @@ func obstacleOf(err error) Obstacle {
 	return ObstacleHandshake
 }
 
+// Occupant is another member that answers at the address which a peer has in the membership. The zero value means none.
+type Occupant struct {
+	Identity
+	DialedAt string
+}
+
+func (o Occupant) obstacle() Obstacle {
+	switch {
+	case o.Member == 0:
+		return ObstacleNone
+	case o.Cluster == 0:
+		return ObstacleEmptyMember
+	}
+	return ObstacleOtherMember
+}
+
 // dialError says that a peer has answered at none of its addresses.
 type dialError struct {
 	error
 	obstacle Obstacle
+	occupant Occupant
 }
 
 func (e dialError) Unwrap() error { return e.error }

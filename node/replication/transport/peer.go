@@ -50,6 +50,7 @@ type peer struct {
 		failure      string    // why the last dial or connection has failed
 		incompatible bool      // with a VersionError
 		obstacle     Obstacle  // of the last dial
+		occupant     Occupant  // of the last dial
 		answer       hello     // to the last successful dial
 		queues       [lanes]queue
 		lossReported bool // Handler.Unreachable was called for the current outage
@@ -101,6 +102,7 @@ func (p *peer) status() PeerStatus {
 		s.Failure = p.mu.failure
 		s.Incompatible = p.mu.incompatible
 		s.Obstacle = p.mu.obstacle
+		s.Occupant = p.mu.occupant
 	}
 	return s
 }
@@ -112,6 +114,7 @@ func (p *peer) recordFailure(err error) {
 
 	dial, _ := errors.AsType[dialError](err)
 	p.mu.obstacle = dial.obstacle
+	p.mu.occupant = dial.occupant
 
 	cause, incompatible := errors.AsType[VersionError](err)
 	if incompatible {

@@ -40,6 +40,18 @@ func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membersh
 	return p.run(ctx)
 }
 
+// ConfirmClaim reports whether a quorum of a cluster confirms that this member, which has no cluster yet, may take an
+// ID (see raft.Claim). If it knows no address of any member, it begins with the members that have dialed it.
+func (t *Transport) ConfirmClaim(ctx context.Context, cluster raft.ClusterID, id raft.MemberID) bool {
+	p := poll{t: t, cluster: cluster, question: raft.Question{Report: raft.ReportClaimed}, claimed: id}
+	result := p.run(ctx)
+	if result.alone {
+		p.callers = t.Callers()
+		result = p.run(ctx)
+	}
+	return result.Confirmed
+}
+
 // pollForDialer polls because of a report on an accepted connection. Only one such poll runs at a time, so that dialers
 // cannot use up the file descriptors. ok is false if another one runs: a real member dials again.
 func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (result PollResult, ok bool) {
@@ -66,6 +78,10 @@ type poll struct {
 	question raft.Question
 	own      raft.Membership
 
+	// These are only for ConfirmClaim.
+	claimed raft.MemberID
+	callers []string
+
 	asked   map[string]bool // addresses
 	replies chan reply
 }
@@ -84,6 +100,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 	p.asked = map[string]bool{}
 	p.replies = make(chan reply, maxPolled)
 	result.alone = p.askKnown(ctx) == nil
+	p.ask(ctx, p.callers...)
 
 	// Verdicts are counted by member, because one member may answer at several addresses.
 	yes := map[raft.MemberID]bool{}
@@ -118,7 +135,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 // whose store is outdated, may not have the current membership. It uses the one in the reply, and asks those members,
 // too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
-	mayBeOutdated := []raft.Report{raft.ReportAdded, raft.ReportRemoved, raft.ReportStoreReplaceable}
+	mayBeOutdated := []raft.Report{raft.ReportAdded, raft.ReportClaimed, raft.ReportRemoved, raft.ReportStoreReplaceable}
 	if !slices.Contains(mayBeOutdated, p.question.Report) {
 		return p.own
 	}
@@ -198,6 +215,11 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 		return r
 	}
 	r.Answer, _ = readAnswer(c)
+
+	// This directory may have claimed another member, which was removed since. A member that lags still confirms that.
+	if p.claimed != 0 && r.Membership.ClaimedBy(p.t.cfg.Self().Member) != p.claimed {
+		r.Verdict = raft.VerdictNo
+	}
 	return r
 }
 

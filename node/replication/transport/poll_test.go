@@ -78,6 +78,34 @@ func TestPoll(t *testing.T) {
 	}
 }
 
+// TestClaimNeedsAQuorum: the empty member 9 has claimed member 4, and asks the voters 1 and 2 of three.
+func TestClaimNeedsAQuorum(t *testing.T) {
+	answer := func(verdict raft.Verdict, claimed raft.MemberID) *raft.Answer {
+		m := votersOf(1, 2, 3)
+		m.Members = append(m.Members, raft.Member{ID: claimed, Suffrage: raft.SuffrageLearner, Claimant: 9})
+		return &raft.Answer{Verdict: verdict, Membership: m}
+	}
+
+	for name, c := range map[string]struct {
+		second *raft.Answer
+		want   bool
+	}{
+		"both agree":              {answer(raft.VerdictYes, 4), true},
+		"only one agrees":         {answer(raft.VerdictNo, 4), false},
+		"one confirms another ID": {answer(raft.VerdictYes, 5), false},
+	} {
+		claimant := start(t, Identity{Member: 9, Boot: 1}, nil)
+		for i, a := range []*raft.Answer{answer(raft.VerdictYes, 4), c.second} {
+			x := start(t, Identity{Member: raft.MemberID(1 + i), Cluster: 7, Boot: 1}, nil)
+			x.answer.Store(a)
+			claimant.know(x.self().Member, x.address)
+		}
+		if got := claimant.ConfirmClaim(t.Context(), 7, 4); got != c.want {
+			t.Errorf("%s: confirmed is %t", name, got)
+		}
+	}
+}
+
 // TestTermJump: a far term closes the connection, unless a member at a known address has reached it.
 func TestTermJump(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})

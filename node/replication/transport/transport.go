@@ -132,6 +132,8 @@ type PeerStatus struct {
 	Incompatible bool
 	// Obstacle is the kind of Failure, if a dial has failed.
 	Obstacle Obstacle
+	// Occupant is the member that the last dial has found instead of the peer.
+	Occupant Occupant
 	Contact  Contact
 }
 

@@ -91,6 +91,7 @@ var translations = []translation{
 	{outcome.ErrBadPeerURL, rpctypes.ErrGRPCMemberBadURLs},
 	{outcome.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
 	{outcome.ErrLearnerNotReady, rpctypes.ErrGRPCLearnerNotReady},
+	{outcome.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{outcome.ErrUnhealthy, rpctypes.ErrGRPCUnhealthy},
 	{outcome.ErrLastVoter, rpctypes.ErrGRPCMemberNotEnoughStarted},
 	{outcome.ErrBadTransferTarget, rpctypes.ErrGRPCBadLeaderTransferee},

@@ -91,7 +91,7 @@ func (l *faultLog) updatePeers(o observation, v *Verdict) {
 		l.updatePeer(x, p, v)
 		connected[x.ID] = p.Downtime < l.limit
 		if !connected[x.ID] {
-			unreachable = append(unreachable, x.Name)
+			unreachable = append(unreachable, o.status.Name(x.ID))
 		}
 	}
 
@@ -117,6 +117,9 @@ func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict)
 	servesItself := v.Unhealthy == nil && v.expected < clearlyHealthy
 	waitsAlone := servesItself && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
 	switch {
+	case x.Unclaimed && p.Downtime >= l.limit:
+		fault.Report(l.log, "an added member has not started", "member", x.ID.String(), "error", p.Failure,
+			"next", "start it with an empty data directory, correct its peer URL, or remove it")
 	case p.Downtime >= l.limit:
 		fault.Report(l.log, "cannot connect to a member", "peer", x.Name, "error", p.Failure)
 	case p.Contact.Recent && waitsAlone:

@@ -1,0 +1,226 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
+)
+
+// growingCluster is a cluster to which a test adds members in etcd's order: first the request, then the start.
+type growingCluster struct {
+	*nodetest.Cluster
+	t *testing.T
+}
+
+func (c growingCluster) client() pb.ClusterClient { return pb.NewClusterClient(c.Dial(c.Leader())) }
+
+func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
+	c.t.Helper()
+	added, err := c.client().MemberAdd(nodetest.Context(c.t), &pb.MemberAddRequest{
+		PeerURLs:  []string{"http://" + address},
+		IsLearner: asLearner,
+	})
+	nodetest.NoError(c.t, err)
+
+	if added.Member.IsLearner != asLearner {
+		c.t.Errorf("the new member is %v", added.Member)
+	}
+	return raft.MemberID(added.Member.ID)
+}
+
+// takeID runs an empty member until it has taken the ID under which it was added.
+func (c growingCluster) takeID(cfg node.Config) {
+	c.t.Helper()
+	if err := nodetest.AwaitFailure(c.t, c.Start(cfg)); !errors.Is(err, membership.ErrNewID) {
+		c.t.Fatalf("%s stops with %v", cfg.Name, err)
+	}
+	c.Stop(cfg.Name)
+}
+
+// awaitListedVoter waits until the member list shows a started voter, and checks that it really votes.
+func (c growingCluster) awaitListedVoter(id raft.MemberID) {
+	c.t.Helper()
+	client := c.client()
+	isStarted := func(x *pb.Member) bool { return x.ID == uint64(id) && x.Name != "" && !x.IsLearner }
+	nodetest.Eventually(c.t, "a started voter", func() error {
+		list, err := client.MemberList(nodetest.Context(c.t), &pb.MemberListRequest{})
+		if err == nil && !slices.ContainsFunc(list.Members, isStarted) {
+			return fmt.Errorf("the members are %v", list.Members)
+		}
+		return err
+	})
+
+	if got := c.Member(c.Leader()).Runner.Status().Suffrage(id); got != raft.SuffrageVoter {
+		c.t.Errorf("the member is listed as a voter, but it is %v", got)
+	}
+}
+
+// awaitObstacle waits until the leader's status says why it cannot connect to a member.
+func (c growingCluster) awaitObstacle(id raft.MemberID, want string) {
+	c.t.Helper()
+	nodetest.Eventually(c.t, "the cause "+want, func() error {
+		status := c.Status(c.Leader())
+		if p, _ := status.ProgressOf(id.String()); !strings.Contains(p.Obstacle, want) {
+			return fmt.Errorf("the cause is %q", p.Obstacle)
+		}
+		return nil
+	})
+}
+
+// The whole life of a process under node.Run: it takes its ID, becomes a voter under another leader than the one that
+// added it, and exits when it is removed.
+func TestVoterAddedBeforeItsStart(t *testing.T) { inVirtualTime(t, testVoterAddedBeforeItsStart) }
+
+func testVoterAddedBeforeItsStart(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, nil, "a", "b", "c"), t}
+	cfg := c.NewConfig("d")
+	cfg.JoinOnly = true
+	cfg.InitialCluster = membership.InitialCluster{
+		{Name: "b", Address: c.Config("b").ListenPeer},
+		{Name: "d", Address: cfg.ListenPeer},
+	}
+
+	id := c.add(cfg.ListenPeer, false)
+	c.Crash("a")
+
+	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Timeout)
+	defer cancel()
+	exited := make(chan error, 1)
+	go func() { exited <- node.Run(ctx, cfg) }()
+
+	c.awaitListedVoter(id)
+	c.CheckWrites("three of four")
+
+	_, err := removeMember(t, c.Cluster, id)
+	nodetest.NoError(t, errors.Join(err, <-exited, ctx.Err()))
+}
+
+func TestLearnerAddedBeforeItsStart(t *testing.T) { inVirtualTime(t, testLearnerAddedBeforeItsStart) }
+
+func testLearnerAddedBeforeItsStart(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
+	cfg := c.NewConfig("b")
+	id := c.add(cfg.ListenPeer, true)
+
+	promotion := &pb.MemberPromoteRequest{ID: uint64(id)}
+	nodetest.Expect(t, rpctypes.ErrGRPCLearnerNotReady)(c.client().MemberPromote(t.Context(), promotion))
+
+	c.takeID(cfg)
+	c.Restart("b")
+
+	// A learner answers only after the time in which a voter would have been promoted.
+	status, err := pb.NewMaintenanceClient(c.Dial("b")).Status(nodetest.Context(t), &pb.StatusRequest{})
+	if err != nil || !status.IsLearner || status.Header.MemberId != uint64(id) {
+		t.Fatalf("the status of member %d is %v, %v", uint64(id), status, err)
+	}
+
+	_, err = c.client().MemberPromote(t.Context(), promotion)
+	nodetest.NoError(t, err)
+	c.awaitListedVoter(id)
+}
+
+// On etcd, a cluster of one has no quorum after this request.
+func TestMistypedPeerURLCanBeCorrected(t *testing.T) {
+	inVirtualTime(t, testMistypedPeerURLCanBeCorrected)
+}
+
+func testMistypedPeerURLCanBeCorrected(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
+	id := c.add(c.NewAddress(), false)
+	c.awaitObstacle(id, "connection refused")
+	c.CheckWrites("mistyped")
+
+	cfg := c.NewConfig("b")
+	update := &pb.MemberUpdateRequest{ID: uint64(id), PeerURLs: []string{"http://" + cfg.ListenPeer}}
+	_, err := c.client().MemberUpdate(t.Context(), update)
+	nodetest.NoError(t, err)
+
+	c.takeID(cfg)
+	c.Restart("b")
+	c.awaitListedVoter(id)
+}
+
+func TestSilentAddressDelaysNoOtherMember(t *testing.T) {
+	inVirtualTime(t, testSilentAddressDelaysNoOtherMember)
+}
+
+func testSilentAddressDelaysNoOtherMember(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
+	silent := c.Start(c.NewConfig("silent"))
+	c.Network.SetLink("a", "silent", memnet.Link{Cut: true})
+	c.awaitObstacle(c.add(silent.PeerAddress(), false), "no answer")
+
+	for _, name := range []string{"b", "c"} {
+		m := c.Start(c.NewConfig(name))
+		began := time.Now()
+		c.awaitListedVoter(c.add(m.PeerAddress(), false))
+		if took := time.Since(began); took > m.Config.ElectionTimeout {
+			t.Errorf("the promotion of %s took %v", name, took)
+		}
+	}
+}
+
+// The cluster cannot know whether the lost directory has used the ID, so the next directory must not get it.
+func TestClaimantThatLosesItsDiskIsReplaced(t *testing.T) {
+	inVirtualTime(t, testClaimantThatLosesItsDiskIsReplaced)
+}
+
+func testClaimantThatLosesItsDiskIsReplaced(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
+	cfg := c.NewConfig("b")
+	lost := c.add(cfg.ListenPeer, false)
+	c.takeID(cfg)
+
+	nodetest.NoError(t, os.RemoveAll(cfg.DataDir))
+	c.awaitObstacle(lost, "connection refused")
+	c.Start(cfg)
+	c.awaitObstacle(lost, "an empty member with another ID")
+
+	id := c.add(cfg.ListenPeer, false)
+	c.awaitListedVoter(id)
+	if all := c.Member("a").Membership.Members(); id == lost || len(all.Members) != 2 {
+		t.Errorf("after the loss of %v the members are %v", lost, all)
+	}
+}
+
+// Tools may add a member again while the process of the removed member still answers at its address.
+func TestRemovedIDIsNotAddedAgain(t *testing.T) { inVirtualTime(t, testRemovedIDIsNotAddedAgain) }
+
+func testRemovedIDIsNotAddedAgain(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, nil, "a", "b"), t}
+	removed := c.Member("b").Identity.Member
+	_, err := removeMember(t, c.Cluster, removed)
+	nodetest.NoError(t, err)
+
+	id := c.add(c.Config("b").ListenPeer, true)
+	if id == removed {
+		t.Fatalf("the ID %v is used again", id)
+	}
+	c.awaitObstacle(id, "a member with other data")
+
+	nodetest.Eventually(t, "the report of the removal", func() error {
+		if state := c.Status("b").State; state != admin.StateRemoved {
+			return fmt.Errorf("the state is %s", state)
+		}
+		return nil
+	})
+	c.Stop("b")
+	c.takeID(c.Config("b"))
+	c.Restart("b")
+	c.AwaitEqual()
+}

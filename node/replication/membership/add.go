@@ -1,0 +1,201 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/transport"
+)
+
+// Every new member is a learner at first, so a member that never starts cannot cost the quorum. If the client has asked
+// for a voter, the membership records that (raft.Member.AutoPromote), and any later leader completes the request.
+//
+// A member that has lost its disk returns under its name and at its address, with a new ID. Adding it as a voter
+// replaces its predecessor, so that the number of voters never changes and no voter lacks the data:
+//
+//	voters a b c                      b is lost, and b' runs at its address
+//	voters a b c     learner b'       Add
+//	voters a b' c                     promoteLearners, once b' has caught up: one joint change
+//
+// Nothing else leads to two members with one address.
+
+const (
+	// promotionWait is how long Add waits for the promotion of a running member. etcdctl gives up after 5 s.
+	promotionWait = 3 * time.Second
+	// maxUnclaimed bounds the members that were added but have not started, because every member keeps dialing them. It
+	// allows a cluster of one to grow to nine at once.
+	maxUnclaimed = 8
+)
+
+// Add adds a member as a learner, and returns it. If asVoter is set, the leader promotes it once it has caught up.
+//
+// If an empty member answers at one of the peer URLs, it is added under the ID that it has. Otherwise Add generates an
+// ID, which the first empty member that starts at the first URL claims (see claim.go).
+//
+// Errors besides those in client.go: outcome.ErrBadPeerURL, *outcome.JoinError, outcome.ErrPeerURLExists,
+// outcome.ErrMemberExists, outcome.ErrTooManyLearners.
+func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raft.Member, raft.Membership, error) {
+	const instead = "edit spec.replicas of the RaftCluster; a member that has lost its data is replaced automatically"
+	if err := s.checkMayChange(instead); err != nil {
+		return raft.Member{}, raft.Membership{}, err
+	}
+
+	x, err := s.findNewMember(ctx, peerURLs)
+	if err != nil {
+		return raft.Member{}, raft.Membership{}, err
+	}
+	x.AutoPromote = asVoter
+
+	all, err := s.changeAndWait(ctx, func(m raft.Membership) (raft.Change, error) {
+		return addition(m, x), checkAddition(m, x)
+	})
+	if err != nil {
+		return raft.Member{}, raft.Membership{}, err
+	}
+
+	if asVoter && !x.Unclaimed {
+		s.awaitStatus(ctx, promotionWait, func(now *runner.Status) bool {
+			return now.ConfigSettled() && now.Suffrage(x.ID) != raft.SuffrageLearner
+		})
+		all = s.Members()
+	}
+
+	added, ok := all.Find(x.ID)
+	if !ok {
+		return raft.Member{}, raft.Membership{}, outcome.ErrMemberNotFound // it was removed meanwhile
+	}
+	return added, all, nil
+}
+
+// findNewMember returns the empty member that answers at one of the URLs, or else an unclaimed member with a new ID.
+func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Member, error) {
+	addresses, err := peerAddresses(peerURLs)
+	if err != nil {
+		return raft.Member{}, err
+	}
+
+	// The machine may not exist yet, so the wait is short. An empty member that answers too late claims the new ID
+	// instead. Only a replacement depends on the answer.
+	timeout := min(s.ElectionTimeout, time.Second)
+	if checkAddressFree(s.Members(), addresses[0], 0) != nil {
+		timeout = promotionWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	for _, address := range addresses {
+		peer, err := s.Transport.RequestIdentity(ctx, address)
+		if cause, ok := errors.AsType[transport.VersionError](err); ok {
+			return raft.Member{}, &outcome.JoinError{Problem: cause.Error()}
+		}
+
+		// A process with data, such as a member that was just removed, may still be replaced by an empty one.
+		if err == nil && peer.Cluster == 0 {
+			return newMember(peer, address), nil
+		}
+	}
+
+	return raft.Member{
+		ID:          raft.MemberID(datadir.RandomID()),
+		PeerAddress: addresses[0],
+		Unclaimed:   true,
+	}, nil
+}
+
+// newMember returns the entry in the membership for the peer that answers at an address.
+func newMember(peer transport.Identity, address string) raft.Member {
+	return raft.Member{
+		ID:          peer.Member,
+		Name:        peer.Name,
+		PeerAddress: address,
+		ClientURLs:  transportURLs(peer.ClientURLs),
+	}
+}
+
+// checkAddition returns why a client cannot add a member to a membership, or nil.
+func checkAddition(m raft.Membership, x raft.Member) error {
+	replaced := predecessors(m, x)
+	votes := func(old raft.Member) bool { return old.Suffrage != raft.SuffrageLearner }
+	switch {
+	case slices.ContainsFunc(replaced, votes) && !x.AutoPromote:
+		return &outcome.JoinError{Problem: fmt.Sprintf(
+			"the cluster has an earlier member %s at %s: to replace it, add the new one without --learner",
+			x.Name, x.PeerAddress)}
+	case len(replaced) > 0:
+		return nil
+	case x.Unclaimed && countUnclaimed(m) >= maxUnclaimed:
+		return outcome.ErrTooManyLearners
+	}
+	return checkAddressFree(m, x.PeerAddress, 0)
+}
+
+func countUnclaimed(m raft.Membership) (n int) {
+	for _, x := range m.Members {
+		if x.Unclaimed {
+			n++
+		}
+	}
+	return n
+}
+
+// promoteLearners promotes a learner that was added as a voter, and removes its predecessor. This member leads. The
+// core refuses the change until the learner has caught up, and the next call repeats it.
+func (s *Service) promoteLearners(ctx context.Context, now *runner.Status) {
+	for _, x := range now.Membership.Members {
+		if x.Suffrage != raft.SuffrageLearner || !x.AutoPromote {
+			continue
+		}
+
+		change := promotion(now.Membership, x.ID)
+		change.ExpectedConfig = now.Config
+		if _, err := s.Change(ctx, change); err == nil {
+			s.Logger.Info("promoting a new member that has caught up", "peer", x.Name, "member", x.ID.String())
+			return
+		}
+	}
+}
+
+// promotion returns the change that promotes a learner and removes its predecessors.
+func promotion(m raft.Membership, id raft.MemberID) raft.Change {
+	change := raft.Change{Promote: []raft.MemberID{id}}
+	x, _ := m.Find(id) // the core rejects an unknown member
+	for _, old := range predecessors(m, x) {
+		change.Remove = append(change.Remove, old.ID)
+	}
+	return change
+}
+
+// predecessors returns the other members with the name and the address of a member.
+func predecessors(m raft.Membership, x raft.Member) (all []raft.Member) {
+	if x.Unclaimed {
+		return nil // it has no name yet
+	}
+
+	for _, old := range m.Members {
+		isOther := old.ID != x.ID && old.Claimant != x.ID
+		if isOther && old.Name == x.Name && old.PeerAddress == x.PeerAddress {
+			all = append(all, old)
+		}
+	}
+	return all
+}
+
+// addition returns the change that adds members as learners. It removes their predecessors that have no vote.
+func addition(m raft.Membership, added ...raft.Member) raft.Change {
+	change := raft.Change{AddLearners: added}
+	for _, x := range added {
+		for _, old := range predecessors(m, x) {
+			if old.Suffrage == raft.SuffrageLearner {
+				change.Remove = append(change.Remove, old.ID)
+			}
+		}
+	}
+	return change
+}
