@@ -163,7 +163,6 @@ var etcdFlags = []struct {
 		"not supported: use /metrics and --enable-pprof",
 		ifOff,
 	},
-	{"version", "run `raftsman version`", never},
 }
 
 // etcdSwitches are the boolean flags among etcdFlags. The other flags take the next argument as their value.

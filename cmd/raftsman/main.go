@@ -21,17 +21,30 @@ import (
 )
 
 func main() {
-	root := newRootCommand()
-	args := os.Args[1:]
-	if cmd, _, err := root.Find(args); err == nil && cmd.Name() == "node" {
-		root.SetArgs(withTwoDashes(cmd.Flags(), args))
-	}
-
-	err := rejectStartAsEtcd(root, args)
+	root, err := commandFor(os.Args[0], os.Args[1:])
 	if err == nil {
 		err = root.Execute()
 	}
 	os.Exit(output.Finish(os.Stderr, "raftsman", err))
+}
+
+// commandFor returns the root command for a command line, ready to be executed.
+func commandFor(program string, args []string) (*cobra.Command, error) {
+	if isEtcd(program) {
+		root := newEtcdCommand(program)
+		if len(args) > 0 && strings.HasPrefix(args[0], "-") {
+			args = withTwoDashes(root.Flags(), args)
+		}
+		root.SetArgs(args)
+		return root, nil
+	}
+
+	root := newRootCommand()
+	if cmd, _, err := root.Find(args); err == nil && cmd.Name() == "node" {
+		args = withTwoDashes(cmd.Flags(), args)
+	}
+	root.SetArgs(args)
+	return root, rejectStartAsEtcd(root, args)
 }
 
 // rejectStartAsEtcd returns an error for the settings of a member without a command, as in a unit of systemd in which
@@ -51,13 +64,17 @@ func rejectStartAsEtcd(root *cobra.Command, args []string) error {
 }
 
 func newRootCommand() *cobra.Command {
-	root := &cobra.Command{
-		Use:           "raftsman",
-		Short:         "A replicated key-value store with the etcd v3 API",
-		Version:       release.Version,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-	}
+	return withSubcommands(&cobra.Command{
+		Use:     "raftsman",
+		Short:   "A replicated key-value store with the etcd v3 API",
+		Version: release.Version,
+	})
+}
+
+// withSubcommands completes a root command.
+func withSubcommands(root *cobra.Command) *cobra.Command {
+	root.SilenceUsage = true
+	root.SilenceErrors = true
 
 	help.AddCommands(root, "Server",
 		newNodeCommand(),

@@ -14,6 +14,10 @@ import (
 
 // TestMain keeps the settings of an etcd on this machine from the members that the tests run.
 func TestMain(m *testing.M) {
+	if isEtcd(os.Args[0]) { // see etcdProcess
+		main()
+	}
+
 	for _, name := range variablesWith(etcdPrefix) {
 		_ = os.Unsetenv(name)
 	}

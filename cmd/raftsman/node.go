@@ -54,8 +54,17 @@ type nodeOptions struct {
 
 // newNodeCommand is `raftsman node`: it runs one member.
 func newNodeCommand() *cobra.Command {
-	o := nodeOptions{cfg: node.Config{Program: os.Args[0], Version: release.Version}}
-	return o.command()
+	cmd := newNodeOptions(os.Args[0]).command()
+	addEtcdFlag(cmd.Flags(), "version", "run `raftsman version`", never)
+	return cmd
+}
+
+func newNodeOptions(program string) *nodeOptions {
+	return &nodeOptions{cfg: node.Config{
+		Program: program,
+		Version: release.Version,
+		AsEtcd:  isEtcd(program),
+	}}
 }
 
 // command returns the command whose flags set o.

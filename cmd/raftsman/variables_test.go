@@ -22,7 +22,10 @@ type startup struct {
 }
 
 // configure parses and validates settings. Words such as NAME=value are variables, and the others are arguments.
-func configure(settings string) (s startup) {
+func configure(settings string) startup { return configureAs("raftsman", settings) }
+
+// configureAs is configure for a program with the given name.
+func configureAs(program, settings string) (s startup) {
 	var args []string
 	for word := range strings.FieldsSeq(settings) {
 		if name, value, ok := strings.Cut(word, "="); ok && name == strings.ToUpper(name) {
@@ -33,7 +36,7 @@ func configure(settings string) (s startup) {
 		}
 	}
 
-	var o nodeOptions
+	o := newNodeOptions(program)
 	cmd := o.command()
 	if err := cmd.ParseFlags(withTwoDashes(cmd.Flags(), args)); err != nil {
 		return startup{err: newRootCommand().FlagErrorFunc()(cmd, err)}
@@ -72,10 +75,6 @@ func TestVariableEqualsFlag(t *testing.T) {
 	values := []string{"true", "false", "5000", "2s", "existing", "http://[::1]:1", "default=http://[::1]:1"}
 
 	for _, name := range names {
-		if name == "version" { // see TestIgnoredSettings
-			continue
-		}
-
 		for _, value := range values {
 			variable := etcdVariableOf(name)
 			f := flags.Lookup(name)

@@ -59,6 +59,9 @@ type Config struct {
 	MetricsOnlyTLS bool
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
+	// AsEtcd is set if the program was invoked as etcd, by a tool that knows only etcd's flags. An http:// URL then
+	// needs no Insecure, and a new cluster starts sooner.
+	AsEtcd bool
 
 	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper.
 	// Later it only helps to find peers. If it is empty, an empty member waits until it is added to a cluster.

@@ -33,9 +33,9 @@ func Alone(name string) membership.InitialCluster {
 // AdvertisePeer. An empty text stands for a cluster of one, unless Managed or Discover is set. All other settings must
 // be complete. The error says how to correct the flag.
 func (c *Config) SetInitialCluster(text string) error {
-	c.BootstrapDelay = dialDelay
 	entries := SplitList(text)
 	if len(entries) == 0 {
+		c.BootstrapDelay = c.bootstrapDelay()
 		return c.defaultInitialCluster()
 	}
 
@@ -56,10 +56,23 @@ func (c *Config) SetInitialCluster(text string) error {
 	}
 
 	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, c.InitialCluster.Address(c.Name))
-	if len(c.InitialCluster) == 1 && isBeyondLoopback(c.AdvertisePeer) {
-		c.BootstrapDelay = remoteDialDelay
-	}
+	c.BootstrapDelay = c.bootstrapDelay()
 	return nil
+}
+
+// bootstrapDelay is shorter under etcd's name, because etcd does not wait at all, and the tools that start it have
+// their own timeouts. On loopback, these are test frameworks that start a cluster for each test.
+func (c *Config) bootstrapDelay() time.Duration {
+	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
+	isRemote := address != "" && isBeyondLoopback(address)
+
+	switch {
+	case c.AsEtcd && !isRemote:
+		return 0
+	case !c.AsEtcd && isRemote && len(c.InitialCluster) == 1:
+		return remoteDialDelay
+	}
+	return dialDelay
 }
 
 // defaultInitialCluster makes a member a cluster of one only if no other machine can be its peer. Otherwise three

@@ -22,7 +22,7 @@ func (c *Config) TLS() certs.Options {
 		CipherSuites:   c.CipherSuites,
 		MinVersion:     c.TLSMinVersion,
 		ClientCRL:      c.ClientCRL,
-		PlainMetrics:   !c.MetricsOnlyTLS && (c.Insecure || !c.listensBeyondLoopback(certs.Metrics)),
+		PlainMetrics:   !c.MetricsOnlyTLS && (c.allowsPlainText() || !c.listensBeyondLoopback(certs.Metrics)),
 	}
 }
 
@@ -36,8 +36,12 @@ func (c *Config) ExposedPorts() (exposed []certs.Port) {
 	return exposed
 }
 
+// allowsPlainText reports whether a port may serve plain text beyond loopback. No port listens there by default, so the
+// user has written an http:// URL for it.
+func (c *Config) allowsPlainText() bool { return c.Insecure || c.AsEtcd }
+
 func (c *Config) validatePlainText() error {
-	if exposed := c.ExposedPorts(); len(exposed) > 0 && !c.Insecure {
+	if exposed := c.ExposedPorts(); len(exposed) > 0 && !c.allowsPlainText() {
 		return fmt.Errorf("%s is not limited to loopback, and the port has no certificate: "+
 			"create certificates with `%s certs` and pass --tls-dir, or allow plain text with --insecure",
 			exposed[0].ListenFlag(), c.Program)

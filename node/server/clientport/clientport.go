@@ -123,6 +123,7 @@ type Port struct {
 	closeLeader func() // closes the connection for requests that are forwarded to the leader
 
 	httpKeepAlives chan bool // holds the latest value for switchHTTPKeepAlives
+	announce       sync.Once // logs that the member is ready
 
 	accepting     context.Context // ends when the port begins to drain
 	stopAccepting context.CancelFunc

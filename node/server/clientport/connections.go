@@ -56,6 +56,11 @@ func (p *Port) enter(state gate.State) {
 		_ = server.Serve(listener) // it ends with the listener, and leaves its connections open
 		server.GracefulStop()
 	})
+
+	if state == gate.Serving {
+		// This is etcd's message. Test frameworks wait for its exact text.
+		p.announce.Do(func() { p.cfg.Log.Info("ready to serve client requests") })
+	}
 }
 
 // switchHTTPKeepAlives is HTTP's form of GOAWAY. New connections are always accepted, because probes use them. It has

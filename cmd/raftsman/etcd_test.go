@@ -1,0 +1,125 @@
+package main
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+
+	"raftsman.dev/cmd/internal/release"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/etcdapi"
+)
+
+const readyLine = "ready to serve client requests"
+
+// etcdProcess returns a command that runs this test binary under etcd's name, which makes TestMain call main.
+func etcdProcess(t *testing.T, args string) *exec.Cmd {
+	self, err := os.Executable()
+	nodetest.NoError(t, err)
+
+	cmd := exec.CommandContext(nodetest.Context(t), self, strings.Fields(args)...)
+	cmd.Args[0] = "/usr/local/bin/etcd"
+	return cmd
+}
+
+// runningEtcd is a member in a process of its own.
+type runningEtcd struct {
+	lines *bufio.Scanner
+	log   strings.Builder // the lines that were read
+	kill  func()
+}
+
+func startEtcd(t *testing.T, args string) *runningEtcd {
+	cmd := etcdProcess(t, args)
+	log, err := cmd.StderrPipe()
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, cmd.Start())
+
+	kill := sync.OnceFunc(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	t.Cleanup(kill)
+	return &runningEtcd{lines: bufio.NewScanner(log), kill: kill}
+}
+
+// await reads the log up to a line that contains text.
+func (e *runningEtcd) await(t *testing.T, text string) {
+	t.Helper()
+	for e.lines.Scan() {
+		fmt.Fprintln(&e.log, e.lines.Text())
+		if strings.Contains(e.lines.Text(), text) {
+			return
+		}
+	}
+	t.Fatalf("the log ends without %q:\n%s", text, &e.log)
+}
+
+func TestCommandLinesUnderEtcdsName(t *testing.T) {
+	t.Chdir(t.TempDir())
+	nodetest.NoError(t, os.MkdirAll("old.etcd/member/wal", 0o700))
+
+	for _, test := range []struct {
+		args  string
+		says  string
+		fails bool
+	}{
+		{"--version", "etcd Version: " + etcdapi.Version + "\nGit SHA: ", false},
+		{"-version", "\nRaftsman Version: " + release.Version + "\n", false},
+		{"-help", "--initial-cluster-state", false},
+		{"new-cluster --help", "etcd new-cluster", false},
+		{"gateway start --endpoints=a:1", "etcd's own binary", true},
+		{"grpc-proxy start", "etcd's own binary", true},
+		{"-force-new-cluster", "new-cluster` once", true},
+		{"-name old", "snapshot import", true},
+	} {
+		out, err := etcdProcess(t, test.args).CombinedOutput()
+		if (err != nil) != test.fails || !strings.Contains(string(out), test.says) {
+			t.Errorf("etcd %s: %v; want %q in:\n%s", test.args, err, test.says, out)
+		}
+	}
+}
+
+// TestReadyLine: two members share a host. They log the line at every start, but only once they have a quorum.
+func TestReadyLine(t *testing.T) {
+	t.Chdir(t.TempDir())
+	peers := map[string]string{"a": nodetest.FreePort(t), "b": nodetest.FreePort(t)}
+	start := func(name string) *runningEtcd {
+		return startEtcd(t, fmt.Sprintf(`-name %s -election-timeout 200 -heartbeat-interval 20
+			-listen-client-urls http://127.0.0.1:0 -listen-peer-urls http://127.0.0.1:%s
+			-initial-cluster a=http://127.0.0.1:%s,b=http://127.0.0.1:%s`, name, peers[name], peers["a"], peers["b"]))
+	}
+
+	for _, whileAlone := range []string{"waiting for", `"pre-candidate"`} {
+		a := start("a")
+		a.await(t, whileAlone)
+		if strings.Contains(a.log.String(), readyLine) {
+			t.Fatalf("the member is ready without a quorum:\n%s", &a.log)
+		}
+
+		b := start("b")
+		a.await(t, readyLine)
+		b.await(t, readyLine)
+		a.kill()
+		b.kill()
+	}
+}
+
+func TestPlainTextUnderEtcdsName(t *testing.T) {
+	for _, settings := range []string{
+		"--listen-client-urls=http://192.0.2.1:2379",
+		"--listen-peer-urls=http://192.0.2.1:2380 --initial-cluster=default=http://192.0.2.1:2380",
+		"--listen-metrics-urls=http://0.0.0.0:2381 --cert-file=c --key-file=k",
+	} {
+		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "--insecure") {
+			t.Errorf("raftsman node %s: %v; want the advice to add --insecure", settings, err)
+		}
+		if err := configureAs("etcd", settings).err; err != nil {
+			t.Errorf("etcd %s: %v", settings, err)
+		}
+	}
+}
