@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 )
 
 // RequestTimeout is the time limit for a request that is not a stream.
@@ -154,9 +155,14 @@ type Snapshot struct {
 // checksumBytes is the size of the checksum at the end of a snapshot file.
 const checksumBytes = 32
 
+// MetadataLinearizable in a snapshot request makes a Raftsman member fail without a quorum, instead of sending a state
+// that may be outdated. etcd ignores it.
+const MetadataLinearizable = "raftsman-linearizable"
+
 // OpenSnapshot requests a snapshot, and waits for its first message. The stream ends with ctx. Errors come from
-// gRPC, for example if the user lacks the role root.
+// gRPC, for example if the user lacks the role root. From Raftsman, the snapshot is linearizable.
 func OpenSnapshot(ctx context.Context, c *clientv3.Client) (*Snapshot, error) {
+	ctx = metadata.AppendToOutgoingContext(ctx, MetadataLinearizable, "true")
 	stream, err := pb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
 		return nil, err

@@ -189,6 +189,7 @@ func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
 	services.LeaderLost = p.gate.LeaderLost
+	services.Log = cfg.Log
 	services.Audit = intercept.NewAudit(cfg.Log)
 	services.Audit.AllWrites = cfg.AuditWrites
 	p.observer = intercept.NewObserver(cfg.Log, cfg.Backend.work)

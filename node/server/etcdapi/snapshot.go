@@ -2,17 +2,24 @@ package etcdapi
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/logging"
+	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
@@ -25,6 +32,10 @@ const maxSortBytes = 64 << 20
 // one, a client in Go takes and clears a buffer of 1 MiB.
 const snapshotChunk = 31 << 10
 
+// snapshotQuorumTimeout is how long a snapshot waits for a quorum before it uses this member's own state. It outlasts
+// an election with the default timeouts, and is well below the 5 s that clients commonly allow for a command.
+const snapshotQuorumTimeout = 2 * time.Second
+
 // SnapshotMemory returns how many bytes a snapshot reserves, and how many of them it uses for
 // sorting. The others are for the copies of the value that is being written.
 func SnapshotMemory(c *admission.Controller) (reserved int64, sortBytes int) {
@@ -32,9 +43,8 @@ func SnapshotMemory(c *admission.Controller) (reserved int64, sortBytes int) {
 	return reserved, int(reserved / 2)
 }
 
-// Snapshot streams the state in etcd's file format (package etcdfile). Unlike in etcd, the state is linearizable, and
-// every message has a header with its revision. The last message is the checksum; a stream without it ends with an
-// error.
+// Snapshot streams the state in etcd's file format (package etcdfile). Unlike in etcd, every message has a header with
+// its revision. The last message is the checksum; a stream without it ends with an error.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
 	account := grpclimit.Account(ctx)
@@ -44,7 +54,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	}
 	defer account.Release(reserved)
 
-	if err := s.services.awaitReadable(ctx, false); err != nil {
+	if err := s.awaitSnapshotState(ctx); err != nil {
 		return err
 	}
 
@@ -72,6 +82,33 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	}
 
 	return stream.send(sum)
+}
+
+// awaitSnapshotState returns once this member's state may be sent as a snapshot.
+//
+// Backups and migrations require a linearizable state. All other clients get one if possible. However, etcd's recovery
+// procedures save a snapshot from whichever member has survived, so these clients are also served without a quorum.
+func (s *maintenanceServer) awaitSnapshotState(ctx context.Context) error {
+	if len(metadata.ValueFromIncomingContext(ctx, etcdclient.MetadataLinearizable)) > 0 {
+		return s.services.awaitReadable(ctx, false)
+	}
+
+	waiting, cancel := context.WithTimeout(ctx, snapshotQuorumTimeout)
+	defer cancel()
+	unconfirmed := s.services.CatchUp(waiting)
+
+	if err := cmp.Or(ctx.Err(), s.services.awaitReadable(ctx, true)); err != nil {
+		return err
+	}
+
+	isLearner := errors.Is(s.services.Serving(), outcome.ErrLearner)
+	if unconfirmed != nil || isLearner {
+		logging.Warn(s.services.Log, "sending a snapshot of this member's own state, which may lack the latest writes",
+			"revision", int64(s.services.Header().Revision),
+			"learner", isLearner,
+			"confirmedByQuorum", unconfirmed == nil)
+	}
+	return nil
 }
 
 // snapshotStream sends a file in messages of at most snapshotChunk bytes.

@@ -1,0 +1,135 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/go-logr/logr/funcr"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
+)
+
+// countSnapshotWarnings returns a change of a member's settings that counts its warnings about outdated snapshots.
+func countSnapshotWarnings(count *atomic.Int32) func(*node.Config) {
+	return func(cfg *node.Config) {
+		cfg.Log = funcr.New(func(_, line string) {
+			if strings.Contains(line, "sending a snapshot of this member's own state") {
+				count.Add(1)
+			}
+		}, funcr.Options{})
+	}
+}
+
+// requestSnapshot requests a snapshot as etcdctl does, and returns the error of its first message.
+func requestSnapshot(ctx context.Context, conn *grpc.ClientConn) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	stream, err := pb.NewMaintenanceClient(conn).Snapshot(ctx, &pb.SnapshotRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	return err
+}
+
+// requestBackup requests a snapshot as backups and migrations do.
+func requestBackup(t *testing.T, c *nodetest.Cluster, name string) error {
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints:   []string{c.Member(name).ClientAddress()},
+		DialOptions: []grpc.DialOption{c.Dialer()},
+	})
+	nodetest.NoError(t, err)
+	defer client.Close()
+
+	_, err = etcdclient.OpenSnapshot(nodetest.Context(t), client)
+	return err
+}
+
+func TestSnapshotSaveFromLearner(t *testing.T) {
+	nodetest.InVirtualTime(t, func(t *testing.T) {
+		var warnings atomic.Int32
+		c := nodetest.StartCluster(t, nil, "a")
+		cfg := c.NewConfig("b")
+		countSnapshotWarnings(&warnings)(&cfg)
+
+		add := &pb.MemberAddRequest{PeerURLs: []string{"http://" + c.Start(cfg).Config.AdvertisePeer}, IsLearner: true}
+		nodetest.Expect(t, nil)(pb.NewClusterClient(c.Dial("a")).MemberAdd(nodetest.Context(t), add))
+		nodetest.Eventually(t, "a read at the learner", func() error { return c.TryRead("b", nil) })
+		nodetest.Put(t, c.KV("a"), "k", "v")
+
+		file := saveSnapshot(t, pb.NewMaintenanceClient(c.Dial("b")))
+		if file.Contents.Revision != 2 || warnings.Load() != 1 {
+			t.Errorf("revision %d with %d warnings, want 2 with 1", file.Contents.Revision, warnings.Load())
+		}
+	})
+}
+
+func TestSnapshotSaveWithoutQuorum(t *testing.T) {
+	for name, loseQuorum := range map[string]func(*testing.T, *nodetest.Cluster){
+		"the others have just crashed": func(_ *testing.T, c *nodetest.Cluster) {
+			c.Crash("b")
+			c.Crash("c")
+		},
+		"the member has been cut off for long": cutOffForLong,
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.InVirtualTime(t, func(t *testing.T) {
+				var warnings atomic.Int32
+				c := nodetest.StartCluster(t, countSnapshotWarnings(&warnings), "a", "b", "c")
+				nodetest.Put(t, c.KV("a"), "k", "v")
+				saveSnapshot(t, pb.NewMaintenanceClient(c.Dial("a")))
+				nodetest.NoError(t, requestBackup(t, c, "a"))
+
+				loseQuorum(t, c)
+				file := saveSnapshot(t, pb.NewMaintenanceClient(c.Dial("a")))
+				if file.Contents.Revision != 2 || warnings.Load() != 1 {
+					t.Errorf("revision %d with %d warnings, want 2 with 1", file.Contents.Revision, warnings.Load())
+				}
+				if requestBackup(t, c, "a") == nil {
+					t.Error("a backup has received a state that no quorum has confirmed")
+				}
+			})
+		})
+	}
+}
+
+// cutOffForLong isolates the member a, and waits until it has sent its clients away and accepts connections again.
+func cutOffForLong(t *testing.T, c *nodetest.Cluster) {
+	setLinksOf(c, "a", memnet.Link{Cut: true})
+	nodetest.Eventually(t, "a member that is cut off", func() error {
+		if !c.Member("a").Readiness.Verdict().SendsClientsAway() {
+			return errors.New("it still keeps its clients")
+		}
+		return c.TryRead("a", nil)
+	})
+}
+
+func TestSnapshotSaveWithoutQuorumNeedsRoot(t *testing.T) {
+	nodetest.InVirtualTime(t, func(t *testing.T) {
+		c := nodetest.StartAuthCluster(t, nil, "a", "b")
+		c.Crash("b")
+
+		nodetest.NoError(t, requestSnapshot(c.Root, c.Dial("a")))
+		for caller, ctx := range map[string]context.Context{"a user": c.User, "an anonymous caller": t.Context()} {
+			if requestSnapshot(ctx, c.Dial("a")) == nil {
+				t.Errorf("%s has received a snapshot", caller)
+			}
+		}
+
+		// After a crash, the store may lack the entry that has enabled authentication.
+		c.Crash("a")
+		c.Restart("a")
+		if requestSnapshot(nodetest.Context(t), c.Dial("a")) == nil {
+			t.Error("an anonymous caller has received a snapshot after a restart")
+		}
+	})
+}
