@@ -44,6 +44,12 @@ func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
 		return limit, err
 	}
 
+	if limit.CgroupErr != nil {
+		slog.New(logr.ToSlogHandler(log)).Warn(
+			"cannot read the memory limit of the control group: if this process has a limit, set GOMEMLIMIT",
+			"error", limit.CgroupErr.Error())
+	}
+
 	limit.Apply()
 	log.Info("set the memory limit", "usable", limit.Memory, "from", limit.Source, "goLimit", limit.GoLimit)
 	return limit, nil

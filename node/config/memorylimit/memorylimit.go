@@ -30,23 +30,18 @@ type Limit struct {
 	Limited bool
 	// Source says where Memory comes from.
 	Source string
+	// CgroupErr says why the control group's limit is unknown. For example, `ip netns exec` hides its files.
+	CgroupErr error
 }
 
 // Measure reads the limits of the runtime, the control group and the machine. It changes nothing. A later change
-// of the control group's limit takes effect at the next start. It fails if a limit cannot be read.
-func Measure() (Limit, error) {
+// of the control group's limit takes effect at the next start. It fails if the machine's memory cannot be read.
+func Measure() (Limit, error) { return measure(memlimit.FromCgroup) }
+
+func measure(fromCgroup memlimit.Provider) (Limit, error) {
 	goLimit := debug.SetMemoryLimit(-1)
 	if goLimit < math.MaxInt64 {
 		return Limit{Memory: goLimit, GoLimit: goLimit, Limited: true, Source: "GOMEMLIMIT"}, nil
-	}
-
-	cgroup, err := memlimit.FromCgroup()
-	unlimited := errors.Is(err, memlimit.ErrNoLimit) ||
-		errors.Is(err, memlimit.ErrNoCgroup) ||
-		errors.Is(err, memlimit.ErrCgroupsNotSupported)
-	if err != nil && !unlimited {
-		return Limit{}, fmt.Errorf(
-			"read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
 	}
 
 	machine, err := memlimit.FromSystem()
@@ -55,7 +50,16 @@ func Measure() (Limit, error) {
 			"read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
 	}
 
-	return selectLimit(cgroup, machine), nil
+	cgroup, err := fromCgroup()
+	unlimited := errors.Is(err, memlimit.ErrNoLimit) ||
+		errors.Is(err, memlimit.ErrNoCgroup) ||
+		errors.Is(err, memlimit.ErrCgroupsNotSupported)
+
+	limit := selectLimit(cgroup, machine)
+	if !unlimited {
+		limit.CgroupErr = err
+	}
+	return limit, nil
 }
 
 // Apply sets Go's memory limit.

@@ -1,6 +1,9 @@
 package memorylimit
 
 import (
+	"errors"
+	"io/fs"
+	"math"
 	"runtime/debug"
 	"testing"
 )
@@ -45,5 +48,14 @@ func TestGOMEMLIMITComesFirst(t *testing.T) {
 	p, err := Measure()
 	if err != nil || p != (Limit{Memory: 100 << 20, GoLimit: 100 << 20, Limited: true, Source: "GOMEMLIMIT"}) {
 		t.Errorf("measured %+v, %v", p, err)
+	}
+}
+
+func TestHiddenControlGroup(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+
+	limit, err := measure(func() (uint64, error) { return 0, fs.ErrNotExist })
+	if err != nil || limit.Memory <= 0 || !errors.Is(limit.CgroupErr, fs.ErrNotExist) {
+		t.Errorf("measured %+v, %v; want a share of the machine, and the reason for a warning", limit, err)
 	}
 }
