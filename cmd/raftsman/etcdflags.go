@@ -11,7 +11,7 @@ import (
 
 // sharedFlags are the flags that both etcd and a member have. A member's other flags have no ETCD_* variable: for
 // example, ETCD_INSECURE can only be meant for another program, and must not open a port.
-const sharedFlags = `name data-dir enable-pprof log-level
+const sharedFlags = `name data-dir config-file enable-pprof log-level
 	listen-client-urls listen-peer-urls listen-metrics-urls advertise-client-urls initial-advertise-peer-urls
 	initial-cluster initial-cluster-state election-timeout heartbeat-interval snapshot-catchup-entries
 	auto-compaction-mode auto-compaction-retention watch-progress-notify-interval max-request-bytes max-txn-ops
@@ -35,7 +35,7 @@ var etcdFlags = []struct {
 }{
 	{"initial-cluster-token", "not needed: every new cluster gets a random ID", always},
 	{
-		`discovery discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints discovery-fallback
+		`discovery discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints
 		discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time
 		discovery-keepalive-timeout discovery-key discovery-password discovery-proxy discovery-request-timeout
 		discovery-srv discovery-srv-name discovery-token discovery-user`,
@@ -43,7 +43,6 @@ var etcdFlags = []struct {
 		never,
 	},
 	{"force-new-cluster", "stop the member, and run `raftsman new-cluster` once", ifOff},
-	{"config-file", "use flags or RAFTSMAN_* variables, for example in an EnvironmentFile of systemd", never},
 	{"pre-vote strict-reconfig-check", "not needed: it is always on", always},
 	{
 		`initial-election-tick-advance raft-read-timeout raft-write-timeout`,
@@ -95,10 +94,12 @@ var etcdFlags = []struct {
 	},
 	{"enable-v2 enable-v2v3", "not supported: only the v3 API is served", ifOff},
 	{"v2-deprecation", "not needed: only the v3 API is served", always},
+	{"proxy", "not supported: give clients the URLs of all members", ifOff},
 	{
-		`proxy proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout`,
-		"not supported: give clients the URLs of all members",
-		ifOff,
+		`proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout
+		discovery-fallback self-signed-cert-validity`,
+		"not needed: it only tunes a feature that is turned off",
+		always,
 	},
 	{"listen-client-http-urls", "add these URLs to --listen-client-urls, which serves both gRPC and HTTP", never},
 	{"enable-grpc-gateway", "the JSON gateway is always on, with the same authentication as gRPC", ifOn},
@@ -119,7 +120,7 @@ var etcdFlags = []struct {
 		never,
 	},
 	{
-		`auto-tls peer-auto-tls self-signed-cert-validity`,
+		`auto-tls peer-auto-tls`,
 		"create certificates with `raftsman certs`, and pass --tls-dir",
 		ifOff,
 	},

@@ -127,12 +127,6 @@ var usersOfEtcd = []struct {
 			--warning-apply-duration=200ms --grpc-keepalive-min-time=1s`,
 		want: "a in d founds 1, serves 192.0.2.1:2379, mTLS",
 	},
-	{
-		name:        "RKE2",
-		settings:    "--config-file=f",
-		corrections: []correction{{says: "use flags", remove: "--config-file=f", add: "--name=a --data-dir=d"}},
-		want:        "a in d founds 1, serves 127.0.0.1:2379",
-	},
 }
 
 // summarize describes a member: its name, its directory, the size of the cluster that it may found, and its clients.

@@ -38,6 +38,7 @@ const managedRetention = "1h"
 type nodeOptions struct {
 	cfg            node.Config
 	env            environment
+	configFile     string
 	initialCluster string
 	initialState   string
 	advertise      string
@@ -79,7 +80,10 @@ Without flags it is a cluster of one on loopback. For a larger cluster, give all
 An empty member beside an existing cluster waits, and logs the command that adds it.
 Under the operator (--managed) the operator does all of this.`,
 		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.env.explain(o.run(cmd)) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			err := o.run(cmd) // it may replace o.env
+			return o.env.explain(err)
+		},
 	}
 	cmd.Long += `
 
@@ -104,6 +108,8 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.Name, "name", "default",
 		"name of the member, unique in its cluster and the same at every start")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store (default NAME.raftsman)")
+	f.StringVar(&o.configFile, "config-file", "",
+		"etcd's YAML configuration file; as in etcd, all of etcd's other flags and variables are then ignored")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", process.LogLevelUsage)
 	f.BoolVar(&o.cfg.AuditWrites, "audit-writes", false,
@@ -329,7 +335,8 @@ func notifySystemd(log logr.Logger) {
 
 // parse returns the member's configuration, completed by the variables and by the flags that need parsing.
 func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
-	if err := errors.Join(o.env.apply(), rejectEtcdFlags(cmd, nil)); err != nil {
+	cmd, err := o.applySettings(cmd)
+	if err := errors.Join(err, rejectEtcdFlags(cmd, nil)); err != nil {
 		return node.Config{}, err
 	}
 

@@ -40,11 +40,14 @@ func flagOf(flags *pflag.FlagSet, variable string) *pflag.Flag {
 		return nil
 	case f.Name == "help" || f.Name == "version": // no settings; images record their version in ETCD_VERSION
 		return nil
-	case strings.HasPrefix(variable, etcdPrefix) && !f.Hidden && !hasWord(sharedFlags, f.Name):
+	case strings.HasPrefix(variable, etcdPrefix) && !isEtcdFlag(f):
 		return nil
 	}
 	return f
 }
+
+// isEtcdFlag reports whether etcd has a flag too.
+func isEtcdFlag(f *pflag.Flag) bool { return f.Hidden || hasWord(sharedFlags, f.Name) }
 
 // variablesWith returns the sorted names of the variables that have a prefix. An empty variable counts as unset.
 func variablesWith(prefix string) (names []string) {
@@ -58,11 +61,12 @@ func variablesWith(prefix string) (names []string) {
 	return names
 }
 
-// environment sets flags from variables, and remembers what became of each variable.
+// environment sets flags from variables and from the keys of a configuration file, and remembers what became of each.
 type environment struct {
 	flags   *pflag.FlagSet
-	setBy   map[string]string // the variable of each flag that the command line lacks
-	ignored map[string]string // the advice for each variable that sets no flag
+	file    string            // the path of the configuration file, if there is one
+	setBy   map[string]string // the variable or key of each flag that the command line lacks
+	ignored map[string]string // the advice for each setting that has no effect
 }
 
 func newEnvironment(flags *pflag.FlagSet) environment {
@@ -111,14 +115,19 @@ func (e environment) applyEtcd(name string) error {
 	case f == nil:
 		e.ignore(name, "it is no setting of etcd; Raftsman's own settings begin with "+variablePrefix)
 		return e.rejectScriptVariable(name)
+	case e.file != "":
+		e.overrideByFile(f, name)
+		return nil
 	case f.Changed:
 		return e.rejectConflict(f, name)
 	}
 	return e.set(f, name)
 }
 
-func (e environment) set(f *pflag.Flag, name string) error {
-	if err := e.flags.Set(f.Name, os.Getenv(name)); err != nil {
+func (e environment) set(f *pflag.Flag, name string) error { return e.setTo(f, name, os.Getenv(name)) }
+
+func (e environment) setTo(f *pflag.Flag, name, value string) error {
+	if err := e.flags.Set(f.Name, value); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 
@@ -161,7 +170,7 @@ func (e environment) rejectScriptVariable(name string) error {
 	case restores && !ifOff(os.Getenv(name)):
 		advice = "it restores nothing; run `raftsman snapshot import` before the first start"
 	case isInConfigFile || flagOf(e.flags, plain) != nil:
-		advice = "settings are not read from files; use flags or their variables"
+		advice = "only a start script would read it; use flags, their variables or --config-file"
 	default:
 		return nil
 	}

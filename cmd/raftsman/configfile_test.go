@@ -1,0 +1,109 @@
+package main
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/nodetest"
+)
+
+const fileWithTLS = `
+name: a
+data-dir: d
+wal-dir:
+initial-cluster: a=https://192.0.2.1:2380
+initial-cluster-state: ''
+listen-peer-urls: https://192.0.2.1:2380
+election-timeout: 5000
+max-request-bytes: 10485760
+auto-compaction-retention: 8
+experimental-watch-progress-notify-interval: 5000000000
+grpc-keepalive-timeout: 3s
+client-transport-security:
+  cert-file: c
+  key-file: k
+  Trusted-CA-File: ca
+  client-cert-auth: yes
+peer-transport-security:
+  cert-file: pc
+  key-file: pk
+  trusted-ca-file: pca
+  allowed-cn: [a, b]
+  allowed-hostname: []
+`
+
+// TestConfigFile: a file and the settings beside it give the same member as the equivalent flags.
+func TestConfigFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const ownFlags = "--insecure --archive=x --archive-recipient=r --archive-recipient=s --archive-interval=2s"
+
+	for _, test := range []struct{ file, settings, equals, warning string }{
+		{
+			file:     fileWithTLS,
+			settings: "--config-file=f",
+			equals: `--name=a --data-dir=d --initial-cluster=a=https://192.0.2.1:2380 --election-timeout=5s
+				--listen-peer-urls=https://192.0.2.1:2380 --max-request-bytes=10485760 --auto-compaction-retention=8
+				--watch-progress-notify-interval=5s --grpc-keepalive-timeout=3s
+				--cert-file=c --key-file=k --trusted-ca-file=ca --client-cert-auth
+				--peer-cert-file=pc --peer-key-file=pk --peer-trusted-ca-file=pca --peer-cert-allowed-cn=a,b`,
+		},
+		{"name: a", "ETCD_CONFIG_FILE=f", "--name=a", ""},
+		{"name: a", "ETCD_CONFIG_FILE=missing --config-file=f", "--name=a", ""},
+		{"name: a", "--config-file=f --name=b --data-dir=d --auto-tls", "--name=a", "--data-dir"},
+		{"name: a", "--config-file=f ETCD_NAME=b ETCD_ELECTION_TIMEOUT=soon", "--name=a", "ETCD_NAME"},
+		{"name: a", "--config-file=f RAFTSMAN_NAME=b RAFTSMAN_DATA_DIR=d", "--name=a --data-dir=d", ""},
+		{"name: a", "--config-file=f " + ownFlags, "--name=a " + ownFlags, ""},
+		{"name: a", "ETCD_CONFIG_FILE=f --managed", "--managed", "ETCD_CONFIG_FILE"},
+		{"insecure: true", "--config-file=f", "", "insecure in f"},
+		{"peer-skip-client-san-verification: true", "--config-file=f", "", "its section"},
+		{"watch-progress-notify-interval: 0", "--config-file=f", "", ""},
+		{
+			file:     "{proxy: off, proxy-dial-timeout: 9, discovery-fallback: proxy, self-signed-cert-validity: 1}",
+			settings: "--config-file=f",
+			warning:  "proxy in f",
+		},
+	} {
+		nodetest.WriteFile(t, "f", []byte(test.file))
+		got := configure(test.settings)
+		if want := configure(test.equals); got.err != nil || !reflect.DeepEqual(got.cfg, want.cfg) {
+			t.Errorf("%s with %s: %v\ngot  %+v\nwant %+v", test.file, test.settings, got.err, got.cfg, want.cfg)
+		}
+		if !strings.Contains(got.warnings, test.warning) || (got.warnings == "") != (test.warning == "") {
+			t.Errorf("%s with %s: the warnings are %q, want %q", test.file, test.settings, got.warnings, test.warning)
+		}
+	}
+}
+
+func TestRejectedConfigFiles(t *testing.T) {
+	t.Chdir(t.TempDir())
+	wantError(t, "raftsman node --config-file=f", "cannot read --config-file")
+
+	for file, says := range map[string]string{
+		"ETCD_NAME=a":             "must be YAML",
+		"force-new-cluster: true": "force-new-cluster in f",
+		"election-timeout: soon":  "election-timeout in f",
+		"auth-token: ''":          "--auth-token is empty",
+		"data-dir: {name: a}":     "must be a value",
+
+		"client-transport-security: [cert-file: c]":    "must be a section",
+		"client-transport-security: {allowed-cn: [a]}": "allowed-cn in f",
+		"peer-transport-security: {cert-file: c}":      "peer-transport-security.cert-file in f",
+		"discovery-config: {client: {endpoints: [a]}}": "--initial-cluster",
+	} {
+		nodetest.WriteFile(t, "f", []byte(file))
+		if err := configure("--config-file=f").err; !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("%s: %v; want %s", file, err, says)
+		}
+	}
+}
+
+// TestSectionKeysHaveFlags: a key whose flag was renamed would only get a warning, although it protects a port.
+func TestSectionKeysHaveFlags(t *testing.T) {
+	for key, name := range sectionFlags {
+		if newNodeCommand().Flags().Lookup(name) == nil {
+			t.Errorf("%s sets the unknown flag --%s", key, name)
+		}
+	}
+}
