@@ -29,9 +29,9 @@ type servers struct {
 	http        listen.HTTPServers // of the admin and metrics ports
 }
 
-func (s *servers) handshakes() listen.Handshakes {
+func (s *servers) handshakes(plainClients []string) listen.Handshakes {
 	return listen.Handshakes{
-		Client:  clientport.Handshake(s.certs, s.admission),
+		Client:  clientport.Handshake(s.certs, s.admission, plainClients...),
 		Peer:    s.certs.Handshake(certs.Peer),
 		Metrics: s.certs.Handshake(certs.Metrics),
 		Admin:   s.certs.Handshake(certs.Admin),

@@ -54,7 +54,7 @@ func (f *urlsFlag) Set(text string) (err error) {
 		return nil
 	}
 
-	*f, err = config.ParseURLs(text)
+	*f, err = config.ParseListenURLs(text)
 	return err
 }
 

@@ -124,8 +124,8 @@ func untilInterrupted(cmd *cobra.Command) (context.Context, context.CancelFunc) 
 }
 
 // keepPrivate sets the umask so that no other user of this machine can read files that this process creates, including
-// those that libraries create.
-func keepPrivate() { syscall.Umask(0o077) }
+// those that libraries create. It returns the permissions that the previous umask allowed.
+func keepPrivate() os.FileMode { return os.ModePerm &^ os.FileMode(syscall.Umask(0o077)) }
 
 func newVersionCommand() *cobra.Command {
 	return &cobra.Command{

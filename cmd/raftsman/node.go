@@ -26,6 +26,7 @@ import (
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/listen"
 	"raftsman.dev/node/store/compactor"
 )
 
@@ -118,20 +119,20 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 	f := cmd.Flags()
-	listen := func(port certs.Port, usage string) {
+	addURLs := func(port certs.Port, usage string) {
 		o.listen[port] = &urlsFlag{}
 		f.Var(o.listen[port], strings.TrimPrefix(port.ListenFlag(), "--"), usage)
 	}
 
 	o.listen = map[certs.Port]*urlsFlag{}
-	listen(certs.Client,
+	addURLs(certs.Client,
 		"comma-separated URLs for clients: the etcd v3 API over gRPC and HTTP, /health, /version and /metrics "+
 			"(default http://127.0.0.1:2379, or https with TLS)")
-	listen(certs.Peer, "URLs for connections from other members (default http://127.0.0.1:2380, or https with TLS)")
-	listen(certs.Metrics,
+	addURLs(certs.Peer, "URLs for connections from other members (default http://127.0.0.1:2380, or https with TLS)")
+	addURLs(certs.Metrics,
 		"URLs of /metrics, /livez, /readyz, /health, /version and the status (default: none; 127.0.0.1:2381 with "+
 			"--managed)")
-	listen(certs.Admin,
+	addURLs(certs.Admin,
 		"URLs of the admin endpoint for the operator and for raftsman local (default: none; 127.0.0.1:2382 with "+
 			"--managed)")
 
@@ -272,7 +273,7 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
-	keepPrivate()
+	socketMode := keepPrivate() // as in etcd, the inherited umask decides who may connect to a Unix socket
 	ignoreHangupWithoutTerminal()
 
 	cfg, err := o.parse(cmd)
@@ -288,6 +289,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 			"With another -p or the host's network, that gives full access to other machines: "+
 			"use TLS there (docs/guides/containers.md)")
 	}
+	cfg.Bind = listen.System(socketMode)
 	cfg.Started = func() { notifySystemd(cfg.Log) }
 
 	memory, err := process.LimitMemory(cfg.Log)

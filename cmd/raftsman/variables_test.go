@@ -117,6 +117,10 @@ func TestRefusedSettings(t *testing.T) {
 		"ETCD_INITIAL_CLUSTER=other=http://[::1]:1 --initial-cluster-state=existing",
 		"RAFTSMAN_AUTO_TLS=true",
 		"--auth-token=",
+		"--listen-peer-urls=unix://socket",
+		"--listen-client-urls=unix://",
+		"--listen-client-urls=unixs://socket",
+		"--listen-client-urls=http://[::1]:1 --cert-file=c --key-file=k",
 		"--peer-cert-allowed-cn=",
 		"--listen-metrics-urls=http://[::1]:1,https://[::1]:2 --cert-file=c --key-file=k --trusted-ca-file=ca",
 

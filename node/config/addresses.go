@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/server/listen"
 )
 
 // Clients connect to the URLs of --advertise-client-urls. So URLs are rejected if no client, or no client on another
@@ -44,6 +45,10 @@ func (c *Config) validateClientURLs() error {
 }
 
 func (c *Config) validateClientURL(raw string) error {
+	if isSocketURL(raw) {
+		return nil
+	}
+
 	u, err := url.Parse(raw)
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	if !isHTTP || u.Port() == "" || u.Port() == "0" {
@@ -51,8 +56,9 @@ func (c *Config) validateClientURL(raw string) error {
 			"write it as http://host:port, or https://host:port with TLS", raw)
 	}
 
+	isServed := u.Scheme == c.clientScheme() || (c.AsEtcd && len(c.PlainClients) > 0)
 	switch {
-	case u.Scheme != c.clientScheme() && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
+	case !isServed && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
 		return fmt.Errorf("--advertise-client-urls is %q, but clients are served over %s: "+
 			"write it as %s://host:port, or correct --cert-file", raw, c.clientScheme(), c.clientScheme())
 	case isUnspecified(u.Hostname()):
@@ -64,6 +70,11 @@ func (c *Config) validateClientURL(raw string) error {
 			raw, c.peerHost(), c.clientScheme(), u.Port())
 	}
 	return nil
+}
+
+func isSocketURL(raw string) bool {
+	u, err := parseSocketURL(raw)
+	return err == nil && listen.IsUnix(u.Address)
 }
 
 // peerHost returns the host at which other members reach this one.
@@ -105,7 +116,7 @@ func (c *Config) Resolve(ctx context.Context) error {
 
 	for _, raw := range c.AdvertiseClient {
 		u, _ := url.Parse(raw) // valid, see validateClientURL
-		if _, err := netip.ParseAddr(u.Hostname()); err == nil {
+		if _, err := netip.ParseAddr(u.Hostname()); err == nil || isSocketURL(raw) {
 			continue
 		}
 		var dns *net.DNSError
@@ -127,11 +138,20 @@ func (c *Config) Advertise(peer, client net.Addr) {
 		c.InitialCluster = membership.InitialCluster{{Name: c.Name, Address: c.AdvertisePeer}}
 	}
 
-	if len(c.AdvertiseClient) == 0 {
+	if len(c.AdvertiseClient) > 0 {
+		return
+	}
+
+	u := URL{
+		Address: c.ListenClient,
+		TLS:     c.clientScheme() == "https" && !slices.Contains(c.PlainClients, c.ListenClient),
+	}
+	if !listen.IsUnix(u.Address) {
 		// The host stays as it was given: the certificate may be valid for a name, but not for its IP address.
 		_, port, _ := net.SplitHostPort(client.String()) // a TCP address
-		c.AdvertiseClient = []string{c.clientScheme() + "://" + net.JoinHostPort(hostOf(c.ListenClient), port)}
+		u.Address = net.JoinHostPort(hostOf(c.ListenClient), port)
 	}
+	c.AdvertiseClient = []string{u.String()}
 }
 
 // FindPeers returns the addresses at which other members may listen: those in InitialCluster, and those to which

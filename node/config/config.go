@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/clientport"
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/listen"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/compactor"
 	"raftsman.dev/node/store/limit"
@@ -30,10 +32,13 @@ type Config struct {
 	DataDir string
 
 	// The addresses at which the member listens, as host:port. An empty host stands for all addresses of the machine.
-	// If the last two are still empty after Default, these ports stay closed.
+	// If the last two are still empty after Default, these ports stay closed. The client port may also have Unix
+	// sockets: see listen.UnixPrefix.
 	ListenClient, ListenPeer, ListenMetrics, ListenAdmin string
 	// AlsoListen holds further addresses of these ports. They are not advertised.
 	AlsoListen map[certs.Port][]string
+	// PlainClients are the addresses of the client port that serve plain text although it has a certificate.
+	PlainClients []string
 	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
 	// reach its client port. Defaults: the addresses at which the member listens.
 	AdvertisePeer   string
@@ -257,7 +262,7 @@ func (c *Config) validateAddresses() error {
 	type setting struct{ flag, address string }
 	all := []setting{{"--initial-advertise-peer-urls", c.AdvertisePeer}, {"--discover", c.Discover}}
 	for _, port := range certs.Ports() {
-		for _, address := range c.ListenAddresses(port) {
+		for _, address := range slices.DeleteFunc(c.ListenAddresses(port), listen.IsUnix) {
 			all = append(all, setting{port.ListenFlag(), address})
 		}
 	}

@@ -35,7 +35,7 @@ func (m *Machine) setDefaults() {
 		m.LookupAddr = net.DefaultResolver.LookupAddr
 	}
 	if m.Bind == nil {
-		m.Bind = listen.TCP
+		m.Bind = listen.System(0o700)
 	}
 	if m.Dial == nil {
 		m.Dial = (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext

@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/listen"
 )
 
 // TLS returns where the certificates of the ports are.
@@ -61,7 +62,12 @@ func (c *Config) KnownHosts(port certs.Port) []string {
 	return hosts
 }
 
+// hostOf returns the host of an address. A Unix socket counts as loopback, because only this machine reaches it.
 func hostOf(address string) string {
+	if listen.IsUnix(address) {
+		return "localhost"
+	}
+
 	host, _, _ := net.SplitHostPort(address) // valid, see validateAddresses
 	return host
 }

@@ -7,21 +7,29 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/listen"
 )
 
 // URL is an address in the form in which flags have it, as in etcd.
 type URL struct {
-	// Address is host:port.
+	// Address is host:port, or listen.UnixPrefix and a path.
 	Address string
-	// TLS is set for the scheme https.
+	// TLS is set for the schemes https and unixs.
 	TLS bool
 }
 
-// String returns the text that ParseURL accepts.
+// String returns the text from which the URL was parsed.
 func (u URL) String() string {
-	if u.TLS {
+	path, isUnix := strings.CutPrefix(u.Address, listen.UnixPrefix)
+	switch {
+	case isUnix && u.TLS:
+		return "unixs://" + path
+	case isUnix:
+		return u.Address
+	case u.TLS:
 		return "https://" + u.Address
 	}
 	return "http://" + u.Address
@@ -47,11 +55,31 @@ func ParseURL(text string) (URL, error) {
 	return parsed, nil
 }
 
+// parseSocketURL is ParseURL that also accepts unix:// and unixs://. As in etcd, the host and the path together name
+// the file: unix:///run/etcd.sock is an absolute path, and unix://localhost:2379 is a file in the working directory.
+func parseSocketURL(text string) (URL, error) {
+	scheme, _, _ := strings.Cut(text, ":")
+	if scheme != "unix" && scheme != "unixs" {
+		return ParseURL(text)
+	}
+
+	u, err := url.Parse(text)
+	if err != nil || u.Host+u.Path == "" || u.User != nil || strings.ContainsAny(text, "?#") {
+		return URL{}, fmt.Errorf("write %q as unix:///path/to/socket, or as unixs:///path/to/socket with TLS", text)
+	}
+	return URL{Address: listen.UnixPrefix + u.Host + u.Path, TLS: scheme == "unixs"}, nil
+}
+
 // ParseURLs parses a comma-separated list of URLs, and omits repetitions. The error comes from ParseURL, or says that
 // the list is empty.
-func ParseURLs(text string) (all []URL, _ error) {
+func ParseURLs(text string) ([]URL, error) { return parseList(text, ParseURL) }
+
+// ParseListenURLs is ParseURLs that also accepts Unix sockets.
+func ParseListenURLs(text string) ([]URL, error) { return parseList(text, parseSocketURL) }
+
+func parseList(text string, parse func(string) (URL, error)) (all []URL, _ error) {
 	for _, part := range SplitList(text) {
-		u, err := ParseURL(part)
+		u, err := parse(part)
 		if err != nil {
 			return nil, err
 		}
@@ -75,7 +103,13 @@ func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 
 	var addresses []string
 	for _, u := range urls {
-		addresses = append(addresses, u.Address)
+		if listen.IsUnix(u.Address) && port != certs.Client {
+			return fmt.Errorf("%s has %v, but only --listen-client-urls supports Unix sockets: use a host and a port",
+				port.ListenFlag(), u)
+		}
+		if !slices.Contains(addresses, u.Address) { // it may be listed with both schemes
+			addresses = append(addresses, u.Address)
+		}
 	}
 
 	// The member advertises the first address by default, so it must be one that other machines reach, if there is one.
@@ -96,11 +130,21 @@ func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 	}
 
 	for _, u := range urls {
+		if port == certs.Client && c.isPlainBesideTLS(u) {
+			c.PlainClients = append(c.PlainClients, u.Address)
+			continue
+		}
 		if err := c.CheckScheme(port.ListenFlag(), port, u); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// isPlainBesideTLS reports whether a client URL serves plain text although the port has a certificate. File permissions
+// protect a Unix socket. Under etcd's name the scheme of every URL decides, as it does in etcd.
+func (c *Config) isPlainBesideTLS(u URL) bool {
+	return !u.TLS && c.ClientTLS.Enabled() && (c.AsEtcd || listen.IsUnix(u.Address))
 }
 
 // CheckScheme returns an error if the scheme of a port's URL in a flag is not what the port serves.

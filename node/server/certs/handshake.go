@@ -28,6 +28,15 @@ const plainTextRefusal = "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS
 // Clients of the metrics and admin ports are trusted only with a certificate. Their requests are short, so they need no
 // lasting place, and must not be able to keep probes out.
 func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, _ error) {
+	return k.handshake(port, false)
+}
+
+// PlainClientHandshake is Handshake for an address of the client port that allows plain text in every mode.
+func (k *Keeper) PlainClientHandshake() func(net.Conn) (_ net.Conn, trusted bool, _ error) {
+	return k.handshake(Client, true)
+}
+
+func (k *Keeper) handshake(port Port, allowPlain bool) func(net.Conn) (net.Conn, bool, error) {
 	return func(raw net.Conn) (net.Conn, bool, error) {
 		first := make([]byte, firstReadBytes)
 		n, err := io.ReadAtLeast(raw, first, 1)
@@ -42,6 +51,7 @@ func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, 
 			unread: first[:n],
 			secure: first[0] == tlsHandshakeRecord,
 		}
+		c.exempt = allowPlain && !c.secure
 
 		accepted, err := k.accept(c)
 		if err != nil {
@@ -57,7 +67,7 @@ func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, 
 func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	p := k.policy(c.port)
 	switch {
-	case !c.secure && p.mode == pki.ModeRequire:
+	case !c.secure && !c.exempt && p.mode == pki.ModeRequire:
 		if c.port != Peer {
 			_, _ = io.WriteString(c, plainTextRefusal) // only a hint
 		}
@@ -163,6 +173,7 @@ type conn struct {
 	unread        []byte // the first bytes, which Read returns again
 
 	secure    bool
+	exempt    bool                  // it uses plain text at an address that allows it
 	chain     []*x509.Certificate   // of the other side
 	verified  [][]*x509.Certificate // from a client's certificate to its CAs
 	since     time.Time             // when the chain was verified

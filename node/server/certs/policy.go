@@ -217,6 +217,8 @@ var (
 // recheck returns why a connection that an earlier policy has admitted must be closed; nil if it may stay open.
 func (p *policy) recheck(c *conn) error {
 	switch {
+	case c.exempt:
+		return nil
 	case !c.secure && p.mode == pki.ModeRequire:
 		return errPlainText
 	case c.secure && p.port.role() != "":

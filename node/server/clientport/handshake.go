@@ -3,6 +3,7 @@ package clientport
 import (
 	"crypto/tls"
 	"net"
+	"slices"
 
 	"google.golang.org/grpc/credentials"
 
@@ -11,10 +12,15 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Handshake returns the handshake of the client port, which also prepares a connection for its account.
-func Handshake(k *certs.Keeper, controller *admission.Controller) listen.Handshake {
-	handshake := k.Handshake(certs.Client)
+// Handshake returns the handshake of the client port, which also prepares a connection for its account. plain
+// lists the addresses that serve plain text even if the port has a certificate.
+func Handshake(k *certs.Keeper, controller *admission.Controller, plain ...string) listen.Handshake {
 	return func(raw net.Conn) (net.Conn, bool, error) {
+		handshake := k.Handshake(certs.Client)
+		if slices.Contains(plain, listen.AddressOf(raw)) {
+			handshake = k.PlainClientHandshake()
+		}
+
 		c, done := controller.BeginHandshake(raw)
 		defer done()
 		return handshake(c)

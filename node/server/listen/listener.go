@@ -39,37 +39,39 @@ type Options struct {
 	HandshakeTimeout time.Duration
 }
 
-// Listener is a TCP listener with a limit on its open connections. It returns them after their handshake.
+// Listener is a listener with a limit on its open connections. It returns them after their handshake.
 type Listener struct {
-	sockets []net.Listener // one for each address
-	waiting sync.Mutex     // held while a connection waits for a slot: slots wakes only one
-	options Options
-	slots   *slots
-	closed  context.Context
-	stop    context.CancelFunc // ends closed
-	start   sync.Once          // of run, by the first Accept: a port without a server performs no handshakes
-	running sync.WaitGroup
-	ready   chan net.Conn
-	failed  chan error
+	addresses []string
+	sockets   []net.Listener // one for each address
+	waiting   sync.Mutex     // held while a connection waits for a slot: slots wakes only one
+	options   Options
+	slots     *slots
+	closed    context.Context
+	stop      context.CancelFunc // ends closed
+	start     sync.Once          // of run, by the first Accept: a port without a server performs no handshakes
+	running   sync.WaitGroup
+	ready     chan net.Conn
+	failed    chan error
 }
 
-// Bind opens the socket for an address, host:port.
+// Bind opens the socket for an address: host:port, or UnixPrefix and a path.
 type Bind func(address string) (net.Listener, error)
 
-// TCP is the Bind of the operating system.
+// TCP is the Bind of the operating system for host:port.
 func TCP(address string) (net.Listener, error) {
 	config := net.ListenConfig{Control: setUserTimeout}
 	return config.Listen(context.Background(), "tcp", address)
 }
 
-// Listen listens on all TCP addresses, host:port, or on none of them. They share the limits. Without addresses, Accept
+// Listen listens on all addresses, or on none of them. They share the limits. Without addresses, Accept
 // waits until Close. The error comes from package net.
 func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 	l := &Listener{
-		options: o,
-		slots:   newSlots(o),
-		ready:   make(chan net.Conn),
-		failed:  make(chan error),
+		addresses: addresses,
+		options:   o,
+		slots:     newSlots(o),
+		ready:     make(chan net.Conn),
+		failed:    make(chan error),
 	}
 	l.closed, l.stop = context.WithCancel(context.Background())
 
@@ -95,8 +97,8 @@ func (l *Listener) Addr() net.Addr {
 // net.ErrClosed after Close, or comes from the TCP listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	l.start.Do(func() {
-		for _, socket := range l.sockets {
-			l.running.Go(func() { l.run(socket) })
+		for i, socket := range l.sockets {
+			l.running.Go(func() { l.run(socket, l.addresses[i]) })
 		}
 	})
 
@@ -111,7 +113,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 }
 
 // run accepts the connections of one address until the listener is closed.
-func (l *Listener) run(socket net.Listener) {
+func (l *Listener) run(socket net.Listener, address string) {
 	for l.closed.Err() == nil {
 		inner, err := socket.Accept()
 		if err != nil {
@@ -125,8 +127,11 @@ func (l *Listener) run(socket net.Listener) {
 		c := &conn{
 			Conn:     inner,
 			slots:    l.slots,
-			ip:       inner.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(),
+			address:  address,
 			accepted: time.Now(),
+		}
+		if remote, ok := inner.RemoteAddr().(*net.TCPAddr); ok {
+			c.ip = remote.AddrPort().Addr()
 		}
 
 		c.lastUsed.Store(c.accepted.UnixNano())
@@ -185,7 +190,8 @@ func (l *Listener) Close() error {
 type conn struct {
 	net.Conn
 	slots    *slots
-	ip       netip.Addr
+	address  string     // see AddressOf
+	ip       netip.Addr // zero for all clients of Unix sockets
 	accepted time.Time
 	lastUsed atomic.Int64 // Unix time in ns
 
@@ -193,6 +199,14 @@ type conn struct {
 	established    bool
 	trusted        bool
 	handshakeBytes int
+}
+
+// AddressOf returns the address, as it was passed to Listen, that has accepted the connection of a Handshake.
+func AddressOf(raw net.Conn) string {
+	if c, ok := raw.(*conn); ok {
+		return c.address
+	}
+	return ""
 }
 
 func (c *conn) Read(b []byte) (int, error) {

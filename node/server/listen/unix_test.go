@@ -1,0 +1,59 @@
+package listen
+
+import (
+	"net"
+	"os"
+	"testing"
+)
+
+func mustListenUnix(t *testing.T, path string) net.Listener {
+	t.Helper()
+	l, err := System(0o660)(UnixPrefix + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
+	t.Chdir(t.TempDir())
+	killed := mustListenUnix(t, "socket").(unixListener).Listener.(*net.UnixListener)
+	killed.SetUnlinkOnClose(false)
+	_ = killed.Close()
+
+	mustListenUnix(t, "socket")
+	if info, err := os.Stat("socket"); err != nil || info.Mode().Perm() != 0o660 {
+		t.Errorf("the socket is %v, %v; want the mode 0660", info, err)
+	}
+
+	if err := os.WriteFile("file", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"socket", "file"} {
+		if _, err := System(0o660)(UnixPrefix + path); err == nil {
+			t.Errorf("the %s was replaced", path)
+		}
+	}
+}
+
+func TestUnixClientCannotChooseItsAddress(t *testing.T) {
+	t.Chdir(t.TempDir())
+	l := mustListenUnix(t, "socket")
+
+	client, err := net.DialUnix("unix", &net.UnixAddr{Name: "192.0.2.1:1"}, &net.UnixAddr{Name: "socket"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer accepted.Close()
+
+	if got := accepted.RemoteAddr().String(); got != "unix:0" {
+		t.Errorf("the client has the address %s", got)
+	}
+}
