@@ -130,13 +130,17 @@ func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handl
 		observable.Recorder = m.runner.Activity()
 	}
 	hosts := m.cfg.KnownHosts(certs.Metrics)
+	status := admin.NewReadOnlyHandler(observable)
+	status = adminport.RequireCertificate(status, m.cfg.RestrictsDiagnostics, "--insecure")
 
 	mux := http.NewServeMux()
 	mux.Handle("/", pages)
-	mux.Handle("/v1/", adminport.ProtectLoopback(admin.NewReadOnlyHandler(observable), hosts))
+	mux.Handle("/v1/", adminport.ProtectLoopback(status, hosts))
 	if m.cfg.Pprof {
 		// etcd serves profiles on its client port, so a metrics port in plain text does not open them there.
-		isRestricted := func() bool { return m.cfg.ClientTLS.CA != "" && !m.cfg.Insecure }
+		isRestricted := func() bool {
+			return m.cfg.RestrictsDiagnostics() || (m.cfg.ClientTLS.CA != "" && !m.cfg.Insecure)
+		}
 		profiles := adminport.RequireCertificate(health.Profiles(), isRestricted, "--insecure")
 		mux.Handle("/debug/pprof/", adminport.ProtectLoopback(profiles, hosts))
 	}

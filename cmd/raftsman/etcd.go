@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,6 +35,21 @@ func newEtcdCommand(program string) *cobra.Command {
 	// Messages recommend commands with the program's own path, because it may be installed under no other name.
 	return withSubcommands(root)
 }
+
+// renamedError puts the path of this program into the commands that an error recommends.
+type renamedError struct {
+	error
+	program string
+}
+
+func (e renamedError) Error() string {
+	return strings.NewReplacer(
+		"`raftsman ", "`"+e.program+" ",
+		"\n  raftsman ", "\n  "+e.program+" ",
+	).Replace(e.error.Error())
+}
+
+func (e renamedError) Unwrap() error { return e.error }
 
 // etcdVersion returns the four lines of `etcd --version`, which deployment tools parse, and a fifth for Raftsman.
 func etcdVersion() string {

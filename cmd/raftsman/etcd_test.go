@@ -74,8 +74,14 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 		{"new-cluster --help", "etcd new-cluster", false},
 		{"gateway start --endpoints=a:1", "etcd's own binary", true},
 		{"grpc-proxy start", "etcd's own binary", true},
-		{"-force-new-cluster", "new-cluster` once", true},
-		{"-name old", "snapshot import", true},
+		{"-force-new-cluster", "`/usr/local/bin/etcd new-cluster` once", true},
+		{"-name old", "/usr/local/bin/etcd snapshot import", true},
+		{
+			"-data-dir old.etcd -listen-client-urls http://127.0.0.1:0 -listen-peer-urls http://127.0.0.1:0",
+			"/usr/local/bin/etcd snapshot import",
+			true,
+		},
+		{"-listen-admin-urls http://192.0.2.1:1", "--insecure", true},
 	} {
 		out, err := etcdProcess(t, test.args).CombinedOutput()
 		if (err != nil) != test.fails || !strings.Contains(string(out), test.says) {
@@ -118,8 +124,26 @@ func TestPlainTextUnderEtcdsName(t *testing.T) {
 		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "--insecure") {
 			t.Errorf("raftsman node %s: %v; want the advice to add --insecure", settings, err)
 		}
-		if err := configureAs("etcd", settings).err; err != nil {
-			t.Errorf("etcd %s: %v", settings, err)
+		if got := configureAs("etcd", settings); got.err != nil || len(got.cfg.ExposedPorts()) != 1 {
+			t.Errorf("etcd %s warns about %v: %v", settings, got.cfg.ExposedPorts(), got.err)
+		}
+	}
+}
+
+// TestSettingsThatEtcdAccepts: `raftsman node` asks for a correction, but a tool that starts etcd cannot make one.
+func TestSettingsThatEtcdAccepts(t *testing.T) {
+	for _, settings := range []string{
+		"ETCD_ENABLE_V2=true",
+		"--listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://0.0.0.0:2379",
+		"--listen-peer-urls=http://0.0.0.0:2380",
+		"--listen-peer-urls=http://0.0.0.0:2380 --initial-cluster=default=http://0.0.0.0:2380",
+		"--initial-cluster=default=http://a:2380 --advertise-client-urls=http://localhost:2379",
+	} {
+		if configure(settings+" --insecure").err == nil {
+			t.Errorf("raftsman node accepts %s", settings)
+		}
+		if got := configureAs("etcd", settings); got.err != nil || len(got.cfg.InitialCluster) != 1 {
+			t.Errorf("etcd %s founds %v: %v", settings, got.cfg.InitialCluster, got.err)
 		}
 	}
 }

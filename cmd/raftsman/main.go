@@ -25,6 +25,9 @@ func main() {
 	if err == nil {
 		err = root.Execute()
 	}
+	if err != nil && isEtcd(os.Args[0]) {
+		err = renamedError{error: err, program: os.Args[0]}
+	}
 	os.Exit(output.Finish(os.Stderr, "raftsman", err))
 }
 

@@ -101,6 +101,10 @@ here gets a warning if it is not needed, and stops the start otherwise.`
 	help.AddFlags(cmd, "Storage", o.registerSpace)
 	help.AddFlags(cmd, "Backup and Recovery", o.registerDataSafety)
 	registerEtcdFlags(cmd)
+	if o.cfg.AsEtcd {
+		// Many Patroni playbooks still set this. Since 3.6, etcd ignores the variable and the key in a file.
+		cmd.Flags().Lookup("enable-v2").Value = &etcdValue{harmless: always}
+	}
 	return cmd
 }
 

@@ -17,7 +17,8 @@ import (
 )
 
 // Clients connect to the URLs of --advertise-client-urls. So URLs are rejected if no client, or no client on another
-// machine, could connect to them.
+// machine, could connect to them. etcd accepts such URLs, and most clients never read them, so under etcd's name they
+// only get a warning: see CheckAdvertised.
 
 // maxClientURLs bounds the length of all client URLs together, in bytes: the handshake between peers carries them.
 const maxClientURLs = 255
@@ -57,10 +58,36 @@ func (c *Config) validateClientURL(raw string) error {
 	}
 
 	isServed := u.Scheme == c.clientScheme() || (c.AsEtcd && len(c.PlainClients) > 0)
-	switch {
-	case !isServed && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
+	if !isServed && c.TLSDir == "" { // with a TLS directory, MemberList sets the scheme
 		return fmt.Errorf("--advertise-client-urls is %q, but clients are served over %s: "+
 			"write it as %s://host:port, or correct --cert-file", raw, c.clientScheme(), c.clientScheme())
+	}
+	return nil
+}
+
+// CheckAdvertised returns an error if clients or other members cannot connect to an advertised address. The URLs must
+// be well-formed. Validate includes this check, except under etcd's name.
+func (c *Config) CheckAdvertised() error {
+	for _, raw := range c.AdvertiseClient {
+		if err := c.checkClientHost(raw); err != nil {
+			return err
+		}
+	}
+	return c.checkPeerHost()
+}
+
+func (c *Config) checkPeerHost() error {
+	if isUnspecified(c.peerHost()) {
+		return fmt.Errorf("--initial-advertise-peer-urls is needed with a host at which other members reach this "+
+			"one: %s is every address of this machine", cmp.Or(c.AdvertisePeer, c.ListenPeer))
+	}
+	return nil
+}
+
+func (c *Config) checkClientHost(raw string) error {
+	u, _ := url.Parse(raw) // valid, see validateClientURL
+	switch {
+	case isSocketURL(raw):
 	case isUnspecified(u.Hostname()):
 		return fmt.Errorf("--advertise-client-urls is %q, to which clients cannot connect: "+
 			"write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())

@@ -65,7 +65,7 @@ type Config struct {
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 	// AsEtcd is set if the program was invoked as etcd, by a tool that knows only etcd's flags. An http:// URL then
-	// needs no Insecure, and a new cluster starts sooner.
+	// needs no Insecure, addresses are checked as leniently as in etcd, and a new cluster starts sooner.
 	AsEtcd bool
 
 	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper.
@@ -276,11 +276,13 @@ func (c *Config) validateAddresses() error {
 	if err := c.validateClientURLs(); err != nil {
 		return err
 	}
-	if isUnspecified(c.peerHost()) {
-		return fmt.Errorf("--initial-advertise-peer-urls is needed with a host at which other members reach this "+
-			"one: %s is every address of this machine", cmp.Or(c.AdvertisePeer, c.ListenPeer))
-	}
 
+	switch {
+	case !c.AsEtcd:
+		return c.CheckAdvertised()
+	case len(c.InitialCluster) > 1:
+		return c.checkPeerHost()
+	}
 	return nil
 }
 

@@ -76,14 +76,17 @@ func (c *Config) bootstrapDelay() time.Duration {
 }
 
 // defaultInitialCluster makes a member a cluster of one only if no other machine can be its peer. Otherwise three
-// members whose flag was forgotten would be three clusters.
+// members whose flag was forgotten would be three clusters. Under etcd's name, etcd's default applies everywhere.
 func (c *Config) defaultInitialCluster() error {
 	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
 	switch {
 	case c.Managed || c.Discover != "":
 	case address == "" || !isBeyondLoopback(address):
 		c.InitialCluster = Alone(c.Name)
-	case !datadir.HasJoined(vfs.OS(), c.DataDir):
+	case datadir.HasJoined(vfs.OS(), c.DataDir):
+	case c.AsEtcd:
+		c.InitialCluster = Alone(c.Name)
+	default:
 		return fmt.Errorf("--initial-cluster is missing, and the peer address %s is beyond loopback: "+
 			"list all members as NAME=URL,NAME=URL, or only %s for a cluster of one", address, c.Name)
 	}
@@ -103,7 +106,7 @@ func (c *Config) validateInitialCluster() error {
 	addresses := map[string]bool{}
 	for _, x := range c.InitialCluster {
 		host, port, err := net.SplitHostPort(x.Address)
-		isAlone := len(c.InitialCluster) == 1 && x.Address == ""
+		isAlone := len(c.InitialCluster) == 1 && (x.Address == "" || c.AsEtcd)
 		isReachable := err == nil && !isUnspecified(host) && port != "0"
 
 		switch {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSetInitialCluster(t *testing.T) {
@@ -50,6 +51,15 @@ func TestInitialClusterSetsAddressAndDelay(t *testing.T) {
 		err := cfg.SetInitialCluster(text)
 		if err != nil || cfg.AdvertisePeer != want.AdvertisePeer || cfg.BootstrapDelay != want.BootstrapDelay {
 			t.Errorf("%q: advertises %q, waits %v: %v", text, cfg.AdvertisePeer, cfg.BootstrapDelay, err)
+		}
+	}
+}
+
+func TestBootstrapDelayAsEtcd(t *testing.T) {
+	for text, want := range map[string]time.Duration{"": 0, "a=http://localhost:1": 0, "a=http://a:1": dialDelay} {
+		cfg := Config{Name: "a", AsEtcd: true}
+		if err := cfg.SetInitialCluster(text); err != nil || cfg.BootstrapDelay != want {
+			t.Errorf("%q: waits %v, want %v: %v", text, cfg.BootstrapDelay, want, err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"net"
+	"slices"
 
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/listen"
@@ -23,14 +24,16 @@ func (c *Config) TLS() certs.Options {
 		CipherSuites:   c.CipherSuites,
 		MinVersion:     c.TLSMinVersion,
 		ClientCRL:      c.ClientCRL,
-		PlainMetrics:   !c.MetricsOnlyTLS && (c.allowsPlainText() || !c.listensBeyondLoopback(certs.Metrics)),
+		PlainMetrics:   !c.MetricsOnlyTLS && (c.allowsPlainText(certs.Metrics) || !c.listensBeyondLoopback(certs.Metrics)),
 	}
 }
 
-// ExposedPorts returns the ports that have no certificate and listen beyond loopback.
+// ExposedPorts returns the ports that are configured for plain text and listen beyond loopback.
 func (c *Config) ExposedPorts() (exposed []certs.Port) {
 	for _, port := range certs.Ports() {
-		if !c.TLS().Files(port).Enabled() && c.listensBeyondLoopback(port) {
+		isPlainMetrics := port == certs.Metrics && c.TLSDir == "" && c.TLS().PlainMetrics
+		isPlain := isPlainMetrics || !c.TLS().Files(port).Enabled()
+		if isPlain && c.listensBeyondLoopback(port) {
 			exposed = append(exposed, port)
 		}
 	}
@@ -38,11 +41,19 @@ func (c *Config) ExposedPorts() (exposed []certs.Port) {
 }
 
 // allowsPlainText reports whether a port may serve plain text beyond loopback. No port listens there by default, so the
-// user has written an http:// URL for it.
-func (c *Config) allowsPlainText() bool { return c.Insecure || c.AsEtcd }
+// user has written an http:// URL for it. No tool for etcd needs the admin port.
+func (c *Config) allowsPlainText(port certs.Port) bool {
+	return c.Insecure || (c.AsEtcd && port != certs.Admin)
+}
+
+// RestrictsDiagnostics reports whether the metrics port is open to other machines only because etcd's would be. It then
+// must not give them more than etcd does, such as the list of members or profiles.
+func (c *Config) RestrictsDiagnostics() bool {
+	return c.AsEtcd && !c.Insecure && c.listensBeyondLoopback(certs.Metrics)
+}
 
 func (c *Config) validatePlainText() error {
-	if exposed := c.ExposedPorts(); len(exposed) > 0 && !c.allowsPlainText() {
+	if exposed := slices.DeleteFunc(c.ExposedPorts(), c.allowsPlainText); len(exposed) > 0 {
 		return fmt.Errorf("%s is not limited to loopback, and the port has no certificate: "+
 			"create certificates with `%s certs` and pass --tls-dir, or allow plain text with --insecure",
 			exposed[0].ListenFlag(), c.Program)

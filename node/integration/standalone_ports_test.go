@@ -98,6 +98,29 @@ func TestDiagnosticsFollowTheClientPort(t *testing.T) {
 	wantCode(certified, profile, http.StatusOK)
 }
 
+// TestPublicMetricsPortAsEtcd: without --insecure, other machines get only the pages that etcd serves there.
+func TestPublicMetricsPortAsEtcd(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.AsEtcd = true
+		cfg.Pprof = true
+		cfg.ListenMetrics = "192.0.2.1:0"
+		cfg.Bind = func(address string) (net.Listener, error) {
+			return net.Listen("tcp", strings.Replace(address, "192.0.2.1", "127.0.0.1", 1))
+		}
+	}, "a")
+
+	for path, want := range map[string]int{
+		"/metrics":          http.StatusOK,
+		"/v1/status":        http.StatusForbidden,
+		"/debug/pprof/heap": http.StatusForbidden,
+	} {
+		if code := cluster.MetricsPage("a", path).Code; code != want {
+			t.Errorf("%s answers with %d, want %d", path, code, want)
+		}
+	}
+}
+
 // TestKeepaliveMinTime: a client that watches, and pings every two seconds, stays connected only if that is allowed.
 func TestKeepaliveMinTime(t *testing.T) {
 	t.Parallel()
