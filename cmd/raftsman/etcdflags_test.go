@@ -135,7 +135,7 @@ func summarize(cfg node.Config) string {
 	cfg.Default()
 
 	text := fmt.Sprintf("%s in %s founds %d, serves %s",
-		cfg.Name, cfg.DataDir, len(cfg.InitialCluster), cfg.ListenClient)
+		cfg.Name, cfg.DataDir, len(cfg.BootstrapMembers()), cfg.ListenClient)
 	if cfg.ClientTLS.CA != "" && cfg.PeerTLS.CA != "" {
 		text += ", mTLS"
 	}
@@ -227,7 +227,7 @@ func TestExistingMemberKeepsItsList(t *testing.T) {
 	dir := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 
 	got := configure("--name=a --initial-cluster=a=http://[::1]:1 --initial-cluster-state=existing --data-dir=" + dir)
-	if got.err != nil || len(got.cfg.InitialCluster) != 1 || got.cfg.JoinOnly {
+	if got.err != nil || len(got.cfg.BootstrapMembers()) != 1 {
 		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
 	}
 }

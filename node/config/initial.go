@@ -29,6 +29,14 @@ func Alone(name string) membership.InitialCluster {
 	return membership.InitialCluster{{Name: name}}
 }
 
+// BootstrapMembers returns the members with which this member may form a new cluster, or nil if it can only join one.
+func (c *Config) BootstrapMembers() membership.InitialCluster {
+	if c.JoinOnly {
+		return nil
+	}
+	return c.InitialCluster
+}
+
 // SetInitialCluster sets InitialCluster from NAME=URL,NAME=URL, and with it BootstrapDelay and the default of
 // AdvertisePeer. An empty text stands for a cluster of one, unless Managed or Discover is set. All other settings must
 // be complete. The error says how to correct the flag.
