@@ -11,6 +11,7 @@ import (
 
 // TLS returns where the certificates of the ports are.
 func (c *Config) TLS() certs.Options {
+	metricsMayBePlain := c.allowsPlainText(certs.Metrics) || !c.listensBeyondLoopback(certs.Metrics)
 	return certs.Options{
 		Dir:            c.TLSDir,
 		Peer:           c.PeerTLS,
@@ -24,7 +25,7 @@ func (c *Config) TLS() certs.Options {
 		CipherSuites:   c.CipherSuites,
 		MinVersion:     c.TLSMinVersion,
 		ClientCRL:      c.ClientCRL,
-		PlainMetrics:   !c.MetricsOnlyTLS && (c.allowsPlainText(certs.Metrics) || !c.listensBeyondLoopback(certs.Metrics)),
+		PlainMetrics:   !c.MetricsOnlyTLS && metricsMayBePlain,
 	}
 }
 

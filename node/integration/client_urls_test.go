@@ -30,7 +30,9 @@ func gatewayServes(t *testing.T, network, address string, secure *tls.Config) bo
 	client := &http.Client{Transport: &http.Transport{
 		TLSClientConfig:   secure,
 		DisableKeepAlives: true,
-		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial(network, address) },
+		DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return net.Dial(network, address)
+		},
 	}}
 
 	url := nodetest.BaseURL(secure, "127.0.0.1") + "/v3/kv/range"
