@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/server/etcdapi"
@@ -112,6 +114,27 @@ func TestReadyLine(t *testing.T) {
 		b.await(t, readyLine)
 		a.kill()
 		b.kill()
+	}
+}
+
+// TestReadyLineOfAddedMember: a learner logs the line too, and a voter only after its promotion.
+func TestReadyLineOfAddedMember(t *testing.T) {
+	for _, isLearner := range []bool{true, false} {
+		cluster := nodetest.StartCluster(t, nil, "a")
+		members := pb.NewClusterClient(cluster.Dial("a"))
+		peer := "http://" + nodetest.FreeAddress(t)
+		add := &pb.MemberAddRequest{PeerURLs: []string{peer}, IsLearner: isLearner}
+		nodetest.Expect(t, nil)(members.MemberAdd(nodetest.Context(t), add))
+
+		b := startEtcd(t, fmt.Sprintf(`-name b -data-dir %s -listen-client-urls http://127.0.0.1:0 -listen-peer-urls %s
+			-initial-cluster-state existing -initial-cluster a=http://%s,b=%s`,
+			t.TempDir(), peer, cluster.Member("a").PeerAddress(), peer))
+		b.await(t, readyLine)
+
+		voters, _ := cluster.Member("a").Runner.Status().Membership.Voters()
+		if isPromoted := len(voters) == 2; isPromoted == isLearner {
+			t.Errorf("added as a learner: %v, but the voters are %v when it is ready", isLearner, voters)
+		}
 	}
 }
 
