@@ -194,8 +194,8 @@ func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
 func (o *nodeOptions) registerClients(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&o.cfg.WatchProgressInterval, "watch-progress-notify-interval", 0,
-		"interval between progress notifications on idle watches that request them, at least 1s (default 10m, as in "+
-			"etcd)")
+		"interval between progress notifications on idle watches that request them, at least 100ms "+
+			"(default 10m, as in etcd)")
 	f.IntVar(&o.cfg.Limits.RequestBytes, "max-request-bytes", 0,
 		"maximum size of a write request in bytes (default 1572864, as in etcd)")
 	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0,
@@ -370,7 +370,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 
 	flags := cmd.Flags()
 	if flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
-		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 1s")
+		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 100ms")
 	}
 
 	if cfg.Login.Token == "" {

@@ -86,7 +86,7 @@ func runNode(t *testing.T, dir string) {
 func TestRefusedFlags(t *testing.T) {
 	for args, says := range map[string]string{
 		"extra": `accepts only flags, but got the argument "extra"`,
-		"--name=a --data-dir=" + t.TempDir() + " --watch-progress-notify-interval=0": "at least 1s",
+		"--name=a --data-dir=" + t.TempDir() + " --watch-progress-notify-interval=0": "at least 100ms",
 	} {
 		cmd := newNodeCommand()
 		cmd.SilenceUsage, cmd.SilenceErrors = true, true

@@ -109,7 +109,7 @@ type Config struct {
 	// compactions themselves, such as kube-apiserver.
 	AutoCompaction compactor.Retention
 	// WatchProgressInterval is the time without events after which a watcher that requested progress notifications
-	// receives one. Default 10 minutes, as in etcd, at least 1 s.
+	// receives one. As in etcd, the default is 10 minutes and the minimum 100 ms.
 	WatchProgressInterval time.Duration
 	// AuditWrites adds every write to the audit log. Otherwise it has only the deletions of several keys.
 	AuditWrites bool
@@ -240,8 +240,8 @@ func (c *Config) validateClientLimits() error {
 	case min(c.Keepalive.MinTime, c.Keepalive.Interval, c.Keepalive.Timeout) < 0:
 		return errors.New("--grpc-keepalive-min-time, --grpc-keepalive-interval and --grpc-keepalive-timeout " +
 			"must be positive, or 0 for their defaults")
-	case c.WatchProgressInterval < time.Second:
-		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 1s", c.WatchProgressInterval)
+	case c.WatchProgressInterval < 100*time.Millisecond:
+		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 100ms", c.WatchProgressInterval)
 	}
 	return nil
 }

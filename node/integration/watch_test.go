@@ -80,13 +80,18 @@ func testWatchHistory(t *testing.T) {
 func TestWatchProgressInterval(t *testing.T) { inVirtualTime(t, testWatchProgressInterval) }
 
 func testWatchProgressInterval(t *testing.T) {
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = time.Second }, "a")
+	const interval = 100 * time.Millisecond
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = interval }, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 
 	r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true})
 	for i := range 3 {
 		if i > 0 {
+			began := time.Now()
 			r = w.Next()
+			if took := time.Since(began); took < interval || took > 2*interval {
+				t.Errorf("notification %d came after %v, want about %v", i, took, interval)
+			}
 		}
 		if r.Created != (i == 0) || r.Canceled || len(r.Events) != 0 || r.Header.GetRevision() != 1 {
 			t.Errorf("response %d: %v", i, r)

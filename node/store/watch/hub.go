@@ -113,7 +113,7 @@ type Hub struct {
 		kept      []*keptView   // the oldest is first
 		commands  []func(*pump) // run by the pump, in this order
 		streams   set[*Stream]
-		tick      time.Time // the newest tick that the pump has not processed
+		tick      time.Time // the newest time of TickProgress that the pump has not processed
 		closed    bool
 	}
 	notify  chan struct{}  // wakes the pump
@@ -195,6 +195,11 @@ func (h *Hub) Publish(c kv.Changes) {
 // Tick sets the time for progress intervals and timeouts. The owner calls it about once a second.
 func (h *Hub) Tick(now time.Time) {
 	h.ticks.Add(1)
+	h.TickProgress(now)
+}
+
+// TickProgress sets the time only for progress intervals. If they are short, the owner calls it between the ticks.
+func (h *Hub) TickProgress(now time.Time) {
 	h.mu.Lock()
 	h.mu.tick = now
 	h.mu.Unlock()

@@ -20,6 +20,7 @@ type pump struct {
 	assignNeeded     bool          // assignGroups has to run: waiting has changed, or a catch-up group has ended
 	progressRequests set[*Stream]  // streams with an open progress request
 	progressWatchers set[*watcher] // watchers with Request.Progress
+	ticks            int64         // Hub.ticks at the last iteration
 	needsRoom        bool          // since the last tick, the full queues have slowed a stream that is read
 }
 
@@ -63,6 +64,9 @@ func (p *pump) iterate() bool {
 	p.answerProgress()
 	if !now.IsZero() {
 		p.notifyIdle(now)
+	}
+	if ticks := p.hub.ticks.Load(); ticks != p.ticks {
+		p.ticks = ticks
 		p.endUnread()
 	}
 	p.releaseHistory()
