@@ -48,6 +48,7 @@ etcd_server_heartbeat_send_failures_total counter
 etcd_server_slow_apply_total counter
 etcd_server_slow_read_indexes_total counter
 etcd_server_id gauge
+etcd_server_version gauge
 etcd_cluster_version gauge
 etcd_mvcc_put_total counter
 etcd_mvcc_delete_total counter`

@@ -29,8 +29,15 @@ func Versions() health.Versions {
 	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
 }
 
-// registerVersion adds the metric by which dashboards for etcd find their clusters.
+// registerVersion adds the metrics by which dashboards for etcd find their clusters and members.
 func registerVersion(r *metrics.Registry) {
+	r.Register(metrics.Metric{
+		Name:   "etcd_server_version",
+		Type:   metrics.TypeGauge,
+		Labels: []string{"server_version"},
+		Help:   "Always 1. The label is the etcd version that this member reports in its status.",
+	}, func(s metrics.Series) { s.Value(1, etcdapi.Version) })
+
 	r.Register(metrics.Metric{
 		Name:   "etcd_cluster_version",
 		Type:   metrics.TypeGauge,
