@@ -201,3 +201,20 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// TestEmptyStoreHasSizeAndHash: JSON omits a field that is 0, and clients of etcd expect these fields.
+func TestEmptyStoreHasSizeAndHash(t *testing.T) {
+	t.Parallel()
+	ctx := nodetest.Context(t)
+	client := pb.NewMaintenanceClient(nodetest.StartCluster(t, nil, "a").Dial("a"))
+
+	if r, err := client.Status(ctx, &pb.StatusRequest{}); r.GetDbSizeInUse() == 0 {
+		t.Errorf("Status has no dbSizeInUse: %v, %v", r, err)
+	}
+	if r, err := client.Hash(ctx, &pb.HashRequest{}); r.GetHash() == 0 {
+		t.Errorf("Hash has no hash: %v, %v", r, err)
+	}
+	if r, err := client.HashKV(ctx, &pb.HashKVRequest{}); r.GetHash() == 0 {
+		t.Errorf("HashKV has no hash: %v, %v", r, err)
+	}
+}

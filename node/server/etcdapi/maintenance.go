@@ -23,7 +23,7 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 		Version:          Version,
 		StorageVersion:   StorageVersion,
 		DbSize:           st.DBSize,
-		DbSizeInUse:      min(st.DBSizeInUse, st.DBSize),
+		DbSizeInUse:      nonZero(min(st.DBSizeInUse, st.DBSize)),
 		DbSizeQuota:      st.DBSizeQuota,
 		Leader:           st.Leader,
 		RaftIndex:        st.Index,
@@ -47,6 +47,10 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 	return out, nil
 }
 
+// nonZero replaces the size or checksum of an empty store by 1. etcd never reports 0 for them, and the JSON gateway
+// would omit the field, on which scripts rely.
+func nonZero[T int64 | uint32](value T) T { return max(value, 1) }
+
 // MoveLeader transfers leadership to another voter. Only the leader can serve it.
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
 	if err := s.services.MoveLeader(ctx, raft.MemberID(r.GetTargetID())); err != nil {
@@ -69,7 +73,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 
 	return &pb.HashKVResponse{
 		Header:          header(s.services, h.Revision),
-		Hash:            h.Sum,
+		Hash:            nonZero(h.Sum),
 		CompactRevision: int64(h.Compacted),
 		HashRevision:    int64(h.At),
 	}, nil
@@ -82,7 +86,7 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 	if err != nil {
 		return nil, err
 	}
-	return &pb.HashResponse{Header: header(s.services, h.Revision), Hash: h.Sum}, nil
+	return &pb.HashResponse{Header: header(s.services, h.Revision), Hash: nonZero(h.Sum)}, nil
 }
 
 func (s *maintenanceServer) hashKeys(ctx context.Context, at kv.Revision) (h kv.KeysHash, err error) {
