@@ -158,6 +158,7 @@ func TestSettingsThatEtcdAccepts(t *testing.T) {
 	for _, settings := range []string{
 		"ETCD_ENABLE_V2=true",
 		"--listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://0.0.0.0:2379",
+		"--listen-client-urls=http://localhost:0 --advertise-client-urls=http://localhost:0",
 		"--listen-peer-urls=http://0.0.0.0:2380",
 		"--listen-peer-urls=http://0.0.0.0:2380 --initial-cluster=default=http://0.0.0.0:2380",
 		"--initial-cluster=default=http://a:2380 --advertise-client-urls=http://localhost:2379",

@@ -52,7 +52,7 @@ func (c *Config) validateClientURL(raw string) error {
 
 	u, err := url.Parse(raw)
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
-	if !isHTTP || u.Port() == "" || u.Port() == "0" {
+	if !isHTTP || u.Port() == "" {
 		return fmt.Errorf("--advertise-client-urls is %q: "+
 			"write it as http://host:port, or https://host:port with TLS", raw)
 	}
@@ -88,6 +88,9 @@ func (c *Config) checkClientHost(raw string) error {
 	u, _ := url.Parse(raw) // valid, see validateClientURL
 	switch {
 	case isSocketURL(raw):
+	case u.Port() == "0":
+		return fmt.Errorf("--advertise-client-urls is %q, but clients cannot connect to port 0: "+
+			"write it as %s://host:port, or remove the flag to advertise the chosen port", raw, c.clientScheme())
 	case isUnspecified(u.Hostname()):
 		return fmt.Errorf("--advertise-client-urls is %q, to which clients cannot connect: "+
 			"write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())
