@@ -83,6 +83,7 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 		Admission:      m.servers.admission,
 		Keepalive:      m.cfg.Keepalive,
 		AdvertisedURLs: m.cfg.AdvertiseClient,
+		HTTPAddresses:  m.cfg.HTTPClients,
 		OnFailure:      m.storageFailed,
 		Log:            m.cfg.Log,
 		Metrics:        m.metrics,

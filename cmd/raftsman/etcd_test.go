@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node/nodetest"
@@ -168,6 +171,44 @@ func TestSettingsThatEtcdAccepts(t *testing.T) {
 		}
 		if got := configureAs("etcd", settings); got.err != nil || len(got.cfg.InitialCluster) != 1 {
 			t.Errorf("etcd %s founds %v: %v", settings, got.cfg.InitialCluster, got.err)
+		}
+	}
+}
+
+// TestSeparateHTTPURLs: as in etcd, neither port serves the protocol of the other, because a firewall may rely on that.
+func TestSeparateHTTPURLs(t *testing.T) {
+	t.Chdir(t.TempDir())
+	forGRPC := "127.0.0.1:" + nodetest.FreePort(t)
+	forHTTP := "127.0.0.1:" + nodetest.FreePort(t)
+	const flags = "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://%s " +
+		"--listen-client-http-urls=http://%s"
+	startEtcd(t, fmt.Sprintf(flags, forGRPC, forHTTP)).await(t, readyLine)
+
+	for _, address := range []string{forGRPC, forHTTP} {
+		conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		nodetest.NoError(t, err)
+		_, err = pb.NewKVClient(conn).Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("k")})
+		nodetest.NoError(t, conn.Close())
+		if (err == nil) != (address == forGRPC) {
+			t.Errorf("gRPC at %s: %v; want it served only at %s", address, err, forGRPC)
+		}
+
+		response, err := http.Get("http://" + address + "/version")
+		if err == nil {
+			nodetest.NoError(t, response.Body.Close())
+		}
+		if (err == nil) != (address == forHTTP) {
+			t.Errorf("HTTP at %s: %v; want it served only at %s", address, err, forHTTP)
+		}
+	}
+
+	for settings, advice := range map[string]string{
+		fmt.Sprintf(flags, forGRPC, forGRPC):            "use different ports",
+		"--listen-client-http-urls=https://localhost:1": "--listen-client-http-urls has https",
+		"--listen-client-http-urls=http://192.0.2.1:1":  "--listen-client-http-urls is not limited to loopback",
+	} {
+		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), advice) {
+			t.Errorf("%s: %v; want an error with %q", settings, err, advice)
 		}
 	}
 }

@@ -12,7 +12,8 @@ import (
 // sharedFlags are the flags that both etcd and a member have. A member's other flags have no ETCD_* variable: for
 // example, ETCD_INSECURE can only be meant for another program, and must not open a port.
 const sharedFlags = `name data-dir config-file enable-pprof log-level
-	listen-client-urls listen-peer-urls listen-metrics-urls advertise-client-urls initial-advertise-peer-urls
+	listen-client-urls listen-client-http-urls listen-peer-urls listen-metrics-urls
+	advertise-client-urls initial-advertise-peer-urls
 	initial-cluster initial-cluster-state election-timeout heartbeat-interval snapshot-catchup-entries
 	auto-compaction-mode auto-compaction-retention watch-progress-notify-interval max-request-bytes max-txn-ops
 	auth-token auth-token-ttl bcrypt-cost grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout
@@ -101,7 +102,6 @@ var etcdFlags = []struct {
 		"not needed: it only tunes a feature that is turned off",
 		always,
 	},
-	{"listen-client-http-urls", "add these URLs to --listen-client-urls, which serves both gRPC and HTTP", never},
 	{"enable-grpc-gateway", "the JSON gateway is always on, with the same authentication as gRPC", ifOn},
 	{"max-concurrent-streams", "not needed: the limit follows from the member's memory", always},
 	{

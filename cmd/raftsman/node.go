@@ -49,6 +49,7 @@ type nodeOptions struct {
 	abandoned      []string
 
 	listen        map[certs.Port]*urlsFlag
+	listenHTTP    urlsFlag
 	advertisePeer peerURLFlag
 
 	peerCertAuth bool
@@ -132,6 +133,8 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 	addURLs(certs.Client,
 		"comma-separated URLs for clients: the etcd v3 API over gRPC and HTTP, /health, /version and /metrics "+
 			"(default http://127.0.0.1:2379, or https with TLS)")
+	f.Var(&o.listenHTTP, "listen-client-http-urls",
+		"separate URLs for clients that use HTTP; --listen-client-urls then serves only gRPC (default: none)")
 	addURLs(certs.Peer, "URLs for connections from other members (default http://127.0.0.1:2380, or https with TLS)")
 	addURLs(certs.Metrics,
 		"URLs of /metrics, /livez, /readyz, /health, /version and the status (default: none; 127.0.0.1:2381 with "+
@@ -476,6 +479,7 @@ func (o *nodeOptions) applyURLs(cfg *node.Config) error {
 	for _, port := range certs.Ports() {
 		errs = append(errs, cfg.SetListenURLs(port, *o.listen[port]))
 	}
+	errs = append(errs, cfg.SetClientHTTPURLs(o.listenHTTP))
 	if cfg.AdvertisePeer != "" {
 		errs = append(errs, cfg.CheckScheme("--initial-advertise-peer-urls", certs.Peer, o.advertisePeer.url()))
 	}

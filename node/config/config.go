@@ -39,6 +39,9 @@ type Config struct {
 	AlsoListen map[certs.Port][]string
 	// PlainClients are the addresses of the client port that serve plain text although it has a certificate.
 	PlainClients []string
+	// HTTPClients are the addresses of the client port that serve only HTTP. If there are any, the other addresses
+	// serve only gRPC.
+	HTTPClients []string
 	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
 	// reach its client port. Defaults: the addresses at which the member listens.
 	AdvertisePeer   string

@@ -55,9 +55,13 @@ func (c *Config) RestrictsDiagnostics() bool {
 
 func (c *Config) validatePlainText() error {
 	if exposed := slices.DeleteFunc(c.ExposedPorts(), c.allowsPlainText); len(exposed) > 0 {
+		flag := exposed[0].ListenFlag()
+		if exposed[0] == certs.Client && slices.ContainsFunc(c.HTTPClients, isBeyondLoopback) {
+			flag = "--listen-client-http-urls"
+		}
 		return fmt.Errorf("%s is not limited to loopback, and the port has no certificate: "+
 			"create certificates with `%s certs` and pass --tls-dir, or allow plain text with --insecure",
-			exposed[0].ListenFlag(), c.Program)
+			flag, c.Program)
 	}
 	return nil
 }

@@ -129,12 +129,35 @@ func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 		}
 	}
 
+	return c.applySchemes(port.ListenFlag(), port, urls)
+}
+
+// SetClientHTTPURLs adds the addresses of HTTPClients to the client port. It must follow SetListenURLs, and returns the
+// same errors, or an error for an address that both have.
+func (c *Config) SetClientHTTPURLs(urls []URL) error {
+	const flag = "--listen-client-http-urls"
+
+	for _, u := range urls {
+		if slices.Contains(c.HTTPClients, u.Address) {
+			continue // it is listed with both schemes
+		}
+		if slices.Contains(c.ListenAddresses(certs.Client), u.Address) {
+			return fmt.Errorf("%s and --listen-client-urls both have %s: use different ports, "+
+				"or remove %[1]s to serve gRPC and HTTP on one port", flag, u.Address)
+		}
+		c.HTTPClients = append(c.HTTPClients, u.Address)
+	}
+	return c.applySchemes(flag, certs.Client, urls)
+}
+
+// applySchemes records the URLs that serve plain text beside TLS, and checks the schemes of the others.
+func (c *Config) applySchemes(flag string, port certs.Port, urls []URL) error {
 	for _, u := range urls {
 		if port == certs.Client && c.isPlainBesideTLS(u) {
 			c.PlainClients = append(c.PlainClients, u.Address)
 			continue
 		}
-		if err := c.CheckScheme(port.ListenFlag(), port, u); err != nil {
+		if err := c.CheckScheme(flag, port, u); err != nil {
 			return err
 		}
 	}
@@ -179,7 +202,12 @@ func (c *Config) ListenAddresses(port certs.Port) []string {
 	if *c.listenAddress(port) == "" {
 		return nil
 	}
-	return append([]string{*c.listenAddress(port)}, c.AlsoListen[port]...)
+
+	addresses := append([]string{*c.listenAddress(port)}, c.AlsoListen[port]...)
+	if port == certs.Client {
+		addresses = append(addresses, c.HTTPClients...)
+	}
+	return addresses
 }
 
 func (c *Config) listenAddress(port certs.Port) *string {

@@ -74,6 +74,9 @@ type conn struct {
 // RemoteAddr returns the client's address, from which AccountOf gets the account.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
+// NetConn returns the underlying connection, as the method of tls.Conn does.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func (c *conn) Read(b []byte) (int, error) {
 	if c.handshake == nil {
 		return c.Conn.Read(b)

@@ -98,6 +98,8 @@ type Config struct {
 	CertificatesNameUsers bool
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
+	// HTTPAddresses are the addresses of Listener that serve only HTTP. If there are any, the others serve only gRPC.
+	HTTPAddresses []string
 	// Log receives the audit log, and the lines about slow requests.
 	Log logr.Logger
 	// AuditWrites is intercept.Audit.AllWrites.
@@ -157,6 +159,10 @@ func Serve(cfg Config) (*Port, error) {
 	}
 
 	port := gateway.Split(cfg.Admission.Listener(cfg.Listener, p.authorizer.IdentityOf), handshakeTimeout)
+	if len(cfg.HTTPAddresses) > 0 {
+		port.IsForHTTP = func(c net.Conn) bool { return slices.Contains(cfg.HTTPAddresses, listen.AddressOf(c)) }
+	}
+
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.gate.Start(p.accepting) })
 	p.serving.Go(func() { p.reportFailure(p.acceptClients(port.GRPC())) })

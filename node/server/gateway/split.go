@@ -15,6 +15,10 @@ import (
 // Splitter distributes the connections of one listener to two servers. Each server has its own listener. Closing either
 // one closes both, and the underlying listener.
 type Splitter struct {
+	// IsForHTTP, if it is set before Serve, assigns each connection to one server. A connection that uses the protocol
+	// of the other server is closed.
+	IsForHTTP func(net.Conn) bool
+
 	inner            net.Listener
 	handshakeTimeout time.Duration
 	stopped          context.Context
@@ -65,7 +69,8 @@ func (s *Splitter) route(raw net.Conn) {
 	release := context.AfterFunc(s.stopped, func() { _ = raw.Close() })
 	to, conn, err := s.detectProtocol(raw)
 	closed := !release()
-	if closed || err != nil {
+	misdirected := s.IsForHTTP != nil && s.IsForHTTP(raw) != (to == s.http)
+	if closed || err != nil || misdirected {
 		_ = raw.Close() // the client sees the end of the connection
 		return
 	}

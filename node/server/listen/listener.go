@@ -201,10 +201,14 @@ type conn struct {
 	handshakeBytes int
 }
 
-// AddressOf returns the address, as it was passed to Listen, that has accepted the connection of a Handshake.
-func AddressOf(raw net.Conn) string {
-	if c, ok := raw.(*conn); ok {
+// AddressOf returns the address, as it was passed to Listen, that has accepted a connection. Each wrapper around
+// the connection must have the method NetConn, as tls.Conn does.
+func AddressOf(c net.Conn) string {
+	switch c := c.(type) {
+	case *conn:
 		return c.address
+	case interface{ NetConn() net.Conn }:
+		return AddressOf(c.NetConn())
 	}
 	return ""
 }
