@@ -152,6 +152,7 @@ test-e2e: ## run the tests that need root: full disks, Docker, systemd, a Kubern
 	hack/scripts/test-tagged.sh root
 	cd hack/devcluster && $(GO_TEST) -count=1 ./internal/...
 	$(MAKE) suite RUN=guides ONLY='(Containers|Systemd|Nginx|Space)'
+	$(MAKE) suite RUN=etcd ONLY=$(if $(ALL),,short)
 	$(MAKE) e2e RUN='$(quoted_run)'
 
 .PHONY: test-all
@@ -189,10 +190,11 @@ e2e: ## run the short end-to-end scenarios on a development cluster (root)
 		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' .
 
 ## RUN=clients|clients-extra|snapshots|monitoring|page|screenshots
-## RUN=storage|guides|devcluster|signer|upgrade|fuzz
+## RUN=etcd|storage|guides|devcluster|signer|upgrade|fuzz
 .PHONY: suite
 suite: ## run one further suite of tests
-	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(quoted_run)'
+	@ONLY=$(call quote,$(value ONLY)) SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' \
+		hack/scripts/suite.sh '$(quoted_run)'
 
 ## RUN=large|migration|start|small|tenants  FOR=5m
 .PHONY: kubestore

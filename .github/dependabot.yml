@@ -10,6 +10,7 @@ updates:
       - /hack/devcluster/programs/addons
       - /hack/devcluster/programs/kube
       - /hack/e2e
+      - /hack/etcdtests
       - /hack/kubestorage
     schedule:
       interval: weekly

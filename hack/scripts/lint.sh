@@ -16,7 +16,7 @@ golangci_lint fmt --diff || {
   status=1
 }
 
-for module in . hack/devcluster hack/e2e hack/kubestorage hack/tools; do
+for module in . hack/devcluster hack/e2e hack/etcdtests hack/kubestorage hack/tools; do
   step "module $module"
   (cd "$module" && golangci_lint run) || status=1
 done

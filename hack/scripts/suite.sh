@@ -15,6 +15,12 @@ usage: make suite RUN=NAME [OPTION=VALUE ...]
   storage        Kubernetes' own tests of its etcd3 store and its cacher, against three members
                    ONLY=etcd3/TestList  only the tests of this package that match
                    SYSTEM=etcd          against three members of etcd
+  etcd           etcd's own end-to-end tests, against Raftsman under the name etcd (root)
+                   ONLY=e2e/TestMember  only the tests that match this regular expression
+                   ONLY=short           the selection of make test-e2e
+                   SYSTEM=etcd          against etcd
+                   RESUME=yes           only the tests whose last result was unexpected, or that have not run
+                   PARALLEL=2           number of tests at a time (default 4)
   snapshots      move keys between etcd and Raftsman by snapshots
                    KEYS=10000   number of keys (default 1000000)
                    SEED=N       repeat the run with this seed
@@ -76,6 +82,8 @@ case ${1:-} in
     RAFTSMAN_STORAGE_ETCD=$etcd RAFTSMAN_STORAGE_TESTS=$tests run_tests hack/kubestorage . -timeout 15m \
       -parallel 8 -run "Test/${ONLY:-}"
     ;;
+
+  etcd) hack/scripts/etcdtests.sh ;;
 
   snapshots)
     build

@@ -46,7 +46,7 @@ git apply --check hack/upgrade/*.patch
 step linters
 hack/scripts/lint.sh
 
-for module in . hack/devcluster hack/e2e hack/kubestorage hack/tools; do
+for module in . hack/devcluster hack/e2e hack/etcdtests hack/kubestorage hack/tools; do
   step "tidy $module"
   (cd "$module" && go mod tidy -diff)
 done
