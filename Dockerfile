@@ -1,5 +1,5 @@
 # The image of both the operator and the members: three static programs, no shell, not root.
-# docs/guides/containers.md shows its use.
+# docs/guides/containers.md shows its use. `--target etcd` builds the variant for kubeadm instead.
 # Go compiles for the target platform, so `docker buildx build --platform linux/amd64,linux/arm64` needs no emulator.
 # Docker without BuildKit sets neither BUILDPLATFORM nor TARGETARCH, and builds for its own platform.
 FROM --platform=${BUILDPLATFORM:-linux} golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
@@ -7,10 +7,13 @@ ARG TARGETARCH
 # The settings of the Makefile.
 ENV CGO_ENABLED=0 GOFLAGS="-trimpath -gcflags=all=-dwarf=false"
 
-# A scratch image has no program that could create directories. `devcluster image` reads these lines as well.
+# A scratch image has no program that could create directories or links. `devcluster image` reads these lines as well.
 RUN install -d -m 1777 -o 0 -g 0 /out/directories/tmp
 RUN install -d -m 0700 -o 65532 -g 65532 /out/directories/var/lib/raftsman
 RUN install -d -m 0700 -o 65532 -g 65532 /out/directories/backups
+RUN install -d -m 1777 -o 0 -g 0 /out/variant/tmp
+RUN install -d -m 0755 -o 0 -g 0 /out/variant/usr/local/bin
+RUN ln -s raftsman /out/variant/usr/local/bin/etcd
 
 WORKDIR /etcdctl
 COPY hack/devcluster/programs/go.mod hack/devcluster/programs/go.sum ./
@@ -22,6 +25,22 @@ RUN go mod download
 COPY . .
 RUN GOARCH=$TARGETARCH go build -ldflags "-s -w" -o /out/ ./cmd/raftsman ./cmd/raftsman-operator
 
+# The variant that takes the place of etcd's image: see docs/guides/kubeadm.md. Like that image it has no entry point,
+# and runs as root, because only root can read the keys and the data directory that kubeadm mounts. It does not set
+# RAFTSMAN_DATA_DIR, which would conflict with ETCD_DATA_DIR.
+FROM scratch AS etcd
+LABEL org.opencontainers.image.description="Raftsman as a replacement for etcd, with etcdctl by the etcd Authors"
+LABEL org.opencontainers.image.licenses=Apache-2.0
+COPY LICENSE /usr/share/doc/raftsman/LICENSE
+COPY --from=build /out/variant/ /
+COPY --from=build /out/etcdctl /usr/local/bin/etcdctl
+COPY --from=build /out/raftsman /usr/local/bin/raftsman
+ENV PATH=/usr/local/bin
+USER 0:0
+EXPOSE 2379 2380
+CMD ["etcd"]
+
+# The ordinary image must be the last stage, which is the default target.
 FROM scratch
 LABEL org.opencontainers.image.description="Raftsman, with etcdctl by the etcd Authors (go.etcd.io/etcd/etcdctl)"
 LABEL org.opencontainers.image.licenses=Apache-2.0

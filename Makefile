@@ -66,14 +66,25 @@ build: ## build the store into bin/raftsman
 	go build -ldflags "-s -w" -o bin/raftsman ./cmd/raftsman
 
 ## IMG=REPOSITORY:TAG
+## RUN=etcd IMG=REPOSITORY/etcd:VERSION: the variant for kubeadm, to dist/etcd-image.tar
 .PHONY: image
 image: bin/devcluster ## write the image to dist/image.tar, without a container engine
 	@mkdir -p "$(DIST)"
+ifeq ($(RUN),)
 	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman ./cmd/raftsman-operator
 	etcdctl=$$(bin/devcluster tool etcdctl) && \
 		bin/devcluster image --dockerfile Dockerfile --tag $(IMG) --out "$(DIST)/image.tar" \
 			--binary /out/raftsman=bin/raftsman --binary /out/raftsman-operator=bin/raftsman-operator \
 			--binary /out/etcdctl="$$etcdctl"
+else ifeq ($(RUN),etcd)
+	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman
+	etcdctl=$$(bin/devcluster tool etcdctl) && \
+		bin/devcluster image --dockerfile Dockerfile --target etcd --out "$(DIST)/etcd-image.tar" \
+			--tag $(or $(GIVEN_IMG),localhost/raftsman/etcd:$(VERSION)) \
+			--binary /out/raftsman=bin/raftsman --binary /out/etcdctl="$$etcdctl"
+else
+	@echo 'unknown RUN=$(quoted_run): use RUN=etcd, or no RUN for the ordinary image' >&2; exit 2
+endif
 
 .PHONY: bin/devcluster
 bin/devcluster:

@@ -120,6 +120,8 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 		"raftsman-" + version + ".oci.tar": releaseImage,
 
 		"raftsman-" + version + "-darwin-arm64-development": "./cmd/raftsman",
+
+		"raftsman-etcd-" + version + ".oci.tar": "registry.example:5000/team/raftsman/etcd:" + version,
 	} {
 		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s: err %v, want %q in it", file, err, want)

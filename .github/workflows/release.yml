@@ -1,4 +1,4 @@
-# A tag vVERSION publishes the image index and the charts, and drafts a release.
+# A tag vVERSION publishes the image indexes and the charts, and drafts a release.
 # CONTRIBUTING.md, "Release", has the steps.
 name: release
 
@@ -68,7 +68,7 @@ jobs:
           (umask 077 && printf '%s\n' "$SIGNING_KEY" > "$RUNNER_TEMP/key")
           ssh-keygen -Y sign -n file -f "$RUNNER_TEMP/key" "${GITHUB_REF_NAME#v}/SHA256SUMS"
           rm "$RUNNER_TEMP/key"
-      - name: Push the image index
+      - name: Push the image indexes
         env:
           TOKEN: ${{ github.token }}
         run: |
@@ -76,6 +76,8 @@ jobs:
           echo "$TOKEN" | skopeo login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}"
           skopeo copy --all --preserve-digests \
             "oci-archive:$version/raftsman-$version.oci.tar" "docker://$IMAGE:$version"
+          skopeo copy --all --preserve-digests \
+            "oci-archive:$version/raftsman-etcd-$version.oci.tar" "docker://$IMAGE/etcd:$version"
       # The operator's chart has the name and the tag of the image, so the charts need a path of their own.
       - name: Push the charts
         env:

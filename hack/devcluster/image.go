@@ -12,6 +12,7 @@ import (
 // imageOptions are the flags of the image command.
 type imageOptions struct {
 	dockerfile    string
+	target        string
 	binaries      []string
 	architectures []string
 	tag           string
@@ -26,10 +27,12 @@ func newImage() *cobra.Command {
 		Long: `Image reads the final stage of a Dockerfile and makes the image that it describes. Files that the stage
 copies from an earlier stage are built outside and given with --binary. Files that it copies from the build context are
 taken from the directory of the Dockerfile. The final stage must be FROM scratch. An unsupported instruction is an
-error.
+error. With --target, the named stage counts as the final stage.
 
-A source that ends in a slash stands for empty directories. The earlier stage must create each of them with a line
+A source that ends in a slash stands for directories and symbolic links. The earlier stage must create each of them
+with one of the lines
   RUN install -d -m MODE -o UID -g GID PATH
+  RUN ln -s TARGET PATH
 
 The archive has the format of docker save, with an image for this machine. With --arch it is an OCI archive with one
 image index, and {arch} in --binary stands for each architecture.`,
@@ -39,6 +42,7 @@ image index, and {arch} in --binary stands for each architecture.`,
 
 	f := cmd.Flags()
 	f.StringVar(&o.dockerfile, "dockerfile", "", "`path` of the Dockerfile")
+	f.StringVar(&o.target, "target", "", "the `stage` to build (default: the last one)")
 	f.StringArrayVar(&o.binaries, "binary", nil,
 		"a `[SOURCE=]FILE` that an earlier stage would have built; SOURCE is its path in that stage, "+
 			"needed only if there are several")
@@ -54,7 +58,7 @@ image index, and {arch} in --binary stands for each architecture.`,
 }
 
 func (o imageOptions) run() error {
-	stage, err := image.ReadDockerfile(o.dockerfile)
+	stage, err := image.ReadDockerfile(o.dockerfile, o.target)
 	if err != nil {
 		return err
 	}

@@ -13,14 +13,16 @@
 #   raftsman-VERSION-darwin-ARCH-development        the store for macOS: for development, and only compiled
 #   *.cdx.json                                      a CycloneDX SBOM for each program in the images
 #   raftsman-VERSION.oci.tar                        one OCI image index with the images for both architectures
+#   raftsman-etcd-VERSION.oci.tar                   the same for the variant that kubeadm runs in place of etcd
 #   raftcluster-VERSION.tgz                         the Helm chart of a cluster
 #   raftsman-VERSION.tgz, install.yaml              the operator's Helm chart, and its manifest for kubectl
 #   kubectl-raft-VERSION-OS-ARCH.tar.gz, raft.yaml  the kubectl plugin, and its manifest for krew
 #   SHA256SUMS, SHA256SUMS.sig                      checksums and their signature; SECURITY.md shows how to verify them
 #
-# To upload the image index with its digests unchanged:
+# To upload the image indexes with their digests unchanged, where REPOSITORY is IMAGE without its tag:
 #
 #   skopeo copy --all --preserve-digests oci-archive:raftsman-VERSION.oci.tar docker://IMAGE
+#   skopeo copy --all --preserve-digests oci-archive:raftsman-etcd-VERSION.oci.tar docker://REPOSITORY/etcd:VERSION
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "hack/scripts/release.sh: $*" >&2; exit 2; }
@@ -70,6 +72,12 @@ done
 go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --arch amd64,arm64 --tag "$image" \
   --binary "/out/raftsman=$prefix-linux-{arch}" --binary "/out/raftsman-operator=$operator_prefix-linux-{arch}" \
   --binary "/out/etcdctl=$out/etcdctl-linux-{arch}" --out "$prefix.oci.tar"
+
+# kubeadm appends /etcd to its imageRepository, and `kubeadm upgrade` requires a semantic version as the tag.
+go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --target etcd --arch amd64,arm64 \
+  --tag "${image%:*}/etcd:$version" --binary "/out/raftsman=$prefix-linux-{arch}" \
+  --binary "/out/etcdctl=$out/etcdctl-linux-{arch}" --out "$out/raftsman-etcd-$version.oci.tar"
+
 # The operator runs only from the image, and etcd publishes etcdctl.
 rm "$operator_prefix"-linux-{amd64,arm64} "$out"/etcdctl-linux-{amd64,arm64}
 

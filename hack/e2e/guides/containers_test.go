@@ -15,6 +15,11 @@ func TestContainers(t *testing.T) {
 	// Another user than the image's can write to /tmp, and nowhere else.
 	s.run("docker run -d --name local --user 1000:1000 localhost/raftsman local")
 	s.await("docker exec local raftsman status", "survives 1 failure")
+
+	// TestKubeadm builds this variant without Docker.
+	s.run("docker build --target etcd --tag localhost/raftsman/etcd /src")
+	s.run("docker run -d --name etcd --env ETCD_DATA_DIR=/data localhost/raftsman/etcd")
+	s.await("docker exec etcd etcdctl put greeting hello", "OK")
 }
 
 func followOneContainer(s sandbox, guide *page) {

@@ -25,17 +25,18 @@ type Stage struct {
 	built   []File // from earlier stages; Source is the path in that stage
 
 	directories []Directory
+	links       []Link
 	earlier     []instructions.Stage
 }
 
-// ReadDockerfile reads the final stage of the Dockerfile at file.
-func ReadDockerfile(file string) (*Stage, error) {
+// ReadDockerfile is ParseDockerfile for a file.
+func ReadDockerfile(file, target string) (*Stage, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	s, err := ParseDockerfile(f)
+	s, err := ParseDockerfile(f, target)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
@@ -43,9 +44,11 @@ func ReadDockerfile(file string) (*Stage, error) {
 }
 
 // ParseDockerfile reads the final stage of a Dockerfile, which must be FROM scratch. Of the earlier stages it reads
-// only the directories that the final stage copies. An unsupported instruction in the final stage is an error, because
-// the image would differ from the one that the Dockerfile describes.
-func ParseDockerfile(r io.Reader) (*Stage, error) {
+// only the directories and links that the final stage copies. An unsupported instruction in the final stage is an
+// error, because the image would differ from the one that the Dockerfile describes.
+//
+// A target that is not empty selects the final stage by its name, as in docker build. An unknown target is an error.
+func ParseDockerfile(r io.Reader, target string) (*Stage, error) {
 	file, err := parser.Parse(r)
 	if at, ok := errors.AsType[*parser.LocationError](err); ok {
 		return nil, fmt.Errorf("line %d: %w", at.Locations[0][0].Start.Line, err)
@@ -57,6 +60,14 @@ func ParseDockerfile(r io.Reader) (*Stage, error) {
 	stages, _, err := instructions.Parse(file.AST, nil)
 	if err != nil {
 		return nil, err
+	}
+
+	if target != "" {
+		at, ok := instructions.HasStage(stages, target)
+		if !ok {
+			return nil, fmt.Errorf("no stage has the name %s", target)
+		}
+		stages = stages[:at+1]
 	}
 
 	last, err := instructions.CurrentStage(stages)
@@ -185,11 +196,12 @@ func (s *Stage) takeCopy(c *instructions.CopyCommand) error {
 	return nil
 }
 
-// takeDirectories copies the directories that the stage from creates below source. No command can run here, so every
-// RUN that mentions source must have one form, which states all that a directory has:
+// takeDirectories copies the directories and links that the stage from creates below source. No command can run here,
+// so every RUN that mentions source must have one of two forms, which state all that a directory or a link has:
 //
 //	RUN install -d -m 1777 -o 0 -g 0 /out/dirs/tmp
-//	COPY --from=build /out/dirs/ /                     gives /tmp, owned by root, with the mode 1777
+//	RUN ln -s tmp /out/dirs/temp
+//	COPY --from=build /out/dirs/ /                     gives /tmp, owned by root, with the mode 1777, and a link to it
 func (s *Stage) takeDirectories(from, source, destination string) error {
 	at, ok := instructions.HasStage(s.earlier, from)
 	if !ok {
@@ -203,12 +215,21 @@ func (s *Stage) takeDirectories(from, source, destination string) error {
 			continue
 		}
 
+		var link Link
+		_, err := fmt.Sscanf(run.String()+"\n", "RUN ln -s %s %s\n", &link.Target, &link.Path)
+		if name, below := strings.CutPrefix(link.Path, source); err == nil && below {
+			link.Path = path.Join(destination, name)
+			s.links = append(s.links, link)
+			continue
+		}
+
 		var d Directory
-		_, err := fmt.Sscanf(run.String()+"\n", "RUN install -d -m %o -o %d -g %d %s\n",
+		_, err = fmt.Sscanf(run.String()+"\n", "RUN install -d -m %o -o %d -g %d %s\n",
 			&d.Mode, &d.UID, &d.GID, &d.Path)
 		name, below := strings.CutPrefix(d.Path, source)
 		if err != nil || !below {
-			return fmt.Errorf("%q is not supported: write RUN install -d -m MODE -o UID -g GID %sNAME", run, source)
+			return fmt.Errorf("%q is not supported: write RUN install -d -m MODE -o UID -g GID %sNAME, "+
+				"or RUN ln -s TARGET %[2]sNAME", run, source)
 		}
 
 		d.Path = path.Join(destination, name)
@@ -246,7 +267,7 @@ func (s *Stage) Spec(dir string, binaries []string) (Spec, error) {
 		return Spec{}, err
 	}
 
-	spec := Spec{Config: s.Config, Directories: s.directories}
+	spec := Spec{Config: s.Config, Directories: s.directories, Links: s.links}
 	for _, f := range s.context {
 		spec.Files = append(spec.Files, File{Path: f.Path, Source: filepath.Join(dir, f.Source)})
 	}

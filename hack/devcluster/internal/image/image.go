@@ -33,6 +33,7 @@ import (
 type Spec struct {
 	Files       []File
 	Directories []Directory
+	Links       []Link
 	v1.Config
 }
 
@@ -41,6 +42,12 @@ type Directory struct {
 	Path     string
 	Mode     int64 // as for chmod, with the sticky bit
 	UID, GID int
+}
+
+// Link is a symbolic link of an image.
+type Link struct {
+	Path   string
+	Target string
 }
 
 // File is one file of an image, copied from the local file Source to Path. Its owner is root, its mode the mode of
@@ -80,7 +87,7 @@ func (s Spec) assemble(base v1.Image, layer v1.Layer, arch string) (v1.Image, er
 	return mutate.ConfigFile(img, file)
 }
 
-// layer returns a tar archive with all files and directories, and their parents.
+// layer returns a tar archive with all files, links and directories, and their parents.
 func (s Spec) layer() ([]byte, error) {
 	var buf bytes.Buffer
 	w := tar.NewWriter(&buf)
@@ -99,6 +106,19 @@ func (s Spec) layer() ([]byte, error) {
 	}
 
 	seen := map[string]bool{}
+	for _, link := range s.Links {
+		seen[link.Path] = true
+		header := &tar.Header{
+			Typeflag: tar.TypeSymlink,
+			Name:     strings.Trim(link.Path, "/"),
+			Linkname: link.Target,
+			Mode:     0o777,
+		}
+		if err := w.WriteHeader(header); err != nil {
+			return nil, err
+		}
+	}
+
 	for _, f := range s.Files {
 		_, isDirectory := dirs[strings.Trim(f.Path, "/")]
 		if seen[f.Path] || isDirectory {
@@ -130,6 +150,9 @@ func (s Spec) directories() map[string]Directory {
 	}
 	for _, f := range s.Files {
 		addParents(f.Path)
+	}
+	for _, link := range s.Links {
+		addParents(link.Path)
 	}
 	return dirs
 }

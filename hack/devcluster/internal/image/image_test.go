@@ -65,7 +65,7 @@ func contents(t *testing.T, img v1.Image) map[string]tar.Header {
 			t.Fatal(err)
 		}
 
-		h.Linkname = string(data) // there are no links, so the field is free for the data
+		h.Linkname += string(data) // only links use the field, and they have no data
 		entries["/"+strings.Trim(h.Name, "/")] = *h
 	}
 }
@@ -86,7 +86,7 @@ func file(t *testing.T, dir, name, data string, mode os.FileMode) string {
 // file.
 func TestRepositoryImage(t *testing.T) {
 	const dockerfile = "../../../../Dockerfile"
-	stage, err := ReadDockerfile(dockerfile)
+	stage, err := ReadDockerfile(dockerfile, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,6 +159,44 @@ func TestRepositoryImage(t *testing.T) {
 	}
 }
 
+func TestEtcdVariant(t *testing.T) {
+	const dockerfile = "../../../../Dockerfile"
+	stage, err := ReadDockerfile(dockerfile, "etcd")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	spec, err := stage.Spec(filepath.Dir(dockerfile), []string{
+		"/out/raftsman=" + file(t, t.TempDir(), "a", "the store", 0o755),
+		"/out/etcdctl=" + file(t, t.TempDir(), "b", "the client", 0o755),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if spec.User != "0:0" || spec.Entrypoint != nil || !slices.Equal(spec.Env, []string{"PATH=/usr/local/bin"}) {
+		t.Errorf("the image has %+v, want root, no entry point, and only PATH", spec.Config)
+	}
+
+	entries := contents(t, written(t, spec))
+	for path, want := range map[string]string{
+		"/usr/local/bin/etcd":     "Lrwxrwxrwx raftsman",
+		"/usr/local/bin/raftsman": "-rwxr-xr-x the store",
+		"/usr/local/bin/etcdctl":  "-rwxr-xr-x the client",
+	} {
+		h := entries[path]
+		if got := fmt.Sprintf("%v %s", h.FileInfo().Mode(), h.Linkname); got != want {
+			t.Errorf("%s has the mode and content %q, want %q", path, got, want)
+		}
+	}
+}
+
+func TestUnknownTarget(t *testing.T) {
+	_, err := ParseDockerfile(strings.NewReader("FROM scratch AS a"), "b")
+	if err == nil || !strings.Contains(err.Error(), "no stage has the name b") {
+		t.Errorf("got %v, want an error with the name of the target", err)
+	}
+}
+
 func TestSeveralFiles(t *testing.T) {
 	dir := t.TempDir()
 	file(t, dir, "conf/a.yaml", "a", 0o600)
@@ -183,7 +221,7 @@ USER 1:2
 EXPOSE 80 53/udp
 ENTRYPOINT ["/srv/bin/one", "x"]
 CMD ["y"]
-`))
+`), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +292,7 @@ func TestRefusals(t *testing.T) {
 		"FROM scratch\nENV A":                 "line 2: ENV",
 		"FROM scratch\nLABEL a=\"b":           "line 2: LABEL",
 	} {
-		_, err := ParseDockerfile(strings.NewReader(text))
+		_, err := ParseDockerfile(strings.NewReader(text), "")
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q gives %v, want an error with %q", text, err, want)
 		}
@@ -266,7 +304,7 @@ func TestDirectoriesOfAnEarlierStage(t *testing.T) {
 	const install = "RUN install -d -m 0750 -o 1 -g 2 /out/a/b"
 	parse := func(commands string) (*Stage, error) {
 		text := "FROM x AS build\n" + commands + "\nFROM scratch\nCOPY --from=build /out/ /srv"
-		return ParseDockerfile(strings.NewReader(text))
+		return ParseDockerfile(strings.NewReader(text), "")
 	}
 
 	stage, err := parse(install + "\nRUN touch /elsewhere")
@@ -280,6 +318,7 @@ func TestDirectoriesOfAnEarlierStage(t *testing.T) {
 
 	for commands, want := range map[string]string{
 		"RUN true":                         "creates no directory",
+		"RUN ln -s /out/a /elsewhere":      "not supported",
 		"RUN mkdir /out/a":                 "not supported",
 		install + " /out/c":                "not supported",
 		install + "\nRUN touch /out/a/b/c": "not supported",
@@ -291,7 +330,7 @@ func TestDirectoriesOfAnEarlierStage(t *testing.T) {
 }
 
 func TestBinariesMustMatch(t *testing.T) {
-	stage, err := ParseDockerfile(strings.NewReader("FROM x AS b\nFROM scratch\nCOPY --from=b /a /b /bin/"))
+	stage, err := ParseDockerfile(strings.NewReader("FROM x AS b\nFROM scratch\nCOPY --from=b /a /b /bin/"), "")
 	if err != nil {
 		t.Fatal(err)
 	}
