@@ -177,6 +177,7 @@ test-all: ## run all tests in full length, with all seeds; needs root and about 
 	$(MAKE) suite RUN=monitoring
 	$(MAKE) suite RUN=devcluster
 	$(MAKE) suite RUN=guides ONLY=Readme
+	$(MAKE) suite RUN=guides ONLY=Kubeadm
 	$(MAKE) suite RUN=signer
 	hack/upgrade/test.sh
 	$(MAKE) torture ALL=yes

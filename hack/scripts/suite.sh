@@ -28,7 +28,7 @@ usage: make suite RUN=NAME [OPTION=VALUE ...]
                    ONLY=Rules   only the tests whose names begin with TestRules
   page           the live page in Chromium; as root it installs Chromium and npm
   screenshots    take the pictures of the live page in docs/images, and more in dist/screenshots
-  guides         the README and the guides for containers and systemd, with the real programs (root, micromamba)
+  guides         the README and the guides for containers, systemd and kubeadm, with the real programs (root, micromamba)
                    ONLY=Systemd  only the tests whose names begin with TestSystemd
   devcluster     the development cluster and the quickstart (root)
   signer         the signer of Pod certificates, on the API server of Kubernetes 1.37

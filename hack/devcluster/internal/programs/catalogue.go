@@ -58,6 +58,11 @@ func (c Cache) catalogue() []bundle {
 		addon("cert-manager", "3 minutes on two cores"),
 		single("kwok", goInstall{parent: "sigs.k8s.io/kwok/cmd", version: kwokVersion, takes: kwokBuildTime}),
 		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
+		single("kubeadm", condaForge{
+			packages:  []string{"kubernetes-node"},
+			version:   c.Kubernetes.String(),
+			otherwise: fmt.Sprintf("set %s to a prebuilt version", VersionVariable),
+		}),
 		single("minio", condaForge{
 			packages:  []string{"minio-server"},
 			version:   "2025.01.20.14.49.07",
