@@ -127,6 +127,37 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
+// emptiedFS deletes some files of the data directory as soon as a file has been created.
+type emptiedFS struct {
+	vfs.FS
+	names []string
+}
+
+func (e emptiedFS) Create(path string) (vfs.File, error) {
+	f, err := e.FS.Create(path)
+	for _, name := range e.names {
+		err = errors.Join(err, e.Remove(filepath.Join("data", name)))
+	}
+	return f, err
+}
+
+// TestRemovalLeavesEmptiedDirectoryEmpty: `kubeadm reset` deletes the files that it has listed, which may or may not
+// include the temporary file.
+func TestRemovalLeavesEmptiedDirectoryEmpty(t *testing.T) {
+	for _, deleted := range [][]string{{"identity"}, {"identity", "identity.tmp"}} {
+		disk := vfstest.NewMem()
+		d := open(t, disk, "a")
+		d.fs = emptiedFS{FS: disk, names: deleted}
+		if err := errors.Join(disk.RemoveAll("data/lock"), d.MarkRemoved()); err != nil {
+			t.Errorf("after the deletion of %v: %v", deleted, err)
+		}
+
+		if left, err := disk.List("data"); err != nil || len(left) > 0 {
+			t.Errorf("after the deletion of %v: the directory contains %v (error %v), want nothing", deleted, left, err)
+		}
+	}
+}
+
 func TestRemovedMemberIsQuarantined(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")

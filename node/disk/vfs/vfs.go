@@ -77,6 +77,16 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 // WriteFile replaces a file atomically and durably: it writes and syncs a temporary file, renames it and syncs the
 // directory. After an error of the file system, the file has either its old or its new content.
 func WriteFile(fsys FS, dir, name string, data []byte) error {
+	return writeFile(fsys, dir, name, data, false)
+}
+
+// ReplaceFile is WriteFile for a file that another process may delete. If the file is missing, it leaves nothing
+// behind, and the error matches fs.ErrNotExist. It checks this after the slow sync, immediately before the rename.
+func ReplaceFile(fsys FS, dir, name string, data []byte) error {
+	return writeFile(fsys, dir, name, data, true)
+}
+
+func writeFile(fsys FS, dir, name string, data []byte, mustExist bool) error {
 	path := filepath.Join(dir, name)
 	temp := path + ".tmp"
 	if err := fsys.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -94,6 +104,14 @@ func WriteFile(fsys FS, dir, name string, data []byte) error {
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
+	}
+
+	if mustExist {
+		old, err := fsys.Open(path)
+		if err != nil {
+			return errors.Join(err, fsys.RemoveAll(temp))
+		}
+		defer old.Close()
 	}
 	if err := fsys.Rename(temp, path); err != nil {
 		return err
