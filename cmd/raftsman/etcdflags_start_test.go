@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
@@ -45,6 +47,11 @@ func startAndPut(t *testing.T, settings string) {
 		cfg.Log = cluster.NewConfig(host).Log
 		placeOnLoopback(&cfg, ip, peerPort)
 
+		if cfg.JoinOnly && host == "a" { // the others need a cluster to join
+			cfg.JoinOnly = false
+			cfg.InitialCluster = cfg.InitialCluster[:1]
+		}
+
 		if cfg.ClientTLS.Enabled() {
 			names := []string{host, machines[host], ip}
 			cert, key := ca.Sign(pki.Leaf{CommonName: host, Hosts: names, Server: true, Client: true})
@@ -56,6 +63,9 @@ func startAndPut(t *testing.T, settings string) {
 	}
 
 	for name := range cluster.Members() {
+		if cluster.Config(name).JoinOnly {
+			cluster.Join(pb.NewClusterClient(cluster.Dial("a")), name)
+		}
 		cluster.AwaitReady(name)
 		nodetest.Put(t, cluster.KV(name), "k", "v")
 	}

@@ -27,7 +27,6 @@ var usersOfEtcd = []struct {
 	settings    string
 	corrections []correction
 	want        string // see summarize
-	unsupported string // what docs/reference/differences.md calls it, if it cannot work
 }{
 	{
 		name: "kubeadm",
@@ -40,8 +39,7 @@ var usersOfEtcd = []struct {
 		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380,b=https://192.0.2.2:2380
 			--initial-cluster-state=existing
 			--experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s`,
-		want:        "a in d founds 0, serves 192.0.2.1:2379, mTLS, progress 5s",
-		unsupported: "`kubeadm join`",
+		want: "a in d founds 0, serves 192.0.2.1:2379, mTLS, progress 5s",
 	},
 	{
 		name: "Kubespray",
@@ -149,12 +147,8 @@ func summarize(cfg node.Config) string {
 }
 
 // TestUsersOfEtcd: each configuration gives the member that was meant, or names what to change until it does. Its
-// cluster then serves a put, unless the documentation lists it as unsupported.
+// cluster then serves a put.
 func TestUsersOfEtcd(t *testing.T) {
-	differences, err := os.ReadFile("../../docs/reference/differences.md")
-	nodetest.NoError(t, err)
-	introduction, _, _ := strings.Cut(string(differences), "\n## ")
-
 	for _, user := range usersOfEtcd {
 		t.Run(user.name, func(t *testing.T) {
 			settings := user.settings
@@ -170,11 +164,7 @@ func TestUsersOfEtcd(t *testing.T) {
 				t.Fatalf("the member is %q, %v; want %q", summarize(got.cfg), got.err, user.want)
 			}
 
-			if user.unsupported == "" {
-				startAndPut(t, settings)
-			} else if !strings.Contains(introduction, user.unsupported) {
-				t.Errorf("differences.md does not begin with %s", user.unsupported)
-			}
+			startAndPut(t, settings)
 		})
 	}
 }
