@@ -15,6 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/raft"
@@ -223,4 +224,46 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	c.takeID(c.Config("b"))
 	c.Restart("b")
 	c.AwaitEqual()
+}
+
+// A directory that is left over from a first attempt holds a cluster of its own. Its clients would write other data.
+func TestAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
+	inVirtualTime(t, testAddedMemberWithAnotherClusterDoesNotStart)
+}
+
+func testAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
+	g := newListedGroup(t)
+	printed := g.configs["b"]
+	g.setList("a", config.Alone("a"))
+	g.setList("b", config.Alone("b"))
+	g.start("ab")
+	g.AwaitReady("a", "b")
+	g.Stop("b")
+
+	growingCluster{g.Cluster, t}.add(printed.ListenPeer, false)
+	if _, err := g.TryStart(printed); !strings.Contains(fmt.Sprint(err), "empty data directory") {
+		t.Fatalf("the start with the list from member add: %v", err)
+	}
+
+	// If the peer URL was a mistake, the cluster at that address must keep working.
+	g.start("b")
+	g.AwaitReady("b")
+}
+
+func TestJoiningMemberExplainsWhyItWaits(t *testing.T) {
+	inVirtualTime(t, testJoiningMemberExplainsWhyItWaits)
+}
+
+func testJoiningMemberExplainsWhyItWaits(t *testing.T) {
+	g := newListedGroup(t)
+	joining := g.configs["b"]
+	joining.JoinOnly = true
+	g.configs["b"] = joining
+	g.start("b")
+	g.awaitWaiting("b", "cannot reach any member.*connection refused")
+
+	g.setList("a", config.Alone("a"))
+	g.start("a")
+	mistyped := growingCluster{g.Cluster, t}.add(g.NewAddress(), false)
+	g.awaitWaiting("b", "member update "+mistyped.String()+" --peer-urls=http://"+joining.ListenPeer)
 }

@@ -81,6 +81,12 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	if newest, exists := seen.newest(); exists {
 		return b.explainCluster(newest, seen)
 	}
+	if b.joinOnly() && len(seen.errors) > 0 {
+		o := newObstacle("this member must join an existing cluster, but cannot reach any member of it: " +
+			"check that they run, and check --initial-cluster, the certificates and the firewall")
+		o.cause = seen.causes(slices.Sorted(maps.Keys(seen.errors)))
+		return o
+	}
 	if b.joinOnly() {
 		return newObstacle("this member has no cluster yet: to create one, start its members with --initial-cluster "+
 			"and --initial-cluster-state=new; to join an existing one, run the command with its endpoints",
@@ -166,39 +172,28 @@ func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
 
 // awaitMembers returns the obstacle for the problems of listed members.
 func (b *Bootstrapper) awaitMembers(problems []string, seen survey) *obstacle {
-	var causes []string
-	for _, listed := range b.InitialCluster {
-		if err := seen.errors[listed.Address]; err != nil {
-			causes = append(causes, err.Error())
-		}
-	}
-
 	o := newObstacle("waiting for all members of --initial-cluster", "problems", problems)
-	o.cause = strings.Join(causes, "; ")
+	o.cause = seen.causes(b.InitialCluster.Addresses())
 	return o
 }
 
 // explainCluster says how this member, whose log is empty, gets into the cluster of another member.
 func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	cluster := newest.Cluster.String()
-	self := b.service.Self
-	isAdded := slices.ContainsFunc(newest.membership.Members, func(x raft.Member) bool {
-		leadsHere := x.PeerAddress == self.PeerAddress || seen.answers[x.PeerAddress].Member == self.ID
-		mayClaim := x.Unclaimed && leadsHere && b.service.Local.Cluster() == 0
-		return x.ID == self.ID || mayClaim
-	})
+	_, isMember := newest.membership.Find(b.service.Self.ID)
+	hasJoined := b.service.Local.Cluster() != 0
 
 	switch {
 	case len(newest.membership.Members) == 0:
 		return b.explainLostFounder(seen)
 	case !newest.HasLeader:
 		return b.explainNoLeader(newest, seen)
-	case isAdded:
+	case isMember, !hasJoined && b.isExpected(newest.membership, seen):
 		return newObstacle("this member was added to the cluster, and waits for its leader to connect: "+
 			"check --listen-peer-urls, the certificates and the firewall", "cluster", cluster)
 	case !newest.Open:
 		return newObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
-	case b.service.Local.Cluster() != 0:
+	case hasJoined:
 		return newObstacle("this member was removed before it received any data: "+
 			"stop it, empty its data directory, and add it again", "cluster", cluster)
 	}
