@@ -135,7 +135,12 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 // whose store is outdated, may not have the current membership. It uses the one in the reply, and asks those members,
 // too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
-	mayBeOutdated := []raft.Report{raft.ReportAdded, raft.ReportClaimed, raft.ReportRemoved, raft.ReportStoreReplaceable}
+	mayBeOutdated := []raft.Report{
+		raft.ReportAdded,
+		raft.ReportClaimed,
+		raft.ReportRemoved,
+		raft.ReportStoreReplaceable,
+	}
 	if !slices.Contains(mayBeOutdated, p.question.Report) {
 		return p.own
 	}
