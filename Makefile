@@ -66,7 +66,7 @@ build: ## build the store into bin/raftsman
 	go build -ldflags "-s -w" -o bin/raftsman ./cmd/raftsman
 
 ## IMG=REPOSITORY:TAG
-## RUN=etcd IMG=REPOSITORY/etcd:VERSION: the variant for kubeadm, to dist/etcd-image.tar
+## RUN=etcd: the variant for kubeadm, to dist/etcd-image.tar
 .PHONY: image
 image: bin/devcluster ## write the image to dist/image.tar, without a container engine
 	@mkdir -p "$(DIST)"
