@@ -68,7 +68,7 @@ type Config struct {
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 	// AsEtcd is set if the program was invoked as etcd, by a tool that knows only etcd's flags. An http:// URL then
-	// needs no Insecure, addresses are checked as leniently as in etcd, and a new cluster starts sooner.
+	// needs no Insecure, addresses are checked as leniently as in etcd, and a local cluster starts sooner.
 	AsEtcd bool
 
 	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper.

@@ -68,16 +68,16 @@ func (c *Config) SetInitialCluster(text string) error {
 	return nil
 }
 
-// bootstrapDelay is shorter under etcd's name, because etcd does not wait at all, and the tools that start it have
-// their own timeouts. On loopback, these are test frameworks that start a cluster for each test.
+// bootstrapDelay returns the value of BootstrapDelay. Under etcd's name, a member that no other machine can dial does
+// not wait: test frameworks start such a cluster for each test, and expect it to be as quick as etcd.
 func (c *Config) bootstrapDelay() time.Duration {
 	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
-	isRemote := address != "" && isBeyondLoopback(address)
+	isRemote := isBeyondLoopback(address) && !isUnspecified(hostOf(address))
 
 	switch {
 	case c.AsEtcd && !isRemote:
 		return 0
-	case !c.AsEtcd && isRemote && len(c.InitialCluster) == 1:
+	case isRemote && len(c.InitialCluster) <= 1:
 		return remoteDialDelay
 	}
 	return dialDelay

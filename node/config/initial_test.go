@@ -56,7 +56,13 @@ func TestInitialClusterSetsAddressAndDelay(t *testing.T) {
 }
 
 func TestBootstrapDelayAsEtcd(t *testing.T) {
-	for text, want := range map[string]time.Duration{"": 0, "a=http://localhost:1": 0, "a=http://a:1": dialDelay} {
+	for text, want := range map[string]time.Duration{
+		"":                          0,
+		"a=http://localhost:1":      0,
+		"a=http://0.0.0.0:1":        0,
+		"a=http://a:1":              remoteDialDelay,
+		"a=http://a:1,b=http://b:1": dialDelay,
+	} {
 		cfg := Config{Name: "a", AsEtcd: true}
 		if err := cfg.SetInitialCluster(text); err != nil || cfg.BootstrapDelay != want {
 			t.Errorf("%q: waits %v, want %v: %v", text, cfg.BootstrapDelay, want, err)

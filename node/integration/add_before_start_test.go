@@ -221,6 +221,13 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 		return nil
 	})
 	c.Stop("b")
+
+	// If a supervisor's restart made it an empty member, it would vote by the time that its directory is deleted.
+	if _, err := c.TryStart(c.Config("b")); !strings.Contains(fmt.Sprint(err), "permanently removed") {
+		t.Fatalf("the start on the old directory: %v", err)
+	}
+
+	nodetest.NoError(t, os.RemoveAll(c.Config("b").DataDir))
 	c.takeID(c.Config("b"))
 	c.Restart("b")
 	c.AwaitEqual()
@@ -266,4 +273,31 @@ func testJoiningMemberExplainsWhyItWaits(t *testing.T) {
 	g.start("a")
 	mistyped := growingCluster{g.Cluster, t}.add(g.NewAddress(), false)
 	g.awaitWaiting("b", "member update "+mistyped.String()+" --peer-urls=http://"+joining.ListenPeer)
+}
+
+// A forgotten or mistyped request must not make a voter of a process that is meant to be another cluster.
+func TestNewClusterIsNotCapturedByAnother(t *testing.T) {
+	inVirtualTime(t, testNewClusterIsNotCapturedByAnother)
+}
+
+func testNewClusterIsNotCapturedByAnother(t *testing.T) {
+	g := newListedGroup(t)
+	c := growingCluster{g.Cluster, t}
+	g.setList("a", config.Alone("a"))
+	g.start("a")
+	id := c.add(g.configs["b"].ListenPeer, false)
+
+	cfg := g.configs["b"]
+	cfg.InitialCluster = config.Alone("b")
+	cfg.BootstrapDelay = 2 * time.Second
+	g.configs["b"] = cfg
+	g.start("b")
+	g.awaitWaiting("b", "member remove "+id.String())
+	g.Stop("b")
+
+	// If only the flag was forgotten, the same directory can still join.
+	cfg.JoinOnly = true
+	c.takeID(cfg)
+	c.Start(cfg)
+	c.awaitListedVoter(id)
 }

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
 )
@@ -388,12 +389,8 @@ func testRestoreGivesNoSecondCluster(t *testing.T) {
 	g.AwaitReady("b")
 }
 
-// The list of a does not name b and c. It learns of them because they dial its address.
-func TestGrownClusterOfOneLosesItsFounder(t *testing.T) {
-	inVirtualTime(t, testGrownClusterOfOneLosesItsFounder)
-}
-
-func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
+// newGrownGroup returns a cluster that a has founded alone, as with kubeadm.
+func newGrownGroup(t *testing.T) *listedGroup {
 	g := newListedGroup(t)
 	g.setList("a", config.Alone("a"))
 	g.start("abc")
@@ -401,7 +398,16 @@ func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
 	g.Join(pb.NewClusterClient(g.Dial("a")), "b")
 	g.Join(pb.NewClusterClient(g.Dial("a")), "c")
 	g.awaitComplete()
+	return g
+}
 
+// The list of a does not name b and c. It learns of them because they dial its address.
+func TestGrownClusterOfOneLosesItsFounder(t *testing.T) {
+	inVirtualTime(t, testGrownClusterOfOneLosesItsFounder)
+}
+
+func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
+	g := newGrownGroup(t)
 	g.wipe("a")
 	cfg := g.configs["a"]
 	cfg.BootstrapDelay = 2 * time.Second
@@ -409,4 +415,35 @@ func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
 	g.start("a")
 	g.replace("a")
 	g.awaitComplete()
+}
+
+// The founder returns without its disk while the others cannot reach it, so it cannot avoid a second cluster.
+func TestSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
+	inVirtualTime(t, testSecondClusterStopsWhenTheFirstReturns)
+}
+
+func testSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
+	g := newGrownGroup(t)
+	g.wipe("a")
+	g.Network.SetLink("b", "a", memnet.Link{Cut: true})
+	g.Network.SetLink("c", "a", memnet.Link{Cut: true})
+	g.start("a")
+	g.AwaitReady("a")
+
+	// One member's word is not enough.
+	g.Network.SetLink("b", "a", memnet.Link{})
+	select {
+	case err := <-g.Member("a").Failed():
+		t.Fatalf("a stops without the answers of a quorum: %v", err)
+	case <-time.After(nodetest.Timeout):
+	}
+
+	g.Network.SetLink("c", "a", memnet.Link{})
+	for range 2 { // also after a supervisor has restarted it
+		if err := nodetest.AwaitFailure(t, g.Member("a")); !strings.Contains(err.Error(), "split brain") {
+			t.Fatalf("a stops with %v", err)
+		}
+		g.Stop("a")
+		g.start("a")
+	}
 }

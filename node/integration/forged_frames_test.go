@@ -381,7 +381,10 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 		})
 
 		cluster.Stop(name)
-		if cluster.Restart(name).Identity.Member == id {
+		managed := cluster.Config(name) // without an operator, it would refuse to start
+		managed.Managed = true
+		managed.InitialCluster = nil
+		if cluster.Start(managed).Identity.Member == id {
 			t.Errorf("%s keeps its ID", name)
 		}
 

@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
 )
 
 // removeMember requests the removal of a member from the leader.
@@ -118,5 +119,32 @@ func TestStoppingLeaderSkipsAnExitedMember(t *testing.T) {
 				t.Error("the leader has not handed over")
 			}
 		})
+	}
+}
+
+// All members stop at the same time: the successor begins its campaign, but exits before it has won.
+func TestStoppingLeaderOutlivesItsSuccessor(t *testing.T) {
+	inVirtualTime(t, testStoppingLeaderOutlivesItsSuccessor)
+}
+
+func testStoppingLeaderOutlivesItsSuccessor(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	cluster.AwaitConnected("a")
+	cluster.Network.SetLink("a", "b", memnet.Link{Delay: 50 * time.Millisecond})
+	a := cluster.Member("a")
+
+	took := make(chan time.Duration)
+	go func() {
+		began := time.Now()
+		a.Membership.GiveUpLeadership(t.Context(), nodetest.Timeout)
+		took <- time.Since(began)
+	}()
+
+	_, err := a.Runner.AwaitStatus(nodetest.Context(t), func(now *runner.Status) bool { return !now.Leads() })
+	nodetest.NoError(t, err)
+	cluster.Crash("b")
+
+	if waited := <-took; waited > a.Config.ElectionTimeout {
+		t.Errorf("the leader has waited for %v", waited)
 	}
 }

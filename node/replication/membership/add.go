@@ -122,9 +122,8 @@ func newMember(peer transport.Identity, address string) raft.Member {
 // checkAddition returns why a client cannot add a member to a membership, or nil.
 func checkAddition(m raft.Membership, x raft.Member) error {
 	replaced := predecessors(m, x)
-	votes := func(old raft.Member) bool { return old.Suffrage != raft.SuffrageLearner }
 	switch {
-	case slices.ContainsFunc(replaced, votes) && !x.AutoPromote:
+	case slices.ContainsFunc(replaced, hasVote) && !x.AutoPromote:
 		return &outcome.JoinError{Problem: fmt.Sprintf(
 			"the cluster has an earlier member %s at %s: to replace it, add the new one without --learner",
 			x.Name, x.PeerAddress)}
@@ -135,6 +134,8 @@ func checkAddition(m raft.Membership, x raft.Member) error {
 	}
 	return checkAddressFree(m, x.PeerAddress, 0)
 }
+
+func hasVote(x raft.Member) bool { return x.Suffrage != raft.SuffrageLearner }
 
 func countUnclaimed(m raft.Membership) (n int) {
 	for _, x := range m.Members {

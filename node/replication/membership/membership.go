@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -242,31 +241,33 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	now := s.Runner.Status()
-	for ctx.Err() == nil && now.Leads() && s.hasSuccessor(now.Membership) {
-		// The request has no effect while a transfer is in progress. The core ends a transfer after an election
+	var ledTerm raft.Term // 0 if this member has not led during this call
+	for ctx.Err() == nil {
+		now := s.Runner.Status()
+		electing := ledTerm != 0 && now.Term > ledTerm && now.OtherLeader() == 0
+		if (!now.Leads() && !electing) || !s.canElectSuccessor(now.Membership) {
+			return
+		}
+		if now.Leads() {
+			ledTerm = now.Term
+		}
+
+		// The request has no effect during a transfer or an election. The core ends a transfer after an election
 		// timeout, or as soon as its target exits, and this request then starts a transfer to another voter.
 		if err := s.Runner.TransferLeadership(ctx, 0); errors.Is(err, outcome.ErrStopped) {
 			return
 		}
-		s.awaitStatus(ctx, retryInterval, func(now *runner.Status) bool { return !now.Leads() })
-
-		term := now.Term
-		var err error
-		now, err = s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool {
-			electing := now.Term > term && !now.Leads() && now.OtherLeader() == 0
-			return !electing
-		})
-		if err != nil {
-			return
-		}
+		s.awaitStatus(ctx, retryInterval, func(now *runner.Status) bool { return now.OtherLeader() != 0 })
 	}
 }
 
-// hasSuccessor reports whether the membership has another voter whose process is not known to have exited.
-func (s *Service) hasSuccessor(m raft.Membership) bool {
+// canElectSuccessor reports whether there is another voter, and a quorum of voters that are not known to have exited.
+func (s *Service) canElectSuccessor(m raft.Membership) bool {
+	mayRun := map[raft.MemberID]bool{s.Self.ID: true}
+	for _, p := range s.Transport.Peers() {
+		mayRun[p.ID] = p.Connected || !p.Contact.Stopped
+	}
+
 	voters, _ := m.Voters()
-	return slices.ContainsFunc(s.Transport.Peers(), func(p transport.PeerStatus) bool {
-		return slices.Contains(voters, p.ID) && (p.Connected || !p.Contact.Stopped)
-	})
+	return len(voters) > 1 && m.IsQuorum(mayRun)
 }

@@ -115,7 +115,7 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 // checkNoTrace looks for signs of a cluster that lives on without the listed members. That happens if it has grown:
 //
 //	--initial-cluster a    members a b c    a loses its disk      b and c dial the address of a
-//	--initial-cluster a    members b c      a has been removed    a has moved its data aside
+//	--initial-cluster a    members b c      b has recovered it    a has moved its data aside (--abandoned-clusters)
 func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 	delayed := false
 	for _, listed := range b.InitialCluster {
@@ -123,7 +123,7 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 		delayed = delayed || a.Delayed
 
 		if a.FormerData != "" {
-			return newObstacle("not bootstrapping a cluster: a member was removed from one that may still exist. "+
+			return newObstacle("not bootstrapping a cluster: a member has data from one that may still exist. "+
 				"To join that cluster, add one of its members to --initial-cluster. "+
 				"To create a new one, delete the directory with the former data",
 				"member", a.Name, "directory", a.FormerData)

@@ -85,7 +85,7 @@ func (r Reports) Removed() {
 		Question: raft.Question{Report: raft.ReportRemoved},
 		Confirmed: func() {
 			r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(),
-				"next", "at its next start, it moves its data aside and waits to be added as a new member")
+				"next", "it can only return as a new member, without its data")
 			r.RejectClients()
 			if err := r.Service.Local.MarkRemoved(); err != nil {
 				r.StorageFailed(err)

@@ -67,8 +67,8 @@ func (t *Transport) redial(address string) {
 }
 
 // Callers returns the addresses of members of a cluster that have tried to send messages to another member at this
-// member's address, while this member had no cluster. That other member may be its predecessor on a lost disk. The
-// callers have named these addresses themselves.
+// member's address, while this member did not belong to their cluster. That other member may be its predecessor on a
+// lost disk. The callers have named these addresses themselves.
 func (t *Transport) Callers() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +77,7 @@ func (t *Transport) Callers() []string {
 
 // recordCaller records a refused dialer for Callers.
 func (t *Transport) recordCaller(in hello) {
-	if t.cfg.Self().Cluster != 0 || in.kind != kindMessages || in.Cluster == 0 || in.Address == "" {
+	if in.Cluster == t.cfg.Self().Cluster || in.kind != kindMessages || in.Cluster == 0 || in.Address == "" {
 		return
 	}
 

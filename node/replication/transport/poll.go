@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/raft/quorum"
 )
 
 const (
@@ -120,14 +119,14 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 			result.Supported = true
 			yes[r.from] = true
 			voters := p.askVoters(ctx, r)
-			if isQuorum(voters, yes) {
+			if voters.IsQuorum(yes) {
 				result.Confirmed = true
 				cancel()
 			}
 		}
 	}
 
-	result.Refuted = !result.Supported && isQuorum(p.own, no)
+	result.Refuted = !result.Supported && p.own.IsQuorum(no)
 	return result
 }
 
@@ -151,15 +150,10 @@ func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
 	return r.Membership
 }
 
-func isQuorum(m raft.Membership, members map[raft.MemberID]bool) bool {
-	incoming, outgoing := m.Voters()
-	return quorum.Vote(quorum.Joint[raft.MemberID]{Incoming: incoming, Outgoing: outgoing}, members) == quorum.Won
-}
-
 // isOnlyVoter reports whether this member is a quorum by itself.
 func isOnlyVoter(ctx context.Context, self raft.MemberID, h Handler) bool {
 	own, err := h.Answer(ctx, self, raft.Question{}) // every answer holds the membership
-	return err == nil && len(own.Membership.Members) > 0 && isQuorum(own.Membership, map[raft.MemberID]bool{self: true})
+	return err == nil && len(own.Membership.Members) > 0 && own.Membership.IsQuorum(map[raft.MemberID]bool{self: true})
 }
 
 // askKnown asks at all known addresses. It returns the error of the discovery.

@@ -1,0 +1,84 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/wait"
+)
+
+// A member that is alone in its cluster is a quorum by itself. If it was meant to belong to another cluster, its
+// clients read and write other data than all other clients. This file has the checks that stop such a member.
+
+// checkNoSecondCluster is for the only member of a cluster, as a restore leaves it. etcd's users restore a snapshot on
+// every member, which here gives each a cluster of its own. Of any two that start at the same time, at least one gets
+// an answer from the other, because a member answers before it asks.
+//
+// The remains of a cluster without a quorum do not count: they accept no writes, and must not block a recovery. Nor
+// does a member with another list, which has only taken over an address, unless its cluster has added this member.
+func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
+	own := b.service.Local.Cluster()
+	for _, listed := range b.InitialCluster {
+		a := seen.answers[listed.Address]
+		isListed := a.Name == listed.Name && a.InitialCluster == b.InitialCluster.String()
+		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1
+		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites {
+			return fmt.Errorf("this member is the only one of cluster %v, but member %s of --initial-cluster serves "+
+				"cluster %v: unlike with etcd, restore the data on one member only. "+
+				"Keep one of the two clusters, and start the members of the other with empty data directories",
+				own, a.Name, a.Cluster)
+		}
+
+		if a.Cluster != own && acceptsWrites && b.isExpected(a.membership, seen) {
+			return fmt.Errorf("this member was added to cluster %v, but its data directory %s holds another cluster, "+
+				"%v: if you do not need that data, start the member with an empty data directory",
+				a.Cluster, b.DataDir, own)
+		}
+	}
+	return nil
+}
+
+// watchForFirstCluster stops a member that has founded a cluster of one in place of its lost predecessor. It returns at
+// once for any other member, and when the cluster grows.
+//
+// kubeadm's first member keeps a list with only itself after the cluster has grown. If it loses its disk, and the
+// others cannot reach it during BootstrapConfig.Delay, it learns of them only after it has founded a second cluster.
+func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
+	s := b.service
+	if s.Local.Cluster() != ClusterFoundedBy(s.Self.ID) {
+		return // a restore or a recovery is meant to replace the first cluster
+	}
+
+	for len(s.Members().Members) == 1 && wait.Sleep(ctx, wait.Aligned(s.ElectionTimeout)) == nil {
+		if len(s.Transport.Callers()) == 0 {
+			continue
+		}
+
+		if first := b.clusterOfPredecessor(b.survey(ctx)); first != 0 {
+			b.Stop(fmt.Errorf("split brain: this member has created cluster %v, but cluster %v has a voter with the "+
+				"same name and address, whose data directory was probably lost. To rejoin that cluster, move %s away "+
+				"and start the member again: its log then shows the next step. "+
+				"To keep both clusters, remove the member %s from the other cluster",
+				s.Local.Cluster(), first, b.DataDir, s.Self.Name))
+			return
+		}
+	}
+}
+
+// clusterOfPredecessor returns a cluster of which a quorum reports a voting predecessor of this member, or 0.
+func (b *Bootstrapper) clusterOfPredecessor(seen survey) raft.ClusterID {
+	reports := map[raft.MemberID]bool{}
+	for _, a := range seen.all() {
+		if !slices.ContainsFunc(predecessors(a.membership, b.service.Self), hasVote) {
+			continue
+		}
+
+		reports[a.Member] = true
+		if a.membership.IsQuorum(reports) {
+			return a.Cluster
+		}
+	}
+	return 0
+}
