@@ -19,7 +19,7 @@ const (
 // openLog opens an existing log with the options of a member, on any disk.
 func (h *host) openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
 	return wal.Open(fsys, logDir, wal.Options{
-		Salt:         uint64(h.id), // all that a host's data directory ever draws
+		Salt:         h.salt,
 		SegmentBytes: segmentBytes,
 		Covered:      covered,
 		KeepBytes:    keepBytes,

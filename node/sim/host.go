@@ -23,6 +23,7 @@ type host struct {
 	id   raft.MemberID
 	name string
 	boot raft.Boot
+	salt uint64 // of its log
 	volume
 	alteration alteration
 	// Its log has harmless damage: further damage could remove the only remaining proof of a write.
@@ -209,6 +210,7 @@ func (h *host) identify() bool {
 	}
 
 	h.dir, h.boot = dir, dir.Identity().Boot
+	h.salt = dir.LogSalt()
 	if dir.Identity().Member != h.id {
 		h.w.fail("the process of member %d opened the data directory of member %d without an error",
 			h.id, dir.Identity().Member)
