@@ -23,14 +23,13 @@ import (
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
-	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
 // requestTimeout is how long a change waits for another one that is in progress. It is etcd's request timeout.
 const requestTimeout = 5 * time.Second
 
-// retryInterval is the pause before a change or a leadership transfer is requested from the core again.
+// retryInterval is the longest pause before a change or a leadership transfer is requested from the core again.
 const retryInterval = 20 * time.Millisecond
 
 // Config configures a Service.
@@ -164,9 +163,12 @@ func (s *Service) startChange(ctx context.Context, plan changePlan) (raft.Change
 
 		c.ExpectedConfig = now.Config
 		at, err := s.Change(ctx, c)
-		if time.Since(began) >= s.retryTime(refusalOf(err)) || wait.Sleep(ctx, retryInterval) != nil {
+		if time.Since(began) >= s.retryTime(refusalOf(err)) || ctx.Err() != nil {
 			return c, at, err
 		}
+
+		// Most refusals end with a commit. In an idle cluster, the answer of a voter changes no status.
+		s.awaitStatus(ctx, retryInterval, func(next *runner.Status) bool { return next.Commit > now.Commit })
 	}
 }
 
