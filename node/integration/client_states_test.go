@@ -7,16 +7,19 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
@@ -105,14 +108,19 @@ func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
 	})
 }
 
-// requireSentAwayOverHTTP checks that the gateway refuses a request within 4 s, and closes its connection.
+// requireSentAwayOverHTTP checks that the gateway refuses a request that requires a leader within 4 s, and closes its
+// connection.
 func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, path, body string) {
 	t.Helper()
 	client := cluster.HTTPClient(nil)
 	client.Timeout = 4 * time.Second
 	client.Transport.(*http.Transport).DisableKeepAlives = false
 
-	response, err := client.Post("http://"+m.ClientAddress()+"/v3/"+path, "application/json", strings.NewReader(body))
+	request, err := http.NewRequest(http.MethodPost, "http://"+m.ClientAddress()+"/v3/"+path, strings.NewReader(body))
+	nodetest.NoError(t, err)
+	request.Header.Set("Grpc-Metadata-Hasleader", "true")
+
+	response, err := client.Do(request)
 	nodetest.NoError(t, err)
 	defer response.Body.Close()
 
@@ -182,7 +190,7 @@ func TestClientLeavesCutOffMemberAgain(t *testing.T) {
 }
 
 // TestRenewalEndsEarlyOnlyToSaveItsLease: during a fault of 4 s, a stream of renewals ends only if its lease is short,
-// and another member may do better.
+// its client resumes it, and another member may do better.
 func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 	t.Parallel()
 	cutOff := func(cluster *nodetest.Cluster, member string) {
@@ -197,13 +205,15 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		fault func(*nodetest.Cluster, string)
-		ttl   int64
-		want  codes.Code
+		fault   func(*nodetest.Cluster, string)
+		ttl     int64
+		resumes bool
+		want    codes.Code
 	}{
-		"a short lease":   {cutOff, 10, codes.Unavailable},
-		"a long lease":    {cutOff, 30, codes.DeadlineExceeded},
-		"no other member": {stopOthers, 10, codes.DeadlineExceeded},
+		"a short lease":   {cutOff, 10, true, codes.Unavailable},
+		"another client":  {cutOff, 10, false, codes.DeadlineExceeded},
+		"a long lease":    {cutOff, 30, true, codes.DeadlineExceeded},
+		"no other member": {stopOthers, 10, true, codes.DeadlineExceeded},
 	} {
 		nodetest.InVirtualTime(t, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -214,6 +224,9 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 			c.fault(cluster, sick)
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			defer cancel()
+			if c.resumes {
+				ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataClientAPIVersionKey, "3.7")
+			}
 
 			stream, err := leases.LeaseKeepAlive(ctx)
 			nodetest.NoError(t, err)
@@ -226,4 +239,92 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestUnansweredRenewalEndsAsOnEtcd: the member still hears its leader, but cannot forward a renewal. A client that
+// reopens its stream without saying so must not wait for longer than etcd's request timeout.
+func TestUnansweredRenewalEndsAsOnEtcd(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Follower()
+		conn := cluster.Dial(sick)
+		grantLeases(t.Context(), t, conn, 1)
+
+		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(t.Context())
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		nodetest.Expect(t, nil)(stream.Recv())
+
+		for other := range cluster.Members() {
+			cluster.Network.SetLink(sick, other, memnet.Link{CutDialed: true})
+		}
+
+		// The member begins to send its clients away while this renewal waits.
+		<-time.After(3 * time.Second)
+		sent := time.Now()
+		nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+
+		_, err = stream.Recv()
+		waited := time.Since(sent)
+		timeout := cluster.Member(sick).Config.RequestTimeout()
+		if status.Code(err) != codes.Unavailable || (waited-timeout).Abs() > 200*time.Millisecond {
+			t.Errorf("the renewal ends after %v with %v, want Unavailable after %v", waited, err, timeout)
+		}
+	})
+}
+
+// TestBackoffDoesNotGrowAtUnhealthyMember: a client with a single endpoint is waiting at its member, or about to
+// connect, at every moment of a long fault. So it is served soon after the fault, whenever that ends.
+func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Member(cluster.Follower())
+		sick.Runner.RejectRequests()
+		<-time.After(sendsClientsAwayWithin)
+
+		var attempts atomic.Int64
+		conn, err := grpc.NewClient("passthrough:///member", grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+				attempts.Add(1)
+				return cluster.Network.Host("client").Dial(ctx, "tcp", sick.ClientAddress())
+			}))
+		nodetest.NoError(t, err)
+		defer conn.Close()
+
+		// Each round of 8 s takes two attempts. With a growing backoff there would be fewer and fewer.
+		for range 5 {
+			ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+			_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}, grpc.WaitForReady(true))
+			cancel()
+
+			if n := attempts.Swap(0); status.Code(err) != codes.DeadlineExceeded || n < 9 || n > 15 {
+				t.Fatalf("the put ends with %v after %d attempts to connect, want a timeout after about 10", err, n)
+			}
+		}
+	})
+}
+
+// TestOpenWatchesKeepFewGoroutines: each fault leaves a gRPC server behind, for the watch that was open then.
+func TestOpenWatchesKeepFewGoroutines(t *testing.T) {
+	nodetest.InVirtualTime(t, func(t *testing.T) { // not in parallel, because it counts all goroutines
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Follower()
+
+		const faults = 5
+		goroutinesAfterFaults := func() int {
+			for range faults {
+				nodetest.OpenWatch(t.Context(), t, cluster.Dial(sick)).Create(&pb.WatchCreateRequest{Key: []byte("k")})
+				setLinksOf(cluster, sick, memnet.Link{Cut: true})
+				<-time.After(sendsClientsAwayWithin)
+				setLinksOf(cluster, sick, memnet.Link{})
+				cluster.AwaitReady(sick)
+			}
+			return runtime.NumGoroutine()
+		}
+
+		before := goroutinesAfterFaults()
+		if each := (goroutinesAfterFaults() - before) / faults; each > 40 {
+			t.Errorf("each fault leaves %d goroutines behind, including those of the client", each)
+		}
+	})
 }

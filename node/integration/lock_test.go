@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
@@ -125,6 +127,37 @@ func TestWaitersThatLeave(t *testing.T) {
 	if r := <-last; !errors.Is(r.err, rpctypes.ErrGRPCStopped) {
 		t.Errorf("when the member stopped, the last waiter got %v", r)
 	}
+}
+
+// TestLockReleasedJustBeforePartition: the member learns of the release, but is cut off before the leader confirms that
+// its state is current. The call's key is already the first one, so the call must keep waiting.
+func TestLockReleasedJustBeforePartition(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		ctx := t.Context()
+		sick := cluster.Follower()
+		leader := cluster.Dial(cluster.Leader())
+		grantLeases(ctx, t, leader, 1, 2)
+
+		nodetest.NoError(t, (<-startLock(ctx, leader, 1)).err)
+		waiting := startLock(ctx, cluster.Dial(sick), 2)
+		awaitQueue(ctx, t, cluster.Dial(sick), "a/1 a/2")
+
+		release := nodetest.OpenWatch(ctx, t, cluster.Dial(sick))
+		release.Create(&pb.WatchCreateRequest{Key: []byte("a/1")})
+		setLinksOf(cluster, sick, memnet.Link{Delay: 100 * time.Millisecond})
+		nodetest.Expect(t, nil)(v3lockpb.NewLockClient(leader).Unlock(ctx, &v3lockpb.UnlockRequest{Key: []byte("a/1")}))
+		release.Events(1)
+
+		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+		<-time.After(2 * sendsClientsAwayWithin)
+		if len(waiting) > 0 {
+			t.Fatalf("the call ends during the partition, with the error %v", (<-waiting).err)
+		}
+
+		setLinksOf(cluster, sick, memnet.Link{})
+		nodetest.NoError(t, (<-waiting).err)
+	})
 }
 
 // TestFirstKeyIsNotWithdrawn: a call that is canceled while its key becomes the first one does not take the lock from

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -133,6 +134,7 @@ type Port struct {
 	interrupt     context.CancelFunc
 	serving       sync.WaitGroup
 	connected     sync.WaitGroup // the servers that may have gRPC connections of clients
+	clientServers atomic.Int32   // how many of them there are
 
 	mu struct {
 		sync.Mutex

@@ -24,6 +24,9 @@ const (
 	// cutOffConnectionAge is how long a client stays connected to a member that is cut off. A load balancer may send it
 	// back until its next check of the member, and the client then loses this much more time.
 	cutOffConnectionAge = 4 * time.Second
+	// maxServersWithWorkers bounds the memory of idle stream workers. One open watch keeps the server of an earlier
+	// state alive, so a member that is often unhealthy can have many servers.
+	maxServersWithWorkers = 4
 	// acceptPause follows a temporary failure to accept a connection, such as a lack of file descriptors.
 	acceptPause = 100 * time.Millisecond
 )
@@ -43,7 +46,7 @@ func (p *Port) enter(state gate.State) {
 		_ = p.mu.listener.Close() // never fails
 		p.mu.listener = nil
 	}
-	if state == gate.Away || p.accepting.Err() != nil {
+	if !state.AcceptsConnections() || p.accepting.Err() != nil {
 		return
 	}
 
@@ -51,7 +54,9 @@ func (p *Port) enter(state gate.State) {
 	server := p.newClientServer(state)
 	p.mu.listener = listener
 
+	p.clientServers.Add(1)
 	p.connected.Go(func() {
+		defer p.clientServers.Add(-1)
 		defer context.AfterFunc(p.running, server.Stop)()
 		_ = server.Serve(listener) // it ends with the listener, and leaves its connections open
 		server.GracefulStop()
@@ -83,8 +88,13 @@ func (p *Port) newClientServer(state gate.State) *grpclimit.Server {
 		parameters.MaxConnectionAge = cutOffConnectionAge // running calls may still take any time
 	}
 
+	var workers uint32
+	if p.clientServers.Load() < maxServersWithWorkers {
+		workers = streamWorkers
+	}
+
 	return p.template.newServer(
-		grpc.NumStreamWorkers(streamWorkers),
+		grpc.NumStreamWorkers(workers),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: p.cfg.Keepalive.MinTime}),
 		grpc.KeepaliveParams(parameters),
 	)

@@ -166,18 +166,28 @@ func (s *leaseServer) renewInTime(ctx context.Context, toLeader *leaderStream, i
 func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64) error {
 	// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s, a lease
 	// of 10 s has expired by then. A lease of twice the timeout has 2 s left, in which its client can move.
-	var leaderLost <-chan struct{}
-	if s.services.HasShorterTTL(ids, 2*s.services.RequestTimeout()) {
-		leaderLost = s.services.LeaderLost().Done()
+	//
+	// A client that does not reopen its stream would lose its leases with it. So unless the client is known to resume,
+	// the renewal gets the whole request timeout, as on etcd.
+	timeout := s.services.RequestTimeout()
+	patience := timeout - minRenewalTime
+	if intercept.ResumesStreams(ctx) && s.services.HasShorterTTL(ids, 2*timeout) {
+		patience = 0
 	}
 
-	select {
-	case <-leaderLost:
-		return fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
-	case <-s.stopping(ctx): // the answer may not arrive before the member exits
-		return outcome.ErrStopped
-	case <-ctx.Done():
-		return nil
+	overdue := time.After(patience)
+	var leaderLost <-chan struct{}
+	for {
+		select {
+		case <-overdue:
+			leaderLost = s.services.LeaderLost().Done()
+		case <-leaderLost:
+			return fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
+		case <-s.stopping(ctx): // the answer may not arrive before the member exits
+			return outcome.ErrStopped
+		case <-ctx.Done():
+			return nil
+		}
 	}
 }
 

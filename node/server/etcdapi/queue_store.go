@@ -33,11 +33,6 @@ func (s queueStore) AwaitReadable(ctx context.Context) error {
 
 func (s queueStore) View() *kv.View { return s.services.View() }
 
-func (s queueStore) SendsClientsAway() bool {
-	unhealthy := s.services.Status().Unhealthy
-	return unhealthy != nil && unhealthy.SendsClientsAway
-}
-
 func (s queueStore) Grant(ctx context.Context, ttl int64, keyOf func(lease int64) []byte) (int64, error) {
 	if err := s.services.Serving(); err != nil {
 		return 0, err

@@ -20,7 +20,7 @@ func (g *Gate) Unary(
 	info *grpc.UnaryServerInfo,
 	handle grpc.UnaryHandler,
 ) (response any, err error) {
-	err = g.serve(ctx, needsOf(info.FullMethod, request), func(ctx context.Context) (err error) {
+	err = g.serve(ctx, info.FullMethod, request, func(ctx context.Context) (err error) {
 		response, err = handle(ctx, request)
 		return err
 	})
@@ -33,13 +33,14 @@ func (g *Gate) Stream(server any, stream grpc.ServerStream, info *grpc.StreamSer
 		stream = rangeStream{stream, g}
 	}
 
-	return g.serve(stream.Context(), needsOf(info.FullMethod, nil), func(ctx context.Context) error {
+	return g.serve(stream.Context(), info.FullMethod, nil, func(ctx context.Context) error {
 		return h(server, intercept.WithContext(ctx, stream))
 	})
 }
 
-// serve refuses a call, or runs it for as long as the member can meet its needs.
-func (g *Gate) serve(ctx context.Context, n needs, handle func(context.Context) error) error {
+// serve refuses a call, or runs it until the gate ends calls of its kind. request is nil for a stream.
+func (g *Gate) serve(ctx context.Context, method string, request any, handle func(context.Context) error) error {
+	n := needsOf(ctx, method, request)
 	if err := g.admit(ctx, n); err != nil {
 		return g.cfg.Finish(err)
 	}
@@ -47,9 +48,14 @@ func (g *Gate) serve(ctx context.Context, n needs, handle func(context.Context) 
 		return handle(ctx)
 	}
 
-	unmet := g.clusterCalls.context()
-	if n == needsLeader {
+	var unmet context.Context
+	switch {
+	case mustStayOpen(ctx, method):
+		unmet = g.lastingCalls.context()
+	case n == needsLeader:
 		unmet = g.leaderCalls.context()
+	default:
+		unmet = g.clusterCalls.context()
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -100,5 +106,5 @@ func (s rangeStream) RecvMsg(request any) error {
 	if err := s.ServerStream.RecvMsg(request); err != nil {
 		return err
 	}
-	return s.gate.admit(s.Context(), needsOf(pb.KV_Range_FullMethodName, request))
+	return s.gate.admit(s.Context(), needsOf(s.Context(), pb.KV_Range_FullMethodName, request))
 }

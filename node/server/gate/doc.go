@@ -1,4 +1,4 @@
-// Package gate decides whether a member takes clients, and ends the calls that it cannot serve.
+// Package gate decides whether a member takes clients, and ends the calls that another member can serve better.
 //
 // etcd's protocol has no redirect, and an error does not move a client: a third of its calls would keep failing, or
 // behind a load balancer all of them. But every gRPC library and proxy understands a connection that is not accepted,
@@ -10,10 +10,10 @@
 //	                              |                               |  +-------------------------------------+  |
 //	                              +---------- serves again -------+-------------------------------------------+
 //
-//	state      new gRPC connections    open gRPC connections     calls that need the cluster
+//	state      new gRPC connections    open gRPC connections     new calls that need the cluster
 //	Starting   wait, unanswered        there are none            wait, like all calls over HTTP
 //	Serving    are accepted            stay                      are served
-//	Away       are closed              get GOAWAY                end, and are refused
+//	Away       wait, in rounds         get GOAWAY                are refused
 //	CutOff     are accepted            get GOAWAY every 4 s      are refused
 //
 // Package health decides when a member sends its clients away: not during a short fault, nor during a fault of all
@@ -22,15 +22,34 @@
 // # Why these states
 //
 // Starting is what etcd does. A client with all endpoints does not use a connection before the server has answered, and
-// a client with one endpoint is served without a pause as soon as the member is ready. Away closes connections instead,
-// because a load balancer has sent them here by mistake, and their clients should try again.
+// a client with one endpoint is served without a pause as soon as the member is ready.
 //
 // A member without contact cannot tell a partition from a lost quorum. It may be the only member that an administrator
 // can still ask, so it accepts connections. GOAWAY fails no call, and lets a load balancer choose again.
 //
-// # Renewals
+// # New connections in Away
 //
-// A renewal needs only the leader, so its stream stays for as long as the leader answers, even at a member whose disk
-// is frozen. It ends at a leader that is Away. If the leader does not answer, a lease of 10 s can expire before the
-// member is Away: see LeaderLost.
+// The member cannot see whether a client has other endpoints, and different clients need opposite things. A client that
+// tries its addresses in order, or that a load balancer has sent here, needs a connection that fails quickly. A client
+// with a single endpoint must not see many failures in a row, because gRPC's backoff grows with each of them, up to two
+// minutes. A connection that is never answered also counts as a failure, after 20 s.
+//
+// Away therefore repeats a round that has something for each of them. For example:
+//
+//	time     the member                          a client with a single endpoint
+//	8.0 s    closes new connections              fails to connect, and pauses for 1 s; other clients move on
+//	9.0 s    leaves new connections unanswered   waits, and is served as soon as the member recovers
+//	16.0 s   sends SETTINGS and GOAWAY           resets its backoff, and connects again
+//
+// # Running calls
+//
+// GOAWAY does not affect the calls that are already running. In Away and CutOff, the gate ends those that would only
+// time out, and the streams that their client is known to resume (intercept.ResumesStreams). All other streams, and
+// waiting Lock and Campaign calls, stay open as they do on etcd. Many libraries never repeat them, so their
+// applications would lose events and leases, or leave a key behind that blocks a lock. The gate ends them only if the
+// member was removed or its state has diverged. For the same reason, it does not refuse a new watch of such a client.
+//
+// A renewal needs only the leader, so even a resumable stream stays for as long as the leader answers, also at a member
+// whose disk is frozen. It ends at a leader that is Away. If the leader does not answer, a lease of 10 s can expire
+// before the member is Away: see LeaderLost.
 package gate

@@ -43,11 +43,13 @@ type Gate struct {
 	cfg     Config
 	state   atomic.Int32  // a State
 	started chan struct{} // closed at the end of Starting
+	accepts signal        // holds while the state accepts connections
 
 	// Each signal ends the running calls of one kind.
-	clusterCalls  signal
-	leaderCalls   signal
-	shortRenewals signal
+	clusterCalls signal
+	leaderCalls  signal
+	lastingCalls signal // see mustStayOpen
+	slowRenewals signal
 
 	mu struct {
 		sync.Mutex
@@ -58,9 +60,11 @@ type Gate struct {
 // New returns a gate in the state Starting. The caller runs Start, and calls Update after each verdict.
 func New(cfg Config) *Gate {
 	g := &Gate{cfg: cfg, started: make(chan struct{})}
+	g.accepts.set(false)
 	g.clusterCalls.set(false)
 	g.leaderCalls.set(false)
-	g.shortRenewals.set(false)
+	g.lastingCalls.set(false)
+	g.slowRenewals.set(false)
 	return g
 }
 
@@ -108,11 +112,13 @@ func (g *Gate) Update() {
 
 	drained := state == CutOff || (state == Away && time.Since(g.mu.since) >= drainTime)
 	g.clusterCalls.set(drained)
-	g.leaderCalls.set(drained && !verdict.ReachesLeader)
-	g.shortRenewals.set(verdict.RenewElsewhere)
+	g.leaderCalls.set(drained && (!verdict.ReachesLeader || now.refusesAll()))
+	g.lastingCalls.set(drained && now.refusesAll())
+	g.slowRenewals.set(verdict.RenewElsewhere)
 
 	// The state comes last: a call that finds Serving must not find the signals of the state before.
 	g.state.Store(int32(state))
+	g.accepts.set(state.AcceptsConnections())
 	if previous == Starting && state != Starting {
 		close(g.started)
 	}
@@ -136,9 +142,9 @@ func (g *Gate) AwaitStart(ctx context.Context) error {
 }
 
 // LeaderLost returns a context that ends once the leader has not answered this member for two election timeouts, while
-// other members may reach a leader. A stream that renews a short lease ends then, so that a client with all endpoints
-// tries another member. That costs little, because a renewal can be repeated.
-func (g *Gate) LeaderLost() context.Context { return g.shortRenewals.context() }
+// other members may reach a leader. A resumable stream that renews a short lease ends then, so that a client with all
+// endpoints tries another member. That costs little, because a renewal can be repeated.
+func (g *Gate) LeaderLost() context.Context { return g.slowRenewals.context() }
 
 // signal is a condition that comes and goes. Its context has ended while the condition holds.
 type signal struct {

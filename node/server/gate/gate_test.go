@@ -8,9 +8,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 	"raftsman.dev/node/server/health"
 )
 
@@ -36,7 +40,7 @@ func TestTransitions(t *testing.T) {
 		"a state that differs":   {Serving, facts{allAreSlow, outcome.ErrDiverged, true, 0}, Away},
 		"the contact is lost":    {Serving, facts{noContact, nil, true, time.Hour}, Away},
 		"clients are moving":     {Away, facts{noContact, nil, true, drainTime}, Away},
-		"clients have moved":     {Away, facts{noContact, nil, true, minAwayTime}, CutOff},
+		"clients have moved":     {Away, facts{noContact, nil, true, closingTime}, CutOff},
 		"others still serve":     {Away, facts{othersServe, nil, true, time.Hour}, Away},
 		"still no contact":       {CutOff, facts{noContact, nil, true, 0}, CutOff},
 		"the contact returns":    {CutOff, facts{othersServe, nil, true, 0}, Away},
@@ -49,11 +53,14 @@ func TestTransitions(t *testing.T) {
 }
 
 // voter is a member that has caught up.
-type voter struct{ verdict *health.Verdict }
+type voter struct {
+	verdict *health.Verdict
+	serving error
+}
 
 func (v *voter) Verdict() *health.Verdict { return v.verdict }
 func (*voter) Period() time.Duration      { return time.Second }
-func (*voter) Serving() error             { return nil }
+func (v *voter) Serving() error           { return v.serving }
 func (*voter) Stopping() <-chan struct{}  { return nil }
 
 func (*voter) CaughtUp() <-chan struct{} {
@@ -62,54 +69,139 @@ func (*voter) CaughtUp() <-chan struct{} {
 	return done
 }
 
-// TestOnlyCallsWithUnmetNeedsEnd: a lock is not lost because the disk of its member is slow, and a snapshot is never
-// interrupted. A write that has begun must not get the error after which a client repeats it.
-func TestOnlyCallsWithUnmetNeedsEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		member := &voter{healthy}
-		g := New(Config{Member: member, Enter: func(State) {}, Finish: func(err error) error { return err }})
-		g.Start(t.Context())
+// startGate returns a gate in the state Serving, and its member.
+func startGate(t *testing.T) (*Gate, *voter) {
+	member := &voter{verdict: healthy}
+	g := New(Config{Member: member, Enter: func(State) {}, Finish: func(err error) error { return err }})
+	g.Start(t.Context())
+	return g, member
+}
 
-		begin := func(method string) chan error {
-			ended := make(chan error, 1)
-			go func() {
-				ended <- g.serve(t.Context(), needsOf(method, nil), func(ctx context.Context) error {
-					<-ctx.Done()
-					return ctx.Err()
-				})
-			}()
-			synctest.Wait()
-			return ended
-		}
-		check := func(v *health.Verdict) {
-			<-time.After(time.Second)
-			member.verdict = v
+// TestWhichCallsEnd lets a member go through faults of growing severity, and checks at which of them a running call
+// ends. A write that has begun must not get the error after which a client repeats it.
+func TestWhichCallsEnd(t *testing.T) {
+	const (
+		slowDisk = "a slow disk"
+		cutOff   = "a partition"
+		diverged = "a diverged state"
+		never    = "no fault"
+	)
+	faults := []struct {
+		name   string
+		member voter
+	}{
+		{"a fault of all members", voter{verdict: allAreSlow}},
+		{"the moment of GOAWAY", voter{verdict: othersServe}},
+		{slowDisk, voter{verdict: othersServe}},
+		{cutOff, voter{verdict: noContact}},
+		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}},
+		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}}, // once GOAWAY has arrived
+	}
+
+	goClient := metadata.Pairs(rpctypes.MetadataClientAPIVersionKey, "3.7")
+	requiresLeader := metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
+
+	for _, c := range []struct {
+		method string
+		client metadata.MD
+		want   string
+	}{
+		{pb.KV_Put_FullMethodName, nil, slowDisk},
+		{pb.Watch_Watch_FullMethodName, goClient, slowDisk},
+		{pb.Watch_Watch_FullMethodName, requiresLeader, slowDisk},
+		{pb.Watch_Watch_FullMethodName, nil, diverged},
+		{pb.Lease_LeaseKeepAlive_FullMethodName, goClient, cutOff},
+		{pb.Lease_LeaseKeepAlive_FullMethodName, requiresLeader, cutOff},
+		{pb.Lease_LeaseKeepAlive_FullMethodName, nil, diverged},
+		{v3lockpb.Lock_Lock_FullMethodName, goClient, diverged},
+		{v3electionpb.Election_Campaign_FullMethodName, requiresLeader, diverged},
+		{v3electionpb.Election_Observe_FullMethodName, goClient, diverged},
+		{pb.Maintenance_Snapshot_FullMethodName, goClient, never},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g, member := startGate(t)
+			ctx := metadata.NewIncomingContext(t.Context(), c.client)
+			ended := beginCall(ctx, g, c.method)
+
+			got := never
+			for _, fault := range faults {
+				<-time.After(time.Second)
+				*member = fault.member
+				g.Update()
+				synctest.Wait()
+
+				if len(ended) > 0 && errors.Is(<-ended, outcome.ErrUseOtherMember) {
+					got = fault.name
+				}
+			}
+			if got != c.want {
+				t.Errorf("%s with %v is ended by %s, want %s", c.method, c.client, got, c.want)
+			}
+
+			*member = voter{verdict: noContact}
 			g.Update()
-			synctest.Wait()
-		}
+			isPlainWatch := c.method == pb.Watch_Watch_FullMethodName && c.client == nil
+			wantRefusal := c.want != never && !isPlainWatch
+			if refused := len(beginCall(ctx, g, c.method)) > 0; refused != wantRefusal {
+				t.Errorf("a new call of %s is refused: %v", c.method, refused)
+			}
 
-		write := begin(pb.KV_Put_FullMethodName)
-		renewals := begin(pb.Lease_LeaseKeepAlive_FullMethodName)
-		snapshot := begin(pb.Maintenance_Snapshot_FullMethodName)
+			*member = voter{verdict: healthy}
+			g.Update()
+			if len(beginCall(ctx, g, c.method)) > 0 {
+				t.Errorf("%s ends although the member serves again", c.method)
+			}
+		})
+	}
+}
 
-		check(othersServe)
-		if len(write) > 0 {
-			t.Fatal("a call has ended before its client can have received GOAWAY")
-		}
+// beginCall starts a call that waits until it is canceled. The channel receives its error.
+func beginCall(ctx context.Context, g *Gate, method string) <-chan error {
+	ended := make(chan error, 1)
+	go func() {
+		ended <- g.serve(ctx, method, nil, func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+	}()
 
-		check(othersServe)
-		if err := <-write; !errors.Is(err, outcome.ErrUseOtherMember) || len(renewals) > 0 {
-			t.Fatalf("the write ends with %v, and %d streams of renewals have ended", err, len(renewals))
-		}
+	synctest.Wait()
+	return ended
+}
 
-		check(noContact)
-		if len(renewals) == 0 || len(snapshot) > 0 {
-			t.Fatalf("without a leader, %d streams of renewals and %d snapshots end", len(renewals), len(snapshot))
-		}
+// TestRoundsOfAway follows a client with a single endpoint through a fault of 30 s.
+func TestRoundsOfAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, member := startGate(t)
+		member.verdict = othersServe
+		g.Update()
 
-		check(healthy)
-		if len(begin(pb.KV_Put_FullMethodName)) > 0 {
-			t.Fatal("a call ends although the member serves again")
+		began := time.Now()
+		time.AfterFunc(30*time.Second, func() {
+			member.verdict = healthy
+			g.Update()
+		})
+
+		for _, round := range []struct {
+			end  time.Duration
+			want error
+		}{
+			{2 * time.Second, ErrReconnect},
+			{4 * time.Second, ErrReconnect},
+			{8 * time.Second, ErrReconnect},
+			{16 * time.Second, ErrReconnect},
+			{24 * time.Second, ErrReconnect},
+			{30 * time.Second, nil},
+		} {
+			if err := g.AwaitAccept(t.Context()); !errors.Is(err, outcome.ErrUseOtherMember) {
+				t.Fatalf("the round that ends after %v begins with %v", round.end, err)
+			}
+
+			<-time.After(time.Second) // gRPC's first pause
+			err := g.AwaitAccept(t.Context())
+			if !errors.Is(err, round.want) || time.Since(began) != round.end {
+				t.Fatalf("got %v after %v, want %v after %v", err, time.Since(began), round.want, round.end)
+			}
 		}
 	})
 }

@@ -88,6 +88,14 @@ func RequiresLeader(ctx context.Context) bool {
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
+// ResumesStreams reports whether the client is known to open a watch or a stream of renewals again after it has ended.
+// A client that requires a leader must be prepared for that on etcd too. etcd's Go client always does it, and is
+// recognized by the version that it sends with every call.
+func ResumesStreams(ctx context.Context) bool {
+	isGoClient := len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
+	return isGoClient || RequiresLeader(ctx)
+}
+
 // electionGrace is how long a request that requires a leader waits for the end of an election.
 const electionGrace = 500 * time.Millisecond
 

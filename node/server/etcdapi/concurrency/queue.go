@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
@@ -27,8 +28,8 @@ const (
 	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, in its own key,
 	// and in the keys of its predecessor and the holder.
 	waiterKeyCopies = 5
-	// withdrawTimeout bounds the deletion of the key of a call that has failed.
-	withdrawTimeout = 5 * time.Second
+	// withdrawTimeout bounds the deletion of the key of a call that has failed. It is etcd's default request timeout.
+	withdrawTimeout = 7 * time.Second
 )
 
 // errTicketGone: the key of a waiting call was deleted, usually because its lease has ended.
@@ -147,12 +148,6 @@ func leave(ctx context.Context, store Store, t ticket, conditions ...*pb.Compare
 // retry on another member. holder is the first key as far as it is known. Errors are dropped, because the client gets
 // the error of its call, and the key ends with its lease at the latest.
 func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
-	// The client was sent away, and retries elsewhere with this very key. A deletion from here could arrive seconds
-	// later, and would fail that retry. So the key stays, as it does after a crash of this member.
-	if q.store.SendsClientsAway() {
-		return
-	}
-
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
 
@@ -184,11 +179,23 @@ func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error)
 			err = q.awaitDeletion(ctx, p.revision, p.previous.key, own.key)
 		}
 		if err == nil { // a member that lags may not know yet that the caller's lease has ended
-			err = q.store.AwaitReadable(ctx)
+			err = q.awaitCurrent(ctx)
 		}
 		if err != nil {
 			q.withdraw(ctx, own.ticket, p.holder)
 			return 0, err
+		}
+	}
+}
+
+// awaitCurrent is Store.AwaitReadable without the request timeout. If the call failed here, its key could not be
+// withdrawn either, and would hold the lock without the client knowing.
+func (q *queue) awaitCurrent(ctx context.Context) error {
+	for {
+		err := q.store.AwaitReadable(ctx)
+		timedOut := errors.Is(err, outcome.ErrNoLeader) || errors.Is(err, outcome.ErrUnknown)
+		if !timedOut {
+			return err
 		}
 	}
 }

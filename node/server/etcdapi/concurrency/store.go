@@ -36,8 +36,6 @@ type Store interface {
 
 	// Header returns this member's response header with the given revision.
 	Header(revision kv.Revision) *pb.ResponseHeader
-	// SendsClientsAway reports whether this member is unhealthy, and makes its clients retry elsewhere.
-	SendsClientsAway() bool
 }
 
 // Register adds the Lock and Election services to a grpclimit.Server.
