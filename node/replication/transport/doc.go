@@ -40,7 +40,8 @@
 //
 // A request connection carries the client requests that a follower forwards to the leader. After the
 // handshake the transport does not read it: both sides use gRPC (see package etcdapi). It is closed after the handshake
-// if the dialer is not in the membership.
+// if the dialer is not in the membership. Lease renewals depend on it, so on Linux both ends retransmit lost packets
+// with linear instead of exponential timeouts at first (requests.go).
 //
 // # Detection of stopped members
 //

@@ -26,7 +26,23 @@ func (t *Transport) DialRequests(ctx context.Context, to raft.MemberID) (net.Con
 			return nil, errors.Join(fmt.Errorf("set the timeout of a request connection: %w", err), c.Close())
 		}
 	}
+
+	t.limitBackoff(c)
 	return c, nil
+}
+
+// limitBackoff prepares one end of a request connection for packet loss. All renewals of a follower share the
+// connection, and by default TCP stalls it for 6 s after five losses in a row. A lease of 10 s does not survive that.
+func (t *Transport) limitBackoff(c net.Conn) {
+	socket := socketOf(c)
+	if socket == nil {
+		return
+	}
+
+	// A sandbox may lack the options, and the connection works without them.
+	if err := retransmitPromptly(socket); err != nil {
+		t.cfg.Log("cannot enable linear TCP timeouts on a request connection", "error", err.Error())
+	}
 }
 
 // socketOf returns the TCP connection below TLS and other wrappers, or nil if there is none.
@@ -48,6 +64,8 @@ func (t *Transport) serveRequests(c net.Conn, in hello) error {
 		return fmt.Errorf("member %v (%s) forwards requests, but is not in the membership: %w",
 			in.Member, in.Name, ErrHandshake)
 	}
+
+	t.limitBackoff(c)
 
 	open, release := context.WithCancel(t.ctx)
 	defer release()

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"net"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,4 +20,31 @@ func setUserTimeout(c *net.TCPConn, timeout time.Duration) error {
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
 	})
 	return errors.Join(controlled, err)
+}
+
+// retransmitPromptly makes TCP repeat a lost packet six times before it begins to double its timeout. The kernel does
+// this only while fewer than four packets are in flight, so it adds next to nothing to a congested link.
+func retransmitPromptly(c *net.TCPConn) error {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return err
+	}
+
+	controlled := raw.Control(func(fd uintptr) {
+		err = errors.Join(
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_THIN_LINEAR_TIMEOUTS, 1),
+			replaceBBR(int(fd)),
+		)
+	})
+	return errors.Join(controlled, err)
+}
+
+// replaceBBR switches a socket from BBR to Reno, which needs no privileges. Linear timeouts do not apply during the
+// initial slow start, and with BBR a connection that carries little data never leaves it.
+func replaceBBR(fd int) error {
+	algorithm, err := unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+	if err != nil || !strings.HasPrefix(algorithm, "bbr") {
+		return err
+	}
+	return unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno")
 }

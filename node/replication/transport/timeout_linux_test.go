@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,5 +56,46 @@ func TestSilentRequestConnectionFails(t *testing.T) {
 	dropIncoming(t, c)
 	if err := echo(c); !errors.Is(err, unix.ETIMEDOUT) {
 		t.Errorf("the silent connection ends with %v, want %v", err, unix.ETIMEDOUT)
+	}
+}
+
+// TestRequestConnectionHasLinearTimeouts: a lost response stalls renewals just as a lost request does, so both ends
+// need the options.
+func TestRequestConnectionHasLinearTimeouts(t *testing.T) {
+	t.Parallel()
+	a, b, _ := faultyPair(t, controlLane)
+	b.SetPeers([]Peer{{ID: 1}})
+	dialed, err := a.DialRequests(t.Context(), 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dialed.Close()
+
+	accepted, err := b.Requests().Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer accepted.Close()
+
+	for end, c := range map[string]net.Conn{"dialed": dialed, "accepted": accepted.(*requestConn).Conn} {
+		raw, err := socketOf(c).SyscallConn()
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		err = raw.Control(func(fd uintptr) {
+			linear, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_THIN_LINEAR_TIMEOUTS)
+			if linear != 1 {
+				t.Errorf("the %s end has no linear timeouts (error %v)", end, err)
+			}
+
+			algorithm, err := unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+			if err != nil || strings.HasPrefix(algorithm, "bbr") {
+				t.Errorf("the %s end uses %q (error %v), which ignores linear timeouts", end, algorithm, err)
+			}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -9,3 +9,6 @@ import (
 
 // setUserTimeout does nothing: other systems have no such option.
 func setUserTimeout(*net.TCPConn, time.Duration) error { return nil }
+
+// retransmitPromptly does nothing: other systems have no such option.
+func retransmitPromptly(*net.TCPConn) error { return nil }

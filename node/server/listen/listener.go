@@ -213,6 +213,9 @@ func AddressOf(c net.Conn) string {
 	return ""
 }
 
+// NetConn returns the underlying connection, as the method of tls.Conn does.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func (c *conn) Read(b []byte) (int, error) {
 	if !c.established && c.handshakeBytes >= maxHandshakeBytes {
 		return 0, errLargeHandshake
