@@ -17,6 +17,9 @@ func (b Backend) Leader() (context.Context, raft.MemberID) {
 	return status.LeaderContext, status.Leader
 }
 
+// Leads implements etcdapi.Member.
+func (b Backend) Leads() bool { return b.Runner.Status().Leads() }
+
 // RequestTimeout implements etcdapi.Member.
 func (b Backend) RequestTimeout() time.Duration { return b.Timeout }
 

@@ -229,7 +229,16 @@ func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 		return nil, refusal
 	}
 
-	ttls, err := s.services.Renew(ctx, ids)
+	// After a leader change, the read round would wait for the next leader, only to show that this member does not lead.
+	leaderCtx, _ := s.services.Leader()
+	roundCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(leaderCtx, cancel)()
+
+	ttls, err := s.services.Renew(roundCtx, ids)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		err = outcome.ErrNotLeader
+	}
 	return ttls, cmp.Or(err, refusal)
 }
 

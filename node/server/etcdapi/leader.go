@@ -1,9 +1,11 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +39,10 @@ const (
 // canceled when this member learns of a leader change, because a hung process would never respond. serveOrForward
 // retries the request at the next leader if it was certainly not executed or is repeatable. A request is forwarded only
 // once. Errors are gRPC statuses.
+//
+// A follower forgets its leader when heartbeats are late, which happens every few seconds on a link that loses packets.
+// That leader usually still leads, and lets leases expire. So a repeatable request stays with the last known leader
+// until another one is known. This is safe because the receiver confirms its leadership before it responds.
 func serveOrForward[R any](
 	ctx context.Context,
 	l *leaderConn,
@@ -44,8 +50,8 @@ func serveOrForward[R any](
 	local func() (R, error),
 	remote func(context.Context, *grpc.ClientConn) (R, error),
 ) (R, error) {
-	timeout := time.After(l.member.RequestTimeout())
-	for {
+	deadline := time.Now().Add(l.member.RequestTimeout())
+	for first := true; ; first = false {
 		// Each attempt begins here, because this member may have won the election meanwhile. A request from another
 		// member is never passed on: two members that each take the other for the leader would send it in a circle.
 		r, err := local()
@@ -53,9 +59,15 @@ func serveOrForward[R any](
 			return r, etcderr.ToStatus(err)
 		}
 
-		conn, leaderCtx, err := l.get()
+		// The last known leader gets one attempt. During a real election, further attempts would only add work.
+		to, err := l.get(mayRepeat && first)
 		if err == nil {
-			r, err = forward(ctx, leaderCtx, conn, remote)
+			r, err = forward(ctx, to, remote, func(ctx context.Context) error {
+				if !mayRepeat {
+					return outcome.ErrLeaderChanged
+				}
+				return l.awaitSuccessor(ctx, to.leader, deadline)
+			})
 		}
 
 		err = etcderr.ToStatus(err)
@@ -68,9 +80,9 @@ func serveOrForward[R any](
 		}
 
 		select {
-		case <-leaderCtx.Done():
+		case <-to.leaderCtx.Done():
 		case <-time.After(leaderRetryInterval):
-		case <-timeout:
+		case <-time.After(time.Until(deadline)):
 			if errors.Is(err, rpctypes.ErrGRPCNotLeader) { // clients take that for their own mistake, and do not retry
 				err = rpctypes.ErrGRPCTimeout
 			}
@@ -83,22 +95,52 @@ func serveOrForward[R any](
 	}
 }
 
-// forward sends a request to the leader, and cancels it when the leader changes.
+// forward sends a request to the leader. If this member loses that leader, forward calls giveUp, which may block, and
+// then cancels the request with the returned error.
 func forward[R any](
-	ctx, leaderCtx context.Context,
-	conn *grpc.ClientConn,
+	ctx context.Context,
+	to route,
 	remote func(context.Context, *grpc.ClientConn) (R, error),
+	giveUp func(context.Context) error,
 ) (R, error) {
-	forwardCtx, cancel := context.WithCancel(intercept.WithForwardedCaller(ctx))
-	defer cancel()
-	defer context.AfterFunc(leaderCtx, cancel)()
+	forwardCtx, cancel := context.WithCancelCause(intercept.WithForwardedCaller(ctx))
+	defer cancel(nil)
+	defer context.AfterFunc(to.leaderCtx, func() { cancel(giveUp(forwardCtx)) })()
 
-	r, err := remote(forwardCtx, conn)
-	// Canceled above, or because get has closed the connection: both mean that the leader has changed.
+	r, err := remote(forwardCtx, to.conn)
+	// Canceled above, or because the connection was closed after a leader change.
 	if status.Code(err) == codes.Canceled && ctx.Err() == nil {
-		err = outcome.ErrLeaderChanged
+		err = cmp.Or(context.Cause(forwardCtx), outcome.ErrLeaderChanged)
 	}
 	return r, err
+}
+
+// awaitSuccessor returns ErrLeaderChanged once a member other than last is known to lead. While no leader is known, it
+// returns ErrNoLeader at the deadline, and ErrStopped if this member stops. It returns nil when ctx ends.
+func (l *leaderConn) awaitSuccessor(ctx context.Context, last raft.MemberID, deadline time.Time) error {
+	for {
+		leaderCtx, leader := l.member.Leader()
+		if l.member.Leads() || (leader != 0 && leader != last) {
+			return outcome.ErrLeaderChanged
+		}
+
+		var timeout <-chan time.Time
+		var stopping <-chan struct{}
+		if leader == 0 {
+			timeout = time.After(time.Until(deadline))
+			stopping = l.member.Stopping()
+		}
+
+		select {
+		case <-leaderCtx.Done():
+		case <-timeout:
+			return outcome.ErrNoLeader
+		case <-stopping:
+			return outcome.ErrStopped
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // remoteCall returns a function for serveOrForward that sends q with the given client method.
@@ -110,22 +152,28 @@ func remoteCall[Q, R, C any](
 	return func(ctx context.Context, conn *grpc.ClientConn) (R, error) { return call(client(conn), ctx, q) }
 }
 
-// leaderConn is the connection over which this member forwards requests to the leader.
+// route is a leader and the connection to it.
+type route struct {
+	leader    raft.MemberID
+	leaderCtx context.Context // see Member.Leader
+	conn      *grpc.ClientConn
+}
+
+// leaderConn holds the connections over which this member forwards requests to the leader. They outlast leader changes,
+// because a new connection takes seconds on the bad links that cause such changes.
 type leaderConn struct {
 	member Member
 	// renewing counts the open streams of keep-alives, see leaderStream.
 	renewing atomic.Int64
 
-	mu        sync.Mutex
-	leaderCtx context.Context // ends when conn's leader no longer leads
-	leader    raft.MemberID
-	conn      *grpc.ClientConn
-	standby   map[raft.MemberID]*grpc.ClientConn // see connectToSuccessors
-	checked   time.Time                          // when standby was last brought up to date
-	closed    bool
+	mu      sync.Mutex
+	conns   map[raft.MemberID]*grpc.ClientConn
+	last    route     // to the last known leader; its connection is in conns
+	checked time.Time // when connectToSuccessors last ran
+	closed  bool
 }
 
-// standbyInterval is the least time between two updates of leaderConn.standby.
+// standbyInterval is the least time between two runs of connectToSuccessors.
 const standbyInterval = time.Second
 
 // connectToSuccessors keeps a connection to each peer that may lead next. A member calls it while it serves renewals.
@@ -141,33 +189,47 @@ func (l *leaderConn) connectToSuccessors() {
 	}
 	l.checked = time.Now()
 
-	unused := l.standby
-	l.standby = map[raft.MemberID]*grpc.ClientConn{}
+	l.pruneLocked()
 	for _, id := range l.member.ConnectedPeers() {
-		if id == l.leader && l.leaderCtx.Err() == nil {
-			continue
-		}
-		if conn, err := l.takeOrDial(unused, id); err == nil { // get reports the error, if it ever matters
+		if conn, err := l.connLocked(id); err == nil { // get reports the error, if it ever matters
 			conn.Connect()
-			l.standby[id] = conn
 		}
-	}
-
-	for _, conn := range unused {
-		discard(conn)
 	}
 }
 
-// takeOrDial removes a member's connection from conns and returns it, or else a new connection.
-func (l *leaderConn) takeOrDial(conns map[raft.MemberID]*grpc.ClientConn, id raft.MemberID) (*grpc.ClientConn, error) {
-	conn := conns[id]
-	delete(conns, id)
-	if conn != nil && conn.GetState() != connectivity.TransientFailure { // it would pause before its next attempt
-		return conn, nil
+// pruneLocked closes the connections to peers that are unreachable or removed, except to the last known leader.
+func (l *leaderConn) pruneLocked() {
+	connected := l.member.ConnectedPeers()
+	for id, conn := range l.conns {
+		if id != l.last.leader && !slices.Contains(connected, id) {
+			discard(conn)
+			delete(l.conns, id)
+		}
+	}
+}
+
+// connLocked returns the connection to a member. It replaces a connection that has failed, which would pause before its
+// next attempt.
+func (l *leaderConn) connLocked(id raft.MemberID) (*grpc.ClientConn, error) {
+	old := l.conns[id]
+	if old != nil && old.GetState() != connectivity.TransientFailure {
+		return old, nil
 	}
 
-	discard(conn)
-	return dialMember(l.member, id)
+	conn, err := dialMember(l.member, id)
+	if err != nil {
+		return nil, err
+	}
+	discard(old)
+
+	if l.conns == nil {
+		l.conns = map[raft.MemberID]*grpc.ClientConn{}
+	}
+	l.conns[id] = conn
+	if id == l.last.leader {
+		l.last.conn = conn
+	}
+	return conn, nil
 }
 
 // discard closes a connection, which may be nil. It does not wait, because the other member may not respond.
@@ -177,55 +239,45 @@ func discard(conn *grpc.ClientConn) {
 	}
 }
 
-// get returns the connection to the leader, and a context that ends when the leader changes, even if there is an error.
-// gRPC connects when the connection is used. The connection is shared: the caller must not close it. When another
-// member leads, and at close, the connection is closed and its requests are canceled. Errors: ErrNoLeader, ErrStopped.
-func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
-	var replaced *grpc.ClientConn
-	defer func() {
-		if replaced != nil { // closed without the lock, because the previous leader may not respond
-			_ = replaced.Close()
-		}
-	}()
-
+// get returns the route to the leader. If no leader is known and orLast is set, it returns the route to the last known
+// leader, whose context has ended. gRPC connects when the connection is used. The connection is shared: the caller must
+// not close it. Errors: ErrNoLeader, ErrStopped. The route has a context even then.
+func (l *leaderConn) get(orLast bool) (route, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// Called under the lock: a goroutine with an outdated result would restore the connection to the previous leader.
+	// Called under the lock: a goroutine with an outdated result would restore the route to the previous leader.
 	leaderCtx, leader := l.member.Leader()
+	to := route{leader: leader, leaderCtx: leaderCtx}
 	switch {
 	case l.closed:
-		return nil, leaderCtx, outcome.ErrStopped
-	case leader == 0:
-		return nil, leaderCtx, outcome.ErrNoLeader
-	case l.conn != nil && l.leaderCtx == leaderCtx:
-		return l.conn, leaderCtx, nil
+		return to, outcome.ErrStopped
+	case leader == 0 && (!orLast || l.last.conn == nil):
+		return to, outcome.ErrNoLeader
+	case leader == 0 || leaderCtx == l.last.leaderCtx:
+		return l.last, nil
 	}
 
-	conn, err := l.takeOrDial(l.standby, leader)
-	if err != nil {
-		return nil, leaderCtx, err
+	var err error
+	if to.conn, err = l.connLocked(leader); err != nil {
+		return to, err
 	}
 
-	replaced = l.conn
-	l.conn = conn
-	l.leader = leader
-	l.leaderCtx = leaderCtx
-	return conn, leaderCtx, nil
+	l.last = to
+	l.pruneLocked()
+	return to, nil
 }
 
-// close closes the connections permanently. It may be called twice.
+// close closes the connections permanently, which cancels their requests. It may be called twice.
 func (l *leaderConn) close() {
 	l.mu.Lock()
-	conn := l.conn
-	l.conn, l.closed = nil, true
-	for _, standby := range l.standby {
-		discard(standby)
+	defer l.mu.Unlock()
+
+	l.closed = true
+	for _, conn := range l.conns {
+		discard(conn)
 	}
-	l.mu.Unlock()
-	if conn != nil {
-		_ = conn.Close()
-	}
+	l.conns = nil
 }
 
 // Timing of the connection to the leader: a leader that returns is connected again soon, and an unreachable leader is

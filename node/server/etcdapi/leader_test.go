@@ -29,6 +29,7 @@ type fakeFollower struct {
 	Services
 	now      atomic.Pointer[leadership]
 	dialed   atomic.Pointer[net.Conn] // the newest connection
+	leads    atomic.Bool
 	stopping chan struct{}
 }
 
@@ -66,6 +67,8 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 	}
 	return c, err
 }
+
+func (f *fakeFollower) Leads() bool { return f.leads.Load() }
 
 func (f *fakeFollower) ConnectedPeers() []raft.MemberID { return nil }
 
@@ -407,4 +410,98 @@ func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
 	if !errors.Is(err, rpctypes.ErrGRPCStopped) {
 		t.Errorf("the request ends with %v", err)
 	}
+}
+
+// TestLateHeartbeatsKeepTheConnection: a follower forgets its leader, and then hears from the same leader again. It
+// forwards renewals all the time, and needs no new connection.
+func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFollower("")
+		l := &leaderConn{member: f}
+		defer l.close()
+
+		used := map[*grpc.ClientConn]bool{}
+		local := func() (any, error) { return nil, outcome.ErrNotLeader }
+		remote := func(_ context.Context, conn *grpc.ClientConn) (any, error) {
+			used[conn] = true
+			return "renewed", nil
+		}
+
+		for _, leader := range []string{"127.0.0.1:1", "", "127.0.0.1:1"} {
+			f.setLeader(leader)
+			if _, err := serveOrForward(t.Context(), l, repeatable, local, remote); err != nil {
+				t.Errorf("with the leader %q, the request fails: %v", leader, err)
+			}
+		}
+		if len(used) != 1 {
+			t.Errorf("the requests used %d connections, want 1", len(used))
+		}
+	})
+}
+
+// TestRenewalWaitsAtLastLeader: a follower forgets its leader while a renewal is waiting there. What happens a second
+// later decides for how long the renewal keeps waiting.
+func TestRenewalWaitsAtLastLeader(t *testing.T) {
+	const clientTimeout = time.Minute
+	win := func(f *fakeFollower) {
+		f.leads.Store(true)
+		f.setLeader("")
+	}
+
+	for name, c := range map[string]struct {
+		event func(*fakeFollower)
+		want  time.Duration
+	}{
+		"the leader returns":   {func(f *fakeFollower) { f.setLeader("127.0.0.1:1") }, clientTimeout},
+		"another member leads": {func(f *fakeFollower) { f.setLeader("127.0.0.1:2") }, time.Second},
+		"this member leads":    {win, time.Second},
+		"this member stops":    {func(f *fakeFollower) { close(f.stopping) }, time.Second},
+		"no member leads":      {func(*fakeFollower) {}, requestTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFollower("127.0.0.1:1")
+			f.stopping = make(chan struct{})
+			l := &leaderConn{member: f}
+			defer l.close()
+
+			ctx, cancel := context.WithTimeout(t.Context(), clientTimeout)
+			defer cancel()
+
+			began := time.Now()
+			local := func() (time.Duration, error) { return 0, outcome.ErrNotLeader }
+			remote := func(ctx context.Context, _ *grpc.ClientConn) (time.Duration, error) {
+				f.setLeader("")
+				time.AfterFunc(time.Second, func() { c.event(f) })
+				<-ctx.Done()
+				return time.Since(began), nil
+			}
+
+			if waited, err := serveOrForward(ctx, l, repeatable, local, remote); waited != c.want || err != nil {
+				t.Errorf("%s: the renewal waits for %v (error %v), want %v", name, waited, err, c.want)
+			}
+		})
+	}
+}
+
+// deposedLeader is a leader that is replaced during a read round, which never completes.
+type deposedLeader struct{ *fakeFollower }
+
+func (d deposedLeader) Renew(ctx context.Context, _ []int64) ([]int64, error) {
+	d.setLeader("127.0.0.1:1")
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// TestDeposedLeaderAbandonsItsRound: the renewal can be forwarded at once, even if Raft's connections are stalled.
+func TestDeposedLeaderAbandonsItsRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := deposedLeader{newFakeFollower("")}
+		s := &leaseServer{services: Services{Member: d, Leases: d, Auth: authDisabled()}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+
+		if _, err := s.renew(ctx, []int64{1}); !errors.Is(err, outcome.ErrNotLeader) {
+			t.Errorf("the renewal ends with %v, want %v", err, outcome.ErrNotLeader)
+		}
+	})
 }
