@@ -48,7 +48,7 @@ concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.g
 # or root.
 SIGNER_TESTS  := TestSigner|TestTwoSigners
 EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython|TestPythonWatch|TestRestarts
-EXTRA_CLIENTS := $(EXTRA_CLIENTS)|TestServerSideEncryption
+EXTRA_CLIENTS := $(EXTRA_CLIENTS)|TestServerSideEncryption|TestWatchFailover
 
 # "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help

@@ -5,6 +5,7 @@
 // and Patroni and RabbitMQ, which it installs as root on Debian. `make suite RUN=help` lists the options.
 //
 // That suite also takes the clients for Node and Python through a rolling restart and a catch-up (ONLY=Restarts).
+// It runs their documented watches against a member that is cut off (ONLY=WatchFailover).
 // It tests server-side encryption with MinIO, which it installs with micromamba (ONLY=ServerSideEncryption).
 //
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.

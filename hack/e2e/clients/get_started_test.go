@@ -110,26 +110,37 @@ func TestConnectFromPython(t *testing.T) {
 // runProgram runs the documented program in a language against members that require certificates.
 func runProgram(t *testing.T, p programs, language string, command ...string) {
 	t.Parallel()
-	blocks := blocksOf(t, "docs/get-started/connect.md")
-	i := slices.IndexFunc(blocks, func(b docpage.Block) bool { return b.Language == language })
-	if i < 0 {
-		t.Fatalf("the page has no program in %s", language)
-	}
-
 	g := newGroup(t, raftsman, p)
 	g.requireCertificates()
-	dir := t.TempDir()
-	g.issue(pki.Leaf{CommonName: "root", Client: true}, dir)
-	_, port, err := net.SplitHostPort(g.members[0].Client)
-	must(t, err)
-
-	file := filepath.Join(dir, "hello."+language)
-	adapt := strings.NewReplacer("demo.default.svc", "localhost", "2379", port, "/certs", dir)
-	must(t, os.WriteFile(file, []byte(adapt.Replace(blocks[i].Text)), 0o600))
+	file := g.writeProgram(language, documentedProgram(t, language, 0), g.members[0].Client)
 
 	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], file)...)
 	cmd.Stderr = os.Stderr
 	if out, err := cmd.Output(); err != nil || string(out) != "hello\n" {
 		t.Errorf("the program prints %q: %v", out, err)
 	}
+}
+
+// documentedProgram returns a code block of connect.md, by its index among the blocks in the same language.
+func documentedProgram(t *testing.T, language string, index int) string {
+	t.Helper()
+	blocks := blocksOf(t, "docs/get-started/connect.md")
+	blocks = slices.DeleteFunc(blocks, func(b docpage.Block) bool { return b.Language != language })
+	if index >= len(blocks) {
+		t.Fatalf("the page has only %d programs in %s", len(blocks), language)
+	}
+	return blocks[index].Text
+}
+
+// writeProgram points a documented program at a local address, issues its certificate, and returns its file.
+func (g *group) writeProgram(language, text, address string) string {
+	dir := g.t.TempDir()
+	g.issue(pki.Leaf{CommonName: "root", Client: true}, dir)
+	_, port, err := net.SplitHostPort(address)
+	must(g.t, err)
+
+	file := filepath.Join(dir, "hello."+language)
+	adapt := strings.NewReplacer("demo.default.svc", "localhost", "2379", port, "/certs", dir)
+	must(g.t, os.WriteFile(file, []byte(adapt.Replace(text)), 0o600))
+	return file
 }

@@ -6,12 +6,10 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -136,7 +134,7 @@ func rollingRestart(g *group) func() {
 
 // catchUp restarts a follower that must fetch a backlog over slow links.
 func catchUp(g *group) func() {
-	slow := g.proxyPeers()
+	proxies := g.proxyPeers()
 	follower := g.members[1]
 
 	return func() {
@@ -151,67 +149,12 @@ func catchUp(g *group) func() {
 			must(g.t, err)
 		}
 
-		slow.Store(true)
+		for _, p := range proxies {
+			p.slow.Store(true)
+		}
 		began := time.Now()
 		g.revive(follower)
 		say("clients: the catch-up on %s took %v", g.system, time.Since(began).Round(100*time.Millisecond))
 		<-time.After(restartPause)
-	}
-}
-
-// proxyPeers restarts the members with a proxy before each peer port. While slow is set, it limits each connection.
-func (g *group) proxyPeers() (slow *atomic.Bool) {
-	slow = new(atomic.Bool)
-	g.kill(g.members...)
-
-	for _, m := range g.members {
-		hidden := strings.Replace(m.Peer, "127.0.0.1", "127.0.0.2", 1)
-		m.Command = append(m.Command,
-			"--listen-peer-urls=http://"+hidden, "--initial-advertise-peer-urls=http://"+m.Peer)
-
-		listener, err := net.Listen("tcp", m.Peer)
-		must(g.t, err)
-		g.t.Cleanup(func() { _ = listener.Close() })
-		go forwardConnections(listener, hidden, slow)
-	}
-
-	g.start(g.members...)
-	g.identify()
-	g.lead(g.members[0])
-	return slow
-}
-
-func forwardConnections(listener net.Listener, address string, slow *atomic.Bool) {
-	for {
-		in, err := listener.Accept()
-		if err != nil {
-			return
-		}
-
-		out, err := net.Dial("tcp", address)
-		if err != nil {
-			_ = in.Close()
-			continue
-		}
-		go forwardBytes(in, out, slow)
-		go forwardBytes(out, in, slow)
-	}
-}
-
-func forwardBytes(from, to net.Conn, slow *atomic.Bool) {
-	defer to.Close()
-
-	buffer := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(buffer)
-		if err != nil {
-			return
-		}
-		if slow.Load() {
-			<-time.After(time.Duration(n) * time.Second / slowBytesPerSecond)
-		}
-		if _, err := to.Write(buffer[:n]); err != nil {
-			return
-		}
 	}
 }
