@@ -216,7 +216,7 @@ kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (
 ##@ Search for bugs (SEED=N repeats a run; a failure leaves its report in dist/searches)
 
 ## FOR=10m  HOURS=1
-## RUN=members FOR=20m: members and their clients, with mild faults and restarts
+## RUN=members FOR=20m: members and their clients, with faults and restarts
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
 ifeq ($(RUN),)

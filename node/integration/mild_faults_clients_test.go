@@ -12,11 +12,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/wait"
-	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 const (
@@ -28,6 +26,8 @@ const (
 	largeValue = 1_400_000
 	// shortLeases is how many leases with the shortTTL all clients hold together.
 	shortLeases = 36
+	// returnTime is how soon a client with a single endpoint must write again after its member has become ready.
+	returnTime = 2 * time.Second
 )
 
 // witness is etcd's Go client with a watch and a renewed lease.
@@ -35,8 +35,7 @@ type witness struct {
 	*clientv3.Client
 	judge
 	lease   clientv3.LeaseID
-	watched atomic.Int64 // the revision of the last event
-	version int64        // of the key in that event
+	watcher *watcher
 }
 
 func (x *trial) newGoClient(j judge, ttl time.Duration, endpoints ...string) *clientv3.Client {
@@ -55,6 +54,7 @@ func (x *trial) newGoClient(j judge, ttl time.Duration, endpoints ...string) *cl
 
 func (x *trial) newWitness(j judge, endpoints ...string) *witness {
 	w := &witness{Client: x.newGoClient(j, x.renewedTTL(), endpoints...), judge: j}
+	w.watcher = &watcher{client: j, key: "small/" + j.name}
 	w.lease = w.grant(x.renewedTTL())
 	x.work.Go(func() { j.renew(w.Client, w.lease) })
 	x.work.Go(w.watch)
@@ -71,9 +71,6 @@ func (s scenario) renewedTTL() time.Duration {
 	outage := 3*s.period() + s.sharedWait()
 	if s.losesHeartbeats() {
 		outage = time.Duration(s.times)*s.length + recoveryPeriods*s.period() + s.sharedWait()
-	}
-	if s.losesHeartbeats() && !s.isMild() {
-		outage += s.length // a client whose only endpoint turns it away pauses for up to as long again (gRPC's backoff)
 	}
 	if s.hasOperation() {
 		outage = s.length + s.startTimeout()
@@ -144,34 +141,8 @@ func (w *witness) renewOnce(lease clientv3.LeaseID) {
 // watch follows the key of the witness, and opens a new stream whenever one ends. Client.Watch does the same, but it
 // waits on a global channel, which stops virtual time.
 func (w *witness) watch() {
-	x := w.trial
-	for x.letTimePass(x.heartbeat) {
-		request := &pb.WatchCreateRequest{Key: []byte("small/" + w.name), StartRevision: w.watched.Load() + 1}
-		stream, err := pb.NewWatchClient(w.ActiveConnection()).Watch(x.t.Context(), grpc.WaitForReady(true))
-		if err == nil {
-			err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}})
-		}
-
-		for err == nil {
-			var response *pb.WatchResponse
-			response, err = stream.Recv()
-			w.checkEvents(response)
-		}
-	}
-}
-
-// checkEvents checks that no event is missing or repeated: each put raises the version of the key by one.
-func (w *witness) checkEvents(response *pb.WatchResponse) {
-	if response.GetCanceled() {
-		w.trial.violate("the watch of %s was canceled: %s", w.name, response.CancelReason)
-	}
-
-	for _, event := range response.GetEvents() {
-		w.version++
-		if event.Kv.Version != w.version {
-			w.trial.violate("%s watches version %d instead of %d", w.name, event.Kv.Version, w.version)
-		}
-		w.watched.Store(event.Kv.ModRevision)
+	for w.trial.letTimePass(w.trial.heartbeat) {
+		_ = w.watcher.follow(w.ActiveConnection()) // the judge sees the error
 	}
 }
 
@@ -196,7 +167,7 @@ func (x *trial) requestContext() (context.Context, context.CancelFunc) {
 // startRequests sends puts and lists until sending ends.
 func (w *witness) startRequests(sending context.Context) {
 	x := w.trial
-	put := clientv3.OpPut("small/"+w.name, string(nodetest.Incompressible(x.putBytes)))
+	put := clientv3.OpPut(w.watcher.key, string(nodetest.Incompressible(x.putBytes)))
 
 	x.repeat(sending, func(ctx context.Context, i int) {
 		list := clientv3.OpGet("small/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
@@ -269,67 +240,57 @@ func (x *trial) latestExpiry() time.Duration {
 	return 2*x.abandonedTTL + withoutLeader + time.Duration(len(x.mu.elections))*(x.abandonedTTL+x.election)
 }
 
-// lockQueue is a lock that the first witness holds, and for which all others wait.
-type lockQueue struct {
-	held    []byte
-	results chan error
-}
+// compact discards the history before the current revision, if the faults allow it.
+func (w *witness) compact() {
+	ctx, cancel := w.trial.requestContext()
+	defer cancel()
 
-func (x *trial) queueForLock() lockQueue {
-	held, err := x.witnesses[0].lock()
-	nodetest.NoError(x.t, err)
-
-	q := lockQueue{held: held, results: make(chan error, x.size)}
-	for _, w := range x.witnesses[1:] {
-		x.work.Go(func() {
-			key, err := w.lock()
-			if err == nil {
-				_, err = w.Delete(x.t.Context(), string(key))
-			}
-			q.results <- err
-		})
+	if response, err := w.Get(ctx, w.watcher.key); err == nil {
+		_, _ = w.Compact(ctx, response.Header.Revision)
 	}
-
-	x.letTimePass(x.period()) // until all have their keys
-	return q
 }
 
-func (w *witness) lock() (key []byte, err error) {
-	request := &v3lockpb.LockRequest{Name: []byte("lock"), Lease: int64(w.lease)}
-	response, err := v3lockpb.NewLockClient(w.ActiveConnection()).Lock(w.trial.t.Context(), request, unjudged{})
-	return response.GetKey(), err
+// checkReturn checks that a witness with a single endpoint writes again soon after its member has recovered. gRPC's
+// backoff grows with each failed connection, so a member that only closed them would keep the client away for minutes.
+func (w *witness) checkReturn(member *nodetest.Member) {
+	x := w.trial
+	ctx, cancel := x.requestContext()
+	defer cancel()
+
+	var written atomic.Bool
+	x.requests.Go(func() {
+		for !written.Load() && wait.Sleep(ctx, returnTime/20) == nil {
+			_, err := w.Put(ctx, w.watcher.key, "back")
+			written.Store(err == nil)
+		}
+	})
+
+	lastUnready := time.Now()
+	for !written.Load() && wait.Sleep(ctx, returnTime/20) == nil {
+		if member.Readiness.UnreadyReason() != "" {
+			lastUnready = time.Now()
+		}
+	}
+	if took := time.Since(lastUnready); took > returnTime+x.sharedWait() {
+		x.violate("%s could not write for %v after its member was ready", w.name, took)
+	}
 }
 
-// checkClientsAreServed checks that each witness can write, sees that write, and gets the lock.
-func (x *trial) checkClientsAreServed(locks lockQueue) {
+// checkClientsAreServed checks that each witness can write, and sees that write.
+func (x *trial) checkClientsAreServed() {
 	ctx, cancel := context.WithTimeout(x.t.Context(), nodetest.Timeout*(x.period()/time.Second))
 	defer cancel()
 
 	for _, w := range x.witnesses {
-		response, err := w.Put(ctx, "small/"+w.name, "last", clientv3.WithLease(w.lease))
+		response, err := w.Put(ctx, w.watcher.key, "last", clientv3.WithLease(w.lease))
 		if err != nil {
 			x.violate("after the faults, a put of %s fails: %v", w.name, err)
 			return
 		}
 
 		x.letTimePass(x.period())
-		if w.watched.Load() != response.Header.Revision {
+		if w.watcher.revision.Load() != response.Header.Revision {
 			x.violate("after the faults, the watch of %s misses its put", w.name)
-		}
-	}
-
-	if !x.isMild() || len(x.outagesSince(time.Time{})) > 0 {
-		return // a call that was sent away has left its key in the queue
-	}
-	nodetest.Expect(x.t, nil)(x.witnesses[0].Delete(ctx, string(locks.held)))
-	for range x.size {
-		select {
-		case err := <-locks.results:
-			if err != nil {
-				x.violate("a waiting Lock call has failed: %v", err)
-			}
-		case <-ctx.Done():
-			x.violate("a Lock call still waits")
 		}
 	}
 }

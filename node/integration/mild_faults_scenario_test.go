@@ -53,6 +53,9 @@ type scenario struct {
 	length time.Duration
 	pause  time.Duration
 	times  int
+
+	releases bool // the locks are released during the local fault
+	compacts bool // the history is compacted during the local fault
 }
 
 type faultTarget string
@@ -126,10 +129,10 @@ func (f fault) String() string {
 
 func (s scenario) String() string {
 	return fmt.Sprintf("%d members with %d MiB, election timeout %v, heartbeat %v, archive %v, %d of %d MiB free\n"+
-		"puts of %d bytes, an abandoned lease of %v with %d keys, short log %v\n"+
+		"puts of %d bytes, an abandoned lease of %v with %d keys, short log %v, release %v, compaction %v\n"+
 		"shared: %v for %v; local: %d times %v on %s for %v after %v; mild: %v",
 		s.size, s.memory>>20, s.election, s.heartbeat, s.archive, s.free>>20, s.volume>>20,
-		s.putBytes, s.abandonedTTL, s.leasedKeys, s.shortLog,
+		s.putBytes, s.abandonedTTL, s.leasedKeys, s.shortLog, s.releases, s.compacts,
 		s.shared, s.duration, s.times, s.local, s.on, s.length, s.pause, s.isMild())
 }
 
@@ -159,6 +162,10 @@ func newScenario(seed uint64) scenario {
 	}
 	s.leasedKeys = spread(r, 1, maxLeasedKeys/max(s.size, 3))
 	s.abandonedTTL = spread(r, 2*s.period(), s.duration/3).Round(time.Second)
+
+	if s.has(stalledDisk, cutLink, cutOutgoing) && r.IntN(2) == 0 {
+		s.drawLastingFault(r)
+	}
 	return s
 }
 
@@ -199,9 +206,28 @@ func (s *scenario) drawFaults(r *rand.Rand) {
 
 	s.duration = time.Duration(s.times)*(s.pause+s.length) + recoveryPeriods*s.period()
 	if s.shared.kind != noFault {
-		affordable := min(maxHeartbeats*s.heartbeat/time.Duration(s.size*s.size/3+1), 10*time.Minute)
+		affordable := min(s.affordableTime(), 10*time.Minute)
 		s.duration = spread(r, s.duration, max(s.duration, affordable)).Round(time.Millisecond)
 	}
+}
+
+// drawLastingFault prolongs the local fault until members send their clients away, and up to minutes. If it affects all
+// members, it is a quorum loss.
+func (s *scenario) drawLastingFault(r *rand.Rand) {
+	shortest := 8 * s.period()
+	longest := max(shortest, min(240*s.period(), s.affordableTime()))
+	s.length = spread(r, shortest, longest).Round(time.Millisecond)
+	s.times = 1
+	s.duration = s.pause + s.length + recoveryPeriods*s.period()
+
+	s.shortLog = r.IntN(2) == 0
+	s.releases = r.IntN(2) == 0
+	s.compacts = r.IntN(2) == 0
+}
+
+// affordableTime returns the virtual time in which the members send maxHeartbeats.
+func (s scenario) affordableTime() time.Duration {
+	return maxHeartbeats * s.heartbeat / time.Duration(s.size*s.size/3+1)
 }
 
 // drawOperation draws an operation on a cluster that can spare a member.

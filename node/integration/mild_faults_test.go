@@ -17,6 +17,7 @@ import (
 
 	"github.com/go-logr/logr"
 	"github.com/go-logr/logr/funcr"
+	"google.golang.org/grpc"
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node"
@@ -37,14 +38,18 @@ var (
 //
 //   - A fault that ends within five election timeouts, or that slows all members alike, closes no connection and ends
 //     no stream. It fails only requests that an election interrupts, that require a leader, or that need disk space.
-//     The exception: a fault of links may end a stream that renews short leases.
+//     The exception: a fault of links may end a stream on which etcd's Go client renews short leases.
+//   - However long a fault lasts, it ends no waiting Lock or Campaign call. It also ends no stream of a client that
+//     never reopens one, except where etcd would: when a renewal times out, or when the member stops.
+//   - A Go client with a single endpoint writes again within 2 s after its member has recovered.
 //   - A member that starts, joins or catches up fails no request of a client with all endpoints. A member that stops
 //     finishes the requests that it has accepted. The exception: a learner that is not promoted within 3 periods.
 //   - A request waits no longer than the faults explain, and one write is one entry of the log.
 //   - A renewed lease is kept, and an abandoned lease ends in time. A client with all endpoints keeps leases of 10 s
 //     through any fault of one member.
 //   - Leadership moves only away from a fault, and no loop spins.
-//   - Afterwards every member is ready, and every client is served.
+//   - Afterwards every member is ready, every client is served, every watch has caught up, and every lock can be
+//     acquired.
 //
 // A seed fixes the scenario, but not the order of goroutines or the loss of a packet, so a failure may need several
 // runs. `make partial-failures RUN=mild` has the faults that need real time: pauses and a shortage of CPU time.
@@ -81,7 +86,7 @@ func chosenSeeds() []uint64 {
 	return []uint64{
 		17258,   // a rolling restart, on slow links
 		2966842, // the leader's disk stalls, with a slow bucket
-		5606,    // the leader is cut off
+		23108,   // the leader is cut off
 		511144,  // the outgoing connections of a follower are cut for 14 s, with full disks
 		12247,   // a heavy request, on lossy links
 		287,     // the leader restarts, with slow disks
@@ -93,6 +98,11 @@ func chosenSeeds() []uint64 {
 		1624558220, // the leader restarts on the slowest links, where a new connection takes 3 s
 		3092280412, // it crashes there, and is back before it has measured a round trip
 		538999259,  // reads at a follower on such links
+
+		621465,  // a follower is cut off for 3 s
+		474327,  // and for 19 s, during which it misses the release of the locks and a compaction, and needs a snapshot
+		106674,  // the quorum is lost for 11 s
+		1814526, // a follower's disk stalls for 127 s
 	}
 }
 
@@ -102,11 +112,25 @@ func TestChosenSeedsCoverAllFaults(t *testing.T) {
 		"a mild stall that makes the leader unhealthy": func(s scenario) bool {
 			return s.has(stalledDisk) && s.on == onLeader && s.isMild() && s.length > 4*s.period()
 		},
-		"a cut at the leader":                func(s scenario) bool { return s.has(cutLink) && s.on == onLeader },
+		"a mild cut at the leader": func(s scenario) bool {
+			return s.has(cutLink) && s.on == onLeader && s.isMild()
+		},
 		"a crash of the leader":              func(s scenario) bool { return s.has(crash) && s.on == onLeader },
 		"a catch-up that outlasts a request": func(s scenario) bool { return s.catchUpTime() > 7*s.period() },
 		"a follower that cannot forward renewals for a TTL": func(s scenario) bool {
 			return s.has(cutOutgoing) && s.on == onFollower && s.keepsShortLeases() && s.length > s.shortTTL()
+		},
+		"a mild cut that delays a follower's renewals": func(s scenario) bool {
+			return s.has(cutLink) && s.on == onFollower && s.isMild() && s.length > 3*s.period()
+		},
+		"a follower that misses a release and a compaction": func(s scenario) bool {
+			return s.has(cutLink) && s.on == onFollower && s.releases && s.compacts && s.shortLog
+		},
+		"a lasting quorum loss": func(s scenario) bool {
+			return s.has(cutLink) && s.on == onAll && s.length > 10*s.period()
+		},
+		"a stall that lets gRPC's backoff grow": func(s scenario) bool {
+			return s.has(stalledDisk) && s.on != onAll && s.length > 2*time.Minute
 		},
 	}
 	for _, kind := range slices.Concat(sharedKinds(), localKinds(), operationKinds()) {
@@ -158,7 +182,9 @@ type trial struct {
 	endpoints []string    // of all hosts
 	disks     map[string]*faultyDisk
 	bucket    slowBucket
-	witnesses []*witness   // the first one has all endpoints
+	witnesses []*witness // the first one has all endpoints
+	oneShots  []*oneShotClient
+	queues    []*queue
 	writes    atomic.Int64 // that clients have sent
 
 	work     sync.WaitGroup // goroutines that end with the test's context
@@ -270,7 +296,7 @@ func (x *trial) letTimePass(d time.Duration) bool { return wait.Sleep(x.t.Contex
 
 func (x *trial) run() {
 	x.putKeys("large/", 100, 5000)
-	locks := x.queueForLock()
+	x.startWaitingClients()
 	longest := time.Duration(2*x.size) * x.duration // a rolling restart stops each member, and then waits as long again
 	longLease := x.witnesses[0].grant(time.Hour + longest)
 	if x.keepsShortLeases() {
@@ -302,7 +328,23 @@ func (x *trial) run() {
 	x.requests.Wait()
 	x.checkLeadership()
 	x.checkWork(before, x.count())
-	x.checkClientsAreServed(locks)
+	x.checkClientsAreServed()
+	x.checkStreamsDeliver()
+	x.checkLocksAreFree()
+}
+
+// startWaitingClients starts the streams and the calls that must outlast all faults.
+func (x *trial) startWaitingClients() {
+	x.proclaim()
+	x.startOneShotClients("gRPC", func(member string) grpc.ClientConnInterface { return x.cluster.Dial(member) })
+	x.startOneShotClients("HTTP", x.dialGateway)
+
+	lock := x.newQueue("Go lock", callLock)
+	for _, w := range x.witnesses[1:] {
+		x.work.Go(func() { lock.takeTurn(w.judge, w.ActiveConnection()) })
+	}
+
+	x.letTimePass(x.period()) // until all calls have their keys
 }
 
 // causeLocalFaults causes each repetition of the local fault, on top of the shared fault.
@@ -313,11 +355,34 @@ func (x *trial) causeLocalFaults() {
 			x.operate(x.targets())
 		} else {
 			x.apply(x.local, x.targets())
-			x.letTimePass(x.length)
+			x.letFaultLast()
 		}
 		x.heal()
 		x.apply(x.shared, x.hosts)
 	}
+
+	if !x.isMild() && x.shared.kind != fullDisk && x.shared.kind != lossyLink { // these two can fail any write
+		for _, w := range x.witnesses[1:] {
+			member := x.cluster.Member(w.only)
+			x.requests.Go(func() { w.checkReturn(member) })
+		}
+	}
+}
+
+// letFaultLast waits for the end of the local fault. The release comes before the compaction, so that a member which
+// catches up from a snapshot never sees the deletion for which its Lock calls wait.
+func (x *trial) letFaultLast() {
+	x.letTimePass(x.length / 2)
+	if x.releases {
+		x.releaseLocks()
+	}
+
+	x.letTimePass(x.length / 4)
+	if x.compacts {
+		x.requests.Go(x.witnesses[0].compact)
+	}
+
+	x.letTimePass(x.length / 4)
 }
 
 // targets returns the members that the local fault affects now.

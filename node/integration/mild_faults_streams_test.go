@@ -1,0 +1,274 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
+)
+
+// observedElection is an election whose leader proclaims a new value after the faults.
+const observedElection = "observed"
+
+// oneShotClient is connected to one member, and never reopens a stream or repeats a call. Many client libraries other
+// than etcd's Go client behave like this.
+type oneShotClient struct {
+	judge
+	conn     grpc.ClientConnInterface
+	watcher  *watcher
+	observed atomic.Int64 // the revision of the last value that Observe has delivered
+}
+
+// startOneShotClients starts a client on each member, with a watch, an Observe stream and a short lease. The clients
+// also wait for a lock and in an election.
+func (x *trial) startOneShotClients(protocol string, dial func(member string) grpc.ClientConnInterface) {
+	lock := x.newQueue(protocol+" lock", callLock)
+	election := x.newQueue(protocol+" election", callCampaign)
+
+	for _, name := range x.names {
+		j := judge{
+			trial: x,
+			name:  fmt.Sprintf("the one-shot %s client of %s", protocol, name),
+			only:  name,
+		}
+		c := &oneShotClient{
+			judge:   j,
+			conn:    dial(name),
+			watcher: &watcher{client: j, key: x.witnesses[0].watcher.key},
+		}
+		x.oneShots = append(x.oneShots, c)
+
+		lease := x.witnesses[0].grant(x.shortTTL())
+		x.work.Go(func() { c.checkEnd("renewal stream", c.keepAlive(lease)) })
+		x.work.Go(func() { c.checkEnd("watch", c.watcher.follow(c.conn)) })
+		x.work.Go(func() { c.checkEnd("Observe stream", c.observe()) })
+		x.work.Go(func() { lock.takeTurn(j, c.conn) })
+		x.work.Go(func() { election.takeTurn(j, c.conn) })
+	}
+}
+
+// checkEnd checks the result of a stream or a waiting call that the client does not resume. However long a fault lasts,
+// such a call may fail only because its member has stopped.
+func (j judge) checkEnd(call string, err error) {
+	if err != nil && !j.memberHasStopped() {
+		j.trial.violate("the "+call+" of %s has ended: %v", j.name, err)
+	}
+}
+
+// memberHasStopped reports whether the only member of the client has been out of service at any time.
+func (j judge) memberHasStopped() bool { return j.lacksItsMember(attempt{}) }
+
+// keepAlive renews a lease on a single stream. It returns the stream's error, unless etcd would have ended the stream
+// too, which it does when a renewal has had no answer for the request timeout.
+func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
+	x := c.trial
+	stream, err := pb.NewLeaseClient(c.conn).LeaseKeepAlive(x.t.Context())
+	if err != nil {
+		return err
+	}
+
+	timeout := 5*time.Second + 2*x.election - x.heartbeat // a member counts ticks, and the first one comes early
+	for {
+		sent := time.Now()
+		_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease)}) // Recv returns the reason for a failure
+		response, err := stream.Recv()
+		if err != nil && time.Since(sent) < timeout {
+			return err
+		}
+
+		if response.GetTTL() <= 0 {
+			if x.isMild() && x.keepsShortLeases() && !c.memberHasStopped() {
+				x.violate("%s has lost its lease in a renewal of %v: %v", c.name, time.Since(sent), err)
+			}
+			return nil
+		}
+		x.letTimePass(x.shortTTL()/3 - time.Since(sent))
+	}
+}
+
+func (c *oneShotClient) observe() error {
+	request := &v3electionpb.LeaderRequest{Name: []byte(observedElection)}
+	stream, err := v3electionpb.NewElectionClient(c.conn).Observe(c.trial.t.Context(), request)
+
+	for err == nil {
+		var response *v3electionpb.LeaderResponse
+		response, err = stream.Recv()
+		c.observed.Store(response.GetKv().GetModRevision())
+	}
+	return err
+}
+
+// proclaim writes the key of the observed election's leader, and returns the revision.
+func (x *trial) proclaim() int64 {
+	response, err := x.witnesses[0].Put(x.t.Context(), observedElection+"/leader", "")
+	nodetest.NoError(x.t, err)
+	return response.Header.Revision
+}
+
+// checkStreamsDeliver checks that the streams which were opened before the faults have caught up.
+func (x *trial) checkStreamsDeliver() {
+	proclaimed := x.proclaim()
+	x.letTimePass(x.period())
+
+	for _, c := range x.oneShots {
+		if c.memberHasStopped() {
+			continue
+		}
+		if c.watcher.revision.Load() != x.witnesses[0].watcher.revision.Load() {
+			x.violate("after the faults, the watch of %s misses events", c.name)
+		}
+		if c.observed.Load() != proclaimed {
+			x.violate("after the faults, %s does not observe the leader's new value", c.name)
+		}
+	}
+}
+
+// watcher checks that no event of a key is missing or repeated: each put raises the version of the key by one.
+type watcher struct {
+	client   judge
+	key      string
+	revision atomic.Int64 // up to which all events have arrived, or have been compacted
+	version  int64        // of the key in the last event
+	skipped  bool         // whether a compaction has removed events since then
+}
+
+// follow continues the watch on a new stream, and returns the error with which that stream ends.
+func (w *watcher) follow(conn grpc.ClientConnInterface) error {
+	stream, err := pb.NewWatchClient(conn).Watch(w.client.trial.t.Context(), grpc.WaitForReady(true))
+
+	for err == nil {
+		request := &pb.WatchCreateRequest{Key: []byte(w.key), StartRevision: w.revision.Load() + 1}
+		err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}})
+
+		// As on etcd, a compaction cancels a watcher that has fallen behind it, but the stream stays open.
+		var response *pb.WatchResponse
+		for err == nil && response.GetCompactRevision() == 0 {
+			response, err = stream.Recv()
+			w.check(response)
+		}
+	}
+	return err
+}
+
+func (w *watcher) check(response *pb.WatchResponse) {
+	x := w.client.trial
+	if x.compacts && response.GetCompactRevision() > w.revision.Load()+1 {
+		w.revision.Store(response.CompactRevision - 1)
+		w.skipped = true
+	} else if response.GetCanceled() {
+		x.violate("the watch of %s was canceled: %v", w.client.name, response)
+	}
+
+	for _, event := range response.GetEvents() {
+		if missed := event.Kv.Version - w.version - 1; missed < 0 || (missed > 0 && !w.skipped) {
+			x.violate("%s watches version %d instead of %d", w.client.name, event.Kv.Version, w.version+1)
+		}
+		w.revision.Store(event.Kv.ModRevision)
+		w.version = event.Kv.Version
+		w.skipped = false
+	}
+}
+
+// queue is a lock or an election. The first witness holds it from the start, and one client on each member waits for
+// it. They use the leases of the witnesses, which outlast all faults, so a key that a call leaves behind blocks the
+// queue forever.
+type queue struct {
+	trial   *trial
+	name    string
+	acquire acquireFunc
+	held    atomic.Bool
+	waiting atomic.Int64 // calls that have not returned
+}
+
+type acquireFunc func(ctx context.Context, conn grpc.ClientConnInterface, name string, lease clientv3.LeaseID) error
+
+func callLock(ctx context.Context, conn grpc.ClientConnInterface, name string, lease clientv3.LeaseID) error {
+	request := &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease)}
+	_, err := v3lockpb.NewLockClient(conn).Lock(ctx, request, unjudged{})
+	return err
+}
+
+func callCampaign(ctx context.Context, conn grpc.ClientConnInterface, name string, lease clientv3.LeaseID) error {
+	request := &v3electionpb.CampaignRequest{Name: []byte(name), Lease: int64(lease)}
+	_, err := v3electionpb.NewElectionClient(conn).Campaign(ctx, request, unjudged{})
+	return err
+}
+
+func (x *trial) newQueue(name string, acquire acquireFunc) *queue {
+	holder := x.witnesses[0]
+	nodetest.NoError(x.t, acquire(x.t.Context(), holder.ActiveConnection(), name, holder.lease))
+
+	q := &queue{
+		trial:   x,
+		name:    name,
+		acquire: acquire,
+	}
+	q.held.Store(true)
+	x.queues = append(x.queues, q)
+	return q
+}
+
+// takeTurn waits in the queue with a single call, and then makes way for the next client.
+func (q *queue) takeTurn(j judge, conn grpc.ClientConnInterface) {
+	x := q.trial
+	lease := x.witnessOf(j.only).lease
+
+	q.waiting.Add(1)
+	err := q.acquire(x.t.Context(), conn, q.name, lease)
+	q.waiting.Add(-1)
+	j.checkEnd("wait for the "+q.name, err)
+
+	if err == nil && q.held.Load() {
+		x.violate("%s has acquired the %s before its release", j.name, q.name)
+	}
+	if err == nil || j.memberHasStopped() { // as on etcd, a member that stops may leave the key behind
+		q.leave(lease)
+	}
+}
+
+// leave deletes the key of a lease through any member, as soon as the faults allow it.
+func (q *queue) leave(lease clientv3.LeaseID) {
+	x := q.trial
+	request := &pb.DeleteRangeRequest{Key: fmt.Appendf(nil, "%s/%x", q.name, lease)}
+	for {
+		_, err := pb.NewKVClient(x.witnesses[0].ActiveConnection()).DeleteRange(x.t.Context(), request, unjudged{})
+		if err == nil || !x.letTimePass(x.period()) {
+			return
+		}
+	}
+}
+
+// releaseLocks lets the first witness release the locks and resign from the elections that it still holds.
+func (x *trial) releaseLocks() {
+	for _, q := range x.queues {
+		if q.held.Swap(false) {
+			x.requests.Go(func() { q.leave(x.witnesses[0].lease) })
+		}
+	}
+}
+
+// checkLocksAreFree checks that each waiting call gets its turn, and after them a new call.
+func (x *trial) checkLocksAreFree() {
+	x.releaseLocks()
+	w := x.witnesses[0]
+	lease := w.grant(time.Hour)
+
+	for _, q := range x.queues {
+		ctx, cancel := x.requestContext()
+		err := q.acquire(ctx, w.ActiveConnection(), q.name, lease)
+		cancel()
+
+		if waiting := q.waiting.Load(); err != nil || waiting > 0 {
+			x.violate("after the faults, the %s is blocked, and %d calls still wait: %v", q.name, waiting, err)
+			return
+		}
+	}
+}
