@@ -380,15 +380,47 @@ func TestDisconnectCancelsStreams(t *testing.T) {
 	}
 }
 
+func liveAfterCollection() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// TestRejectedCallsAreFreed checks that gRPC cancels a call that the tap handle has rejected. Otherwise the timer of
+// the call's deadline keeps more than 300 bytes, which are not charged to anybody.
+func TestRejectedCallsAreFreed(t *testing.T) {
+	const calls, maxBytesPerCall = 10_000, 50
+
+	withServer(t, func(t *testing.T, s *server) {
+		// These streams are large, so that the memory runs out before HTTP/2's limit on streams is reached.
+		c := s.dialRaw(t)
+		for c.ended.Load() == 0 {
+			c.open(pb.Lease_LeaseKeepAlive_FullMethodName, "a", strings.Repeat("a", 8<<10))
+			synctest.Wait()
+		}
+		c.open(pb.Lease_LeaseKeepAlive_FullMethodName) // there may be room for a smaller one
+		synctest.Wait()
+		c.ended.Store(0)
+
+		runtime.GC() // it takes two collections to empty the pools of earlier tests
+		before := liveAfterCollection()
+		for range calls {
+			c.open(pb.Lease_LeaseKeepAlive_FullMethodName, "grpc-timeout", "1H")
+			synctest.Wait()
+		}
+
+		if rejected := c.ended.Load(); rejected != calls {
+			t.Fatalf("%d of %d calls were rejected", rejected, calls)
+		}
+		if kept := (liveAfterCollection() - before) / calls; kept > maxBytesPerCall {
+			t.Errorf("each rejected call keeps %d bytes, want at most %d", kept, maxBytesPerCall)
+		}
+	})
+}
+
 // TestFramesAreNotPooled: one garbage collection frees the frames of requests that have ended.
 func TestFramesAreNotPooled(t *testing.T) {
-	liveAfterCollection := func() int64 {
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		return int64(stats.HeapAlloc)
-	}
-
 	withServer(t, func(t *testing.T, s *server) {
 		c := s.dialRaw(t)
 		id := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)

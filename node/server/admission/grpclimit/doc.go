@@ -8,6 +8,8 @@
 //     connection's flow-control window whether or not a handler reads, so one connection can make it hold a request of
 //     the maximum size on each of thousands of streams. And it does not report when it has written a response. A tap
 //     handle links each stream to its frames. TestShareOfConnection, TestChargeEndsWithResponse.
+//   - gRPC cancels the context of a call that the tap handle rejects. TestRejectedCallsAreFreed.
+//   - ServeHTTP runs the tap handle too, and keeps a buffer for each read of a body. TestCallsOverHTTPAreCharged.
 //   - conn inserts a frame to reset a stream. A handler can only end one after all of its messages were read.
 //     TestStalledStreams.
 //   - The codec leaves large requests encoded until they have memory and a processor, because two bytes can encode a

@@ -1,0 +1,92 @@
+package grpclimit
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/test/bufconn"
+
+	"raftsman.dev/node/server/admission"
+)
+
+// idleWatch is a service whose handler receives no message.
+type idleWatch struct{ pb.UnimplementedWatchServer }
+
+func (idleWatch) Watch(w pb.Watch_WatchServer) error {
+	<-w.Context().Done()
+	return nil
+}
+
+// TestCallsOverHTTPAreCharged compares the charge of calls with the heap that gRPC's ServeHTTP really keeps for them,
+// if their clients send one byte at a time. If it passes without admission.ChargeMessages, that can be removed.
+func TestCallsOverHTTPAreCharged(t *testing.T) {
+	const calls = 4
+
+	for name, x := range map[string]struct {
+		method string
+		body   []byte
+	}{
+		"unfinished message": {pb.KV_Put_FullMethodName, append(prefix(1<<20), make([]byte, 20_000)...)},
+		"unread messages":    {pb.Watch_Watch_FullMethodName, bytes.Repeat(prefix(0), 1000)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newServer(1 << 30)
+				pb.RegisterKVServer(g, &server{})
+				pb.RegisterWatchServer(g, idleWatch{})
+				defer g.Stop()
+
+				handler := admission.Handler(admission.ChargeMessages(g))
+				ctx := connContext(t, g.cfg.Controller)
+				runtime.GC() // it takes two collections to empty the pools of earlier tests
+				before := liveAfterCollection()
+
+				for range calls {
+					body, client := io.Pipe()
+					defer client.Close()
+
+					request := httptest.NewRequestWithContext(ctx, http.MethodPost, x.method, body)
+					request.ProtoMajor = 2
+					request.Header.Set("Content-Type", "application/grpc")
+					go handler.ServeHTTP(httptest.NewRecorder(), request)
+
+					if _, err := io.Copy(client, iotest.OneByteReader(bytes.NewReader(x.body))); err != nil {
+						t.Fatal(err)
+					}
+				}
+
+				synctest.Wait()
+				kept := (liveAfterCollection() - before) / calls
+				charged := (g.cfg.Controller.Used() - admission.ConnectionBytes) / calls
+				t.Logf("each call keeps %d bytes, and is charged %d", kept, charged)
+				if kept > charged {
+					t.Error("the calls keep more memory than they are charged")
+				}
+			})
+		})
+	}
+}
+
+// connContext returns the context that an HTTP server gives to the requests of a new connection.
+func connContext(t *testing.T, controller *admission.Controller) context.Context {
+	network := bufconn.Listen(1)
+	listener := controller.Listener(network, asUser)
+	defer listener.Close()
+
+	go network.Dial()
+	accepted, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { _ = accepted.Close() })
+	return admission.ConnContext(t.Context(), accepted)
+}
