@@ -68,7 +68,7 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 
 // TestBufferedMessagesAreCharged reads ahead as gRPC does, from a client that sends one byte at a time.
 func TestBufferedMessagesAreCharged(t *testing.T) {
-	const message, messages = "\x00\x00\x00\x00\x03abc", 1000
+	const message, messages = "\x00\x00\x00\x00\x03abc", 50_000
 
 	synctest.Test(t, func(t *testing.T) {
 		for handlerKeepsUp, want := range map[bool]error{true: io.EOF, false: ErrFull} {
@@ -78,7 +78,7 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 
 			var err error
 			server := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				buffer := make([]byte, readBufferBytes)
+				buffer := make([]byte, 16<<10)
 				for err == nil {
 					var n int
 					if n, err = r.Body.Read(buffer); err == nil && string(buffer[:n]) != message {

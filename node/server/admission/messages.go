@@ -11,12 +11,15 @@ import (
 const (
 	// prefixBytes is the length of the prefix of a gRPC message: a flag, and the message's length.
 	prefixBytes = 5
-	// readBufferBytes is the buffer that gRPC's ServeHTTP takes for each read of a body, however little that returns.
-	readBufferBytes = 16 << 10
+	// bufferOverhead is the memory with which gRPC's ServeHTTP keeps track of one read of a body, however short.
+	bufferOverhead = 128
 )
 
-// ChargeMessages wraps the ServeHTTP of a gRPC server, which reads ahead of its handlers without a bound. It charges a
-// buffer for each message of an HTTPCall until the handler has received it.
+// ChargeMessages wraps the ServeHTTP of a gRPC server, which keeps a separate buffer for each read of a body. A
+// message that arrives one byte at a time would therefore take 45 times its size. gRPC's limit on reading ahead does
+// not prevent this, because it does not count the message that a handler is receiving.
+//
+// ChargeMessages joins short reads, and charges each message of an HTTPCall until the handler has received it.
 func ChargeMessages(server http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if httpCall := HTTPCallOf(r.Context()); httpCall != nil {
@@ -27,8 +30,8 @@ func ChargeMessages(server http.Handler) http.Handler {
 	})
 }
 
-// messageBody is a body of gRPC messages. A read fills its buffer unless the message ends, so each message wastes at
-// most one buffer.
+// messageBody is a body of gRPC messages. A read fills its buffer unless the message ends, so each message causes at
+// most one short read.
 type messageBody struct {
 	io.ReadCloser
 	ctx      context.Context
@@ -42,7 +45,7 @@ func (b *messageBody) Read(p []byte) (n int, err error) {
 		if n, err = io.ReadFull(b.ReadCloser, p[:prefixBytes]); err != nil {
 			return n, err
 		}
-		if err := b.httpCall.charge(b.ctx, &b.httpCall.bufferBytes, readBufferBytes); err != nil {
+		if err := b.httpCall.charge(b.ctx, &b.httpCall.bufferBytes, bufferOverhead); err != nil {
 			return 0, err
 		}
 		b.left = int64(binary.BigEndian.Uint32(p[1:]))
@@ -95,7 +98,7 @@ func (r *HTTPCall) NoteReceived() {
 		return
 	}
 
-	r.releasePart(&r.bufferBytes, readBufferBytes)
+	r.releasePart(&r.bufferBytes, bufferOverhead)
 	select {
 	case r.received <- struct{}{}:
 	default: // the request is gRPC, and does not use AwaitReceived
