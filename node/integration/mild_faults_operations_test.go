@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/nodetest/memnet"
+	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
@@ -138,9 +139,24 @@ func (x *trial) addMember(name string) {
 		return err
 	})
 	x.await("the promotion of "+name, func(ctx context.Context) error {
+		x.restartWithNewID(name)
 		_, err := members.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
 		return err
 	})
+}
+
+// restartWithNewID restarts a member that has stopped in order to take the ID under which it was added, as node.Run
+// does. That happens on slow links, where the member does not answer in time and is added as if it had not started.
+func (x *trial) restartWithNewID(name string) {
+	select {
+	case err := <-x.cluster.Member(name).Failed():
+		if !errors.Is(err, membership.ErrNewID) {
+			x.t.Fatalf("violation: %s has failed: %v", name, err)
+		}
+		x.cluster.Stop(name)
+		x.cluster.Restart(name)
+	default:
+	}
 }
 
 func (x *trial) awaitService(name string) {
