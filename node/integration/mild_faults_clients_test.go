@@ -83,13 +83,25 @@ func (s scenario) renewedTTL() time.Duration {
 // If a leader stops, a renewal may need 13 round trips: three each for the batch before it, for the attempt that the
 // stop interrupts and for the repetition, and four for the election. They must fit into two thirds of the TTL, which is
 // longer than the default from a round trip of 0.5 s on.
+//
+// If a member loses its links while all links are slow, the same nine round trips are needed without the election. It
+// also takes four periods to notice the fault and to open another stream. Where that exceeds the default, the lease
+// must outlast a request timeout, because the renewals of longer leases do not end early.
 func (s scenario) shortTTL() time.Duration {
 	ttl := 10 * s.period()
-	if s.shared.kind == slowLink && s.hasOperation() && s.on != onFollower {
-		renewal := 13 * 2 * s.shared.delay
-		ttl = max(ttl, (renewal * 3 / 2).Round(time.Second))
+	if s.shared.kind != slowLink {
+		return ttl
 	}
-	return ttl
+
+	var renewal time.Duration
+	roundTrip := 2 * s.shared.delay
+	switch {
+	case s.hasOperation() && s.on != onFollower:
+		renewal = 13 * roundTrip
+	case s.losesHeartbeats() && 9*roundTrip+4*s.period() > ttl*2/3:
+		renewal = 9*roundTrip + 8*s.period()
+	}
+	return max(ttl, (renewal * 3 / 2).Round(time.Second))
 }
 
 // keepsShortLeases reports whether a majority of the members has working links, and soon a leader.

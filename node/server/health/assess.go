@@ -152,7 +152,10 @@ func (a *assessor) assess(o observation) Verdict {
 		expected:      max(wait, o.lastRead),
 	}
 
-	v.RenewElsewhere = !v.ReachesLeader && (a.othersAreBetter(o) || a.silentPeersAreQuorum(o))
+	// If all links are slow, no follower is prompt. But one that reaches the leader in time can still save a lease.
+	muchShorter := min(o.confirmation/2, a.period*recentPeriods)
+	v.RenewElsewhere = !v.ReachesLeader && (a.othersAreBetter(o, muchShorter) || a.silentPeersAreQuorum(o))
+
 	if !o.caughtUp {
 		v.expected = transport.MaxWait // its wait may be short only because it has just begun
 	}
@@ -188,7 +191,7 @@ func (a *assessor) assess(o observation) Verdict {
 // away.
 func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
 	isVoter := o.voters().Has(o.status.Self)
-	othersServe := a.othersAreBetter(o)
+	othersServe := a.othersAreBetter(o, a.period)
 	othersMayServe := o.caughtUp && wait >= a.limit() && a.silentPeersAreQuorum(o)
 
 	// One prompt read ends a fault, so that short faults do not add up. But clients that other members have taken over
@@ -221,9 +224,9 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 	}
 }
 
-// othersAreBetter reports whether most voters in contact serve promptly. One is not enough, because it would get all
-// clients: on slow links a leader waits less than its followers, and some member finishes a large deletion first.
-func (a *assessor) othersAreBetter(o observation) bool {
+// othersAreBetter reports whether most voters in contact have a wait below prompt. One is not enough, because it would
+// get all clients: on slow links a leader waits less than its followers, and some member ends a large deletion first.
+func (a *assessor) othersAreBetter(o observation, prompt time.Duration) bool {
 	// While the leader's own link is slow, all members wait alike. The round trips show whose link it is. A closed
 	// link shows nothing: each end would compare its own loss with the other's last report from before it.
 	distance := a.quorumRoundTrip(o)
@@ -235,7 +238,7 @@ func (a *assessor) othersAreBetter(o observation) bool {
 	for id, p := range o.peers {
 		switch {
 		case !o.voters().Has(id) || !a.inContact(o, p):
-		case p.Contact.Wait < a.period || muchCloser(p):
+		case p.Contact.Wait < prompt || muchCloser(p):
 			better++
 		default:
 			others++

@@ -107,6 +107,28 @@ func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 	}
 }
 
+// TestRenewalsMoveWhileAllLinksAreSlow: with a round trip of 0.7 s, the leader waits 0.7 s and a follower 1.4 s.
+func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
+	const roundTrip = 700 * time.Millisecond
+
+	for name, c := range map[string]struct {
+		own, otherFollower time.Duration
+		want               bool
+	}{
+		"this member is a little slower": {3 * roundTrip, 2 * roundTrip, false},
+		"this member gets no answer":     {5 * roundTrip, 2 * roundTrip, true},
+		"the other follower is late too": {time.Minute, 5 * roundTrip, false},
+	} {
+		o := follower(c.own, waits(roundTrip), waits(c.otherFollower))
+		o.confirmation = c.own
+
+		a := assessor{period: time.Second}
+		if got := a.assess(o).RenewElsewhere; got != c.want {
+			t.Errorf("%s: RenewElsewhere is %v", name, got)
+		}
+	}
+}
+
 // TestClosedLinkShowsNoBetterMember: the last reports of stuck peers are still recent, and have short round trips.
 func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	stuck := waits(4 * time.Second)
