@@ -13,16 +13,21 @@
 //     draws them from seeds, and partial_mild_test.go has the checks. They are the faults that a test in virtual time
 //     cannot cause: a paused process, a frozen file system, and a shortage of CPU time.
 //
-// The severe rows are also judged by etcd: no kind of client (partial_kinds_test.go) may lose more requests, streams or
-// leases than in three stored runs of etcd. partial_counts_test.go defines the noise, and lists the exceptions. A row
-// that loses more runs once more, and fails if the same loss is too high again. Record etcd again, on a quiet machine,
-// after a change to a row, to the clients or to etcd's version.
+// The severe rows are also judged by etcd: no kind of client (partial_kinds_test.go) may lose more requests, streams,
+// leases or locks than in three stored runs of etcd, or recover later after the fault. Two kinds have a single
+// endpoint, and one of these never reopens a stream (partial_single_test.go). partial_counts_test.go defines the noise.
+// partial_exceptions_test.go lists the accepted deficits, each with its cause and an upper bound. A row that loses more
+// runs once more, and fails if the same loss is too high again. After every fault of either half, the test checks that
+// the locks for which calls were waiting can still be acquired (partial_locks_test.go).
+//
+// Record etcd again after a change to a row, to the clients or to etcd's version. Use a quiet machine, because an
+// overloaded etcd makes the comparison too easy. Each cluster needs about a fifth of a core.
 //
 // A seed repeats the settings, the fault and the work, but not the scheduling. If a mild row fails while the machine
 // is busy, it runs once more, alone, and the table says so. The machine counts as busy if the test's own timers were
 // late, or if puts were slow before the fault.
 //
-// The table and the logs are written below hack/e2e/out.
+// The table, the logs and the raw counts of each row (counts.json) are written below hack/e2e/out.
 //
 // # Options of make torture
 //
@@ -41,6 +46,6 @@
 //	SYSTEM=raftsman  only raftsman, or only etcd; by default etcd runs only the mild rows
 //	RECORD=all       run the severe rows that RUN selects three times on etcd, and store the counts in testdata;
 //	                 RECORD=missing makes only the runs that are not stored yet
-//	PARALLEL=4       number of clusters that run at the same time (default 12), each with up to 600 MB of memory;
+//	PARALLEL=4       number of clusters that run at the same time (default 6), each with up to 600 MB of memory;
 //	                 rows with a heavy load run alone
 package torture

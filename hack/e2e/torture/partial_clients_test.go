@@ -54,6 +54,24 @@ type request struct {
 
 func (r request) failed() bool { return r.revision == 0 }
 
+// firstSuccess returns the end of the first successful request that began after a time, or zero if there is none.
+func firstSuccess(requests []request, since time.Time) time.Time {
+	for _, r := range requests {
+		if r.began.After(since) && !r.failed() {
+			return r.ended
+		}
+	}
+	return time.Time{}
+}
+
+// lastRevision returns the highest revision of the requests.
+func lastRevision(requests []request) (last int64) {
+	for _, r := range requests {
+		last = max(last, r.revision)
+	}
+	return last
+}
+
 // witness is a client that records the service that it gets: it puts, gets, watches the puts of all witnesses, and
 // renews a lease.
 type witness struct {
@@ -113,7 +131,7 @@ func (x *trial) addWitness(ctx context.Context, name string, endpoints []string,
 	x.work.Go(func() { x.watch(ctx, w) })
 	x.requests.Go(func() {
 		key := witnessPrefix + name
-		for range ticks(x.sending, requestInterval) {
+		for range ticks(x.sending, x.witnessInterval()) {
 			x.requests.Go(func() { x.send(ctx, w, clientv3.OpPut(key, randomValue(witnessBytes))) })
 			x.requests.Go(func() { x.send(ctx, w, clientv3.OpGet(key)) })
 		}
@@ -186,8 +204,7 @@ func (w *witness) status(ctx context.Context) (*pb.StatusResponse, error) {
 func (w *witness) servedSince(since time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	succeeded := func(r request) bool { return r.began.After(since) && !r.failed() }
-	return slices.ContainsFunc(w.puts, succeeded) && slices.ContainsFunc(w.gets, succeeded)
+	return !firstSuccess(w.puts, since).IsZero() && !firstSuccess(w.gets, since).IsZero()
 }
 
 func (w *witness) hasWatched(revision int64) bool {
@@ -229,9 +246,11 @@ func (x *trial) addLease(held heldLease) {
 // heldLease is a lease that a client renews.
 type heldLease struct {
 	id       clientv3.LeaseID
-	renewals <-chan *clientv3.LeaseKeepAliveResponse // nil, except with etcd's Go client
+	renewals <-chan *clientv3.LeaseKeepAliveResponse // closed when the client gives up; nil if it never does
 	kind     kind
 	bounded  bool // its loss misses a bound, whatever happens on etcd
+	// overdue means that no renewal was confirmed for a whole TTL. It is nil, except with a client that keeps trying.
+	overdue *atomic.Bool
 }
 
 // givenUp reports whether the client has stopped renewing: the lease has expired, or no renewal was confirmed within

@@ -3,26 +3,41 @@
 package torture
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 )
 
-// counts are what one kind of client has seen, from the start of the fault until all witnesses are served again. They
+// counts are what one kind of client has seen, from the start of the fault until all clients are served again. They
 // contain no judgement, so that the judgement can change without a new recording of etcd.
 type counts struct {
-	Requests   int
-	Failed     int   `json:",omitempty"`
-	OutageMs   int64 // the longest time in which one client had no successful request
-	Leases     int
-	LostLeases int `json:",omitempty"`
-	// For each stream: how often it ended, and the longest time for which it owed an event or an answer.
-	Ends      []int   `json:",omitempty"`
-	SilenceMs []int64 `json:",omitempty"`
+	Requests    int
+	Failed      int   `json:",omitempty"`
+	OutageMs    int64 // the longest time in which one client had no successful request
+	Leases      int
+	LostLeases  int `json:",omitempty"`
+	lostOverdue int // the lost leases that were overdue; see heldLease
+	// RecoveryMs has, for each series of requests, the time from the end of the fault until a new request succeeded.
+	// If none did, it is the time until the clients stopped.
+	RecoveryMs []int64
+	Watches    []streamCounts `json:",omitempty"`
+	Renewals   []streamCounts `json:",omitempty"`
+	Locks      []lockResult   `json:",omitempty"`
+}
+
+// streamCounts are what has happened to one watch or renewal stream.
+type streamCounts struct {
+	Ends      int   `json:",omitempty"`
+	SilenceMs int64 // the longest time for which the stream owed an event or an answer
+	Behind    bool  `json:",omitempty"` // the watch still lacked events at the end of the trial
 }
 
 func (c *counts) addRequests(p period, requests []request) {
+	served := cmp.Or(firstSuccess(requests, p.healed), p.stopped)
+	c.RecoveryMs = append(c.RecoveryMs, served.Sub(p.healed).Milliseconds())
 	c.OutageMs = max(c.OutageMs, p.longestGap(requests).Milliseconds())
+
 	for _, r := range between(requests, p.began, p.stopped) {
 		c.Requests++
 		if r.failed() {
@@ -36,16 +51,20 @@ func (c *counts) addStream(p period, s *stream, puts []request, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	seen := streamCounts{Ends: len(slices.DeleteFunc(slices.Clone(s.ends), p.began.After))}
+	if s.watched != nil {
+		seen.SilenceMs = longestLag(s.watched, puts, now).Milliseconds()
+		seen.Behind = s.revision < lastRevision(puts)
+		c.Watches = append(c.Watches, seen)
+		return
+	}
+
 	silence := s.waited
 	if !s.asked.IsZero() {
 		silence = max(silence, now.Sub(s.asked))
 	}
-	if s.watched != nil {
-		silence = longestLag(s.watched, puts, now)
-	}
-
-	c.Ends = append(c.Ends, len(slices.DeleteFunc(slices.Clone(s.ends), p.began.After)))
-	c.SilenceMs = append(c.SilenceMs, silence.Milliseconds())
+	seen.SilenceMs = silence.Milliseconds()
+	c.Renewals = append(c.Renewals, seen)
 }
 
 func (c *counts) outage() time.Duration { return time.Duration(c.OutageMs) * time.Millisecond }
@@ -71,7 +90,7 @@ func (x *trial) countKinds(now time.Time) map[kind]*counts {
 	for _, c := range x.callers {
 		all[c.kind].addRequests(x.period, c.calls)
 	}
-	for _, s := range x.streams {
+	for _, s := range x.mu.streams {
 		all[s.kind].addStream(x.period, s, puts, now)
 	}
 	return all
@@ -83,27 +102,54 @@ type loss string
 const (
 	failedRequests loss = "failed requests"
 	lostStreams    loss = "lost streams"
+	brokenWatches  loss = "broken watches"
 	lostLeases     loss = "lost leases"
+	failedWaiters  loss = "failed waiters"
+	blockedLocks   loss = "blocked locks"
+	recoveryTime   loss = "seconds to recover"
 )
 
-func losses() []loss { return []loss{failedRequests, lostStreams, lostLeases} }
+func losses() []loss {
+	return []loss{failedRequests, lostStreams, brokenWatches, lostLeases, failedWaiters, blockedLocks, recoveryTime}
+}
 
-// of returns how many were lost, and how many there were.
+// of returns how many were lost, and how many there were. recoveryTime has no total.
 func (c *counts) of(l loss) (lost, total int) {
 	switch l {
 	case failedRequests:
 		return c.Failed, c.Requests
+	case lostStreams:
+		// A stream counts once. Otherwise the result would depend on how quickly the client opens it again.
+		return countIf(slices.Concat(c.Watches, c.Renewals), func(s streamCounts) bool {
+			return s.Ends > 0 || s.SilenceMs > serviceBound.Milliseconds()
+		})
+	case brokenWatches:
+		// A watch that is silent during the fault on etcd, and then continues, does not excuse a watch that ends.
+		return countIf(c.Watches, func(s streamCounts) bool { return s.Ends > 0 || s.Behind })
 	case lostLeases:
 		return c.LostLeases, c.Leases
+	case failedWaiters:
+		return countIf(c.Locks, func(r lockResult) bool { return r.WaiterFailed })
+	case blockedLocks:
+		return countIf(c.Locks, func(r lockResult) bool { return r.Blocked })
+	default:
+		var longest time.Duration
+		for _, ms := range c.RecoveryMs {
+			longest = max(longest, time.Duration(ms)*time.Millisecond)
+		}
+		return wholeSeconds(longest), 0
 	}
+}
 
-	// A stream counts once. Otherwise the result would depend on how quickly the client opens it again.
-	for i, ends := range c.Ends {
-		if ends > 0 || c.SilenceMs[i] > serviceBound.Milliseconds() {
-			lost++
+func wholeSeconds(d time.Duration) int { return int(d.Round(time.Second) / time.Second) }
+
+func countIf[T any](all []T, matches func(T) bool) (count, total int) {
+	for _, item := range all {
+		if matches(item) {
+			count++
 		}
 	}
-	return lost, len(c.Ends)
+	return count, len(all)
 }
 
 // requestNoise is the requests that happen to be running when a fault begins or ends. Three runs often have none.
@@ -116,6 +162,9 @@ func allowed(etcd []figures, k kind, l loss) int {
 	limit := 2*slices.Max(runs) - slices.Min(runs)
 	if l == failedRequests {
 		limit += requestNoise
+	}
+	if l == recoveryTime {
+		limit += wholeSeconds(timeNoise)
 	}
 	return limit
 }
@@ -152,77 +201,14 @@ func (f figures) deficits(etcd []figures) (all []deficit) {
 	return all
 }
 
-// exception is an accepted deficit.
-type exception struct {
-	rows   []string
-	kinds  []kind
-	losses []loss
-	reason string
-}
-
-// exceptions returns the cases in which etcd stays ahead. docs/concepts/high-availability.md lists them for users.
-func exceptions() []exception {
-	withoutRetries := []kind{plainGRPC, plainHTTP}
-
-	return []exception{
-		{
-			rows:   []string{"11. states differ: the alarm CORRUPT is raised for F"},
-			kinds:  kinds(),
-			losses: losses(),
-			reason: "CORRUPT also rejects renewals and changes of roles",
-		},
-		{
-			rows: []string{
-				"round trip of 1.5 s on L",
-				"round trip of 1.5 s on F",
-				"bandwidth of 100 kbit/s on F",
-				"packet loss of 30% on L",
-			},
-			kinds:  withoutRetries,
-			losses: []loss{lostStreams},
-			reason: "a slow member ends its streams, so that their clients move",
-		},
-		{
-			rows:   []string{"cut on all", "MTU black hole on all"},
-			kinds:  withoutRetries,
-			losses: []loss{lostStreams},
-			reason: "each member must assume that the others serve",
-		},
-		{
-			rows:   []string{"round trip of 1.5 s on all", "packet loss of 30% on all"},
-			kinds:  withoutRetries,
-			losses: []loss{lostLeases},
-			reason: "the cluster still commits, and so lets leases expire",
-		},
-		{
-			// No member takes part in this. The client gives up its connection a second before the probe fails, and
-			// one of three new connections goes to the same member, where it waits for 20 s. etcd's runs show both.
-			rows:   []string{"L reaches neither members nor clients", "F reaches neither members nor clients"},
-			kinds:  []kind{goService},
-			losses: losses(),
-			reason: "the Service has by chance chosen the unreachable member again",
-		},
-	}
-}
-
-// excuse returns the reason for which a deficit is accepted in a row, or "".
-func (d deficit) excuse(r row) string {
-	for _, e := range exceptions() {
-		if slices.Contains(e.losses, d.loss) && slices.Contains(e.kinds, d.kind) && slices.Contains(e.rows, r.name) {
-			return e.reason
-		}
-	}
-	return ""
-}
-
 // judgeByEtcd records the deficits that fail the trial. In a repetition, these are the deficits of both runs: with
 // hundreds of comparisons, a few exceed the noise of three runs by chance.
 func (x *trial) judgeByEtcd() {
 	for _, d := range x.figures.deficits(x.etcd) {
-		reason := d.excuse(x.row)
+		reason, limit := x.excuse(d)
 		switch {
 		case reason != "":
-			x.note("more %v than on etcd, because %s", d, reason)
+			x.note("more %v than on etcd (at most %d), because %s", d, limit, reason)
 		case x.first != nil && !slices.Contains(x.first.deficits, d):
 			x.note("more %v than on etcd, only in the second run", d)
 		default:
@@ -231,10 +217,9 @@ func (x *trial) judgeByEtcd() {
 	}
 }
 
-const kindsHeader = `
-| fault | system | client | without service | failed requests | lost streams | lost leases |
-| --- | --- | --- | ---: | ---: | ---: | ---: |
-`
+const kindsHeader = "\n| fault | system | client | without service | failed requests | lost streams | broken watches " +
+	"| lost leases | failed waiters | blocked locks | seconds to recover |\n" +
+	"| --- | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n"
 
 // kindLines returns a line of the second table for each kind of client that has lost something, here or on etcd.
 func (x *trial) kindLines() (lines string) {
@@ -245,14 +230,24 @@ func (x *trial) kindLines() (lines string) {
 	for _, k := range kinds() {
 		c := x.figures.Kinds[k]
 		line := fmt.Sprintf("| %s | %s | %s | %s |", x.row.name, x.system.Name, k, seconds(c.outage()))
-		worst := 0
+		noticed := false
 		for _, l := range losses() {
 			lost, total := c.of(l)
 			etcd := lostInRuns(x.etcd, k, l)
-			line += fmt.Sprintf(" %d of %d %v |", lost, total, etcd)
-			worst = max(worst, slices.Max(append(etcd, lost)))
+			worst := slices.Max(append(etcd, lost))
+
+			switch {
+			case l == recoveryTime:
+				line += fmt.Sprintf(" %d %v |", lost, etcd)
+				noticed = noticed || worst > wholeSeconds(timeNoise)
+			case total == 0:
+				line += " |"
+			default:
+				line += fmt.Sprintf(" %d of %d %v |", lost, total, etcd)
+				noticed = noticed || worst > 0
+			}
 		}
-		if worst > 0 {
+		if noticed {
 			lines += line + "\n"
 		}
 	}

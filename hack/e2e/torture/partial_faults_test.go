@@ -94,13 +94,22 @@ func cutFromLeader() fault {
 }
 
 // unreachable is a node that has lost its network. Only their own keep-alive settings move its clients.
+//
+// A client can give up its connection shortly before the readiness probe fails. A real Service then sends one of three
+// new connections to the same node, where the attempt hangs for 20 s. No member has a part in that, and the chance
+// would decide the comparison with etcd. So the Service avoids the node from the start, on both systems.
 func unreachable() fault {
 	return fault{begin: func(ctx context.Context, x *trial, i int) error {
 		restore, err := x.network.CutClients(i)
 		if err != nil {
 			return err
 		}
-		x.heals.add(restore)
+
+		x.service.avoided[i].Store(true)
+		x.heals.add(func() error {
+			defer x.service.avoided[i].Store(false)
+			return restore()
+		})
 		return bothWays(members.Link{Loss: 1}).begin(ctx, x, i)
 	}}
 }

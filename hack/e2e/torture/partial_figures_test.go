@@ -151,28 +151,90 @@ func withHTTPCounts(c counts) figures {
 	return f
 }
 
-// TestDeficits: on etcd, 10 to 15 requests fail, and one of two streams stays open but silent.
+// TestDeficits: on etcd, 10 to 15 requests fail, and a watch is silent but continues, and the client recovers in 2 s.
 func TestDeficits(t *testing.T) {
 	var etcd []figures
 	for _, failed := range []int{10, 15, 12} {
-		etcd = append(etcd, withHTTPCounts(counts{Failed: failed, Ends: []int{0, 0}, SilenceMs: []int64{25_000, 0}}))
+		etcd = append(etcd, withHTTPCounts(counts{
+			Failed:     failed,
+			Watches:    []streamCounts{{SilenceMs: 25_000}},
+			RecoveryMs: []int64{2000},
+		}))
 	}
 
 	for name, c := range map[string]struct {
 		seen counts
 		want []deficit
 	}{
-		"within the noise":  {seen: counts{Failed: 22}},
-		"beyond the noise":  {counts{Failed: 23}, []deficit{{plainHTTP, failedRequests}}},
-		"one lease":         {counts{LostLeases: 1}, []deficit{{plainHTTP, lostLeases}}},
-		"ended, not silent": {seen: counts{Ends: []int{3, 0}, SilenceMs: []int64{7000, 2000}}},
-		"ended, and another is silent": {
-			counts{Ends: []int{1, 0}, SilenceMs: []int64{0, 11_000}},
+		"within the noise": {seen: counts{Failed: 22}},
+		"beyond the noise": {counts{Failed: 23}, []deficit{{plainHTTP, failedRequests}}},
+		"one lease":        {counts{LostLeases: 1}, []deficit{{plainHTTP, lostLeases}}},
+		"a late watch":     {seen: counts{Watches: []streamCounts{{SilenceMs: 30_000}}}},
+		"an ended watch":   {counts{Watches: []streamCounts{{Ends: 1}}}, []deficit{{plainHTTP, brokenWatches}}},
+		"a stuck watch":    {counts{Watches: []streamCounts{{Behind: true}}}, []deficit{{plainHTTP, brokenWatches}}},
+		"a failed waiter":  {counts{Locks: []lockResult{{WaiterFailed: true}}}, []deficit{{plainHTTP, failedWaiters}}},
+		"a blocked lock":   {counts{Locks: []lockResult{{Blocked: true}}}, []deficit{{plainHTTP, blockedLocks}}},
+		"quick recovery":   {seen: counts{RecoveryMs: []int64{4000, 0}}},
+		"slow recovery":    {counts{RecoveryMs: []int64{5000, 0}}, []deficit{{plainHTTP, recoveryTime}}},
+		"one stream ends, and another is silent": {
+			counts{Renewals: []streamCounts{{Ends: 1}, {SilenceMs: 11_000}}},
 			[]deficit{{plainHTTP, lostStreams}},
 		},
 	} {
 		if got := withHTTPCounts(c.seen).deficits(etcd); !slices.Equal(got, c.want) {
 			t.Errorf("%s: deficits %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// TestExceptionsAreBounded: a slow member excuses the leases of its own client, but not a fourth lease.
+func TestExceptionsAreBounded(t *testing.T) {
+	for lost, wantFailure := range map[int]bool{3: false, 4: true} {
+		x := &trial{
+			row:     row{name: "round trip of 1.5 s on F"},
+			etcd:    []figures{withHTTPCounts(counts{})},
+			figures: withHTTPCounts(counts{}),
+		}
+		x.figures.Kinds[goSingle] = &counts{Leases: 9, LostLeases: lost}
+
+		x.judgeByEtcd()
+		if x.failed() != wantFailure {
+			t.Errorf("%d lost leases: failed=%v, want %v", lost, x.failed(), wantFailure)
+		}
+	}
+}
+
+// TestSlowHandoverIsBounded: the first put of a new term succeeds after 6 s, so clients have 16 s in that row only.
+func TestSlowHandoverIsBounded(t *testing.T) {
+	handover := period{began: time.Unix(10, 0)}.timeToNewTerm([]request{
+		{ended: time.Unix(18, 0), term: 3},
+		{ended: time.Unix(9, 0), term: 2},
+		{ended: time.Unix(11, 0), term: 2},
+		{ended: time.Unix(16, 0), term: 3},
+	})
+
+	for _, c := range []struct {
+		row    string
+		outage time.Duration
+		misses int
+	}{
+		{slowHandoverRow, 16 * time.Second, 0},
+		{slowHandoverRow, 17 * time.Second, 1},
+		{"cut on L", 11 * time.Second, 1},
+	} {
+		f := figures{Outage: c.outage, handover: handover}
+		if got := f.misses(row{name: c.row}); len(got) != c.misses {
+			t.Errorf("%s with an outage of %v misses %q", c.row, c.outage, got)
+		}
+	}
+}
+
+func TestExceptionsNameExistingRows(t *testing.T) {
+	for _, e := range exceptions() {
+		for _, name := range e.rows {
+			if !slices.ContainsFunc(fixedRows(), func(r row) bool { return r.name == name }) {
+				t.Errorf("an exception refers to the unknown row %q", name)
+			}
 		}
 	}
 }

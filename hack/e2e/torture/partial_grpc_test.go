@@ -14,14 +14,15 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/members"
 )
 
-// connectPlain returns a gRPC client that uses all connected members in turn, and knows nothing of etcd's errors. As
-// in every gRPC library, a call that no server has begun to process still moves to another connection.
-func (x *trial) connectPlain() (*grpc.ClientConn, error) {
+// connectPlain returns a gRPC client that uses its connected endpoints in turn, and knows nothing of etcd's errors.
+// As in every gRPC library, a call that no server has begun to process still moves to another connection.
+func (x *trial) connectPlain(endpoints []launch.Member) (*grpc.ClientConn, error) {
 	var state resolver.State
-	for _, m := range x.group.Members {
+	for _, m := range endpoints {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: m.Client})
 	}
 	addresses := manual.NewBuilderWithScheme("members")
@@ -98,8 +99,7 @@ func (x *trial) plainRenewals(
 	open := pb.NewLeaseClient(conn).LeaseKeepAlive
 	call, err := openAt(ctx, x.group.Members[i].Client, open)
 
-	s := &stream{kind: plainGRPC}
-	x.streams = append(x.streams, s)
+	s := x.addStream(&stream{kind: plainGRPC})
 
 	return func(ctx context.Context, id int64) (err error) {
 		done := s.recordWait()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -31,9 +32,13 @@ const (
 	goProxy   kind = "Go, HAProxy"
 	plainGRPC kind = "plain gRPC"
 	plainHTTP kind = "HTTP"
+	goSingle  kind = "Go, one endpoint"
+	oneShot   kind = "one-shot gRPC"
 )
 
-func kinds() []kind { return []kind{goService, goAll, goProxy, plainGRPC, plainHTTP} }
+func kinds() []kind {
+	return []kind{goService, goAll, goProxy, plainGRPC, plainHTTP, goSingle, oneShot}
+}
 
 const (
 	// comparedTTL is the default of `etcdctl lock`. It does not outlast every move, so only etcd bounds its losses.
@@ -74,13 +79,15 @@ func goStubs(c *clientv3.Client) stubs {
 	}
 }
 
-// call makes the nth call of a cycle. No call depends on another, so a failure causes no further failures. The length
-// of the cycle is prime, so round robin sends each method to each member.
+// callCycle is the number of methods that a caller uses. It is prime, so round robin sends each method to each member.
+const callCycle = 7
+
+// call makes the nth call of a cycle. No call depends on another, so a failure causes no further failures.
 func (s stubs) call(ctx context.Context, n int, lockLease int64) (method string, err error) {
 	name := "call-" + rand.Text()
 	key := []byte(name)
 
-	switch n % 7 {
+	switch n % callCycle {
 	case 0:
 		_, err = s.kv.Put(ctx, &pb.PutRequest{Key: key}, s.options...)
 		return "Put", err
@@ -111,6 +118,13 @@ type caller struct {
 	kind  kind
 	mu    sync.Mutex
 	calls []request // in the order of their ends
+}
+
+// servedSince reports whether a call that began after a time has succeeded.
+func (c *caller) servedSince(since time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !firstSuccess(c.calls, since).IsZero()
 }
 
 // addCaller begins a call at each interval, for as long as the witnesses send requests.
@@ -146,7 +160,7 @@ func (x *trial) addCaller(ctx context.Context, k kind, s stubs, interval time.Du
 	})
 }
 
-// stream records a watch or a stream of renewals, which its client opens again whenever it ends.
+// stream records a watch or a stream of renewals. Every kind of client but oneShot opens it again whenever it ends.
 type stream struct {
 	kind kind
 
@@ -156,6 +170,20 @@ type stream struct {
 	revision int64               // of the last event
 	asked    time.Time           // when the unanswered renewal was sent, or zero
 	waited   time.Duration       // the longest time that a renewal has taken
+}
+
+func (x *trial) addStream(s *stream) *stream {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.streams = append(x.mu.streams, s)
+	return s
+}
+
+// awaits reports whether s is a watch that has never ended, and has not reached a revision yet.
+func (s *stream) awaits(revision int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.watched != nil && len(s.ends) == 0 && s.revision < revision
 }
 
 func (s *stream) recordEnd() {
@@ -198,15 +226,17 @@ func watchRequest(s *stream) *pb.WatchRequest {
 	}}}
 }
 
-// addWatch keeps a watch open until ctx ends.
+// addWatch keeps a watch open until ctx ends. A oneShot client opens it only once.
 func (x *trial) addWatch(ctx context.Context, k kind, watch watchFunc) {
-	s := &stream{kind: k, watched: map[int64]time.Time{}}
-	x.streams = append(x.streams, s)
+	s := x.addStream(&stream{kind: k, watched: map[int64]time.Time{}})
 	x.work.Go(func() {
 		for range ticks(ctx, requestInterval) {
 			err := watch(ctx, s)
 			x.events.add("%s: a watch has ended: %v", k, err)
 			s.recordEnd()
+			if k == oneShot {
+				return
+			}
 		}
 	})
 }
@@ -234,15 +264,16 @@ func (x *trial) goHolder(k kind, c *clientv3.Client) holder {
 // plainHolder renews one lease at a time, and repeats a failed renewal after requestInterval.
 func (x *trial) plainHolder(k kind, renew func(ctx context.Context, id int64) error) holder {
 	var oneAtATime sync.Mutex
-	renewed := func(ctx context.Context, id int64) bool {
+	renewed := func(ctx context.Context, id int64) (sent time.Time, ok bool) {
 		oneAtATime.Lock()
 		defer oneAtATime.Unlock()
 
+		sent = time.Now()
 		err := renew(ctx, id)
 		if err != nil {
 			x.events.add("%s: a renewal of %x failed: %v", k, id, err)
 		}
-		return err == nil
+		return sent, err == nil
 	}
 
 	return func(ctx context.Context) error {
@@ -251,12 +282,22 @@ func (x *trial) plainHolder(k kind, renew func(ctx context.Context, id int64) er
 			return fmt.Errorf("grant a lease: %w", err)
 		}
 
-		x.addLease(heldLease{id: lease.ID, kind: k})
+		overdue := new(atomic.Bool)
+		x.addLease(heldLease{id: lease.ID, kind: k, overdue: overdue})
 		x.work.Go(func() {
+			previous := time.Now()
 			for range ticks(ctx, renewalInterval) {
-				for !renewed(ctx, int64(lease.ID)) && ctx.Err() == nil {
+				sent, ok := renewed(ctx, int64(lease.ID))
+				for !ok && ctx.Err() == nil {
 					pause(ctx, requestInterval)
+					sent, ok = renewed(ctx, int64(lease.ID))
 				}
+
+				if gap := time.Since(previous); gap > comparedTTL {
+					x.events.add("%s: %x had no confirmed renewal for %s", k, lease.ID, seconds(gap))
+					overdue.Store(true)
+				}
+				previous = sent
 			}
 		})
 		return nil
@@ -280,17 +321,11 @@ func spreadLeases(ctx context.Context, holders []holder) error {
 // startKinds starts the clients that a fixed row has beside its witnesses.
 func (x *trial) startKinds(ctx context.Context) error {
 	all, allErr := x.connect(x.group.URLs())
-	plain, plainErr := x.connectPlain()
+	plain, plainErr := x.connectPlain(x.group.Members)
 	config, configErr := x.group.ClientTLS("root")
 	if err := errors.Join(allErr, plainErr, configErr); err != nil {
 		return err
 	}
-
-	lease, err := all.Grant(ctx, int64(trialTimeout/time.Second))
-	if err != nil {
-		return fmt.Errorf("grant a lease: %w", err)
-	}
-	x.lockLease = int64(lease.ID)
 
 	var holders []holder
 	for i := range x.size() {
@@ -306,7 +341,7 @@ func (x *trial) startKinds(ctx context.Context) error {
 		x.addWatch(ctx, plainHTTP, x.newHTTPClient(config, i).watch)
 
 		x.addCaller(ctx, goProxy, goStubs(proxied), 2*requestInterval)
-		x.addCaller(ctx, plainHTTP, plainStubs(x.newHTTPClient(config, i)), 3*requestInterval)
+		x.addCaller(ctx, plainHTTP, plainStubs(x.newHTTPClient(config, i)), 4*requestInterval)
 
 		holders = append(holders,
 			x.goHolder(goService, x.witnesses[i].client),
@@ -316,7 +351,16 @@ func (x *trial) startKinds(ctx context.Context) error {
 		)
 	}
 
-	x.addCaller(ctx, goAll, goStubs(all), requestInterval)
-	x.addCaller(ctx, plainGRPC, plainStubs(plain), requestInterval)
+	// With this order, the stored results of these clients begin with L and F in every run.
+	for _, r := range onAll {
+		singles, err := x.startSingles(ctx, x.index(r))
+		if err != nil {
+			return err
+		}
+		holders = append(holders, singles...)
+	}
+
+	x.addCaller(ctx, goAll, goStubs(all), 2*requestInterval)
+	x.addCaller(ctx, plainGRPC, plainStubs(plain), 2*requestInterval)
 	return spreadLeases(ctx, holders)
 }

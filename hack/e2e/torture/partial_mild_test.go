@@ -50,8 +50,10 @@ type mildRecord struct {
 
 // runMildFault starts the further calls of the witnesses and the load, and causes each stall.
 func (x *trial) runMildFault(ctx context.Context, load func()) error {
-	if err := x.queueForLock(ctx); err != nil {
-		return fmt.Errorf("queue for a lock: %w", err)
+	for i, w := range x.witnesses {
+		if err := x.addWaiter(ctx, w.client.ActiveConnection(), fmt.Sprint("lock-", i), callLock); err != nil {
+			return err
+		}
 	}
 	if err := x.abandonLease(ctx); err != nil {
 		return fmt.Errorf("abandon a lease: %w", err)
@@ -90,35 +92,14 @@ func (x *trial) runMildFault(ctx context.Context, load func()) error {
 	return nil
 }
 
-// queueForLock takes a lock that is never released, and returns when a Lock call of each witness waits for it.
-func (x *trial) queueForLock(ctx context.Context) error {
-	const name = "lock"
-
-	// A lock belongs to the oldest key below its name.
-	holder := x.witnesses[x.size()].client
-	if _, err := holder.Put(ctx, name+"/holder", ""); err != nil {
-		return err
+// requireLocks checks that each waiting call gets its lock, and then a new client. It must follow judgeMild, which
+// takes every end of a Lock call for a miss.
+func (x *trial) requireLocks(ctx context.Context) error {
+	results, err := x.checkLocks(ctx)
+	if slices.ContainsFunc(results, func(r lockResult) bool { return r.WaiterFailed || r.Blocked }) {
+		x.miss("a lock cannot be acquired")
 	}
-
-	for _, w := range x.witnesses {
-		lease, err := w.client.Grant(ctx, int64(trialTimeout/time.Second))
-		if err != nil {
-			return err
-		}
-
-		request := &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease.ID)}
-		x.work.Go(func() {
-			_, _ = v3lockpb.NewLockClient(w.client.ActiveConnection()).Lock(ctx, request) // w.calls records its end
-		})
-	}
-
-	return members.Wait{}.Until(ctx, func(ctx context.Context) error {
-		queue, err := holder.Get(ctx, name+"/", clientv3.WithPrefix())
-		if err == nil && len(queue.Kvs) <= len(x.witnesses) {
-			return errors.New("a Lock call has no key")
-		}
-		return err
-	})
+	return err
 }
 
 // abandonLease puts a key with a lease that is never renewed. All witnesses watch it, because some may be stalled.

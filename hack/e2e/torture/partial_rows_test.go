@@ -36,11 +36,11 @@ type row struct {
 func (r row) isTimed() bool { return r.expect == served && !r.untimed }
 
 // proxyBound returns how long a client behind HAProxy may be without service.
-func (r row) proxyBound() time.Duration {
+func (r row) proxyBound(f figures) time.Duration {
 	if r.rareChecks {
-		return serviceBound + rareCheckPeriod
+		return f.outageBound(r) + rareCheckPeriod
 	}
-	return serviceBound
+	return f.outageBound(r)
 }
 
 // briefDuration is long enough to lose a lease of comparedTTL, and for a silent stream to count as lost.
@@ -86,12 +86,32 @@ var (
 
 // fixedRows returns the severe half of the table. etcdFile refers to its rows by name.
 func fixedRows() []row {
-	return slices.Concat(restartRows(), clientRows(), namedRows(), systematicRows())
+	return slices.Concat(clientRows(), restartRows(), namedRows(), systematicRows())
 }
 
 // clientRows returns the failures in which one kind of client once lost more than the witnesses.
 func clientRows() []row {
 	return []row{
+		{
+			// gRPC's backoff grows to a minute in this time. The longest row comes first, so that others overlap it.
+			name:     "disk of F frozen for 130 s",
+			fault:    frozenDisk(),
+			on:       onF,
+			duration: 130 * time.Second,
+		},
+		{
+			name:       "F is cut off for 3 s",
+			fault:      bothWays(members.Link{Loss: 1}),
+			on:         onF,
+			duration:   3 * time.Second,
+			sameLeader: true,
+		},
+		{
+			name:     "F is cut off for 15 s",
+			fault:    bothWays(members.Link{Loss: 1}),
+			on:       onF,
+			duration: briefDuration,
+		},
 		{
 			name:     "96 more leases of 10 s; connections that F opens are dropped for 15 s",
 			fault:    outgoing(members.Link{DenyEgress: true}),
@@ -106,6 +126,22 @@ func clientRows() []row {
 			duration:   40 * time.Second,
 			load:       beforeCheck,
 			rareChecks: true,
+		},
+		{
+			name:       "HAProxy checks every 10 s; disk of F frozen for 40 s",
+			fault:      frozenDisk(),
+			on:         onF,
+			duration:   40 * time.Second,
+			load:       beforeCheck,
+			rareChecks: true,
+		},
+		{
+			name:     "36 more leases of 10 s; L loses 20% of its packets for 30 s",
+			fault:    bothWays(members.Link{Loss: 0.2}),
+			on:       onL,
+			duration: 30 * time.Second,
+			load:     leasesOfManyClients(36),
+			untimed:  true,
 		},
 		{
 			name:       "a watched put of 200 KB",

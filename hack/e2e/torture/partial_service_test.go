@@ -26,6 +26,8 @@ const (
 type service struct {
 	members []launch.Member
 	unready [members.MaxHosts]atomic.Bool
+	// avoided members get no new connections, even while they count as ready. See unreachable.
+	avoided [members.MaxHosts]atomic.Bool
 }
 
 // probe probes member i as a kubelet does, until ctx ends.
@@ -51,7 +53,7 @@ func (s *service) probe(ctx context.Context, i int, events *journal) {
 // endpoints returns the client addresses of the ready members.
 func (s *service) endpoints() (ready []string) {
 	for i, m := range s.members {
-		if !s.unready[i].Load() {
+		if !s.unready[i].Load() && !s.avoided[i].Load() {
 			ready = append(ready, m.Client)
 		}
 	}

@@ -45,6 +45,7 @@ type figures struct {
 	Leases        int
 	LostLeases    int
 	LeaderChanges int
+	handover      time.Duration // until the first put succeeded in a later term, or 0
 	Reconnections int
 	// needlesslyUnready means that late in the fault, most puts succeeded while the Service had no endpoints.
 	needlesslyUnready bool
@@ -66,6 +67,7 @@ func (p period) summarize(witnesses []*witness, now time.Time) (f figures) {
 	}
 	f.Failures = share(between(all, p.began, p.healed), request.failed)
 	f.LeaderChanges = laterTerms(puts)
+	f.handover = p.timeToNewTerm(puts)
 
 	for _, w := range witnesses {
 		w.mu.Lock()
@@ -93,6 +95,20 @@ func laterTerms(puts []request) int {
 		}
 	}
 	return max(len(terms)-1, 0)
+}
+
+// timeToNewTerm returns the time from the start of the fault until a put succeeded in a later term, or 0 if none did.
+func (p period) timeToNewTerm(puts []request) time.Duration {
+	byEnd := func(a, b request) int { return a.ended.Compare(b.ended) }
+
+	var term uint64
+	for _, r := range slices.SortedFunc(slices.Values(puts), byEnd) {
+		if r.ended.After(p.began) && r.term > term {
+			return r.ended.Sub(p.began)
+		}
+		term = max(term, r.term)
+	}
+	return 0
 }
 
 // longestGap returns the longest time in which none of the requests succeeded.
@@ -162,10 +178,10 @@ func (f figures) misses(r row) []string {
 	keepsLeases := timed || (r.expect == served && f.Outage <= serviceBound)
 
 	return trueKeys(map[string]bool{
-		"too long without service":       timed && f.Outage > serviceBound,
+		"too long without service":       timed && f.Outage > f.outageBound(r),
 		"requests keep failing":          timed && f.lateFailures > maxLateFailures,
-		"stale watch":                    timed && f.StaleWatch > serviceBound,
-		"lost leases":                    keepsLeases && f.LostLeases > 0,
+		"stale watch":                    timed && f.StaleWatch > f.outageBound(r),
+		"lost leases":                    keepsLeases && f.LostLeases > f.leaseBound(r),
 		"connections flap":               r.expect.lacksMajority() && f.Reconnections > maxReconnections,
 		"leadership flaps":               stable && f.LeaderChanges > maxLeaderChanges,
 		"serves, but no member is ready": f.needlesslyUnready,
@@ -201,11 +217,11 @@ affect the traffic between members, and distances are round-trip times. In the r
 time with a busy process. The data directories are in memory, so an fsync takes only the time that its row adds.
 
 The first table shows four clients, and of etcd's stored runs the one with the median time without service.
-One client has all endpoints, and one is on each member as behind a Service. Each sends two puts of 2 KB
-and two linearizable gets a second with a timeout of 5 s, watches all puts, and renews a lease of 15 s. They use etcd's
+One client has all endpoints, and one is on each member as behind a Service. Each sends a put of 2 KB
+and a linearizable get every second with a timeout of 5 s, watches all puts, and renews a lease of 15 s. They use etcd's
 Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 
-- Without service: the longest time in which one client had no successful put, or no successful get; at best 0.5 s.
+- Without service: the longest time in which one client had no successful put, or no successful get; at best 1 s.
 - Failed: the share of all requests that began during the fault and failed.
 - Put latency: the median from 10 s after the start of the fault to 5 s before its end, or in all of a short fault.
 - Stale watch: the longest time between the success of a put and its event at any client.
@@ -214,16 +230,29 @@ Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 - Reconnections: new connections of the four clients, which begin with six.
 
 The second table shows each kind of client that has lost something, with etcd's stored runs in brackets. Beside the four
-clients, it has others that call Put, Range, Txn, Delete, Grant, Lock and RoleAdd in turn, watch, and renew 36 leases of
-10 s. A request that reaches its timeout has failed. A stream is lost if the application sees it end, or if it owes an
-event or the answer to a renewal for more than 10 s.
+clients, it has others that call Put, Range, Txn, Delete, Grant, Lock and RoleAdd in turn, watch, and renew 54 leases of
+10 s. They continue until all of them are served again, or for 30 s after the fault.
 
-- Go: etcd's client, behind the Service, with all endpoints, or behind HAProxy with the sample configuration.
+- Failed requests: these include the requests that reach their timeout.
+- Lost streams: the application saw the stream end, or waited more than 10 s for an event or a renewal.
+- Broken watches: the application saw the watch end, or the watch did not catch up after the fault.
+- Failed waiters: Lock and Campaign calls that waited during the fault, and did not get the lock when it was released.
+- Blocked locks: a new client could not acquire the lock after the holder and any successful waiter had released it.
+- Seconds to recover: from the end of the fault until the last client had a successful new request. Some clients send
+  a request only every 2 s, and 30 or more means that a client may not have recovered at all.
+
+The kinds of client are:
+
+- Go: etcd's client, behind the Service, with all endpoints, behind HAProxy with the sample configuration, or with one
+  member as its only endpoint.
+- One-shot gRPC: has one endpoint, sends no metadata, and never reopens a stream or repeats a call. It renews each lease
+  on a separate stream. Its Lock and Campaign calls have long leases, which it keeps if the call fails.
 - Plain gRPC: round robin over all endpoints, without retries.
 - HTTP: the JSON gateway behind the Service, without retries. It takes each chunk of a watch for one message.
 
-A row with a seed is a generated mild fault. Its clients also list keys and wait for a lock. Their requests have a
-timeout of 15 s, and their leases grow with an election timeout above 1 s.
+A row with a seed is a generated mild fault. Its clients send twice as many requests, list keys, and wait for locks that
+they must get after the fault. Their requests have a timeout of 15 s, and their leases grow with an election timeout
+above 1 s.
 `
 
 // withStoredRuns adds a stored run of etcd after each trial of Raftsman that has any.

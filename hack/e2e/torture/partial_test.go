@@ -10,13 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/hack/seeds"
@@ -36,7 +36,7 @@ var partialFlags = struct {
 	rows:     flag.String("partial.rows", "", "severe, mild, or a regular expression for the names of rows"),
 	system:   flag.String("partial.system", "", "only raftsman or only etcd"),
 	record:   flag.String("partial.record", "", "store runs of the fixed rows on etcd: all, or the missing ones"),
-	parallel: flag.Int("partial.parallel", 8, "number of clusters that run at the same time, except in heavy rows"),
+	parallel: flag.Int("partial.parallel", 6, "number of clusters that run at the same time, except in heavy rows"),
 	trials:   flag.Int("partial.trials", 0, "number of generated mild rows; 0 means the default, or one with a seed"),
 }
 
@@ -53,6 +53,9 @@ func TestPartialFailures(t *testing.T) {
 		t.Skip("NOT RUN: this test needs root, Linux and etcd: run `make partial-failures`")
 	}
 	t.Setenv("NO_PROXY", "*")
+
+	// This process carries the members' packets and disk writes, so its garbage collections delay them.
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 
 	// On a shared disk, the fsyncs of one cluster would delay all others. The mount ends with this process.
 	if err := syscall.Mount("torture", os.Getenv(envInner), "tmpfs", 0, "mode=0700"); err != nil {
@@ -116,24 +119,47 @@ func TestPartialFailures(t *testing.T) {
 
 // runTrials runs the light trials side by side, and then each heavy trial alone.
 func runTrials(t *testing.T, trials []*trial) {
-	var light errgroup.Group
-	light.SetLimit(max(*partialFlags.parallel, 1))
+	var withDisks, others []*trial
 	for _, x := range trials {
-		if !x.row.heavy {
-			light.Go(func() error {
-				x.report(t)
-				return nil
-			})
-			pause(t.Context(), startInterval)
+		switch {
+		case x.row.heavy:
+		case x.row.fault.needsDisks && x.row.mild == nil:
+			withDisks = append(withDisks, x)
+		default:
+			others = append(others, x)
 		}
 	}
-	_ = light.Wait() // failures are reported to t
+
+	// Simulated disks need much CPU time, and the fixed rows that have them are neighbours. If six of them run at once
+	// on two cores, etcd does not recover from the fault. So they get at most a third of the slots.
+	slots := make(chan struct{}, max(*partialFlags.parallel, 1))
+	var light sync.WaitGroup
+	light.Go(func() { runSideBySide(t, withDisks, max(cap(slots)/3, 1), slots) })
+	light.Go(func() { runSideBySide(t, others, cap(slots), slots) })
+	light.Wait()
 
 	for _, x := range trials {
 		if x.row.heavy {
 			x.report(t)
 		}
 	}
+}
+
+// runSideBySide runs up to limit trials at a time, each of which occupies one of the slots.
+func runSideBySide(t *testing.T, trials []*trial, limit int, slots chan struct{}) {
+	own := make(chan struct{}, limit)
+	var running sync.WaitGroup
+	for _, x := range trials {
+		own <- struct{}{}
+		slots <- struct{}{}
+		running.Go(func() {
+			x.report(t)
+			<-slots
+			<-own
+		})
+		pause(t.Context(), startInterval)
+	}
+	running.Wait()
 }
 
 // recordings returns the runs to store, for the fixed rows among the trials. It goes through all rows for each run, so

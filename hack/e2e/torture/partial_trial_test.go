@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	trialTimeout = 3 * time.Minute
+	trialTimeout = 6 * time.Minute
 	warmUp       = time.Second
 	// afterFault is the shortest time for which clients continue after a fault. A member that returns can disturb too.
 	afterFault = 3 * time.Second
@@ -59,7 +59,8 @@ type trial struct {
 	clients      []io.Closer
 	witnesses    []*witness
 	callers      []*caller
-	streams      []*stream // except the watches of the witnesses
+	waiters      []waiter
+	releasing    atomic.Bool // the holders have begun to release their locks
 	lockLease    int64
 	firstChecks  time.Time       // of HAProxy
 	sending      context.Context // ends when the witnesses begin no more requests
@@ -76,9 +77,10 @@ type trial struct {
 
 	mu struct {
 		sync.Mutex
-		leases []heldLease
-		misses []string // the bounds that the system has missed
-		notes  []string
+		leases  []heldLease
+		streams []*stream // except the watches of the witnesses
+		misses  []string  // the bounds that the system has missed
+		notes   []string
 	}
 }
 
@@ -143,6 +145,14 @@ func (x *trial) requestTimeout() time.Duration {
 		return requestTimeout
 	}
 	return mildRequestTimeout
+}
+
+// witnessInterval is longer in a fixed row, whose many other clients would otherwise overload a small machine.
+func (x *trial) witnessInterval() time.Duration {
+	if x.row.mild == nil {
+		return 2 * requestInterval
+	}
+	return requestInterval
 }
 
 // miss records that the system has missed a bound.
@@ -243,11 +253,13 @@ func (x *trial) measure(ctx context.Context) error {
 
 	pause(ctx, afterFault)
 	x.awaitWitnesses(ctx, "not served after the fault", func(w *witness) bool { return w.servedSince(x.healed) })
+	x.awaitCallers(ctx)
 	x.stopped = time.Now()
 	stopSending()
 	x.requests.Wait()
 	last := x.acknowledged.Load()
 	x.awaitWitnesses(ctx, "a watch does not catch up", func(w *witness) bool { return w.hasWatched(last) })
+	x.awaitWatches(ctx)
 
 	after := x.connections()
 
@@ -261,12 +273,16 @@ func (x *trial) measure(ctx context.Context) error {
 
 	if x.row.mild != nil {
 		x.judgeMild(ctx)
-		return nil
+		return x.requireLocks(ctx)
+	}
+
+	if x.figures.Kinds[oneShot].Locks, err = x.checkLocks(ctx); err != nil {
+		return err
 	}
 	for _, what := range x.figures.misses(x.row) {
 		x.miss(what)
 	}
-	if x.row.isTimed() && x.figures.Kinds[goProxy].outage() > x.row.proxyBound() {
+	if x.row.isTimed() && x.figures.Kinds[goProxy].outage() > x.row.proxyBound(x.figures) {
 		x.miss("too long without service behind HAProxy")
 	}
 	if !x.isEtcd() {
@@ -292,12 +308,15 @@ func (x *trial) startClients(ctx context.Context) (load func(), err error) {
 		if err != nil {
 			return nil, err
 		}
-		pause(ctx, requestInterval/time.Duration(x.size()+1)) // spreads the requests
+		pause(ctx, x.witnessInterval()/time.Duration(x.size()+1)) // spreads the requests
 	}
 	if err := x.addWitness(ctx, allEndpoints, urls); err != nil {
 		return nil, err
 	}
 
+	if x.lockLease, err = grantLongLease(ctx, x.witnesses[x.size()].client); err != nil {
+		return nil, err
+	}
 	if err := x.warmUp(ctx); err != nil {
 		return nil, err
 	}
@@ -421,6 +440,27 @@ func (x *trial) awaitWitnesses(ctx context.Context, miss string, holds func(*wit
 	}
 }
 
+// awaitCallers waits until each caller has been served after the fault. The counts show a caller that is not.
+func (x *trial) awaitCallers(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, x.healed.Add(waitLimit))
+	defer cancel()
+
+	wait := members.Wait{Interval: 100 * time.Millisecond}
+	_ = wait.Until(ctx, members.Holds(func() bool {
+		return !slices.ContainsFunc(x.callers, func(c *caller) bool { return !c.servedSince(x.healed) })
+	}))
+}
+
+// awaitWatches waits until the open watches have received all events. The counts show a watch that has not. No request
+// may be running.
+func (x *trial) awaitWatches(ctx context.Context) {
+	last := lastRevision(x.witnesses[x.size()].puts)
+	wait := members.Wait{Limit: serviceBound, Interval: 100 * time.Millisecond}
+	_ = wait.Until(ctx, members.Holds(func() bool {
+		return !slices.ContainsFunc(x.mu.streams, func(s *stream) bool { return s.awaits(last) })
+	}))
+}
+
 // connections returns how many connections the witnesses have opened.
 func (x *trial) connections() (n int) {
 	for _, w := range x.witnesses {
@@ -453,6 +493,9 @@ func (x *trial) countLeases(ctx context.Context) error {
 
 		x.figures.Kinds[l.kind].Leases++
 		x.figures.Kinds[l.kind].LostLeases += lost
+		if l.overdue != nil && l.overdue.Load() {
+			x.figures.Kinds[l.kind].lostOverdue += lost
+		}
 		if l.bounded {
 			x.figures.Leases++
 			x.figures.LostLeases += lost
@@ -504,6 +547,9 @@ func hasWarning(log, word string) bool {
 
 func (x *trial) keepLogs() error {
 	err := errors.Join(os.MkdirAll(x.logDir, 0o755), x.events.save(filepath.Join(x.logDir, "clients.log")))
+	counts, encodingErr := json.Marshal(storedRun{Row: x.row.name, figures: x.figures})
+	err = errors.Join(err, encodingErr, os.WriteFile(filepath.Join(x.logDir, "counts.json"), counts, 0o644))
+
 	if log, missing := os.ReadFile(x.proxyLog()); missing == nil {
 		err = errors.Join(err, os.WriteFile(filepath.Join(x.logDir, "haproxy.log"), log, 0o644))
 	}
