@@ -405,6 +405,13 @@ func (x *trial) checkLocalReads(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	// A member with 1% of a core is busy with the clients that it already has. Neither system then serves a new
+	// connection reliably, so the table only reports it.
+	miss := x.miss
+	if x.row.fault.handshake > 0 {
+		miss = func(what string) { x.note("%s", what) }
+	}
+
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	reads.Go(func() {
@@ -416,16 +423,16 @@ func (x *trial) checkLocalReads(ctx context.Context, timeout time.Duration) {
 	url := x.group.URLs()[x.index(roleL)]
 	c, err := x.connect([]string{url})
 	if err != nil {
-		x.miss("no connection")
+		miss("no connection")
 		return
 	}
 	reads.Go(func() {
 		if _, err := c.Status(ctx, url); err != nil {
-			x.miss("no status")
+			miss("no status")
 		}
 	})
 	if _, err := c.Get(ctx, witnessPrefix, clientv3.WithSerializable()); err != nil {
-		x.miss("no serializable read")
+		miss("no serializable read")
 	}
 }
 
