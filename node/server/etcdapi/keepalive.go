@@ -229,7 +229,7 @@ func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 		return nil, refusal
 	}
 
-	// After a leader change, the read round would wait for the next leader, only to show that this member does not lead.
+	// After a leader change, the read round would wait for the next leader, and then show that this member follows.
 	leaderCtx, _ := s.services.Leader()
 	roundCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
