@@ -57,7 +57,11 @@ func newDelCommand() *cobra.Command {
 
 // newWatchCommand is `raftsman watch`.
 func newWatchCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "watch KEY", Short: "Print the changes of a key until Ctrl-C", Args: keyArguments(1)}
+	cmd := &cobra.Command{
+		Use:   "watch KEY",
+		Short: "Print the changes of a key until Ctrl-C, or until the member loses its leader",
+		Args:  keyArguments(1),
+	}
 	cmd.Flags().Bool("prefix", false, "watch all keys that begin with KEY")
 	return asKeyCommand(cmd, keyRequest.watch)
 }
@@ -138,8 +142,8 @@ func (r keyRequest) explainTimeout(err error) error {
 	defer cancel()
 	_, cause := etcdclient.Status(ctx, r.client)
 
-	return fmt.Errorf("%s: list all members in --endpoints, and with TLS set --cacert, --cert and --key (%w)",
-		what, cmp.Or(cause, err))
+	return fmt.Errorf("%s: list all members in --endpoints, and with TLS set --cacert, --cert and --key; "+
+		"`raftsman status` shows whether a member is unhealthy (%w)", what, cmp.Or(cause, err))
 }
 
 // newKeyRequest reads the arguments of a command and, for a put without a value, standard input.
