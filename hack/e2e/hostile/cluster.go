@@ -65,7 +65,8 @@ type cluster struct {
 
 // startCluster starts the members and enables authentication.
 func startCluster(ctx context.Context, binary, dir string) (*cluster, error) {
-	system := members.Raftsman([]string{binary})
+	// checkLeaks reads profiles from the metrics port, which serves them in plain text only with --insecure.
+	system := members.Raftsman([]string{"env", heapSampling, binary}, "--enable-pprof", "--insecure")
 	system.TLS = true
 	group, err := members.StartLimited(ctx, system, dir, members.Limits{Memory: memoryBytes, Disk: diskBytes})
 	if err != nil {

@@ -7,19 +7,21 @@
 // shuffled deck that has random requests for every method of the API (requests.go), over gRPC and the JSON gateway, and
 // scenarios that need several steps or a particular shape (scenarios.go, raw.go, unauthenticated.go). Sizes, counts,
 // nesting and parallelism are extreme. Clients may leave responses unread, cancel at once, or send incomplete or
-// damaged requests.
+// damaged requests. Every call has a deadline of 24 hours, so that a timer that a member forgets shows as a leak.
 //
 // Each attacker has its own address. Two may write one prefix each, one may read all keys, and one has a certificate
 // that names no user. Root does not attack.
 //
 // # Rounds
 //
-//  1. Root stores a lease with 20,000 keys, and some large values.
+//  1. Root stores a lease with 20,000 keys, and some large values. In the first round, the attack "rejected calls"
+//     then runs alone, followed by a check for leaks.
 //  2. The attacks run for three minutes, until the time is over, or until the disks are full.
 //  3. An attacker fills the disks, and then sends the writes that a full cluster still accepts.
 //  4. During these attacks root deletes, revokes, compacts and disarms.
-//  5. Every five minutes, and in the last round, all members are killed during the attacks, and started again.
-//  6. The attacks end. Root saves a snapshot, deletes the attackers' keys and compacts, until puts succeed again.
+//  5. The attackers disconnect, and the members are checked for leaks.
+//  6. Every five minutes, and in the last round, the attacks resume, and all members are killed and started again.
+//  7. The attacks end. Root saves a snapshot, deletes the attackers' keys and compacts, until puts succeed again.
 //
 // A run lasts at least until the deck has been dealt once.
 //
@@ -30,6 +32,8 @@
 //   - In step 2, and until the disks are full, every request of a well-behaved user succeeds within 10 s of its
 //     scheduled time, and it loses no lease. At most 2 % move to another member, because theirs has become unavailable.
 //     No other error is retried. The p99 is only reported.
+//   - In step 5, the live heap and the goroutines of each member return to their baseline from before the first attack.
+//     The memory of stored data is not counted (leaks.go). A failure lists the call stacks that have grown the most.
 //   - Each step of root succeeds within a minute.
 //   - All members serve reads within 10 s after their start, and have equal keys at the end.
 //   - The attacks had an effect: every method was called, and the members executed those that users may call.

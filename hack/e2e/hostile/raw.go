@@ -6,15 +6,18 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
 	"sync"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"raftsman.dev/hack/e2e/members"
 )
 
-// raw opens connections that make no valid call, sends bytes on each, and never reads.
+// raw opens connections that make no valid call, and sends bytes on each.
 type raw struct {
 	what        string
 	member      int
@@ -22,6 +25,7 @@ type raw struct {
 	connections int
 	alpn        string // the protocol of a TLS handshake as unknownUser; empty for no handshake
 	payload     []byte
+	reads       bool // it discards the responses, instead of leaving them unread
 }
 
 func (a raw) String() string {
@@ -52,7 +56,7 @@ func (d draw) rawConnections() attack {
 
 // pageRequests returns many requests of HTTP/1.1 for one connection.
 func pageRequests(path string) []byte {
-	return bytes.Repeat([]byte("GET "+path+" HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"), 100)
+	return bytes.Repeat([]byte("GET "+path+" HTTP/1.1\r\n"+commonHeaders+"\r\n"), 100)
 }
 
 // growingRequests sends HTTP requests that take many times their size before a service sees them.
@@ -62,7 +66,7 @@ func (d draw) growingRequests() attack {
 		headers = fmt.Appendf(headers, "%x:\n", field)
 	}
 
-	const post = "POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s"
+	const post = "POST /v3/watch HTTP/1.1\r\n" + commonHeaders + "Connection: close\r\nContent-Length: %d\r\n\r\n%s"
 	body := strings.Repeat(`{"create_request":{}}`, 300) + strings.Repeat(`{}`, 600)
 
 	var actions []action
@@ -97,15 +101,50 @@ func headerField(name, value string) []byte {
 	return slices.Concat([]byte{0, byte(len(name))}, []byte(name), []byte{byte(len(value))}, []byte(value))
 }
 
+func http2Preface() []byte {
+	return append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), http2Frame(settingsFrame, 0, 0, nil)...)
+}
+
+// callHeaders returns the header block of a gRPC call.
+func callHeaders(path string) []byte {
+	return slices.Concat(
+		headerField(":method", "POST"),
+		headerField(":scheme", "https"),
+		headerField(":path", path),
+		headerField(":authority", "127.0.0.1"),
+		headerField("content-type", "application/grpc"),
+		headerField(timeoutHeader, longTimeout))
+}
+
+const rejectedCallsName = "rejected calls"
+
+// rejectedCalls uses up the memory share of one connection with calls that never send their request, and then keeps
+// calling. The member rejects these calls before any handler runs, so no handler can clean up after them.
+func (d draw) rejectedCalls() attack {
+	const calls = 200_000
+
+	// Watch streams use up the memory before they reach HTTP/2's limit on streams, and may stay idle for any time.
+	headers := callHeaders(pb.Watch_Watch_FullMethodName)
+	payload := http2Preface()
+	for n := range calls {
+		payload = append(payload, http2Frame(headersFrame, endHeaders, 2*n+1, headers)...)
+	}
+
+	return inOrder(during(stallLimit+attackFor, raw{
+		what:        "calls beyond their share",
+		member:      d.IntN(members.Size),
+		port:        "client",
+		connections: 1,
+		alpn:        "h2",
+		payload:     payload,
+		reads:       true, // gRPC stops reading from a client that leaves its rejections unread
+	}))
+}
+
 // rawFrames floods the client port with frames of HTTP/2, and with requests for its pages.
 func (d draw) rawFrames() attack {
 	const frames = 20_000
-	headers := slices.Concat(
-		headerField(":method", "POST"),
-		headerField(":scheme", "https"),
-		headerField(":path", pick(d, methods()...).path),
-		headerField(":authority", "127.0.0.1"),
-		headerField("content-type", "application/grpc"))
+	headers := callHeaders(pick(d, methods()...).path)
 
 	var streams, resets []byte
 	for stream := 1; stream < 2*frames; stream += 2 {
@@ -122,8 +161,7 @@ func (d draw) rawFrames() attack {
 		raw{what: "streams without requests", payload: streams},
 		raw{what: "streams that are reset at once", payload: resets})
 
-	preface := append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), http2Frame(settingsFrame, 0, 0, nil)...)
-	flood.payload = append(preface, flood.payload...)
+	flood.payload = append(http2Preface(), flood.payload...)
 	flood.alpn = "h2"
 
 	path := pick(d, "/metrics", "/health", "/version", "/readyz")
@@ -149,6 +187,10 @@ func (a raw) perform(ctx context.Context, r *run) {
 		all.Go(func() {
 			conn, err := a.connect(ctx, r)
 			<-dialing
+
+			if err == nil && a.reads {
+				all.Go(func() { _, _ = io.Copy(io.Discard, conn) }) // it ends with the connection
+			}
 
 			outcome := notConnected
 			if err == nil {

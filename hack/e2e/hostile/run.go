@@ -34,6 +34,7 @@ const (
 	fillLimit    = 3 * time.Minute
 	fullFor      = 12 * time.Second // from NOSPACE to root's first aid
 	settleLimit  = 10 * time.Second // for more free space after a repair
+	killAfter    = 10 * time.Second // of resumed attacks, in which they use up the disks' reserve again
 	restartEvery = 5 * time.Minute
 	probeEvery   = 500 * time.Millisecond
 	reportEvery  = 10 * time.Second
@@ -49,6 +50,7 @@ type run struct {
 	experience *experience
 	attackers  *tally
 	repairs    *tally
+	baseline   []footprint // by member, before the first attack
 
 	revision atomic.Int64 // the newest that root has read
 	filling  atomic.Bool  // this round has reached the step that fills the disks
@@ -84,21 +86,51 @@ func (r *run) round(ctx context.Context) error {
 		return err
 	}
 
-	stopAttacks := background(ctx, append(slices.Repeat([]func(context.Context){r.attack}, lanes), r.fill)...)
-	defer stopAttacks()
-	if err := r.watched(ctx, r.endure); err != nil {
+	if r.baseline == nil {
+		if err := r.watched(ctx, r.recordBaseline); err != nil {
+			return err
+		}
+		if err := r.watched(ctx, r.attackAlone); err != nil {
+			return err
+		}
+	}
+
+	stopAttacks := r.startAttacks(ctx)
+	err := r.watched(ctx, r.endure)
+	stopAttacks()
+	if err != nil {
+		return err
+	}
+
+	// This must precede the restart, which would hide every leak.
+	if err := r.watched(ctx, r.checkLeaks); err != nil {
 		return err
 	}
 
 	r.last = r.isOver()
 	if r.last || time.Since(r.started) > restartEvery {
-		if err := r.restart(ctx, stopAttacks); err != nil {
+		if err := r.restart(ctx); err != nil {
 			return err
 		}
 	}
 
-	stopAttacks()
 	return r.watched(ctx, r.repair)
+}
+
+// attackAlone runs the attack rejectedCalls without any other, and checks for leaks. Among other attacks it may end
+// early, because a member closes its connection as soon as another user needs the memory.
+func (r *run) attackAlone(ctx context.Context) error {
+	if r.only != nil && !r.only.MatchString(rejectedCallsName) {
+		return nil
+	}
+
+	r.launch(ctx, newDraw(r.seed, 0).rejectedCalls())
+	return r.checkLeaks(ctx)
+}
+
+// startAttacks attacks in the background. stop disconnects all attackers.
+func (r *run) startAttacks(ctx context.Context) (stop func()) {
+	return background(ctx, append(slices.Repeat([]func(context.Context){r.attack}, lanes), r.fill)...)
 }
 
 // endure runs the well-behaved user during the attacks until the disks are full, and then root's first aid.
@@ -136,8 +168,16 @@ func (r *run) isOver() bool {
 	return r.only != nil || decks >= maxDecks || checkEffect(r.attackers) == nil
 }
 
-// restart kills the members during the attacks, and starts them without.
-func (r *run) restart(ctx context.Context, stopAttacks func()) error {
+// restart resumes the attacks, kills the members during them, and starts the members without attacks.
+func (r *run) restart(ctx context.Context) error {
+	stopAttacks := r.startAttacks(ctx)
+	defer stopAttacks()
+
+	pause(ctx, killAfter)
+	if err := r.cluster.Ended(); err != nil {
+		return fmt.Errorf("%w%s", err, r.current())
+	}
+
 	if err := r.cluster.Kill(); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ func scenarios() []card {
 		{"WebSockets", draw.webSockets},
 		{"raw connections", draw.rawConnections},
 		{"raw frames", draw.rawFrames},
+		{rejectedCallsName, draw.rejectedCalls},
 		{"growing HTTP requests", draw.growingRequests},
 		{"forged tokens", draw.forgedTokens},
 		{"nested requests", draw.nestedRequests},
@@ -298,8 +299,21 @@ func (t theft) String() string { return fmt.Sprintf("%s steals leases on m%d", t
 
 func (theft) prepare() {}
 
-func (t theft) perform(ctx context.Context, r *run) {
-	leases := pb.NewLeaseClient(r.cluster.conns[t.caller][t.member])
+func (t theft) perform(stage context.Context, r *run) {
+	const name = "(replace a lease)"
+
+	conn, err := r.cluster.dial(t.caller, t.member)
+	if err != nil {
+		r.attackers.add(name, notConnected)
+		return
+	}
+	defer conn.Close()
+
+	// The calls end with the stage, but must not carry its short deadline.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(stage), longDeadline)
+	context.AfterFunc(stage, cancel)
+
+	leases := pb.NewLeaseClient(conn)
 	var known map[int64]bool // nil until the first list
 
 	for ; ctx.Err() == nil; pause(ctx, keylessFor/4) {
@@ -325,7 +339,7 @@ func (t theft) perform(ctx context.Context, r *run) {
 			if err == nil {
 				_, err = leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: 1})
 			}
-			r.attackers.add("(replace a lease)", outcomeOf(err))
+			r.attackers.add(name, outcomeOf(err))
 		}
 	}
 }

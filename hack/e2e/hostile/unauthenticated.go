@@ -73,7 +73,7 @@ func (d draw) nestedRequests() attack {
 
 	const levels = deepest / 3 // each has two objects and a list
 	inJSON := func(what, body string) raw {
-		const post = "POST /v3/kv/txn HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s"
+		const post = "POST /v3/kv/txn HTTP/1.1\r\n" + commonHeaders + "Content-Length: %d\r\n\r\n%s"
 		return repeatedHTTP(member, what, fmt.Sprintf(post, len(body), body))
 	}
 	txns := strings.Repeat(`{"success":[{"request_txn":`, levels) + "{}" + strings.Repeat("}]}", levels)
@@ -95,7 +95,7 @@ func (d draw) listsInHeaders() attack {
 	member := d.IntN(members.Size)
 	list := func(request, name, element string) raw {
 		field := name + ": " + strings.Repeat(element, listBytes/len(element))
-		return repeatedHTTP(member, "a long list in "+name, request+"Host: 127.0.0.1\r\n"+field+"\r\n\r\n")
+		return repeatedHTTP(member, "a long list in "+name, request+commonHeaders+field+"\r\n\r\n")
 	}
 
 	return inOrder(

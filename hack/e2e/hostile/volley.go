@@ -45,6 +45,16 @@ const (
 // dialers bounds the handshakes of an action at a time. More would delay the well-behaved user inside this process.
 const dialers = 16
 
+// Every hostile call has a deadline that outlasts the run. If a member does not cancel the context of such a call, the
+// context's timer keeps it in memory, where checkLeaks finds it. The JSON gateway accepts the same header as gRPC.
+const (
+	longDeadline  = 24 * time.Hour
+	longTimeout   = "24H" // longDeadline in the format of the header
+	timeoutHeader = "grpc-timeout"
+	// commonHeaders are part of every complete request of HTTP/1.1 that is written by hand.
+	commonHeaders = "Host: 127.0.0.1\r\n" + timeoutHeader + ": " + longTimeout + "\r\n"
+)
+
 // volley is many calls of one method.
 type volley struct {
 	method   method
@@ -275,6 +285,8 @@ func (f *firing) newRequest(ctx context.Context, body []byte) *http.Request {
 		request.Header = http.Header{"Content-Type": {"application/json"}}
 		tokenHeader = "Authorization"
 	}
+
+	request.Header.Set(timeoutHeader, longTimeout)
 	if f.token != "" {
 		request.Header.Set(tokenHeader, f.token)
 	}

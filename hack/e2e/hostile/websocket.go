@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"sync"
 
 	"github.com/gorilla/websocket"
@@ -68,12 +69,15 @@ func (a sockets) perform(ctx context.Context, r *run) {
 		},
 	}
 
+	url := "wss://" + r.cluster.Members[a.member].Client + "/v3/watch"
+	header := http.Header{timeoutHeader: {longTimeout}}
+
 	dialing := make(chan struct{}, dialers)
 	var all sync.WaitGroup
 	for range a.connections {
 		dialing <- struct{}{}
 		all.Go(func() {
-			conn, _, err := dialer.DialContext(ctx, "wss://"+r.cluster.Members[a.member].Client+"/v3/watch", nil)
+			conn, _, err := dialer.DialContext(ctx, url, header)
 			<-dialing
 
 			outcome := notConnected
