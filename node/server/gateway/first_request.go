@@ -120,13 +120,19 @@ func (c peekedGRPCConn) ConnectionState() tls.ConnectionState { return c.secure.
 type tlsStateKey struct{}
 
 // Prepare lets a server serve HTTP/2 on the connections of Splitter.HTTP, with their TLS state in its requests, and
-// bounds their headers. Call it after Handler and ConnContext are set.
+// bounds their headers. Call it after Handler, ConnContext and IdleTimeout are set.
 func Prepare(server *http.Server) {
 	server.MaxHeaderBytes = maxHeaderBytes
-	server.ConnState = followState
 	server.Protocols = new(http.Protocols)
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true) // a peekedConn is decrypted already
+
+	idle := &idleCloser{timeout: server.IdleTimeout}
+	server.IdleTimeout = -1 // none
+	server.ConnState = func(c net.Conn, state http.ConnState) {
+		followState(c, state)
+		idle.setState(c, state)
+	}
 
 	connContext := server.ConnContext
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
