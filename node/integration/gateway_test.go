@@ -80,6 +80,40 @@ func TestJSONStreams(t *testing.T) {
 	}
 }
 
+// TestWatchWithInvalidRequestEnds: the gateway stops decoding at an invalid request. The member must still notice that
+// the client has left, although the watched key never changes.
+func TestWatchWithInvalidRequestEnds(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a")
+		awaitWatchers := func(when string, want float64) {
+			nodetest.Eventually(t, when, func() error {
+				if got := cluster.Metric("a", "raftsman_watchers"); got != want {
+					return fmt.Errorf("there are %g watchers, want %g", got, want)
+				}
+				return nil
+			})
+		}
+
+		for name, invalid := range map[string]string{
+			"a malformed request":  strings.Repeat("x", 100<<10),
+			"an oversized request": `"` + strings.Repeat("x", 8<<20),
+		} {
+			conn, err := cluster.Network.Host("client").Dial(t.Context(), "tcp", cluster.Member("a").ClientAddress())
+			nodetest.NoError(t, err)
+
+			const head = "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s"
+			const valid = `{"create_request":{"key":"aw=="}}`
+			nodetest.Expect(t, nil)(fmt.Fprintf(conn, head, len(valid)+len(invalid), valid))
+			awaitWatchers("before "+name, 1)
+
+			nodetest.NoError(t, conn.SetWriteDeadline(time.Now().Add(time.Second)))
+			_, _ = conn.Write([]byte(invalid)) // the member need not read all of it
+			nodetest.NoError(t, conn.Close())
+			awaitWatchers("after "+name, 0)
+		}
+	})
+}
+
 // TestWebPages: requests from web pages of other sites are rejected, also if the host name of such a page resolves to
 // the member (DNS rebinding). Requests of other programs are accepted under any host name.
 func TestWebPages(t *testing.T) {

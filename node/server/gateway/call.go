@@ -61,8 +61,10 @@ func (c inProcessConn) NewStream(
 	method string,
 	_ ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
 	call := c.start(ctx, method)
 	call.manyRequests = stream.ClientStreams
+	call.cancel = cancel
 	return call, nil
 }
 
@@ -134,7 +136,8 @@ type call struct {
 	writer    *responseWriter
 
 	manyRequests bool
-	body         *streamBody // the source of the requests, if it is one
+	body         *streamBody             // the source of the requests, if it is one
+	cancel       context.CancelCauseFunc // set if there is a body
 }
 
 // prefixBytes is the length of a message's prefix: a flag for compression, which is not used here, and the message's
@@ -188,12 +191,30 @@ func (c *call) Header() (metadata.MD, error) {
 	case <-c.writer.headersSent:
 		return c.writer.sentHeader, nil
 	case <-c.ctx.Done():
+		if cause, ok := status.FromError(context.Cause(c.ctx)); ok {
+			return nil, cause.Err()
+		}
 		return nil, status.FromContextError(c.ctx.Err()).Err()
 	}
 }
 
 // CloseSend implements grpc.ClientStream.
-func (c *call) CloseSend() error { return c.requests.Close() }
+//
+// The generated gateway also calls it after an invalid request, and then stops reading. As in etcd, a watch continues.
+// But net/http notices that a client of HTTP/1.1 has left only while the body is read, or after its end. So CloseSend
+// discards the rest of the body, and ends the call if that fails, for example because it exceeds the request limit.
+func (c *call) CloseSend() error {
+	if err := c.requests.Close(); err != nil || c.body == nil || c.body.ended.Load() {
+		return err
+	}
+
+	if _, err := io.Copy(io.Discard, c.body); err != nil {
+		cause := status.Error(codes.InvalidArgument, err.Error())
+		_ = c.writer.body.CloseWithError(cause) // first, or the client could get the service's "canceled"
+		c.cancel(cause)
+	}
+	return nil
+}
 
 // Context implements grpc.ClientStream.
 func (c *call) Context() context.Context { return c.ctx }
