@@ -11,7 +11,7 @@ import (
 //
 // It replaces http.Server.IdleTimeout. If an HTTP/2 connection ends during a request, net/http of Go 1.26 first stops
 // the idle timer, and then starts it again when it closes the last stream. The timer keeps all buffers of the
-// connection until it fires. Nobody is charged for them, so a client that reconnects could exhaust the memory.
+// connection until it fires. They count against no limit, so a client that reconnects could exhaust the memory.
 type idleCloser struct {
 	timeout time.Duration // 0 for none
 	timers  sync.Map      // a *time.Timer for each idle net.Conn
