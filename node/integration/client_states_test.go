@@ -250,10 +250,8 @@ func TestUnansweredRenewalEndsAsOnEtcd(t *testing.T) {
 		conn := cluster.Dial(sick)
 		grantLeases(t.Context(), t, conn, 1)
 
-		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(t.Context())
-		nodetest.NoError(t, err)
-		nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
-		nodetest.Expect(t, nil)(stream.Recv())
+		renew := openRenewals(t.Context(), t, conn)
+		nodetest.Expect(t, nil)(renew())
 
 		for other := range cluster.Members() {
 			cluster.Network.SetLink(sick, other, memnet.Link{CutDialed: true})
@@ -261,14 +259,75 @@ func TestUnansweredRenewalEndsAsOnEtcd(t *testing.T) {
 
 		// The member begins to send its clients away while this renewal waits.
 		<-time.After(3 * time.Second)
-		sent := time.Now()
-		nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
-
-		_, err = stream.Recv()
-		waited := time.Since(sent)
+		waited, err := renew()
 		timeout := cluster.Member(sick).Config.RequestTimeout()
 		if status.Code(err) != codes.Unavailable || (waited-timeout).Abs() > 200*time.Millisecond {
 			t.Errorf("the renewal ends after %v with %v, want Unavailable after %v", waited, err, timeout)
+		}
+	})
+}
+
+// openRenewals opens a stream, and returns a function that renews lease 1 on it and reports how long that took.
+func openRenewals(ctx context.Context, t *testing.T, conn *grpc.ClientConn) func() (time.Duration, error) {
+	t.Helper()
+	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+	nodetest.NoError(t, err)
+
+	return func() (time.Duration, error) {
+		sent := time.Now()
+		_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}) // Recv returns the cause of a failure
+		_, err := stream.Recv()
+		return time.Since(sent), err
+	}
+}
+
+// TestReopenedRenewalDoesNotWaitAgain: a renewal times out just before its member sends GOAWAY, so the client can
+// reopen its stream at the same member. A stream that was already open still gets the whole timeout.
+func TestReopenedRenewalDoesNotWaitAgain(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Follower()
+		conn := cluster.Dial(sick)
+		grantLeases(t.Context(), t, conn, 1)
+		timeout := cluster.Member(sick).Config.RequestTimeout()
+
+		renewOnOldStream := openRenewals(t.Context(), t, conn)
+		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+
+		if waited, err := openRenewals(t.Context(), t, conn)(); waited < timeout || err == nil {
+			t.Fatalf("the first renewal ends after %v with %v, want an error after %v", waited, err, timeout)
+		}
+		if waited, err := openRenewals(t.Context(), t, conn)(); waited > time.Second || err == nil {
+			t.Errorf("the reopened stream ends after %v with %v, want a prompt error", waited, err)
+		}
+		if waited, err := renewOnOldStream(); waited < timeout {
+			t.Errorf("the older stream ends after %v with %v, want %v", waited, err, timeout)
+		}
+	})
+}
+
+// TestUnhealthyMemberKeepsWorkingRenewals: a member behind a slow link sends its clients away, but can still renew
+// leases. A client with a single endpoint could not open another stream, so its stream stays until a renewal is late.
+func TestUnhealthyMemberKeepsWorkingRenewals(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Follower()
+		conn := cluster.Dial(sick)
+		nodetest.Expect(t, nil)(pb.NewLeaseClient(conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 60}))
+
+		ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataClientAPIVersionKey, "3.7")
+		renew := openRenewals(ctx, t, conn)
+		nodetest.Expect(t, nil)(renew())
+
+		setLinksOf(cluster, sick, memnet.Link{Delay: 900 * time.Millisecond})
+		for range 20 {
+			nodetest.Expect(t, nil)(renew())
+		}
+		requireSentAwayOverHTTP(t, cluster, cluster.Member(sick), "kv/range", `{"key":"YQ=="}`)
+
+		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+		if waited, err := renew(); status.Code(err) != codes.Unavailable || waited > 3*time.Second {
+			t.Errorf("the late renewal ends after %v with %v, want Unavailable after 2 s", waited, err)
 		}
 	})
 }

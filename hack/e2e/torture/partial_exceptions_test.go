@@ -81,9 +81,18 @@ func slowLinkExceptions() []exception {
 			kinds: []kind{goSingle},
 			bounds: map[loss]bound{
 				lostStreams: func(c *counts, _ int) int { return len(c.Watches) / size },
-				lostLeases:  func(c *counts, _ int) int { return c.Leases / size },
 			},
-			reason: "the client can resume its streams only when its only endpoint is healthy again",
+			reason: "the client can resume its watch only when its only endpoint is healthy again",
+		},
+		{
+			// With packet loss, one renewal took 2 s in 4 of 12 runs. Behind the black hole, the member loses its
+			// leader, which the Go client's renewals require. Both end the stream, so that other clients can move.
+			rows:  []string{"packet loss of 30% on L", "MTU black hole on F"},
+			kinds: []kind{goSingle},
+			bounds: map[loss]bound{
+				lostLeases: func(c *counts, _ int) int { return c.Leases / size },
+			},
+			reason: "the client can resume its renewals only when its only endpoint is healthy again",
 		},
 	}
 }
@@ -182,11 +191,6 @@ const (
 	repeatedCount  = 4 * time.Second
 )
 
-// In lossyRow, the former leader may have to connect to its successor before it can forward renewals. That takes five
-// round trips, half of which fail. In one run the handshakes timed out for 14 s. The member was healthy in between, so
-// its clients stayed, and lost their leases.
-const lossyRow = "packet loss of 30% on L"
-
 // outageBound returns how long a client may be without service in a timed row. In slowHandoverRow, serviceBound begins
 // when the new leader serves, which must itself happen within serviceBound.
 func (f figures) outageBound(r row) time.Duration {
@@ -200,13 +204,10 @@ func (f figures) outageBound(r row) time.Duration {
 }
 
 // leaseBound returns how many bounded leases may be lost. After a slow handover, these are the leases of the two
-// witnesses that can be connected to L. In lossyRow, it is the lease of the witness that the Service has sent to L.
+// witnesses that can be connected to L.
 func (f figures) leaseBound(r row) int {
 	if r.name == slowHandoverRow && f.Outage > serviceBound {
 		return 2
-	}
-	if r.name == lossyRow {
-		return 1
 	}
 	return 0
 }

@@ -197,6 +197,7 @@ func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
 	services.LeaderLost = p.gate.LeaderLost
+	services.RejectsRenewals = p.gate.RejectsRenewals
 	services.Log = cfg.Log
 	services.Audit = intercept.NewAudit(cfg.Log)
 	services.Audit.AllWrites = cfg.AuditWrites

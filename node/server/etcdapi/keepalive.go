@@ -45,12 +45,14 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	failed := make(chan error, 1)
 	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
 
+	earlier := s.failed.Load()
 	for {
 		select {
 		case ids := <-batches:
-			if err := s.keepAlive(stream, toLeader, ids); err != nil {
+			if err := s.keepAlive(stream, toLeader, ids, earlier); err != nil {
 				return err
 			}
+			earlier = nil
 		case err := <-failed:
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -116,11 +118,16 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 
 // keepAlive renews a batch of leases and responds. The header is created before the renewal. In the other order, a
 // lease could be renewed at revision 7 and revoked at 8, and the response would report it as alive at 8.
-func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *leaderStream, ids []int64) error {
+func (s *leaseServer) keepAlive(
+	stream pb.Lease_LeaseKeepAliveServer,
+	toLeader *leaderStream,
+	ids []int64,
+	earlier *failedRenewal,
+) error {
 	s.services.extendToken(stream.Context())
 
 	before := header(s.services, s.services.Header().Revision)
-	ttls, failure := s.renewInTime(stream.Context(), toLeader, ids)
+	ttls, failure := s.renewInTime(stream.Context(), toLeader, ids, earlier)
 
 	// A follower needs only the TTL. The rest would multiply the bytes, and with them the round trips of a batch.
 	forwarded := intercept.FromMember(stream.Context())
@@ -137,52 +144,97 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 	return failure
 }
 
-// minRenewalTime is the time that every renewal gets. It has its own connection to the leader, which may work while the
-// member's other connections wait for a lost packet. TCP sends a packet again after 200 ms.
-const minRenewalTime = 250 * time.Millisecond
+const (
+	// minRenewalTime is the time that every renewal gets. It has its own connection to the leader, which may work while
+	// the member's other connections wait for a lost packet. TCP sends a packet again after 200 ms.
+	minRenewalTime = 250 * time.Millisecond
+	// lateRenewalTime is the wait after which a resumable stream may end. An unhealthy member keeps the streams whose
+	// renewals are faster, because a client with a single endpoint could not open another stream. The member needs at
+	// least as long to notice a fault, so this wait does not raise the TTL that is needed to outlast one.
+	lateRenewalTime = 2 * time.Second
+)
 
-// renewInTime is renewOrForward, but fails early where waiting would lose a lease that another member can renew.
-func (s *leaseServer) renewInTime(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
+// failedRenewal is the longest renewal that has failed during a fault. A client often reopens its stream at the same
+// member, and its leases would not survive the same wait again.
+type failedRenewal struct {
+	fault  context.Context // the result of Services.LeaderLost, which is different for each fault
+	waited time.Duration
+}
+
+// exceeds reports whether a renewal has failed during this fault after at least this wait. f may be nil.
+func (f *failedRenewal) exceeds(fault context.Context, wait time.Duration) bool {
+	return f != nil && f.fault == fault && f.waited >= wait
+}
+
+// renewInTime is renewOrForward, but fails early where waiting would lose a lease that another member can renew. For
+// the first renewal of a stream, earlier is the failure that was known when the stream was opened. Otherwise it is nil.
+func (s *leaseServer) renewInTime(
+	ctx context.Context,
+	toLeader *leaderStream,
+	ids []int64,
+	earlier *failedRenewal,
+) ([]int64, error) {
 	if intercept.FromMember(ctx) { // that member decides for its client
 		return s.renewOrForward(ctx, toLeader, ids)
 	}
 
 	s.leader.connectToSuccessors()
 
+	began := time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	slow := time.AfterFunc(minRenewalTime, func() { cancel(s.awaitReasonToMove(ctx, ids)) })
+	slow := time.AfterFunc(minRenewalTime, func() { cancel(s.awaitReasonToMove(ctx, ids, earlier)) })
 	defer slow.Stop()
 
 	ttls, err := s.renewOrForward(ctx, toLeader, ids)
-	if err != nil {
-		err = cmp.Or(context.Cause(ctx), err)
+	if err == nil {
+		return ttls, nil
 	}
-	return ttls, err
+
+	fault := s.services.LeaderLost()
+	waited := time.Since(began)
+	if fault.Err() != nil && !s.failed.Load().exceeds(fault, waited) {
+		s.failed.Store(&failedRenewal{fault: fault, waited: waited})
+	}
+	return ttls, cmp.Or(context.Cause(ctx), err)
 }
 
-// awaitReasonToMove waits until the client of a running renewal should try another member, and returns the error for
-// it. It returns nil when ctx ends.
-func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64) error {
-	// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s, a lease
-	// of 10 s has expired by then. A lease of twice the timeout has 2 s left, in which its client can move.
-	//
+// awaitReasonToMove is called when a renewal has taken minRenewalTime. It waits until the client should try another
+// member, and returns the error for it. It returns nil when ctx ends.
+func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlier *failedRenewal) error {
+	after := func(wait time.Duration) <-chan time.Time {
+		if earlier.exceeds(s.services.LeaderLost(), wait) {
+			return time.After(0)
+		}
+		return time.After(wait - minRenewalTime)
+	}
+
 	// A client that does not reopen its stream would lose its leases with it. So unless the client is known to resume,
 	// the renewal gets the whole request timeout, as on etcd.
 	timeout := s.services.RequestTimeout()
-	patience := timeout - minRenewalTime
-	if intercept.ResumesStreams(ctx) && s.services.HasShorterTTL(ids, 2*timeout) {
-		patience = 0
+	overdue := after(timeout)
+	var late <-chan time.Time
+	if intercept.ResumesStreams(ctx) {
+		late = after(lateRenewalTime)
 	}
 
-	overdue := time.After(patience)
-	var leaderLost <-chan struct{}
+	var leaderLost, rejected <-chan struct{}
 	for {
 		select {
+		case <-late:
+			rejected = s.services.RejectsRenewals().Done()
+
+			// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s,
+			// a lease of 10 s has expired by then. A lease of twice the timeout leaves its client 2 s to move.
+			if s.services.HasShorterTTL(ids, 2*timeout) {
+				leaderLost = s.services.LeaderLost().Done()
+			}
 		case <-overdue:
 			leaderLost = s.services.LeaderLost().Done()
 		case <-leaderLost:
-			return fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
+			return errRenewElsewhere
+		case <-rejected:
+			return errRenewElsewhere
 		case <-s.stopping(ctx): // the answer may not arrive before the member exits
 			return outcome.ErrStopped
 		case <-ctx.Done():
@@ -190,6 +242,8 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64) error 
 		}
 	}
 }
+
+var errRenewElsewhere = fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
 
 // stopping returns a channel that is closed when a stream must end because the member stops. Over HTTP, a stream
 // usually is one request, which a member that stops still answers. Its server ends the others.

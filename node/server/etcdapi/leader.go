@@ -197,11 +197,12 @@ func (l *leaderConn) connectToSuccessors() {
 	}
 }
 
-// pruneLocked closes the connections to peers that are unreachable or removed, except to the last known leader.
+// pruneLocked closes the connections to peers that are unreachable or removed, except to the last known leader. A
+// connection that still works stays: on a lossy link, Raft's connections break first, and a new one is hard to get.
 func (l *leaderConn) pruneLocked() {
 	connected := l.member.ConnectedPeers()
 	for id, conn := range l.conns {
-		if id != l.last.leader && !slices.Contains(connected, id) {
+		if id != l.last.leader && !slices.Contains(connected, id) && conn.GetState() != connectivity.Ready {
 			discard(conn)
 			delete(l.conns, id)
 		}

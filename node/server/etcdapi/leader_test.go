@@ -206,6 +206,29 @@ func TestLeaderConn(t *testing.T) {
 	}
 }
 
+// TestWorkingConnectionIsNotPruned: Raft has no connection to a member, but the connection for requests still works. It
+// is used when that member leads again.
+func TestWorkingConnectionIsNotPruned(t *testing.T) {
+	a, addressA := newFakeLeader(t, "a")
+	b, addressB := newFakeLeader(t, "b")
+	close(a.release)
+	close(b.release)
+
+	f := newFakeFollower("")
+	l := &leaderConn{member: f}
+	defer l.close()
+
+	for _, address := range []string{addressA, addressB, addressA} {
+		f.setLeader(address)
+		if _, err := promote(t.Context(), l); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := a.accepts.Load(); n != 1 {
+		t.Errorf("the first leader has accepted %d connections, want 1", n)
+	}
+}
+
 // A request is forwarded only once. A forwarded request ends when its client cancels it. After close nothing is
 // forwarded.
 func TestLeaderConnRejects(t *testing.T) {

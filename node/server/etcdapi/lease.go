@@ -28,6 +28,7 @@ type leaseServer struct {
 	leader   *leaderConn
 	// readAhead counts the keep-alives of all streams that wait for their next round.
 	readAhead atomic.Int64
+	failed    atomic.Pointer[failedRenewal]
 }
 
 // newLeaseID returns a positive ID for a lease whose client chooses none. It is random, so that a client cannot guess

@@ -49,7 +49,7 @@
 // applications would lose events and leases, or leave a key behind that blocks a lock. The gate ends them only if the
 // member was removed or its state has diverged. For the same reason, it does not refuse a new watch of such a client.
 //
-// A renewal needs only the leader, so even a resumable stream stays for as long as the leader answers, also at a member
-// whose disk is frozen. It ends at a leader that is Away. If the leader does not answer, a lease of 10 s can expire
-// before the member is Away: see LeaderLost.
+// A renewal needs only the leader, and often still works at a member with a frozen disk or a bad link. A client with a
+// single endpoint could not reopen its stream in Away. So even a resumable stream stays until one of its renewals is
+// late. Its handler then ends it: see LeaderLost and RejectsRenewals.
 package gate

@@ -142,9 +142,13 @@ func (g *Gate) AwaitStart(ctx context.Context) error {
 }
 
 // LeaderLost returns a context that ends once the leader has not answered this member for two election timeouts, while
-// other members may reach a leader. A resumable stream that renews a short lease ends then, so that a client with all
-// endpoints tries another member. That costs little, because a renewal can be repeated.
+// other members may reach a leader. A resumable stream whose renewal of a short lease is late ends then, so that a
+// client with all endpoints tries another member. That costs little, because a renewal can be repeated.
 func (g *Gate) LeaderLost() context.Context { return g.slowRenewals.context() }
+
+// RejectsRenewals returns a context that ends once this member has sent GOAWAY, and rejects new renewal streams. A
+// resumable stream whose renewal is late ends then, whatever the TTL of its leases.
+func (g *Gate) RejectsRenewals() context.Context { return g.leaderCalls.context() }
 
 // signal is a condition that comes and goes. Its context has ended while the condition holds.
 type signal struct {

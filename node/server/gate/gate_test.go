@@ -110,8 +110,8 @@ func TestWhichCallsEnd(t *testing.T) {
 		{pb.Watch_Watch_FullMethodName, goClient, slowDisk},
 		{pb.Watch_Watch_FullMethodName, requiresLeader, slowDisk},
 		{pb.Watch_Watch_FullMethodName, nil, diverged},
-		{pb.Lease_LeaseKeepAlive_FullMethodName, goClient, cutOff},
-		{pb.Lease_LeaseKeepAlive_FullMethodName, requiresLeader, cutOff},
+		{pb.Lease_LeaseTimeToLive_FullMethodName, nil, cutOff},
+		{pb.Lease_LeaseKeepAlive_FullMethodName, goClient, diverged}, // its handler can end it sooner
 		{pb.Lease_LeaseKeepAlive_FullMethodName, nil, diverged},
 		{v3lockpb.Lock_Lock_FullMethodName, goClient, diverged},
 		{v3electionpb.Election_Campaign_FullMethodName, requiresLeader, diverged},

@@ -88,9 +88,11 @@ func needsOf(ctx context.Context, method string, request any) needs {
 // mustStayOpen reports whether a call outlasts a fault on etcd, and its client may never repeat it.
 func mustStayOpen(ctx context.Context, method string) bool {
 	switch method {
-	case pb.Watch_Watch_FullMethodName,
-		pb.Lease_LeaseKeepAlive_FullMethodName:
+	case pb.Watch_Watch_FullMethodName:
 		return !intercept.ResumesStreams(ctx)
+
+	case pb.Lease_LeaseKeepAlive_FullMethodName:
+		return true // only the handler knows whether a renewal is late: see RejectsRenewals
 
 	case v3lockpb.Lock_Lock_FullMethodName,
 		v3electionpb.Election_Campaign_FullMethodName,
