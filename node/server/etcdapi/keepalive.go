@@ -218,6 +218,7 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 		late = after(lateRenewalTime)
 	}
 
+	elsewhere := fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
 	var leaderLost, rejected <-chan struct{}
 	for {
 		select {
@@ -232,9 +233,9 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 		case <-overdue:
 			leaderLost = s.services.LeaderLost().Done()
 		case <-leaderLost:
-			return errRenewElsewhere
+			return elsewhere
 		case <-rejected:
-			return errRenewElsewhere
+			return elsewhere
 		case <-s.stopping(ctx): // the answer may not arrive before the member exits
 			return outcome.ErrStopped
 		case <-ctx.Done():
@@ -242,8 +243,6 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 		}
 	}
 }
-
-var errRenewElsewhere = fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
 
 // stopping returns a channel that is closed when a stream must end because the member stops. Over HTTP, a stream
 // usually is one request, which a member that stops still answers. Its server ends the others.
