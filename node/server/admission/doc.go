@@ -25,6 +25,9 @@
 // writers down. A refused request gets "too many requests", has changed nothing, and is logged with its user and the
 // limit.
 //
+// A read that waits for the disk lends its slot to other work after 5 ms (loan.go). It then delays only reads of the
+// same user and a similar length.
+//
 // A small request for single keys takes no slot, and the memory for a small response comes with its request. So a get
 // of a small value and a lease renewal wait in no queue, and a small put only in the queue for writes.
 //

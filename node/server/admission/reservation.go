@@ -100,7 +100,7 @@ func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes i
 // A list thus begins again at most twice, and repeats a few milliseconds of work. If lists paused or took turns
 // instead, thousands could each keep an iterator open, and with it memtables for which no account is charged.
 func (r *Reservation) Scan(ctx context.Context, read func(reserve func(int) error, step func() error) error) error {
-	slot := r.Account.Slot(ctx)
+	slot := r.Account.controller.readSlot(ctx, r.Account.User(), fair.Short)
 	build := func(reserve func(bytes int) error) error {
 		attempt := scanAttempt{slot: slot, grow: reserve}
 		return slot.Run(func() error { return read(attempt.reserve, attempt.step) })

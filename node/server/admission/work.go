@@ -23,20 +23,30 @@ type Slot struct {
 	ticket     *fair.Ticket
 	since      time.Time // the beginning of the time slice
 	length     fair.Length
+	loan       loan
 }
 
 func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
 	return &Slot{ctx: ctx, controller: c, owner: owner, ticket: c.processors.Ticket(owner)}
 }
 
-// Slot returns a slot that has no processor until its first Step. The caller must call Release.
-func (a *Account) Slot(ctx context.Context) *Slot { return a.controller.slot(ctx, a.User()) }
+// readSlot returns a slot for work that reads the store, and so may wait for the disk.
+func (c *Controller) readSlot(ctx context.Context, owner fair.User, length fair.Length) *Slot {
+	s := c.slot(ctx, owner)
+	s.length = length
+	s.loan.allowed = true
+	return s
+}
+
+// Slot returns a slot for a read of unknown length. It has no processor until its first Step. The caller must call
+// Release.
+func (a *Account) Slot(ctx context.Context) *Slot {
+	return a.controller.readSlot(ctx, a.User(), fair.Unknown)
+}
 
 // LongSlot is Slot for work that is known to be long. The other work of its user does not wait behind it.
 func (a *Account) LongSlot(ctx context.Context) *Slot {
-	s := a.Slot(ctx)
-	s.length = fair.Long
-	return s
+	return a.controller.readSlot(ctx, a.User(), fair.Long)
 }
 
 // MessageSlot is Slot for decoding or encoding one message, which does not wait behind the scans of its user.
@@ -44,7 +54,12 @@ func (a *Account) MessageSlot(ctx context.Context) *Slot {
 	return a.controller.slot(ctx, a.user.Load().messages)
 }
 
-// BackgroundSlot is Slot for background work. All work with the same name has one share.
+// BackgroundReadSlot is Slot for a pass over the whole store. It has the share of the user's BackgroundSlot.
+func (a *Account) BackgroundReadSlot(ctx context.Context) *Slot {
+	return a.controller.readSlot(ctx, fair.User{Name: a.User().Name, Class: fair.Background}, fair.Long)
+}
+
+// BackgroundSlot is Slot for background computation. All work with the same name has one share.
 func (a *Account) BackgroundSlot(ctx context.Context, name string) *Slot {
 	return a.controller.slot(ctx, fair.User{Name: name, Class: fair.Background})
 }
@@ -78,13 +93,20 @@ func (c *Controller) SetApplying(working bool) {
 // Step precedes each part of the work. It waits for a processor if the slot has none, or if its time slice is over. The
 // error matches ErrFull, or is the context's.
 func (s *Slot) Step() (err error) {
+	if s.loan.started && time.Since(s.since) < timeSlice {
+		return nil // some reads take a step for every key, which is too often to reset a timer
+	}
+
+	s.stopLoanTimer()
+	defer s.startLoanTimer()
+
 	r := s.request()
 	switch {
+	case s.loan.active || s.isSliceOver():
+		s.endSlice()
+		err = s.ticket.Yield(s.ctx, r)
 	case s.ticket.Held() == 0:
 		err = s.ticket.Admit(s.ctx, r)
-	case time.Since(s.since) >= timeSlice:
-		s.bookOverrun()
-		err = s.ticket.Yield(s.ctx, r)
 	default:
 		return nil
 	}
@@ -96,8 +118,10 @@ func (s *Slot) Step() (err error) {
 	return s.ctx.Err()
 }
 
+func (s *Slot) isSliceOver() bool { return s.ticket.Held() > 0 && time.Since(s.since) >= timeSlice }
+
 func (s *Slot) request() fair.Request {
-	return fair.Request{Cost: 1, Timeout: ResponseTimeout, Length: s.length}
+	return fair.Request{Cost: 1, Timeout: ResponseTimeout, MaxLoans: s.maxLoans(), Length: s.length}
 }
 
 // errLongRead stops an attempt of Reservation.Scan.
@@ -105,9 +129,13 @@ var errLongRead = errors.New("the read must wait behind other long work")
 
 // stepOfScan is Step within a read. The read has turned out to have at least the given length.
 func (s *Slot) stepOfScan(length fair.Length) error {
-	hasGrown := length > s.length
-	s.length = max(s.length, length)
-	if hasGrown && s.controller.processors.HasLine(s.owner, s.request()) {
+	if length <= s.length {
+		return s.Step()
+	}
+
+	s.stopLoanTimer()
+	s.length = length
+	if s.controller.processors.HasBacklog(s.owner, s.request()) {
 		return errLongRead
 	}
 	return s.Step()
@@ -116,10 +144,21 @@ func (s *Slot) stepOfScan(length fair.Length) error {
 // Release returns the processor, if the slot has one. It must precede every wait for a client, for memory or for
 // another member. It does nothing for a nil slot.
 func (s *Slot) Release() {
-	if s != nil && s.ticket.Held() > 0 {
-		s.bookOverrun()
-		s.ticket.Add(-1)
+	if s == nil {
+		return
 	}
+
+	s.stopLoanTimer()
+	if s.loan.active || s.ticket.Held() > 0 {
+		s.endSlice()
+		s.ticket.Release()
+	}
+}
+
+// EndChunk is Release after a chunk of a stream. Streams of a single chunk do not wait behind its further chunks.
+func (s *Slot) EndChunk() {
+	s.Release()
+	s.length = fair.Continued
 }
 
 // Run runs work between Step and Release. The error comes from Step or work.
@@ -131,10 +170,17 @@ func (s *Slot) Run(work func() error) error {
 	return work()
 }
 
-// bookOverrun counts the time slices beyond the admitted one. A password hash takes about thirty.
-func (s *Slot) bookOverrun() {
-	if slices := int64(time.Since(s.since) / timeSlice); slices > 1 {
-		s.ticket.Book(slices - 1)
+// endSlice counts the time slices for which the slot has held its processor beyond the admitted one. A password hash
+// takes about thirty. The caller yields or releases the ticket next, which also ends a loan.
+func (s *Slot) endSlice() {
+	held := time.Since(s.since)
+	if s.loan.active {
+		held = s.loan.since.Sub(s.since)
+		s.loan.active = false
+	}
+
+	if slices := int64(held / timeSlice); slices > 1 {
+		s.ticket.Book(s.request(), slices-1)
 	}
 }
 

@@ -47,7 +47,7 @@ func streamWithinBudget(
 	}
 
 	return v.Stream(ctx, r, bytes, kv.Budget{Reserve: reserve, Step: slot.Step}, func(c kv.Chunk) error {
-		slot.Release()
+		slot.EndChunk()
 		if err := f(c); err != nil || c.Last {
 			return err
 		}

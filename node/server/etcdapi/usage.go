@@ -76,7 +76,7 @@ func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usa
 	view := s.services.View()
 	defer view.Close()
 
-	slot := backgroundSlotOf(ctx)
+	slot := grpclimit.Account(ctx).BackgroundReadSlot(ctx)
 	defer slot.Release()
 
 	step := scanStep(slot, func(steps int64) error { return sendUsage(stream, usage.Message{Scanned: steps}) })

@@ -15,6 +15,10 @@
 // A user has a line for each kind of request, so that its short work does not wait behind its long work. These lines
 // divide the user's share: with two lines, each request counts twice.
 //
+// A holder that cannot use its part for a while, such as a read that waits for the disk, may lend it to other requests.
+// Each line has a limit for its loans. Otherwise the next requests of the same line would take the part, stall for the
+// same reason, and lend it again, until all of them had begun.
+//
 // Invariants: the tickets of a user add up to what it holds, and all users to Used. Between calls, the first request of
 // no line fits.
 package fair
@@ -66,6 +70,9 @@ type Request struct {
 	Timeout time.Duration
 	// Length is the size of the whole work, if the request is one of its parts, so that the cost does not show it.
 	Length Length
+	// MaxLoans makes the request wait while that many requests of its user and kind have lent their parts; see
+	// Ticket.Lend. 0 is no limit.
+	MaxLoans int64
 }
 
 // Length classifies work by the number of its parts. Work does not wait behind work of another length.
@@ -76,6 +83,8 @@ const (
 	Short Length = iota
 	Medium
 	Long
+	Unknown   // work that cannot move to another line when it turns out to be long
+	Continued // the chunks of a stream after its first chunk
 )
 
 // Queue is a resource with the requests that wait for it. Queues and tickets are safe for concurrent use.
@@ -95,6 +104,9 @@ type Queue struct {
 		kinds map[User]int64 // the number of its lines
 		lines []*line        // none is empty
 		clock int64          // it may overflow, so times are compared by their difference
+
+		loans    map[lineKey]int64 // the number of tickets that have lent their parts
+		allLoans int64
 	}
 }
 
@@ -105,6 +117,12 @@ type line struct {
 	moved   time.Time // when it began, or last had a request admitted
 	waiters list.List // of *waiter
 	clock   int64     // when the predecessor of the first request was due
+}
+
+// lineKey identifies a line, even while no request waits in it.
+type lineKey struct {
+	user User
+	kind kind
 }
 
 // kind separates requests that must not wait behind each other. One with another Headroom, or a much smaller one, may
@@ -156,6 +174,7 @@ func New(name string, capacity int64, unit string) *Queue {
 	}
 	q.mu.held = map[User]int64{}
 	q.mu.kinds = map[User]int64{}
+	q.mu.loans = map[lineKey]int64{}
 	return q
 }
 
@@ -212,13 +231,21 @@ func (q *Queue) missingLocked(user User, r Request) int64 {
 	return q.Used() + needed - q.capacity
 }
 
+func (q *Queue) fitsLocked(user User, r Request) bool {
+	return q.missingLocked(user, r) <= 0 && !q.atLoanLimitLocked(user, r)
+}
+
+func (q *Queue) atLoanLimitLocked(user User, r Request) bool {
+	return r.MaxLoans > 0 && q.mu.loans[lineKey{user, q.kindOf(r)}] >= r.MaxLoans
+}
+
 // dispatchLocked admits waiting requests while any of them fits.
 func (q *Queue) dispatchLocked() {
 	for q.Used() < q.capacity {
 		var next *line
 		for _, l := range q.mu.lines {
 			earlier := next == nil || q.dueLocked(l)-q.dueLocked(next) < 0
-			if earlier && q.missingLocked(l.user, l.first().Request) <= 0 {
+			if earlier && q.fitsLocked(l.user, l.first().Request) {
 				next = l
 			}
 		}
@@ -237,11 +264,11 @@ func (q *Queue) dispatchLocked() {
 	}
 }
 
-// HasLine reports whether requests of the same user and kind wait.
-func (q *Queue) HasLine(user User, r Request) bool {
+// HasBacklog reports whether a request would wait behind other requests of the same user and kind.
+func (q *Queue) HasBacklog(user User, r Request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.findLineLocked(user, q.kindOf(r)) != nil
+	return q.findLineLocked(user, q.kindOf(r)) != nil || q.atLoanLimitLocked(user, r)
 }
 
 func (q *Queue) findLineLocked(user User, k kind) *line {

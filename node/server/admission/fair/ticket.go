@@ -14,6 +14,7 @@ type Ticket struct {
 	// Under the queue's lock:
 	user   User
 	closed bool
+	loan   *lineKey // nil unless the ticket has lent its part
 }
 
 // Ticket returns a ticket that holds nothing yet.
@@ -30,7 +31,7 @@ func (t *Ticket) TryGrow(r Request) bool {
 }
 
 func (t *Ticket) tryGrowLocked(r Request) bool {
-	fits := !t.closed && t.queue.missingLocked(t.user, r) <= 0
+	fits := !t.closed && t.queue.fitsLocked(t.user, r)
 	if fits {
 		t.addLocked(r.Cost)
 	}
@@ -48,28 +49,80 @@ func (t *Ticket) Admit(ctx context.Context, r Request) error {
 	return t.queue.waitLocked(ctx, t, r, (*list.List).PushBack)
 }
 
-// Yield releases the cost of an admitted request, and queues it again before the other requests of its line. Work that
-// has begun thus ends before more begins. It fails like Admit.
+// Yield releases the cost of an admitted request or ends its loan, and queues it again before the other requests of its
+// line. Work that has begun thus ends before more begins. It fails like Admit.
 func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
 
-	if len(t.queue.mu.lines) == 0 {
+	switch {
+	case t.loan != nil:
+		t.endLoanLocked()
+		if len(t.queue.mu.lines) == 0 && t.tryGrowLocked(r) {
+			return nil
+		}
+	case len(t.queue.mu.lines) == 0:
 		return nil
+	default:
+		t.addLocked(-r.Cost)
 	}
-	t.addLocked(-r.Cost)
 	return t.queue.waitLocked(ctx, t, r, (*list.List).PushFront)
 }
 
-// Book counts use beyond the cost that was admitted. It delays the waiting requests of the user.
-func (t *Ticket) Book(cost int64) {
+// Lend releases the cost of an admitted request whose work continues without the resource. The loan counts towards
+// Request.MaxLoans until Yield, Release or Done. If the whole queue already has limit loans, Lend does nothing and
+// returns false.
+func (t *Ticket) Lend(r Request, limit int64) bool {
+	q := t.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if q.mu.allLoans >= limit {
+		return false
+	}
+
+	t.loan = &lineKey{t.user, q.kindOf(r)}
+	q.mu.loans[*t.loan]++
+	q.mu.allLoans++
+
+	t.addLocked(-r.Cost)
+	q.dispatchLocked()
+	return true
+}
+
+func (t *Ticket) endLoanLocked() {
+	if t.loan == nil {
+		return
+	}
+
+	q := t.queue
+	q.mu.allLoans--
+	q.mu.loans[*t.loan]--
+	if q.mu.loans[*t.loan] == 0 {
+		delete(q.mu.loans, *t.loan)
+	}
+	t.loan = nil
+}
+
+// Release releases everything that the ticket holds or has lent. The ticket can be used again.
+func (t *Ticket) Release() {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
 
-	for _, l := range t.queue.mu.lines {
-		if l.user == t.user {
-			l.clock += l.user.Class.Weigh(cost)
-		}
+	t.addLocked(-t.Held())
+	t.endLoanLocked()
+	t.queue.dispatchLocked()
+}
+
+// Book counts what a request has used beyond its admitted cost. It delays only the requests in the same line. If it
+// delayed the user's other lines, long work that overruns every turn would keep short work waiting until its end.
+func (t *Ticket) Book(r Request, cost int64) {
+	q := t.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if l := q.findLineLocked(t.user, q.kindOf(r)); l != nil {
+		l.clock += l.user.Class.Weigh(cost) * q.mu.kinds[l.user]
 	}
 }
 
@@ -104,6 +157,7 @@ func (t *Ticket) Done() {
 	defer t.queue.mu.Unlock()
 
 	t.addLocked(-t.Held())
+	t.endLoanLocked()
 	t.closed = true
 	t.queue.dispatchLocked()
 }

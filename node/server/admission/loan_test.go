@@ -1,0 +1,166 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/server/admission/fair"
+)
+
+// coldStep is the duration of a step that waits for the disk.
+const coldStep = 300 * time.Millisecond
+
+// slowReads runs reads with slow steps on two processors.
+type slowReads struct {
+	*Controller
+	ctx      context.Context
+	stepTime time.Duration
+	all      sync.WaitGroup
+	begun    atomic.Int64 // reads that have begun and not ended
+}
+
+// withSlowReads runs a test on a fake clock. Afterwards it cancels the reads, and checks that they leave nothing held.
+func withSlowReads(t *testing.T, stepTime time.Duration, test func(*testing.T, *slowReads)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		r := &slowReads{Controller: newController(limit, 1000), ctx: ctx, stepTime: stepTime}
+		r.processors = fair.New("processors", 2, "slots")
+		test(t, r)
+
+		cancel()
+		r.all.Wait()
+		hasLoans := !r.processors.Ticket(root).Lend(fair.Request{}, 1)
+		if used := r.processors.Used(); used != 0 || hasLoans {
+			t.Errorf("%d processors stay in use; loans remain: %v", used, hasLoans)
+		}
+	})
+}
+
+func (r *slowReads) read(steps int, step func() error) (err error) {
+	r.begun.Add(1)
+	defer r.begun.Add(-1)
+
+	for i := 0; i < steps && err == nil; i++ {
+		<-time.After(r.stepTime)
+		err = step()
+	}
+	return err
+}
+
+func (r *slowReads) list(a *Account, steps int) error {
+	reservation := Reservation{Account: a, Copies: 1}
+	return reservation.Scan(r.ctx, func(_ func(int) error, step func() error) error { return r.read(steps, step) })
+}
+
+func (r *slowReads) stream(a *Account, chunks int) (err error) {
+	slot := a.Slot(r.ctx)
+	for i := 0; i < chunks && err == nil; i++ {
+		err = slot.Run(func() error { return r.read(2, slot.Step) })
+		slot.EndChunk()
+	}
+	return err
+}
+
+// checkShortWork checks that short work of every kind waits for one turn of the slow reads at most.
+func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
+	t.Helper()
+	nothing := func() error { return nil }
+
+	for name, work := range map[string]func() error{
+		"list":    func() error { return r.list(a, 0) },
+		"stream":  func() error { return a.Slot(r.ctx).Run(nothing) },
+		"message": func() error { return a.MessageSlot(r.ctx).Run(nothing) },
+	} {
+		<-time.After(r.stepTime / 3)
+		began := time.Now()
+		if err := work(); err != nil || time.Since(began) > 2*lendAfter {
+			t.Errorf("a short %s of %s took %v: %v", name, a.User().Name, time.Since(began), err)
+		}
+	}
+}
+
+// TestShortWorkPassesSlowReads: however many long reads wait for the disk, they delay the short work of no user, and
+// only a few of them are open.
+func TestShortWorkPassesSlowReads(t *testing.T) {
+	for name, read := range map[string]func(*slowReads, *Account, int) error{
+		"lists":   (*slowReads).list,
+		"streams": (*slowReads).stream,
+	} {
+		for _, stepTime := range []time.Duration{2 * timeSlice, 10 * time.Millisecond, coldStep} {
+			for _, reads := range []int{2, 20} {
+				test := func(t *testing.T, r *slowReads) {
+					a := open(t, r.Controller, alice)
+					for range reads {
+						r.all.Go(func() { _ = read(r, a, 1000) })
+						<-time.After(stepTime * 33 / 10)
+					}
+					<-time.After(time.Second) // all have turned out to be long
+
+					r.checkShortWork(t, a)
+					r.checkShortWork(t, open(t, r.Controller, bob))
+					if n := r.begun.Load(); n < 2 || n > 4 {
+						t.Errorf("%d long reads are open, want one or two for each processor", n)
+					}
+				}
+				t.Run(fmt.Sprint(reads, " ", name, " ", stepTime), func(t *testing.T) {
+					withSlowReads(t, stepTime, test)
+				})
+			}
+		}
+	}
+}
+
+// TestShortWorkPassesColdShortReads: a count or a small transaction may wait for the disk in its only step. Several of
+// them do not delay their own user, and a flood of reads of all kinds does not delay another user.
+func TestShortWorkPassesColdShortReads(t *testing.T) {
+	withSlowReads(t, coldStep, func(t *testing.T, r *slowReads) {
+		a := open(t, r.Controller, alice)
+		for range 6 {
+			r.all.Go(func() { _ = r.list(a, 1) })
+		}
+		r.checkShortWork(t, a)
+
+		for i := range 1000 {
+			r.all.Go(func() { _ = r.list(a, 1+i%10) })
+			r.all.Go(func() { _ = r.stream(a, 10) })
+		}
+		for range 20 {
+			r.checkShortWork(t, open(t, r.Controller, bob))
+		}
+	})
+}
+
+// TestLoansAreBounded: the reads of many users on a stalled disk do not all begin.
+func TestLoansAreBounded(t *testing.T) {
+	withSlowReads(t, time.Minute, func(t *testing.T, r *slowReads) {
+		for i := range 200 {
+			a := open(t, r.Controller, fair.User{Name: fmt.Sprint(i), Class: fair.Normal})
+			r.all.Go(func() { _ = r.list(a, 1) })
+		}
+
+		<-time.After(time.Second)
+		if got, want := r.begun.Load(), (loansPerMember+1)*r.processors.Capacity(); got != want {
+			t.Errorf("%d reads have begun, want %d", got, want)
+		}
+	})
+}
+
+// TestComputationKeepsItsProcessor: a password check is slow because it uses its processor, so it does not lend it.
+func TestComputationKeepsItsProcessor(t *testing.T) {
+	withSlowReads(t, time.Second, func(t *testing.T, r *slowReads) {
+		for i := range 10 {
+			a := open(t, r.Controller, anonymous)
+			r.all.Go(func() { _ = a.RunLogin(r.ctx, fmt.Sprint(i), func() error { return r.read(1, r.ctx.Err) }) })
+		}
+
+		<-time.After(time.Second / 2)
+		if got := r.begun.Load(); got != r.processors.Capacity() {
+			t.Errorf("%d checks run on %d processors", got, r.processors.Capacity())
+		}
+	})
+}
