@@ -87,7 +87,7 @@ func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
 
 	if s.Scratch != nil && !s.warned {
 		s.warned = true
-		logging.Warn(s.Scratch.Logger, "cannot sort all keys of a snapshot on disk: it continues more slowly",
+		logging.Warn(s.Scratch.Logger, "cannot sort all keys of a snapshot or hash on disk: it continues more slowly",
 			"error", err.Error())
 	}
 

@@ -6,7 +6,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -90,9 +93,18 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 }
 
 func (s *maintenanceServer) hashKeys(ctx context.Context, at kv.Revision) (h kv.KeysHash, err error) {
-	slot := backgroundSlotOf(ctx)
+	// A hash sorts the references to large values as a snapshot does, and needs the same memory.
+	account := grpclimit.Account(ctx)
+	reserved, sortBytes := SnapshotMemory(account.Controller())
+	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
+		return h, err
+	}
+	defer account.Release(reserved)
+
+	sorting := extsort.Resources{MemoryBytes: sortBytes, Scratch: s.services.Scratch}
+	slot := account.BackgroundReadSlot(ctx)
 	err = slot.Run(func() (err error) {
-		h, err = s.services.HashKeys(ctx, at, kv.Budget{Step: slot.Step})
+		h, err = s.services.HashKeys(ctx, at, sorting, kv.Budget{Step: slot.Step})
 		return err
 	})
 	return h, err

@@ -1,16 +1,21 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
-	"hash"
 	"hash/crc64"
 	"io"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/mvcc"
 )
+
+// hashSortBytes is the memory in which Hash sorts the references to separated values. Hash writes no scratch file, so
+// it scans the keys again for about every 50,000 such values.
+const hashSortBytes = 16 << 20
 
 // Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
 // does not depend on the batches in which entries were applied, on purged history, or on separated values. It reads
@@ -25,7 +30,7 @@ func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
 	_, _ = h.Write(m.append(nil))
 
 	err = v.AllAt(mvcc.Latest, func(kv KeyValue) error {
-		writeRow(h, kv.Key, mvcc.AppendVersion(nil, &kv))
+		writeVersion(h, &kv)
 		return nil
 	})
 	if err == nil {
@@ -41,9 +46,12 @@ func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
 
-	if err := v.hashVersions(h, m.Revision); err != nil {
+	versions, err := v.hashVersions(m.Revision, extsort.Resources{MemoryBytes: hashSortBytes})
+	if err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
+
+	_, _ = h.Write(binary.LittleEndian.AppendUint64(nil, versions))
 	return h.Sum64(), v.meta.Index, nil
 }
 
@@ -56,8 +64,8 @@ type KeysHash struct {
 
 // HashKeys is etcd's HashKV. It returns the same sum on members with the same compacted revision and the same data up
 // to revision at; 0 is the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be read, and the
-// errors of ctx and b.
-func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, error) {
+// errors of ctx and b. It needs about sorting.MemoryBytes of memory.
+func (s *Store) HashKeys(ctx context.Context, at Revision, sorting extsort.Resources, b Budget) (KeysHash, error) {
 	v := s.View().Within(ctx, b)
 	defer v.Close()
 
@@ -68,12 +76,11 @@ func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, 
 		return KeysHash{}, err
 	}
 
-	h := crc64.New(crc64.MakeTable(crc64.ECMA))
-	if err := v.hashVersions(h, at); err != nil {
+	sum, err := v.hashVersions(at, sorting)
+	if err != nil {
 		return KeysHash{}, fmt.Errorf("hash the store: %w", err)
 	}
 
-	sum := h.Sum64()
 	return KeysHash{
 		Sum:       uint32(sum) ^ uint32(sum>>32),
 		At:        at,
@@ -82,28 +89,49 @@ func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, 
 	}, nil
 }
 
-// hashVersions adds the state at the compacted revision, and all later events up to revision at.
-func (v *View) hashVersions(h hash.Hash, at Revision) error {
+// hashVersions returns a checksum of readableVersions.
+//
+// Separated values are stored in another order than these versions, so hashing their bytes would take one random disk
+// read for each. The checksum covers the XXH64 of each value instead, which is stored with the version. One sequential
+// pass then verifies the values against it, so a member with a missing or damaged value still returns an error.
+func (v *View) hashVersions(at Revision, sorting extsort.Resources) (uint64, error) {
+	h := crc64.New(crc64.MakeTable(crc64.ECMA))
+	scan := func(check func(KeyValue) error) error {
+		h.Reset() // a sort without disk space repeats the scan
+		return v.readableVersions(at, func(kv KeyValue) error {
+			writeVersion(h, &kv)
+			return check(kv)
+		})
+	}
+
+	err := v.CheckValues(scan, sorting)
+	return h.Sum64(), err
+}
+
+// readableVersions calls f for the keys at the compacted revision, and then for all later events up to revision at.
+// Separated values are left out.
+func (v *View) readableVersions(at Revision, f func(KeyValue) error) error {
 	base := v.State.Compacted
 	if base > 0 {
-		err := v.AllAt(base, func(kv KeyValue) error {
-			writeRow(h, kv.Key, mvcc.AppendVersion(nil, &kv))
-			return nil
-		})
-		if err != nil {
+		if err := v.AllAt(base, f); err != nil {
 			return err
 		}
 	}
-	return v.Events(base, func(e Event) bool {
+
+	var stopped error
+	err := v.BareEvents(base+1, func(e Event) bool {
 		if e.KV.ModRevision > at {
 			return false
 		}
-		if e.KV.ModRevision > base {
-			writeRow(h, binary.BigEndian.AppendUint64(nil, uint64(e.KV.ModRevision)), nil)
-			writeRow(h, e.KV.Key, mvcc.AppendVersion(nil, &e.KV))
-		}
-		return true
+		stopped = f(e.KV)
+		return stopped == nil
 	})
+	return cmp.Or(err, stopped)
+}
+
+// writeVersion adds a version to a hash. The result does not depend on whether its value is separated.
+func writeVersion(h io.Writer, kv *KeyValue) {
+	writeRow(h, kv.Key, binary.LittleEndian.AppendUint64(mvcc.AppendMetadata(nil, kv), kv.ValueSum()))
 }
 
 // writeRow adds a row to a hash, which never fails.

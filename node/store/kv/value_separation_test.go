@@ -107,11 +107,13 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		_, one := s.Read(t.Context(), get("a"))
 		_, all := s.Read(t.Context(), everything())
 		_, _, hash := s.Hash(t.Context())
+		_, hashKV := s.HashKeys(t.Context(), 0, ampleSorting, Budget{})
 		for how, err := range map[string]error{
 			"a key":   one,
 			"a range": all,
 			"events":  v.Events(0, func(Event) bool { return true }),
 			"hash":    hash,
+			"HashKV":  hashKV,
 			"backup":  v.CurrentByRevision(extsort.Resources{}, t.Context().Err, func(KeyValue) error { return nil }),
 		} {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"a" of revision 2`) {

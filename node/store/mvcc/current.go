@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -43,13 +44,43 @@ func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
 //
 // The memory is about sorting.MemoryBytes, besides the version that f receives.
 func (v *View) CurrentByRevision(sorting extsort.Resources, pace func() error, f func(KeyValue) error) error {
+	return v.byRevision(v.Current, sorting, pace, f)
+}
+
+// VersionScan calls f once for each of some versions of a view, without their separated values. It stops at the first
+// error of f, and returns it.
+type VersionScan func(f func(KeyValue) error) error
+
+// CheckValues verifies that the separated values of some versions exist and match their KeyValue.ValueSum. Like
+// CurrentByRevision, it reads the values in their stored order, and may run the whole scan more than once.
+func (v *View) CheckValues(versions VersionScan, sorting extsort.Resources) error {
+	separated := func(f func(KeyValue) error) error {
+		return versions(func(kv KeyValue) error {
+			if !kv.separated() {
+				return v.meter.add(kv.fetchWork())
+			}
+			return f(kv)
+		})
+	}
+
+	pace := func() error { return v.meter.add(command.LookupWork) }
+	return v.byRevision(separated, sorting, pace, func(kv KeyValue) error { return v.meter.add(kv.fetchWork()) })
+}
+
+// byRevision is CurrentByRevision for any versions.
+func (v *View) byRevision(
+	versions VersionScan,
+	sorting extsort.Resources,
+	pace func() error,
+	f func(KeyValue) error,
+) error {
 	pass := valuePass{r: v.snap, visit: f, maxBytes: min(sorting.MemoryBytes/4, maxPassBytes)}
 	sorting.MemoryBytes -= pass.maxBytes
 
 	// The sort key is the revision in 8 bytes, followed by the key.
 	scan := func(add func(sortKey, row []byte)) error {
 		var sortKey, row []byte
-		return v.Current(func(kv KeyValue) error {
+		return versions(func(kv KeyValue) error {
 			sortKey = binary.BigEndian.AppendUint64(sortKey[:0], uint64(kv.ModRevision))
 			sortKey = append(sortKey, kv.Key...)
 			row = AppendStored(row[:0], &kv)

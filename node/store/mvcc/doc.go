@@ -16,7 +16,7 @@
 //	range_cache.go            the live keys of segments that are scanned often
 //	count.go, count_past.go   the number of keys in a range, now and at an earlier revision
 //	gc.go                     removal of compacted history
-//	current.go, versions.go   passes over the whole store, for backups and for the report of usage
+//	current.go, versions.go   passes over the whole store, for backups, hashes and the report of usage
 //	invariants.go             checks of what gc.go, partial.go, segment.go and range_cache.go promise
 //
 // # Versions and GC

@@ -70,9 +70,10 @@ func (v *View) scan(lo, hi []byte, f func(KeyValue) error) error {
 	return Reader{r: v.snap, at: Latest, meter: v.meter}.Scan(lo, hi, f)
 }
 
-// AllAt calls f for all keys at a revision in order, with their values as they are on disk. f must not keep them.
+// AllAt calls f for all keys at a revision in order, as they are on disk, without separated values. f must not
+// keep them.
 func (v *View) AllAt(revision Revision, f func(KeyValue) error) error {
-	return Reader{r: v.snap, at: revision, meter: v.meter}.Scan(nil, nil, v.withValues(f))
+	return Reader{r: v.snap, at: revision, meter: v.meter}.Scan(nil, nil, f)
 }
 
 // Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not

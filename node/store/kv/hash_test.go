@@ -1,0 +1,139 @@
+package kv
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/disk/extsort"
+)
+
+// ampleSorting sorts the versions of any test in memory.
+var ampleSorting = extsort.Resources{MemoryBytes: 16 << 20}
+
+// seekCountingFS counts the reads of tables that do not begin where the previous read has ended.
+type seekCountingFS struct {
+	vfs.FS
+
+	mu    sync.Mutex
+	end   int64
+	seeks int
+}
+
+func (fs *seekCountingFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, options...)
+	if err != nil || !strings.HasSuffix(name, ".sst") {
+		return f, err
+	}
+	return seekCountingFile{f, fs}, nil
+}
+
+// takeSeeks returns the number of seeks since its last call.
+func (fs *seekCountingFS) takeSeeks() int {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+
+	seeks := fs.seeks
+	fs.seeks = 0
+	return seeks
+}
+
+type seekCountingFile struct {
+	vfs.File
+	fs *seekCountingFS
+}
+
+func (f seekCountingFile) ReadAt(b []byte, offset int64) (int, error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+
+	if offset != f.fs.end {
+		f.fs.seeks++
+	}
+	f.fs.end = offset + int64(len(b))
+	return f.File.ReadAt(b, offset)
+}
+
+// TestHashesReadSequentially: the hashes need no random read for each large value, although neither the order of the
+// keys nor the order of the events is the order of the values on disk.
+func TestHashesReadSequentially(t *testing.T) {
+	const transactions, putsEach = 30, 50
+	const keys = transactions * putsEach
+
+	fs := &seekCountingFS{FS: vfs.NewMem()}
+	options := small(fs)
+	options.MemTableBytes = 64 << 20 // one flush, and so no compaction that reads meanwhile
+	w, s := &entryBuilder{}, mustOpen(t, "s", options)
+
+	large := noise(10_000)
+	for i := range transactions {
+		var ops []Op
+		for j := range putsEach {
+			ops = append(ops, numberedPuts(fmt.Sprint((i*putsEach+j)*637%keys, "/"), 1, large)...)
+		}
+		mustApply(t, s, []Entry{w.entry(ops...)})
+	}
+	mustApply(t, s, []Entry{w.compact(transactions / 2)})
+	must(t, s.Flush())
+	mustClose(t, s)
+
+	s = mustOpen(t, "s", small(fs)) // with a cache that is much smaller than the values
+	defer mustClose(t, s)
+	fs.takeSeeks()
+
+	_, err := s.HashKeys(t.Context(), 0, ampleSorting, Budget{})
+	if seeks := fs.takeSeeks(); err != nil || seeks > keys/5 {
+		t.Errorf("HashKeys took %d seeks for %d values: %v", seeks, keys, err)
+	}
+
+	_, _, err = s.Hash(t.Context())
+	if seeks := fs.takeSeeks(); err != nil || seeks > keys/5 {
+		t.Errorf("Hash took %d seeks for %d values: %v", seeks, keys, err)
+	}
+}
+
+// TestHashKeysDependsOnlyOnData: members agree whichever values they separate, and however often their sort repeats its
+// scan. The sum is fixed, because users also compare members of different releases during an upgrade.
+func TestHashKeysDependsOnlyOnData(t *testing.T) {
+	const (
+		want  = 0x9157d1bb
+		keys  = 200
+		noKey = -1
+	)
+
+	hash := func(threshold, sortBytes, changedKey int) uint32 {
+		options := small(vfs.NewMem())
+		options.ValueSeparationThreshold = threshold
+		w, s := &entryBuilder{}, mustOpen(t, "s", options)
+		defer mustClose(t, s)
+
+		for i := range keys {
+			text := "original"
+			if i == changedKey {
+				text = "modified"
+			}
+			mustApply(t, s, []Entry{w.put(fmt.Sprint(i), text)})
+		}
+		mustApply(t, s, []Entry{w.entry(deleteOn("7")), w.compact(keys / 2)})
+
+		h, err := s.HashKeys(t.Context(), 0, extsort.Resources{MemoryBytes: sortBytes}, Budget{})
+		must(t, err)
+		return h.Sum
+	}
+
+	for _, threshold := range []int{6, 100} {
+		for _, sortBytes := range []int{4 << 10, 1 << 20} {
+			if got := hash(threshold, sortBytes, noKey); got != want {
+				t.Errorf("threshold %d, %d bytes for sorting: got %#x, want %#x", threshold, sortBytes, got, want)
+			}
+		}
+		for _, key := range []int{0, keys - 1} { // before and after the compacted revision
+			if hash(threshold, 1<<20, key) == want {
+				t.Errorf("threshold %d: the sum ignores the value of key %d", threshold, key)
+			}
+		}
+	}
+}
