@@ -120,6 +120,10 @@
 //	watch     standard: 256 MiB, 60,000 keys of 10 KB and a watch with prev_kv; 15 s with 1,000 updates a second, and
 //	          15 s at the highest rate. Another client of the same follower puts and watches one small key
 //	cold      both: a follower starts with an empty page cache and is listed in pages; 150 MB or 400 MB
+//	lists     standard: one member with 512 MiB and an empty page cache. A client lists one key every 5 ms, while 2 or
+//	          8 lists of the same user read 15 MB each. The figures are the medians of five rounds
+//	hash      standard: one member with 512 MiB and 150,000 keys of 10 KB. A snapshot, and HashKV before and after a
+//	          compaction, each with an empty page cache. It needs 8 GiB in TMPDIR
 //	exampleN  the data, connections, memory and disk of an example, with watched updates for 20 s: alone, with a list,
 //	          and with a compaction. The third has one member, and needs 16 GiB in TMPDIR
 //

@@ -37,6 +37,8 @@ func volumeParts(v volumeOptions) []part {
 			resources: resources{members: v.members, memory: 256 << 20},
 		},
 		{name: "cold", rows: []workload{coldRow(keys(scaled(volumeClasses[v.class].coldKeys, v.scale)))}},
+		coldListsPart(v.scale),
+		hashPart(v.scale),
 	}, exampleParts(v.scale)...)
 }
 
