@@ -16,7 +16,7 @@ const (
 	minMovedBytes = 512 << 10
 	// maxMergedPerFreedByte is how many bytes a merge may read for each byte that its deletions free.
 	maxMergedPerFreedByte = 4
-	// moveTimeout is how long the closing of a database waits for a move.
+	// moveTimeout is how long the closing of a database waits for the compaction of a move.
 	moveTimeout = time.Second
 )
 
@@ -31,13 +31,17 @@ type mover struct {
 	stopping chan struct{}
 	done     chan struct{}
 	cancel   context.CancelFunc // ends a move that has not begun
+	// inspecting is a lock that a move holds while it inspects tables. It is a channel because its holder waits for the
+	// disk, and the virtual time of a test stands still while a goroutine waits for a mutex.
+	inspecting chan struct{}
 }
 
 func newMover() *mover {
 	return &mover{
-		tables:   make(chan pebble.TableInfo, level0Tables),
-		stopping: make(chan struct{}),
-		done:     make(chan struct{}),
+		tables:     make(chan pebble.TableInfo, level0Tables),
+		stopping:   make(chan struct{}),
+		done:       make(chan struct{}),
+		inspecting: make(chan struct{}, 1),
 	}
 }
 
@@ -80,7 +84,7 @@ func (m *mover) start(db *pebble.DB) {
 		for !m.isStopping() {
 			select {
 			case table := <-m.tables:
-				move(ctx, db, table)
+				m.move(ctx, db, table)
 			case <-m.stopping:
 			}
 		}
@@ -96,28 +100,37 @@ func (m *mover) isStopping() bool {
 	}
 }
 
-// move compacts a table into the next level, if it is still in level 0.
-//
-// A table with deletions by GC overlaps older values, so it is merged with them instead. That must be worth it: after
-// a compaction of each megabyte, each flush would rewrite the whole level. Deletions that free much must not wait,
-// because only below level 0 does Pebble count the space that they will free.
-func move(ctx context.Context, db *pebble.DB, table pebble.TableInfo) {
+// move compacts a table into the next level, if that is worth it.
+func (m *mover) move(ctx context.Context, db *pebble.DB, table pebble.TableInfo) {
 	// The range is the table's newest row, because Compact continues through all levels that overlap its range.
 	start := table.Largest.UserKey
 	end := append(slices.Clip(start), 0)
 
+	m.inspecting <- struct{}{}
+	worthIt := !m.isStopping() && isWorthMoving(db, table, start, end)
+	<-m.inspecting
+
+	if worthIt && !m.isStopping() {
+		_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
+	}
+}
+
+// isWorthMoving reports whether a table is still in level 0, and should leave it.
+//
+// A table with deletions by GC overlaps older values, so it is merged with them instead. That must be worth it: after
+// a compaction of each megabyte, each flush would rewrite the whole level. Deletions that free much must not wait,
+// because only below level 0 does Pebble count the space that they will free.
+func isWorthMoving(db *pebble.DB, table pebble.TableInfo, start, end []byte) bool {
 	levels, err := db.SSTables(pebble.WithKeyRangeFilter(start, end), pebble.WithProperties())
 	if err != nil || len(levels[0]) == 0 {
-		return
+		return false
 	}
 
 	var freed uint64
 	for _, t := range levels[0] {
 		freed += t.Properties.RawPointTombstoneValueSize
 	}
-	if bytesBelow(db, table.Smallest.UserKey, end) <= freed*maxMergedPerFreedByte {
-		_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
-	}
+	return bytesBelow(db, table.Smallest.UserKey, end) <= freed*maxMergedPerFreedByte
 }
 
 // bytesBelow returns the size of the tables with which a range of level 0 would be merged.
@@ -141,6 +154,11 @@ func bytesBelow(db *pebble.DB, start, end []byte) (bytes uint64) {
 // canceled after Close: see Reclaim.
 func (m *mover) stopAndClose(db *pebble.DB) error {
 	close(m.stopping)
+
+	// Pebble panics if it is closed while a table is being read, so this wait has no timeout.
+	m.inspecting <- struct{}{}
+	<-m.inspecting
+
 	select {
 	case <-m.done:
 	case <-time.After(moveTimeout):

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,19 +17,9 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 	const flushes = level0Tables + 1
 
 	synctest.Test(t, func(t *testing.T) {
-		e := New("store", Options{
-			FS:              vfs.NewMem(),
-			MemTableBytes:   4 * minMovedBytes,
-			BlockCacheBytes: minMovedBytes,
-			Logger:          pebble.DefaultLogger,
-		})
-		opened, err := e.Open(1, false, func(err error) { t.Error(err) })
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer opened.Close()
+		d := openOn(t, vfs.NewMem())
+		defer d.Close()
 
-		d := opened.(db)
 		key := func(i int) []byte { return fmt.Appendf(nil, "v%03d", i) }
 		flushValue := func(i int) {
 			if err := errors.Join(d.Set(key(i), make([]byte, minMovedBytes), pebble.NoSync), d.Flush()); err != nil {
@@ -64,4 +55,46 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 			t.Errorf("deleted values keep their space:\n%v", m)
 		}
 	})
+}
+
+// stalledFS takes longer than moveTimeout to open a table for reading.
+type stalledFS struct{ vfs.FS }
+
+func (s stalledFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	if isTable(name) {
+		<-time.After(2 * moveTimeout)
+	}
+	return s.FS.Open(name, options...)
+}
+
+// TestCloseWhileTheMoverIsStalled: a member that stops on a stalled disk must not panic.
+func TestCloseWhileTheMoverIsStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openOn(t, stalledFS{vfs.NewMem()})
+		if err := errors.Join(d.Set([]byte("v1"), make([]byte, minMovedBytes), pebble.NoSync), d.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+
+		if err := d.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// openOn opens or creates generation 1 of a small store.
+func openOn(t *testing.T, fs vfs.FS) db {
+	t.Helper()
+	e := New("store", Options{
+		FS:              fs,
+		MemTableBytes:   4 * minMovedBytes,
+		BlockCacheBytes: minMovedBytes,
+		Logger:          pebble.DefaultLogger,
+	})
+
+	opened, err := e.Open(1, false, func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return opened.(db)
 }
