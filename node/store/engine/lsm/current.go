@@ -153,6 +153,12 @@ func (e *Engine) remove(name string) error {
 
 // RemoveOthers removes all other generations, which were replaced or come from interrupted imports.
 func (e *Engine) RemoveOthers(current uint64) error {
+	// The last process may have ended in SetCurrent, after the rename and without a successful sync. A power loss could
+	// then bring back the name of a generation that is removed here.
+	if err := syncDir(e.opts.FS, e.dir); err != nil {
+		return fmt.Errorf("store %s: %w", e.dir, err)
+	}
+
 	names, err := e.generations()
 	if err != nil {
 		return err
