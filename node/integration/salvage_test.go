@@ -260,6 +260,45 @@ func TestSalvageOfTheLog(t *testing.T) {
 	wantReport("a lost entry", "lost: entries")
 }
 
+// TestSalvageOfEveryLogBlock: a damaged block costs only the writes in it, even if the store has never been flushed.
+func TestSalvageOfEveryLogBlock(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	t.Parallel()
+	const puts, blockBytes = 80, 4 << 10
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := &crashedMember{t: t, dir: cluster.Config("a").DataDir, want: map[string]string{}}
+	client := cluster.KV("a")
+	for i := range puts {
+		key := fmt.Sprintf("key-%03d", i)
+		m.want[key] = "value"
+		nodetest.Put(t, client, key, "value")
+	}
+	cluster.Crash("a")
+
+	segments, err := filepath.Glob(filepath.Join(m.dir, nodetest.LogFiles))
+	nodetest.NoError(t, err)
+	intact, err := os.ReadFile(segments[0])
+	nodetest.NoError(t, err)
+
+	check := func(what string, content, destroyed []byte, report string) {
+		nodetest.WriteFile(t, segments[0], content)
+		mayMiss := bytes.Count(destroyed, []byte("key-")) + 2 // at each end, one more write may reach into the range
+		if losses, missing := m.salvage(what); missing > mayMiss || !strings.Contains(fmt.Sprint(losses), report) {
+			t.Errorf("%s: %d keys are missing, want at most %d and %q: %v", what, missing, mayMiss, report, losses)
+		}
+	}
+
+	// The last write stays intact. Without it, the damage would look like the end of the log.
+	end := bytes.Index(intact, fmt.Appendf(nil, "key-%03d", puts-2))
+	for at := 0; at+blockBytes < end; at += blockBytes {
+		zeroed := bytes.Clone(intact)
+		clear(zeroed[at:][:blockBytes])
+		check(fmt.Sprint("zeros at ", at), zeroed, intact[at:][:blockBytes], "lost: entries")
+	}
+	check("truncated", intact[:end/2], intact[end/2:], "lost: any entries after")
+}
+
 // TestStoreWithoutItsLog: a backup and a new cluster have the state of the store, and warn.
 func TestStoreWithoutItsLog(t *testing.T) {
 	t.Parallel()

@@ -11,7 +11,6 @@ import (
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/kv"
 )
@@ -47,16 +46,16 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	storeDir := filepath.Join(s.copyDir, "store")
 	logDir := filepath.Join(s.copyDir, "log")
 
-	logErr := copyTree(dir.Log(), logDir, s.copyLogFile)
+	copied, err := s.copyDamagedLog(dir.Log(), logDir)
+	if err != nil {
+		return err
+	}
 	salt := dir.LogSalt()
 	if salt == 0 { // the identity is lost
 		salt = wal.RecoverSalt(vfs.OS(), logDir)
 	}
-	if logErr == nil && salt == 0 {
-		logErr = wal.ErrCorrupt
-	}
 
-	if logErr == nil && isWholeLog(logDir, salt) {
+	if copied && isWholeLog(logDir, salt) {
 		s.Store, err = kv.Open(storeDir, smallStore())
 		if err != nil {
 			return err
@@ -73,8 +72,9 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return err
 	}
 
-	if logErr == nil {
-		logErr = s.salvageLog(salvager, logDir, salt)
+	logErr := wal.ErrCorrupt // without the salt, no record can be verified
+	if salt != 0 {
+		logErr = s.salvageLog(salvager, dir.Log(), salt)
 	}
 	if errors.Is(logErr, wal.ErrCorrupt) || errors.Is(logErr, wal.ErrMissing) || errors.Is(logErr, syscall.EIO) {
 		report(kv.Loss{Kind: kv.LostOther, Text: withoutLog(dir.Log())})
@@ -89,6 +89,21 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return errors.Join(err, salvager.Close())
 	}
 	return nil
+}
+
+// copyDamagedLog copies each segment up to its first unreadable block, and reports whether the copy is complete.
+func (s *Stopped) copyDamagedLog(from, to string) (complete bool, err error) {
+	complete = true
+	tolerate := func(err error) error {
+		if errors.Is(err, syscall.EIO) {
+			complete = false
+			return nil
+		}
+		return err
+	}
+
+	err = tolerate(copyTree(from, to, func(from, to string) error { return tolerate(s.copyLogFile(from, to)) }))
+	return complete, err
 }
 
 // isWholeLog reports whether a log makes the store unnecessary.
@@ -119,49 +134,38 @@ func (s *Stopped) chooseStore(dir *datadir.Dir) (path string, err error) {
 	return path, s.noteTimeOfStore(path)
 }
 
-// salvageLog applies the readable entries that the store lacks.
+// salvageLog applies the readable entries that the store lacks, and reports the others.
 func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64) (err error) {
-	applied, known := to.Position()
-	var covered raft.LogStart
-	if applied.Index > 0 {
-		if covered, err = replica.LogStartOf(applied); err != nil {
-			return err
-		}
-	}
-
-	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered, Salt: salt})
+	applied := to.Position()
+	storeEnd := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
+	log, err := wal.Salvage(vfs.ReadOnlyOS(), logDir, salt, storeEnd)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 
-	storeEnd, logStart := covered.Position, restored.LogStart.Position
-	reachesLog := known && storeEnd.Index >= logStart.Index
-	if reachesLog && !logContinues(restored, storeEnd) {
-		return nil
-	}
-	s.Uncommitted, err = countUncommitted(restored, storeEnd.Index, s.Identity.Member)
+	s.Uncommitted, err = countUncommitted(log.Restored, storeEnd.Index, s.Identity.Member)
 	if err != nil {
 		return err
 	}
 
-	next := max(storeEnd.Index, logStart.Index) + 1
-	for {
-		span, err := log.Read(next, spanBytes)
-		if errors.Is(err, wal.ErrLost) {
-			next++
-			continue
-		}
-
-		to.Skip(uint64(next - 1))
-		if err != nil || len(span.Entries) == 0 {
+	start := max(storeEnd.Index, log.Restored.LogStart.Position.Index)
+	to.Skip(uint64(start))
+	for e, err := range log.After(start) {
+		if err != nil {
 			return err
 		}
-		for _, e := range span.Entries {
-			if err := to.Apply(storeEntry(e)); err != nil {
-				return fmt.Errorf("apply entry %v: %w", e.Position(), err)
-			}
-			next++
+
+		to.Skip(uint64(e.Index - 1))
+		if err := to.Apply(storeEntry(e)); err != nil {
+			return fmt.Errorf("apply entry %v: %w", e.Position(), err)
 		}
 	}
+
+	if log.EndUnknown {
+		to.SkipRest()
+	} else {
+		to.Skip(uint64(max(start, log.LastIndex)))
+	}
+	return nil
 }

@@ -163,6 +163,10 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 
 // forgetEntries makes all entries so far unknown, and the end of the log too.
 func (r *replay) forgetEntries() {
+	if r.salvaging {
+		r.fragments = append(r.fragments, fragment{entries: r.entries, runs: r.index.runs, commit: r.hard.Commit})
+	}
+
 	r.index = index{}
 	r.lastIndex = unknownEnd
 	r.replace(0, nil)

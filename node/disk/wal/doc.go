@@ -2,7 +2,7 @@
 // written.
 //
 // Read write.go first, then replay.go for an undamaged log, corruption.go for the verdict on a write that fails its
-// checksum, and open.go for the changes that follow from it.
+// checksum, and open.go for the changes that follow from it. salvage.go reads what is left of a log that Open rejects.
 //
 // # Terms
 //

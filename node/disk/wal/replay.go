@@ -55,6 +55,10 @@ type replay struct {
 	tornHead     *laterHead
 	tornBytes    int64 // see Stats.TornBytes
 	neverCreated bool  // the creation of the first segment was interrupted, so no log exists
+
+	// salvaging is set by Salvage, which needs the entries before unreadable writes too. They are kept in fragments.
+	salvaging bool
+	fragments []fragment
 }
 
 // firstKnown returns the index of the first known entry, or lastIndex+1 if no entry is known.
@@ -235,6 +239,7 @@ func (r *replay) applyRecord(rec record) error {
 func (r *replay) restart(start raft.LogStart) {
 	r.start, r.membershipUnknown = start, false
 	r.index, r.lastIndex = index{}, start.Position.Index
+	r.fragments = nil
 	r.replace(0, nil)
 }
 
@@ -269,7 +274,7 @@ func (r *replay) dropPayloads() {
 	committed := min(r.hard.Commit, r.lastIndex)
 	for next := max(r.onDisk+1, from); next <= committed && r.heldBytes > r.l.opts.KeepBytes; next++ {
 		e := &r.entries[next-from]
-		if e.Lost() {
+		if e.Lost() && !r.salvaging {
 			return
 		}
 		if e.Kind == raft.EntryCommand {

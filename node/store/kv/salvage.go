@@ -316,9 +316,9 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 	})
 }
 
-// Position returns the new store's position in the log. If known is false, the caller applies all entries that it has:
-// the deduplication windows reject the commands that the state contains already.
-func (s *Salvager) Position() (at Applied, known bool) { return s.store.meta.Applied, s.knowsPosition }
+// Position returns the new store's position in the log. If that is lost, it is zero, and the caller applies all entries
+// that it has: the deduplication windows reject the commands that the state contains already.
+func (s *Salvager) Position() Applied { return s.store.meta.Applied }
 
 // Skip reports that the entries after the position, up to an index, are unreadable.
 func (s *Salvager) Skip(upTo uint64) {
@@ -327,6 +327,11 @@ func (s *Salvager) Skip(upTo uint64) {
 	}
 	s.store.meta.Index = upTo
 	s.knowsPosition = true
+}
+
+// SkipRest reports that the log is unreadable after the position, and that its end is unknown.
+func (s *Salvager) SkipRest() {
+	s.lose("any entries after %d of the log; they may have changed or deleted any key", s.store.meta.Index)
 }
 
 // Apply applies the next entry. If its outcome may depend on something that is lost, Apply reports all keys that it
