@@ -217,6 +217,7 @@ func (r *replay) findEnd(bad int64) error {
 		r.i--
 		r.seg = before
 		r.offset = r.previous.end
+		r.unproven = r.offset // createSegment has synced all writes
 	}
 
 	switch {

@@ -75,6 +75,9 @@
 // segment proves all writes before its first one. A next record proves all writes of its segment. When the log becomes
 // idle, Seal writes a head without other records and without a sync. It proves the last write.
 //
+// A write that verifies but is not proven may exist only in the page cache, even after a failed sync. Open therefore
+// writes it again and syncs it (rewriteUnproven).
+//
 // Open reads the writes in order. If write u fails verification and nothing after it proves u, then u is a torn write
 // that was not acknowledged, or one that was never proven. The log is truncated there. The rest of the segment is
 // overwritten with zeros and synced before the next write, so that old records cannot reappear.

@@ -197,6 +197,9 @@ func (r *replay) prepareWriting() error {
 
 	// The writes that were read may exist only in the page cache, left by a process that crashed. The next head names
 	// them as durable, so that must be true first.
+	if err := r.rewriteUnproven(); err != nil {
+		return fmt.Errorf("write the end of segment %s again: %w", l.path(r.seg.number), err)
+	}
 	if err := errors.Join(r.seg.file.Sync(), l.fs.SyncDir(l.dir)); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(r.seg.number), err)
 	}
@@ -209,6 +212,42 @@ func (r *replay) prepareWriting() error {
 	l.mu.index = r.index
 	l.mu.index.compact(r.start.Position)
 	return nil
+}
+
+// errEvicted is not damage: the next Open finds a torn write there.
+var errEvicted = errors.New("it has changed since it was read, probably after a disk error: start the member again")
+
+// rewriteUnproven writes the unproven end of the log again, with the same bytes, so that the next sync covers it.
+//
+// After a failed sync, Linux keeps the pages in its cache but marks them as clean. The next process reads them, and its
+// own sync succeeds without writing them. The log would then continue after a hole, which only a power loss reveals.
+//
+// Dropping the file from the cache is no alternative. If the failed write went to preallocated blocks, ext4 may then
+// fail all reads of these blocks, and the log would count as damaged.
+func (r *replay) rewriteUnproven() error {
+	from := r.unproven
+	if from == segmentHeaderSize && r.seg.headerOK {
+		from = 0 // the sync of the header may have failed
+	}
+	if from == r.offset {
+		return nil
+	}
+
+	// The kernel may evict clean pages at any time, so the bytes are verified again. verifyWrite uses the same window.
+	b := r.seg.bytesAt(from, r.offset-from)[:r.offset-from]
+	if _, ok, _ := readSegmentHeader(b, r.seg.number); from == 0 && !ok {
+		return cmp.Or(r.readErr, errEvicted)
+	}
+	for at := r.unproven; at < r.offset; {
+		h, _, _, ok := r.seg.verifyWrite(at)
+		if !ok {
+			return cmp.Or(r.readErr, errEvicted)
+		}
+		at += int64(h.size)
+	}
+
+	_, err := r.seg.file.WriteAt(b, from)
+	return err
 }
 
 // mustKeepTornWrite reports whether the log ends at tornHead. If an interrupted Open has already created the next

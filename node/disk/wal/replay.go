@@ -42,6 +42,7 @@ type replay struct {
 	i         int      // index of seg in numbers
 	seg, next *segment // next is nil in the last segment
 	offset    int64
+	unproven  int64 // the writes from this offset of seg up to offset verify, but no head proves them
 
 	// previous is how the segment before seg ends. findEnd needs it only if seg has no head. It is valid then, because
 	// only enterNext leads into such a segment.
@@ -78,6 +79,7 @@ func (r *replay) enter(i int, seg *segment, offset int64) (err error) {
 	r.seg = seg
 	r.next = nil
 	r.offset = offset
+	r.unproven = offset
 	if i+1 < len(r.numbers) {
 		r.next, err = r.readSegment(r.numbers[i+1])
 	}
@@ -164,6 +166,9 @@ func (r *replay) step() (done bool, err error) {
 			return true, err
 		}
 		r.dropPayloads()
+		if h.durable == h.number-1 {
+			r.unproven = r.offset
+		}
 		r.offset += int64(h.size)
 		return false, nil
 	case ok && h.number < r.write: // no crash leaves an older write here

@@ -114,6 +114,20 @@ func (m *Mem) Corrupt(path string, change func([]byte) []byte) error {
 	return nil
 }
 
+// FailWriteback does to a file what a failed sync does on Linux. The unsynced data stays readable until a power loss,
+// but no later sync makes it durable.
+func (m *Mem) FailWriteback(path string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	node, err := m.existing("fail the writeback of", path, false)
+	if err != nil {
+		return err
+	}
+	node.pending = slices.DeleteFunc(node.pending, func(w memWrite) bool { return w.data != nil })
+	return nil
+}
+
 // powerLoss decides which unsynced changes survive.
 type powerLoss struct {
 	survives func() bool

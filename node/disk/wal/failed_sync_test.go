@@ -1,0 +1,90 @@
+package wal
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs/vfstest"
+	"raftsman.dev/node/raft"
+)
+
+// TestFailedSyncIsNotTrusted fails each sync of a workload in turn, so that its data stays only in the page cache. The
+// log is then opened again and continued. A later power loss must not take anything from it.
+func TestFailedSyncIsNotTrusted(t *testing.T) {
+	options := Options{SegmentBytes: 4096, Create: true, Salt: testSalt}
+	for sync := range 40 {
+		disk := vfstest.NewMem()
+		faulty := vfstest.NewFaulty(disk)
+		l, _, err := Open(faulty, "log", options)
+		must(t, err)
+
+		o := &workload{rng: rand.New(rand.NewPCG(1, 1))}
+		faulty.Set(vfstest.Rule{Ops: vfstest.OpSync, After: sync, Err: syscall.EIO})
+		for err == nil {
+			err = o.step(l)
+		}
+		numbers, err := listSegments(disk, "log")
+		must(t, err, l.Close())
+		must(t, disk.FailWriteback(l.path(numbers[len(numbers)-1])))
+
+		l, got, err := Open(disk, "log", options)
+		must(t, err)
+		o.model = model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
+		must(t, o.step(l), o.step(l), l.file.Sync(), l.Close())
+
+		// Open tolerates some holes, such as a missing header, so the records are checked too.
+		disk = disk.Crash(o.rng)
+		must(t, Inspect(disk, "log", testSalt, func(r RecordInfo) error {
+			if r.Kind == kindDamaged {
+				t.Errorf("sync %d has failed: %+v", sync, r)
+			}
+			return nil
+		}))
+
+		l, got, err = Open(disk, "log", options)
+		if err != nil {
+			t.Fatalf("sync %d has failed: %v", sync, err)
+		}
+		o.model.check(t, got, "sync %d has failed", sync)
+		must(t, l.Close())
+	}
+}
+
+// TestOnlyVerifiedBytesAreWrittenAgain makes a page of the last write unreadable at each moment of an Open. That Open
+// may fail, but it must not overwrite the page.
+func TestOnlyVerifiedBytesAreWrittenAgain(t *testing.T) {
+	options := Options{SegmentBytes: 4 * windowBytes, Create: true, Salt: testSalt}
+	want := model{entries: []raft.Entry{entry(1, 1, strings.Repeat("x", 2*windowBytes))}}
+	intact := vfstest.NewMem()
+	l, _, err := Open(intact, "log", options)
+	must(t, err)
+	must(t, l.Append([]raft.Batch{{Entries: want.entries}}), l.Close())
+
+	noticed := false
+	for reads := range 5 {
+		disk := intact.Clone()
+		l, _, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
+			Ops:   vfstest.OpRead,
+			After: reads,
+			From:  windowBytes,
+			To:    windowBytes + pageBytes,
+			Err:   syscall.EIO,
+		}), "log", options)
+		if err == nil {
+			must(t, l.Close())
+		}
+		noticed = noticed || errors.Is(err, errEvicted)
+
+		l, got, err := Open(disk, "log", options)
+		must(t, err)
+		want.check(t, got, "unreadable after %d reads", reads)
+		must(t, l.Close())
+	}
+
+	if !noticed {
+		t.Error("the page never became unreadable between the replay and the rewrite")
+	}
+}
