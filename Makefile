@@ -253,7 +253,7 @@ diff: build bin/devcluster ## send the same random requests to etcd and Raftsman
 
 ## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
 .PHONY: torture
-torture: build ## kill real members, damage their files, hang and fill their disks (root)
+torture: build ## kill real members, cut their power, and damage, hang and fill their disks (root)
 	cd hack/e2e && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 60m \
 		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		-torture.seed $(SEED) $(if $(SOAK),-torture.soak $(SOAK))

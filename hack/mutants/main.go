@@ -41,6 +41,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -77,11 +78,13 @@ func main() {
 type suite struct {
 	name string
 	args []string // of go test
+	dir  string   // in which go test runs; empty for the root of the repository
+	env  []string
 }
 
 // unit returns a suite that ends at its first failure.
 func unit(name string, args ...string) suite {
-	return suite{name, append([]string{"-failfast", "-timeout", "5m"}, args...)}
+	return suite{name: name, args: append([]string{"-failfast", "-timeout", "5m"}, args...)}
 }
 
 // suites returns the suites in the order in which they run: the tests of the changed package, the tests of its
@@ -90,8 +93,8 @@ func unit(name string, args ...string) suite {
 // and the archive.
 func suites(o options, b bug) []suite {
 	sim := suite{
-		"node/sim",
-		[]string{
+		name: "node/sim",
+		args: []string{
 			"./node/sim", "-run", "TestSim", "-timeout", (o.timeout + time.Minute).String(), "-sim.for",
 			o.timeout.String(),
 		},
@@ -111,8 +114,10 @@ func suites(o options, b bug) []suite {
 			unit("controllers/integration", "./controllers/integration", "-run",
 				"^Test(StaleStepsAreRejected|Signer)$"),
 			{
-				"controllers/integration",
-				[]string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"},
+				name: "controllers/integration",
+				args: []string{
+					"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration",
+				},
 			},
 		}
 	}
@@ -186,6 +191,12 @@ func run(o options) error {
 	missed := 0
 	var problems []error
 	for _, b := range bugs {
+		canTorture := runtime.GOOS == "linux" && os.Geteuid() == 0
+		if b.caughtBy.dir == tortureDir && !canTorture && !o.check {
+			fmt.Printf("NOT RUN %s: its test needs root on Linux\n", b.name)
+			continue
+		}
+
 		caught, err := tryBug(b, o)
 		switch {
 		case err != nil:
@@ -230,11 +241,19 @@ func tryBug(b bug, o options) (caught []string, err error) {
 	if known := b.caughtBy; known.name != "" && !o.simOnly {
 		all = slices.Insert(all, 0, unit(known.dir, "./"+known.dir, "-run", "^"+known.name+"$"))
 	}
+	if b.caughtBy.dir == tortureDir && !o.simOnly {
+		torture, err := tortureSuite(b.caughtBy.name, overlay, dir)
+		if err != nil {
+			return nil, err
+		}
+		all = []suite{torture}
+	}
 
 	for _, s := range all {
 		args := append([]string{"test", "-count=1", "-overlay", overlay, "-vet=off", "-tags", testTags()}, s.args...)
 		test := exec.Command("go", args...)
-		test.Env = append(os.Environ(), seeds.EnvAll+"=1")
+		test.Dir = s.dir
+		test.Env = slices.Concat(os.Environ(), s.env, []string{seeds.EnvAll + "=1"})
 		out, err := test.CombinedOutput()
 		var exit *exec.ExitError
 
@@ -257,6 +276,24 @@ func tryBug(b bug, o options) (caught []string, err error) {
 	}
 
 	return caught, nil
+}
+
+// tortureDir is the package of `make torture`. A bug that names one of its scenarios checks that scenario, so no other
+// suite runs.
+const tortureDir = "hack/e2e/torture"
+
+// tortureSuite builds the binary with a planted bug in dir, and returns the suite that runs the matching scenarios.
+func tortureSuite(pattern, overlay, dir string) (suite, error) {
+	binary := filepath.Join(dir, "raftsman")
+	out, err := exec.Command("go", "build", "-overlay", overlay, "-o", binary, "./cmd/raftsman").CombinedOutput()
+	if err != nil {
+		return suite{}, fmt.Errorf("build raftsman: %w\n%s", err, out)
+	}
+
+	s := unit(tortureDir, ".", "-run", pattern)
+	s.dir = tortureDir
+	s.env = []string{"RAFTSMAN_TORTURE=" + binary}
+	return s, nil
 }
 
 // testTags returns the build tags of all tests that this user can run.

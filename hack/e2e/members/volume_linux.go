@@ -39,6 +39,7 @@ func (c IO) Plus(factor float64, other IO) IO {
 
 // Volume is a simulated network volume: a file system with a journal, on a loop device, on one file that a FUSE server
 // delays. It is a model with one queue and a fixed latency. A flush is free, as on a volume without a write cache.
+// NewFaultyVolume adds a write cache, power cuts and other faults.
 //
 // The server is a child process, so that the caller's garbage collections do not delay the disk. It has a mount
 // namespace of its own. Otherwise a killed server could be the last user of the file system, and the unmount in its
@@ -59,12 +60,17 @@ type Volume struct {
 // The program must run in InNamespace, and call ServeVolume and MountProc first. It must create all volumes before it
 // mounts one, because each server keeps a copy of the earlier mounts. The caller must call Close.
 func NewVolume(scratch, fileSystem string, bytes int64) (*Volume, error) {
+	return newVolume(scratch, fileSystem, bytes, volumeRequest{})
+}
+
+// newVolume sends the server a first request before the device is used.
+func newVolume(scratch, fileSystem string, bytes int64, first volumeRequest) (*Volume, error) {
 	v := &Volume{fileSystem: fileSystem}
 	if err := v.startServer(scratch, bytes); err != nil {
 		return nil, fmt.Errorf("start the server of a volume: %w", err)
 	}
 
-	_, err := v.IO() // the first reply follows the server's mount
+	_, err := v.exchange(first) // the first reply follows the server's mount
 	if err == nil {
 		v.device, err = attachLoop(fmt.Sprintf("/proc/%d/root%s/%s", v.server.Process.Pid, scratch, volumeFile))
 	}
@@ -193,22 +199,37 @@ func (v *Volume) Sync() error {
 
 // SetSpeed sets the speed of all later operations.
 func (v *Volume) SetSpeed(s Speed) error {
-	_, err := v.exchange(&s)
+	_, err := v.exchange(volumeRequest{Speed: &s})
 	return err
 }
 
 // IO returns the operations since the volume was created.
-func (v *Volume) IO() (IO, error) { return v.exchange(nil) }
+func (v *Volume) IO() (IO, error) {
+	reply, err := v.exchange(volumeRequest{})
+	return reply.Counts, err
+}
 
-// exchange sends the server a new speed or nil, and returns its counts.
-func (v *Volume) exchange(s *Speed) (counts IO, err error) {
+// volumeRequest is a message to the server. The zero value changes nothing.
+type volumeRequest struct {
+	Speed        *Speed
+	EnableFaults *uint64 // the seed
+	Fault        *faultRequest
+}
+
+// volumeReply is the state of the server after a request.
+type volumeReply struct {
+	Counts IO
+	Faults FaultState
+}
+
+func (v *Volume) exchange(request volumeRequest) (reply volumeReply, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
-	if err := errors.Join(v.requests.Encode(s), v.replies.Decode(&counts)); err != nil {
-		return counts, fmt.Errorf("the server of a volume has exited: %w", err)
+	if err := errors.Join(v.requests.Encode(request), v.replies.Decode(&reply)); err != nil {
+		return reply, fmt.Errorf("the server of a volume has exited: %w", err)
 	}
-	return counts, nil
+	return reply, nil
 }
 
 // Close removes the volume and its data. No process may still use it.

@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -72,11 +73,15 @@ func serveVolume(dir string, bytes int64) (err error) {
 
 	requests, replies := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
-		var speed *Speed
-		if err := requests.Decode(&speed); err != nil {
+		var request volumeRequest
+		if err := requests.Decode(&request); err != nil {
 			return err
 		}
-		if err := replies.Encode(f.queue.exchange(speed)); err != nil {
+		reply, err := f.handle(request)
+		if err != nil {
+			return err
+		}
+		if err := replies.Encode(reply); err != nil {
 			return err
 		}
 	}
@@ -131,6 +136,27 @@ type slowFile struct {
 	data  int // file descriptor
 	bytes int64
 	queue volumeQueue
+	// faulty is nil unless faults are enabled. All access to the data then goes through it.
+	faulty atomic.Pointer[faultyDisk]
+}
+
+func (f *slowFile) handle(request volumeRequest) (reply volumeReply, err error) {
+	if seed := request.EnableFaults; seed != nil {
+		data, err := unix.Mmap(f.data, 0, int(f.bytes), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		if err != nil {
+			return reply, err
+		}
+		f.faulty.Store(newFaultyDisk(data, *seed))
+	}
+
+	if disk := f.faulty.Load(); disk != nil {
+		reply.Faults = disk.inject(request.Fault)
+	} else if request.Fault != nil {
+		return reply, errors.New("this volume has no faults: create it with NewFaultyVolume")
+	}
+
+	reply.Counts = f.queue.exchange(request.Speed)
+	return reply, nil
 }
 
 func (f *slowFile) mount(dir string) error {
@@ -167,7 +193,7 @@ func (f *slowFile) Open(context.Context, uint32) (fusefs.FileHandle, uint32, sys
 // Read implements fs.NodeReader.
 func (f *slowFile) Read(_ context.Context, _ fusefs.FileHandle, b []byte, at int64) (fuse.ReadResult, syscall.Errno) {
 	end := f.queue.admit(IO{Reads: 1, ReadBytes: float64(len(b))}, time.Now())
-	n, err := unix.Pread(f.data, b, at)
+	n, err := f.readData(b, at)
 	sleepUntil(end)
 	return fuse.ReadResultData(b[:max(n, 0)]), fusefs.ToErrno(err)
 }
@@ -175,14 +201,32 @@ func (f *slowFile) Read(_ context.Context, _ fusefs.FileHandle, b []byte, at int
 // Write implements fs.NodeWriter.
 func (f *slowFile) Write(_ context.Context, _ fusefs.FileHandle, b []byte, at int64) (uint32, syscall.Errno) {
 	end := f.queue.admit(IO{Writes: 1, WrittenBytes: float64(len(b))}, time.Now())
-	n, err := unix.Pwrite(f.data, b, at)
+	n, err := f.writeData(b, at)
 	sleepUntil(end)
 	return uint32(max(n, 0)), fusefs.ToErrno(err)
 }
 
 // Fsync implements fs.NodeFsyncer. After ENOSYS, the kernel lets every flush succeed without a request.
 func (f *slowFile) Fsync(context.Context, fusefs.FileHandle, uint32) syscall.Errno {
+	if disk := f.faulty.Load(); disk != nil {
+		disk.flush()
+		return 0
+	}
 	return syscall.ENOSYS
+}
+
+func (f *slowFile) readData(b []byte, at int64) (int, error) {
+	if disk := f.faulty.Load(); disk != nil {
+		return disk.read(b, at)
+	}
+	return unix.Pread(f.data, b, at)
+}
+
+func (f *slowFile) writeData(b []byte, at int64) (int, error) {
+	if disk := f.faulty.Load(); disk != nil {
+		return disk.write(b, at)
+	}
+	return unix.Pwrite(f.data, b, at)
 }
 
 // sleepUntil blocks its thread. A timer of the runtime would round the wait up to whole milliseconds.

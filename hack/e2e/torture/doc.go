@@ -4,6 +4,10 @@
 // with `make torture`, as root on Linux. They run in their own mount and process namespaces, so that no process or
 // mount remains. The faults of disks run twice, the second time on ext4 with a journal (RUN=journal).
 //
+// The scenarios of RUN=volume use ext4 on a simulated block device, which loses unflushed sectors in a power cut, fails
+// one write, or damages a 4 KiB block. `make mutants RUN='never synced'` checks that the power cuts find a missing
+// fsync.
+//
 // `make partial-failures` runs TestPartialFailures. It measures what clients notice of a restart, or of one slow or
 // broken link, disk or CPU, and prints a table. partial_trial_test.go runs one row. The table has two halves:
 //
@@ -33,7 +37,7 @@
 //
 //	ALL=yes     all scenarios, not only the short ones
 //	RUN=log     the scenarios whose names match this regular expression
-//	CYCLES=200  number of cycles in which all members are killed, or a leader is stopped (default 10)
+//	CYCLES=200  how often all members are killed or lose power, or a leader is stopped (default 10)
 //	SOAK=10m    run greedy clients for this long
 //	SEED=N      repeat the run with this seed
 //

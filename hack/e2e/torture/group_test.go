@@ -24,7 +24,7 @@ const (
 	waitLimit = 30 * time.Second // for any condition
 )
 
-// group is a group of three members. The test starts and kills their processes.
+// group is a group of members, usually three. The test starts and kills their processes.
 type group struct {
 	t       *testing.T
 	dir     string
@@ -51,15 +51,20 @@ type member struct {
 // when the test ends.
 func newGroup(t *testing.T, flags ...string) *group {
 	t.Helper()
-	g := &group{t: t, dir: t.TempDir(), flags: flags, admin: admin.Client{HTTP: &http.Client{Timeout: 5 * time.Second}}}
 	ports := members.ReserveFor(t)
-	g.layout = ports.Members(g.dir)
-	for _, m := range g.layout {
-		g.members = append(g.members, &member{Member: m, Process: members.NewProcess(t, m.Log), g: g})
-	}
-
+	g := newEmptyGroup(t, ports, size, flags...)
 	if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), g.dir, flags...); err != nil {
 		t.Fatal(err)
+	}
+	return g
+}
+
+// newEmptyGroup returns up to three members without data, which form a cluster when they start.
+func newEmptyGroup(t *testing.T, ports *members.Ports, n int, flags ...string) *group {
+	g := &group{t: t, dir: t.TempDir(), flags: flags, admin: admin.Client{HTTP: &http.Client{Timeout: 5 * time.Second}}}
+	g.layout = ports.Members(g.dir)[:n]
+	for _, m := range g.layout {
+		g.members = append(g.members, &member{Member: m, Process: members.NewProcess(t, m.Log), g: g})
 	}
 
 	t.Cleanup(g.close)

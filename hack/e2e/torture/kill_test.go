@@ -10,10 +10,10 @@ import (
 )
 
 // allKilled repeatedly kills all members and starts them again: while they start, before a leader is elected, and under
-// load. Short timeouts allow more cycles and do not change which code runs.
+// load.
 func allKilled(t *testing.T) {
 	rng := seeded(t)
-	g := newGroup(t, "--election-timeout=300ms", "--heartbeat-interval=30ms")
+	g := newGroup(t, quickElections...)
 	g.start(g.members...)
 	g.ready(g.members...)
 	r := g.load()

@@ -24,7 +24,7 @@ type flags struct {
 }
 
 var asked = flags{
-	cycles: flag.Int("torture.cycles", 10, "number of cycles in which all members are killed, or a leader is stopped"),
+	cycles: flag.Int("torture.cycles", 10, "how often all members are killed or lose power, or a leader is stopped"),
 	seed:   flag.Uint64("torture.seed", 0, "seed for the times and places of faults; 0 means random"),
 	soak:   flag.Duration("torture.soak", 30*time.Second, "duration of the load with greedy clients"),
 	all:    flag.Bool("torture.all", false, "run every scenario, not only the short ones"),
@@ -75,10 +75,18 @@ var scenarios = []struct {
 	{"with a journal: log damaged", onJournal(logDamaged), true},
 	{"with a journal: store damaged", onJournal(storeDamaged), true},
 	{"with a journal: disk full", ext4Full, true},
+
+	// Faults of the block device below ext4.
+	{"volume: power cuts lose no acknowledged write", powerCuts, true},
+	{"volume: the archive survives power cuts", powerCutsWithArchive, true},
+	{"volume: an in-place restore survives a power cut at each flush", powerCutsInRestore, true},
+	{"volume: a failed write is not trusted after a restart", writeFails, true},
+	{"volume: salvage loses only the writes in a damaged block", blockDamaged, true},
 }
 
 // TestMain runs the tests in a child process with its own mount and process namespaces, which end with it.
 func TestMain(m *testing.M) {
+	members.ServeVolume()
 	flag.Parse()
 	if os.Getenv(envBinary) == "" || os.Getenv(envInner) != "" {
 		os.Exit(m.Run())
@@ -103,6 +111,9 @@ func TestTorture(t *testing.T) {
 	}
 	if _, err := os.Stat(os.Getenv(envBinary)); err != nil {
 		t.Fatalf("set %s to the binary: %v", envBinary, err)
+	}
+	if err := members.MountProc(); err != nil {
+		t.Fatal(err)
 	}
 
 	var names, left []string
