@@ -24,7 +24,8 @@ type Options struct {
 	FS vfs.FS
 	// MemTableBytes is the size of a memtable, which is what one flush makes durable.
 	MemTableBytes uint64
-	// BlockCacheBytes is the largest size of the block cache, without the memtables.
+	// BlockCacheBytes is the largest size of the block cache, without the memtables. During heavy writes, both
+	// together may take the size of eight memtables if that is more.
 	BlockCacheBytes int64
 	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
 	OpenFiles int
@@ -63,18 +64,17 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, err
 	}
 
-	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.
-	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
-	defer cache.Unref()
-
+	cache := newBlockCache(e.opts)
 	mover := newMover()
 	options := e.options(onCorruption)
 	options.EventListener.FlushEnd = mover.flushed
-	options.Cache = cache
+	options.EventListener.FlushBegin = cache.grow
+	options.Cache = cache.Cache
 	options.ErrorIfNotExists = exists
 	options.ReadOnly = e.opts.ReadOnly
 	p, err := pebble.Open(dir, options)
 	if err != nil {
+		cache.close()
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
@@ -85,6 +85,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		e:      e,
 		closed: new(closedSnapshots),
 		mover:  mover,
+		cache:  cache,
 	}, nil
 }
 
@@ -201,6 +202,7 @@ type db struct {
 	e      *Engine
 	closed *closedSnapshots
 	mover  *mover
+	cache  *blockCache
 }
 
 func (d db) tablePath(number uint64) string {
@@ -260,6 +262,8 @@ func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 func (d db) NewSnapshot() engine.Snapshot { return &snapshot{d.DB.NewSnapshot(), d.closed} }
 
 func (d db) Close() error {
+	defer d.cache.close()
+
 	d.closed.release()
 	return d.mover.stopAndClose(d.DB)
 }

@@ -1,0 +1,44 @@
+package lsm
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestCacheSurvivesHeavyWrites: blocks stay cached although the memtables exceed the usual size of the cache. The
+// additional room is taken back when the flushes end.
+func TestCacheSurvivesHeavyWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openOn(t, vfs.NewMem())
+		defer d.Close()
+
+		// This stands for the memtables that wait for their flush.
+		defer d.cache.Reserve(int(d.e.opts.BlockCacheBytes) + quietMemTables*int(d.e.opts.MemTableBytes))()
+
+		for i := range 2 {
+			key := fmt.Append(nil, "v", i)
+			if err := errors.Join(d.Set(key, make([]byte, 1000), pebble.NoSync), d.Flush()); err != nil {
+				t.Fatal(err)
+			}
+
+			_, closer, err := d.Get(key)
+			if err != nil || closer.Close() != nil {
+				t.Fatalf("the get fails: %v", err)
+			}
+			if d.cache.Size() == 0 {
+				t.Error("nothing is cached after a flush")
+			}
+
+			<-time.After(2 * busyTime)
+			if size := d.cache.Size(); size != 0 {
+				t.Errorf("the cache of a quiet database exceeds its size by %d bytes", size)
+			}
+		}
+	})
+}
