@@ -54,7 +54,7 @@
 //	put 1 KiB, 1, 64, 1000 clients  a separate set of keys
 //
 // The other parts write their data in the same way. Three of them measure what history costs a read of the present,
-// with 8 clients. Two have random values, which compress as little as encrypted ones.
+// with 8 clients. Four have random values, which compress as little as encrypted ones.
 //
 //	mutex  Lock and Unlock of one concurrency.Mutex: fresh, and among the deleted keys of 50,000 earlier sessions
 //	queue  the first of 100 keys: fresh, after 50,000 keys were consumed, and 15 s after a physical compaction
@@ -64,6 +64,9 @@
 //	busy   a list of 20 values of 10 KB, while 100 clients list 5 MB of large or small values; with the peak memory
 //	past   the first page of 100,000 keys, at a revision from before their deletion
 //	txn    a transaction with one put and 19 ranges of limit 1 over 30,000 keys
+//	late   128 clients update 20,000 keys of 10 KB for 22 s, and a watch with prev_kv begins 2 s behind them. It has
+//	       caught up when an event arrives within 100 ms of the response to its write
+//	late1g the same with a GOMEMLIMIT of 1 GiB for each member of Raftsman, which enlarges its caches
 //
 // The last five parts are a small cluster (RUN=small). The first four measure its CPU time and memory.
 //

@@ -210,6 +210,7 @@ type typeWatch struct {
 
 	idle            bool // the type is never written
 	withoutPrevious bool
+	start           int64 // the first revision; 0 for the next one
 }
 
 // openWatches returns a watch for each type. They end with ctx.
@@ -233,7 +234,7 @@ func openWatches(ctx context.Context, t *kubeTrial) (all []*typeWatch, err error
 	return all, nil
 }
 
-// open starts the watch at the current revision, and waits until the member has created it.
+// open starts the watch, and waits until the member has created it.
 func (w *typeWatch) open(ctx context.Context) (err error) {
 	ctx, w.cancel = context.WithCancel(clientv3.WithRequireLeader(ctx))
 	w.stream, err = pb.NewWatchClient(w.conn).Watch(ctx,
@@ -245,6 +246,7 @@ func (w *typeWatch) open(ctx context.Context) (err error) {
 	create := &pb.WatchCreateRequest{
 		Key:            []byte(w.prefix),
 		RangeEnd:       []byte(clientv3.GetPrefixRangeEnd(w.prefix)),
+		StartRevision:  w.start,
 		PrevKv:         !w.withoutPrevious,
 		ProgressNotify: true,
 	}

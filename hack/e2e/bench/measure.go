@@ -115,6 +115,10 @@ func (p *plan) measurePart(ctx context.Context, s system, seed uint64, pt part, 
 		defer func() { err = errors.Join(err, cgroup.Remove()) }()
 	}
 
+	if pt.goMemory > 0 && s.Name != "etcd" {
+		s.System = s.WithEnv(fmt.Sprint("GOMEMLIMIT=", pt.goMemory))
+	}
+
 	where := p.place
 	where.conns = cmp.Or(pt.conns, p.conns)
 	g, err := where.start(ctx, s, cgroup)

@@ -8,6 +8,8 @@ type part struct {
 	rows []workload
 	// conns is the number of clientv3 clients; 0 means --conns.
 	conns int
+	// goMemory is the GOMEMLIMIT of Raftsman's members on the local disk; 0 for none.
+	goMemory int64
 	// resources apply only with --volume.
 	resources resources
 }
@@ -31,6 +33,8 @@ func (p *plan) allParts() []part {
 		{name: "busy", rows: []workload{busyListRow(10_000), busyListRow(500)}},
 		{name: "past", rows: []workload{pastRow(p.sizes.pastKeys)}},
 		{name: "txn", rows: []workload{txnRangesRow(p.sizes.countedKeys)}},
+		catchUpPart("late", "late watch", p.sizes, 0),
+		catchUpPart("late1g", "late watch, 1 GiB", p.sizes, 1<<30),
 		{name: "idle", rows: []workload{idleRow(p.sizes.quiet)}},
 		{name: "steady", rows: []workload{steadyRow(p.sizes.quiet)}},
 		{name: "burst", rows: burstRows(p.sizes.quiet)},

@@ -30,6 +30,8 @@ type dataSizes struct {
 	largeKeys       keys          // with values of 10 KB
 	pastKeys        keys          // of pastRow
 	countedKeys     keys          // of txnRangesRow
+	watchedKeys     keys          // of catchUpPart
+	watchLateBy     time.Duration
 	quiet           quietSizes
 }
 
@@ -41,6 +43,8 @@ var (
 		largeKeys:       15_000,
 		pastKeys:        100_000,
 		countedKeys:     30_000,
+		watchedKeys:     20_000,
+		watchLateBy:     2 * time.Second,
 		quiet: quietSizes{
 			idle:      20 * time.Second,
 			steady:    2 * time.Minute,
@@ -55,6 +59,8 @@ var (
 		largeKeys:       200,
 		pastKeys:        1000,
 		countedKeys:     300,
+		watchedKeys:     200,
+		watchLateBy:     100 * time.Millisecond,
 		quiet: quietSizes{
 			idle:      time.Second,
 			steady:    time.Second,

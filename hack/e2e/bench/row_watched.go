@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,11 +53,14 @@ type watchedLoad struct {
 	name     string
 	keys     keys
 	size     int     // of a value
-	rate     float64 // updates per second; 0 for as many as manyWriters can send
+	rate     float64 // updates per second; 0 for as many as the writers can send
+	writers  int     // with the rate 0; 0 for manyWriters
 	duration time.Duration
 
 	watches     int // of all keys
 	idleWatches int // of prefixes without writes
+	// lateBy is how long after the first update the watches of all keys are opened.
+	lateBy time.Duration
 	// meanwhile, if not nil, runs during the updates, with a connection to the follower.
 	meanwhile func(context.Context, *trial, *grpc.ClientConn) error
 }
@@ -92,7 +96,12 @@ func (l watchedLoad) observe(ctx context.Context, t *trial) error {
 	if err != nil {
 		return err
 	}
-	before, err := t.group.volumes[member].IO()
+
+	volumeIO := func() (members.IO, error) { return members.IO{}, nil }
+	if t.group.volumes != nil {
+		volumeIO = t.group.volumes[member].IO
+	}
+	before, err := volumeIO()
 	if err != nil {
 		return err
 	}
@@ -101,14 +110,19 @@ func (l watchedLoad) observe(ctx context.Context, t *trial) error {
 	peak := watchPeak(ctx, func() (uint64, error) { return t.group.MemberMemory(member) })
 	written := t.group.profile(ctx, l.name, l.duration)
 	err = r.run(ctx, t, watches)
-	after, countErr := t.group.volumes[member].IO()
+	after, countErr := volumeIO()
 	if err := errors.Join(err, countErr, written()); err != nil {
 		return err
 	}
 
 	r.record(t)
 	t.add(figure{l.name, "peak anonymous of the member", "MiB", 0, bar{}}, mebibytes(peak.Load()))
-	t.recordVolume(l.name, after.Plus(-1, before), r.ended.Seconds())
+	if l.lateBy > 0 {
+		r.recordCatchUp(t)
+	}
+	if t.group.volumes != nil {
+		t.recordVolume(l.name, after.Plus(-1, before), r.ended.Seconds())
+	}
 	return nil
 }
 
@@ -126,7 +140,13 @@ func (l watchedLoad) openWatches(ctx context.Context, g *group, member int) (all
 		}
 		context.AfterFunc(ctx, func() { _ = w.conn.Close() }) // fails only if it is already closed
 
-		if err := w.open(ctx); err != nil {
+		if l.lateBy > 0 && prefix == keyPrefix { // see openLate
+			w.start, err = currentRevision(ctx, w.conn)
+			w.start++
+		} else {
+			err = w.open(ctx)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("watch %s: %w", prefix, err)
 		}
 		all = append(all, w)
@@ -137,11 +157,19 @@ func (l watchedLoad) openWatches(ctx context.Context, g *group, member int) (all
 // run sends the writes and waits for their events, for at most eventGrace. The watches receive until ctx ends.
 func (r *watchedRun) run(ctx context.Context, t *trial, watches []*typeWatch) error {
 	r.began = time.Now()
+	var opening errgroup.Group
 	for _, w := range watches {
 		receiver := &traffic{began: r.began}
 		receiver.arrivals.at = map[int64]time.Duration{}
 		r.receivers = append(r.receivers, receiver)
-		go func() { _ = receiver.receive(ctx, w, t.progress) }() // it retries after each error
+
+		opening.Go(func() error {
+			if err := r.openLate(ctx, w); err != nil {
+				return err
+			}
+			go func() { _ = receiver.receive(ctx, w, t.progress) }() // it retries after each error
+			return nil
+		})
 	}
 
 	var writers sync.WaitGroup
@@ -169,14 +197,14 @@ func (r *watchedRun) run(ctx context.Context, t *trial, watches []*typeWatch) er
 
 	r.awaitEvents(ctx)
 	r.ended = time.Since(r.began)
-	return errors.Join(err, ctx.Err(), t.group.Ended())
+	return errors.Join(err, opening.Wait(), ctx.Err(), t.group.Ended())
 }
 
-// send calls put at the given rate, whether or not earlier calls have ended. With the rate 0, it keeps manyWriters
-// calls in flight.
+// send calls put at the given rate, whether or not earlier calls have ended. With the rate 0, it keeps one call for
+// each writer in flight.
 func (r *watchedRun) send(ctx context.Context, log *writeLog, rate float64, put func(int) (*pb.PutResponse, error)) {
 	var open errgroup.Group
-	open.SetLimit(manyWriters)
+	open.SetLimit(cmp.Or(r.writers, manyWriters))
 	if rate > 0 {
 		open.SetLimit(maxOpenWrites)
 	}

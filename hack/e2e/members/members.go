@@ -54,6 +54,18 @@ func (s System) WithSize(size int) System {
 	return s
 }
 
+// WithEnv returns the system with an environment variable, such as "A=b", for the members that Start runs.
+func (s System) WithEnv(variable string) System {
+	plain := s.commands
+	s.commands = func(g *Group) (commands [][]string) {
+		for _, command := range plain(g) {
+			commands = append(commands, append([]string{"env", variable}, command...))
+		}
+		return commands
+	}
+	return s
+}
+
 // Raftsman runs a group with `raftsman local`: the members are child processes of one command. program is the
 // executable, possibly with arguments.
 func Raftsman(program []string, flags ...string) System {
