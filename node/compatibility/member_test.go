@@ -94,7 +94,7 @@ func describeHistory(t *testing.T, store *kv.Store) string {
 
 	var text strings.Builder
 	fmt.Fprintf(&text, "history from revision %d, sum %016x\n", view.Compacted(), view.HistorySum())
-	nodetest.NoError(t, view.Events(view.Compacted(), func(e kv.Event) bool {
+	nodetest.NoError(t, view.StoredEvents(view.Compacted(), func(e kv.Event) bool {
 		fmt.Fprintf(&text, "\t%s\n", describeKeys(e.KV))
 		return true
 	}))

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
@@ -162,6 +164,43 @@ func TestWatchManyDeletions(t *testing.T) {
 	if r := tooLarge.Next(); !r.Canceled || !strings.Contains(r.CancelReason, "fragment") {
 		t.Errorf("canceled is %v, with the reason %q and %d events", r.Canceled, r.CancelReason, len(r.Events))
 	}
+}
+
+// TestBacklogComesInLargeMessages: a watcher that is behind gets messages of up to 3 MiB. That includes the previous
+// versions, which here are many times larger than they are in the store.
+func TestBacklogComesInLargeMessages(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		const keys = 400
+		cluster := nodetest.StartCluster(t, nil, "a")
+		ok := nodetest.Expect(t, nil)
+		kv := cluster.KV("a")
+
+		value := []byte(strings.Repeat("v", 20_000))
+		for range keys {
+			ok(kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: value}))
+			ok(kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
+		}
+
+		w := nodetest.OpenWatch(t.Context(), t, cluster.Dial("a"))
+		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true})
+
+		largest := 0
+		for next := int64(2); next < 2+2*keys; {
+			synctest.Wait() // until the queue is full again
+			r := w.Next()
+			largest = max(largest, proto.Size(r))
+
+			for _, e := range r.Events {
+				if e.Kv.ModRevision != next || len(e.Kv.Value)+len(e.PrevKv.GetValue()) != len(value) {
+					t.Fatalf("the event of revision %d is missing or incomplete", next)
+				}
+				next++
+			}
+		}
+		if largest < 1<<20 || largest > 3<<20 {
+			t.Errorf("the largest message has %d bytes, want 1 to 3 MiB", largest)
+		}
+	})
 }
 
 // TestCompactionAfterLargeDeletion: the watchers of a stream receive a deletion with its previous versions, although

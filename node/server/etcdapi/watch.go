@@ -66,11 +66,15 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		}
 	}()
 
+	var batches watchBatcher
 	for {
 		r, err := w.Next(ctx)
 		if err == nil && needsLogin(&r, openedWithAuth) {
 			// etcd's Go client would drop the reason of a cancellation. After Unavailable it logs in and resumes.
 			err = status.Error(codes.Unavailable, "raftsman: the stream has no valid token: log in and watch again")
+		}
+		if err == nil && r.HasSuccessor() {
+			w.Extend(&r, batches.nextLimit(all.account.SpareBytes()))
 		}
 		if err == nil {
 			err = s.send(stream, w, &r)

@@ -89,7 +89,7 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 
 		ignore := func(Event) bool { return true }
 		if !errors.Is(v.RetainedEvents(released-1, ignore), ErrCompacted) ||
-			!errors.Is(v.Events(4, ignore), ErrCompacted) {
+			!errors.Is(v.BareEvents(4, ignore), ErrCompacted) {
 			t.Errorf("released up to %d: earlier events can be read", released)
 		}
 		mustClose(t, v)

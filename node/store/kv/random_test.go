@@ -486,8 +486,19 @@ func (p *modelTest) compareHistory(s *Store) {
 	from := p.gen.past()
 	var got, want strings.Builder
 
-	err := v.Events(from, func(e Event) bool {
-		prev, ok, err := v.VersionAt(e.KV.Key, e.KV.ModRevision-1)
+	finder, err := v.NewVersionFinder()
+	if err != nil {
+		p.fatalf("open a finder: %v", err)
+	}
+	defer mustClose(p.t, finder)
+
+	err = v.BareEvents(from, func(e Event) bool {
+		var err error
+		if e.KV, err = v.WithValue(e.KV); err != nil {
+			p.fatalf("the value of %+v: %v", e, err)
+		}
+
+		prev, ok, err := finder.VersionAt(e.KV.Key, e.KV.ModRevision-1)
 		if err != nil {
 			p.fatalf("before %+v: %v", e, err)
 		}

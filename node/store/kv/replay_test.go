@@ -72,7 +72,7 @@ func (p *modelTest) comparePast(s *Store) {
 	v := s.View()
 	defer mustClose(p.t, v)
 
-	must(p.t, v.Events(p.model.compacted+1, func(e Event) bool {
+	must(p.t, v.StoredEvents(p.model.compacted+1, func(e Event) bool {
 		kv, err := v.At(0).Complete(e.KV)
 		got = append(got, kv)
 		return err == nil

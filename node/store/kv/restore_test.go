@@ -175,7 +175,7 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	v, events := s.View(), 0
 	defer mustClose(t, v)
 
-	err := v.Events(3, func(Event) bool { events++; return true })
+	err := v.BareEvents(3, func(Event) bool { events++; return true })
 	if err != nil || events != keys/2 || !s.OpenToClients() {
 		t.Errorf("%d events of %d, open to clients %v: %v", events, keys/2, s.OpenToClients(), err)
 	}

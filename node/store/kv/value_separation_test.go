@@ -111,7 +111,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		for how, err := range map[string]error{
 			"a key":   one,
 			"a range": all,
-			"events":  v.Events(0, func(Event) bool { return true }),
+			"events":  v.StoredEvents(0, func(Event) bool { return true }),
 			"hash":    hash,
 			"HashKV":  hashKV,
 			"backup":  v.CurrentByRevision(extsort.Resources{}, t.Context().Err, func(KeyValue) error { return nil }),

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
@@ -76,19 +77,12 @@ func (v *View) AllAt(revision Revision, f func(KeyValue) error) error {
 	return Reader{r: v.snap, at: revision, meter: v.meter}.Scan(nil, nil, f)
 }
 
-// Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not
-// keep the event. It returns ErrCompacted if some of these events may have been purged.
-func (v *View) Events(from Revision, f func(Event) bool) error {
-	if err := v.checkEventsFrom(from); err != nil {
-		return err
-	}
-	return v.StoredEvents(from, f)
-}
-
-// BareEvents is Events without the separated values, so it reads the disk in order. VersionAt returns such a value.
+// BareEvents calls f for all events from revision from to the view's revision, in order, until f returns false. It
+// leaves out the separated values, so it reads the disk in order. WithValue adds such a value. f must not keep the
+// event. BareEvents returns ErrCompacted if some of these events may have been purged.
 func (v *View) BareEvents(from Revision, f func(Event) bool) error {
-	if err := v.checkEventsFrom(from); err != nil {
-		return err
+	if from < v.State.Compacted {
+		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.State.Compacted, ErrCompacted)
 	}
 
 	return engine.WithoutStop(EachStoredEvent(v.snap, from, func(e Event) error {
@@ -99,14 +93,24 @@ func (v *View) BareEvents(from Revision, f func(Event) bool) error {
 	}))
 }
 
-func (v *View) checkEventsFrom(from Revision) error {
-	if from < v.State.Compacted {
-		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.State.Compacted, ErrCompacted)
+// WithValue adds the value to a version from BareEvents, which may come from another view. Its revision must not be
+// compacted. The caller owns the value.
+func (v *View) WithValue(bare KeyValue) (KeyValue, error) {
+	if err := bare.fetch(v.snap, nil); !errors.Is(err, engine.ErrCorrupt) {
+		return bare, err
 	}
-	return nil
+
+	// Since the event was read, the store may have installed a snapshot of a member that stores this value in another
+	// form. If the store is really damaged, this lookup fails too.
+	stored, ok, err := v.VersionAt(bare.Key, bare.ModRevision)
+	if err == nil && (!ok || stored.ModRevision != bare.ModRevision) {
+		err = bare.valueNotFound(nil)
+	}
+	return stored, err
 }
 
-// StoredEvents is Events without regard to the compacted revision. Events up to State.Purged may be missing.
+// StoredEvents is BareEvents with all values, and without regard to the compacted revision. Events up to State.Purged
+// may be missing.
 func (v *View) StoredEvents(from Revision, f func(Event) bool) error {
 	var value []byte
 	return engine.WithoutStop(EachStoredEvent(v.snap, from, func(e Event) error {
@@ -163,6 +167,42 @@ func (v *View) VersionAt(key []byte, at Revision) (kv KeyValue, ok bool, err err
 		err = kv.fetch(v.snap, nil)
 	}
 	return kv, ok && err == nil, err
+}
+
+// VersionFinder is View.VersionAt for a series of keys, on one goroutine. It keeps the engine's tables open between the
+// calls, so it must be closed soon, and before its view.
+type VersionFinder interface {
+	VersionAt(key []byte, at Revision) (KeyValue, bool, error)
+	Close() error
+}
+
+// NewVersionFinder returns a finder for the versions of this view.
+func (v *View) NewVersionFinder() (VersionFinder, error) {
+	finder, err := v.snap.NewFinder()
+	if err != nil {
+		return nil, engine.ReadError("versions", err)
+	}
+	return &versionFinder{Finder: finder, view: v}, nil
+}
+
+type versionFinder struct {
+	engine.Finder
+	view *View
+	row  []byte // scratch
+}
+
+func (f *versionFinder) VersionAt(key []byte, at Revision) (KeyValue, bool, error) {
+	if at < f.view.State.Compacted {
+		return KeyValue{}, false, nil
+	}
+
+	kv, err := findVersion(f.Finder, &f.row, key, at)
+	if err != nil || kv.Version == 0 {
+		return KeyValue{}, false, err
+	}
+
+	kv, err = kv.complete(f.view.snap)
+	return kv, err == nil, err
 }
 
 // fetch is KeyValue.fetch, and counts the work.

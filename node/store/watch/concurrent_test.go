@@ -68,6 +68,7 @@ func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 		if err != nil {
 			return err
 		}
+		cl.stream.Extend(&r, rng.IntN(1<<20))
 		if err := cl.check(r); err != nil {
 			return err
 		}

@@ -13,8 +13,9 @@
 //	                                    +--> pump: groups of watchers --> queue of a stream (bytes bounded) --> Next
 //	          History (the store) -----/
 //
-// The pump reads the history in order, and never looks up a value or a previous version. Next does that, several at a
-// time (lookup.go). So a watcher that waits for the disk delays no other stream.
+// The pump reads the history in order, and never looks up a value or a previous version. Each stream does that for its
+// own queue (lookup.go, read_ahead.go), so a watcher that waits for the disk delays no other stream. The sender of a
+// watcher that has a backlog can join its responses into larger messages (extend.go).
 //
 // # Groups
 //
@@ -75,11 +76,11 @@
 // events, and the sender reads them from the store (Stream.ReadLarge). The hub keeps compacted history for such reads
 // for up to 10 s (compaction.go). A watcher that needs it later is canceled as compacted.
 //
-// The previous versions of a few events may also take more memory than the member has.
-// A call of Next keeps at most Options.StreamBytes of them, and none while the queues are full. Of the others it
-// records only the size (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as
-// many as it sends at a time. A version that was compacted in the meantime is missing. The same happens in etcd, which
-// reads all previous versions when it sends.
+// The previous versions of a few events may also take more memory than the member has. A stream keeps about
+// Options.StreamBytes of them for its queue, and none while the queues are full. Of the others it records only the size
+// (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as many as it sends at a
+// time. A version that was compacted in the meantime is missing. The same happens in etcd, which reads all previous
+// versions when it sends.
 //
 // A watcher that accepts fragments (Request.Fragment) receives a revision of any size. Any other watcher must receive
 // it in one message: if the keys and values of its events take more than Options.MessageBytes, the watcher is canceled

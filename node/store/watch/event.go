@@ -127,6 +127,8 @@ type Response struct {
 	Request *Request
 
 	watcher *watcher // of Events or Large
+	// successor is the number of the queued response that continues Events, if that may be sent together with them.
+	successor uint64
 }
 
 // isStreamProgress does not rely on the ID, because a client may give a watcher the ID -1.

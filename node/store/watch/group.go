@@ -24,6 +24,9 @@ type limits struct {
 	// joinDistance is how many revisions a watcher may be ahead of a catch-up group that reads from history to join it
 	// instead of starting its own.
 	joinDistance kv.Revision
+	// joinBytes is the maximum size of a queued response with several revisions. A single revision may be larger, and
+	// the sender can join such responses: see Stream.Extend.
+	joinBytes int
 	// reservedBytes is how many bytes of events a stream may queue even if all queues together are full.
 	reservedBytes int
 	// revisionBytes is how many bytes the events of one revision may take before the watchers of further events get a
@@ -45,6 +48,7 @@ func defaultLimits() limits {
 		catchUpGroups:   4,
 		recentRevisions: 1024,
 		joinDistance:    4096,
+		joinBytes:       64 << 10,
 		reservedBytes:   16 << 10,
 		revisionBytes:   4 << 20,
 		overlap:         32,

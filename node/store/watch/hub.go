@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 var (
@@ -36,6 +37,9 @@ type History interface {
 	// more events. Large values may be left out. An event is valid only during the call. BareEvents returns
 	// kv.ErrCompacted if from < Compacted().
 	BareEvents(from kv.Revision, f func(kv.Event) bool) error
+	// WithValue adds the value to a version from BareEvents, which may come from another snapshot. Its revision must
+	// not be compacted. The caller owns the value.
+	WithValue(bare kv.KeyValue) (kv.KeyValue, error)
 	// RevisionEvents calls f with the events of a revision that is not compacted, in order, until f returns an error,
 	// which it returns. It starts with event number first, counted from 0, or earlier. An event is valid only during
 	// the call. f may wait, and may call VersionAt.
@@ -43,6 +47,8 @@ type History interface {
 	// VersionAt returns the version that a key had at a revision; false if it had none or if the revision is compacted.
 	// The caller owns the result.
 	VersionAt(key []byte, at kv.Revision) (kv.KeyValue, bool, error)
+	// NewVersionFinder returns a faster VersionAt for a series of keys.
+	NewVersionFinder() (mvcc.VersionFinder, error)
 	Close() error
 }
 
@@ -65,8 +71,9 @@ type Options struct {
 	// RingBytes bounds the encoded recent events that are kept in memory while there are watchers; default 64 MiB.
 	// Older events are read from History.
 	RingBytes int
-	// StreamBytes bounds the events queued on one stream; default 4 MiB. A watcher whose events do not fit waits until
-	// half of it is free. StreamBytes also bounds the previous versions that its sender reads at a time.
+	// StreamBytes bounds the events queued on one stream, and also the previous versions that it keeps for them. A
+	// watcher whose events do not fit waits until half of it is free. The default is a sixth of QueueBytes, but between
+	// 4 and 16 MiB.
 	StreamBytes int
 	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
 	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
@@ -86,11 +93,13 @@ func (o *Options) setDefaults() {
 	if o.RingBytes == 0 {
 		o.RingBytes = 64 << 20
 	}
-	if o.StreamBytes == 0 {
-		o.StreamBytes = 4 << 20
-	}
 	if o.QueueBytes == 0 {
 		o.QueueBytes = 256 << 20
+	}
+	if o.StreamBytes == 0 {
+		// On a busy member, an event needs about 100 ms from the pump to the client. A watcher that is behind receives
+		// at most one queue in that time, which must be well above what is written meanwhile.
+		o.StreamBytes = int(min(max(o.QueueBytes/6, 4<<20), 16<<20))
 	}
 	if o.MessageBytes == 0 {
 		o.MessageBytes = o.QueueBytes
@@ -118,7 +127,7 @@ type Hub struct {
 	}
 	notify  chan struct{}  // wakes the pump
 	done    chan struct{}  // closed to stop the pump
-	running sync.WaitGroup // the pump's goroutine
+	running sync.WaitGroup // the pump, and the readers of the streams
 	readers chan struct{}  // has an element for each running lookup
 
 	watchers atomic.Int64
@@ -127,6 +136,8 @@ type Hub struct {
 	inStore  atomic.Int64 // what is queued or being sent, and needs the store: each Large, and each event with a lookup
 	ticks    atomic.Int64 // calls of Tick
 	events   atomic.Uint64
+
+	readingAhead atomic.Int64 // streams that have readers
 
 	limits limits
 	pump   pump

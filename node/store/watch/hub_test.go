@@ -470,7 +470,7 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	}
 
 	b.runUntilIdle()
-	b.hub.limits = limits{events: 1, bytes: 1, catchUpGroups: 1}
+	b.hub.limits = limits{events: 1, bytes: 1, catchUpGroups: 1, joinBytes: 1000}
 	b.watch(Request{Key: key(1), Start: 2})
 	b.hub.Step()
 	near := b.hub.Stream()

@@ -3,30 +3,16 @@ package watch
 import (
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"sync/atomic"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Previous versions, and the large values of old events, lie anywhere on the disk. On a network volume each takes a
 // millisecond, so one goroutine could not keep up with 1,000 writes a second. The pump therefore only notes what an
-// event lacks. The first sender that needs the event reads that, together with what its next responses lack:
-//
-//	queue:      [5 6] [7] [8 9]     Next takes the response with 5 and 6
-//	reader 1:   5 8
-//	reader 2:   6 9
-//	reader 3:   7                   the next two calls of Next find their events complete
-//
-// The further a stream is behind, the more readers it gets.
-const (
-	// maxReaders bounds the running lookups of all streams. A sync of the log may queue behind them at the disk.
-	maxReaders = 32
-	// lookupsPerReader is the number of lookups that are worth another goroutine.
-	lookupsPerReader = 2
-	// lookupsAhead is the number of lookups up to which a sender adds its next responses.
-	lookupsAhead = maxReaders * lookupsPerReader
-)
+// event lacks. The first stream that needs the event reads that, several events at a time (read_ahead.go).
 
 // lookup is what an event lacks. The pump sets value and previous before it queues the event.
 type lookup struct {
@@ -52,10 +38,32 @@ func (r *Request) needsLookup(e *Event) bool { return e.lookup != nil && (e.look
 // message, it cancels the watcher and replaces r by the response that says so. Errors: the store cannot be read, or the
 // stream has ended.
 func (s *Stream) complete(r *Response) error {
-	if missing := r.appendMissing(nil); len(missing) > 0 {
-		if err := s.lookUpAhead(missing); err != nil {
-			return err
-		}
+	err := s.awaitLookups(r)
+	if compacted, ok := errors.AsType[compactedError](err); ok {
+		s.abandon(r, Response{CompactRevision: max(kv.Revision(compacted), s.hub.compacted())})
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	s.forgetKept(r)
+
+	// A response with several revisions is small.
+	indivisible := len(r.Events) > 1 && !r.Request.Fragment && r.Events[0].KV.ModRevision == r.Revision
+	if indivisible && r.Request.messageBytes(r.Events) > s.hub.opts.MessageBytes {
+		s.abandon(r, Response{Err: ErrTooLarge})
+	}
+	return nil
+}
+
+// awaitLookups runs or waits for the lookups that a response needs, and returns the first error.
+func (s *Stream) awaitLookups(r *Response) error {
+	if !slices.ContainsFunc(r.Events, r.Request.needsLookup) {
+		return nil
+	}
+	if err := s.runLookups(r); err != nil {
+		return err
 	}
 
 	for _, e := range r.Events {
@@ -63,20 +71,10 @@ func (s *Stream) complete(r *Response) error {
 			continue
 		}
 
-		<-e.lookup.done // another stream may still be reading it
-		if compacted, ok := errors.AsType[compactedError](e.lookup.err); ok {
-			s.abandon(r, Response{CompactRevision: max(kv.Revision(compacted), s.hub.compacted())})
-			return nil
-		}
+		<-e.lookup.done // a reader or another stream may still be reading it
 		if e.lookup.err != nil {
 			return e.lookup.err
 		}
-	}
-
-	// A response with several revisions is small.
-	indivisible := len(r.Events) > 1 && !r.Request.Fragment && r.Events[0].KV.ModRevision == r.Revision
-	if indivisible && r.Request.messageBytes(r.Events) > s.hub.opts.MessageBytes {
-		s.abandon(r, Response{Err: ErrTooLarge})
 	}
 	return nil
 }
@@ -91,47 +89,35 @@ func (r *Response) appendMissing(to []*Event) []*Event {
 	return to
 }
 
-// lookUpAhead runs the lookups of the response that is being sent, and of the next responses. The error is the one that
-// has ended the stream.
-func (s *Stream) lookUpAhead(events []*Event) error {
-	h := s.hub
-	required := int64(len(events))
+// runLookups begins all lookups that a response needs. The error is the one that has ended the stream.
+func (s *Stream) runLookups(r *Response) error {
+	missing := r.appendMissing(nil)
 
 	s.mu.Lock()
 	if err := s.mu.err; err != nil {
 		s.mu.Unlock()
 		return err
 	}
-	for i := 0; i < min(len(s.mu.items), lookupsAhead) && len(events) < lookupsAhead; i++ {
-		events = s.mu.items[i].appendMissing(events)
-	}
-	h.retain(events) // the stream may end meanwhile, and release them
+	s.startReadersLocked(missing)
+	s.hub.retain(missing) // the stream may end meanwhile, and release them
 	s.mu.Unlock()
-	defer h.release(events)
+	defer s.hub.release(missing)
 
-	var taken, kept atomic.Int64
-	read := func() {
-		for n := taken.Add(1); n <= int64(len(events)) && s.failure() == nil; n = taken.Add(1) {
-			if n > required && !h.mayKeep(kept.Load()) { // the sender would have to read this version again
-				return
-			}
-			h.lookUp(events[n-1], &kept)
+	previous := previousReader{hub: s.hub}
+	defer previous.close()
+
+	for _, e := range missing {
+		s.lookUp(e, &previous)
+		if err := s.failure(); err != nil {
+			return err
 		}
 	}
-
-	var others sync.WaitGroup
-	idle := h.limits.readers - len(h.readers)
-	for range min((len(events)-1)/lookupsPerReader, idle-1) {
-		others.Go(read)
-	}
-	read()
-	others.Wait()
-	return s.failure()
+	return nil
 }
 
-// lookUp runs the lookup of an event, unless another stream has begun it. kept counts the bytes of the previous
-// versions that the caller has read.
-func (h *Hub) lookUp(e *Event, kept *atomic.Int64) {
+// lookUp runs the lookup of an event, unless it has begun. The caller must have retained the event.
+func (s *Stream) lookUp(e *Event, previous *previousReader) {
+	h := s.hub
 	l := e.lookup
 	if l.begun.Swap(true) {
 		return
@@ -148,16 +134,17 @@ func (h *Hub) lookUp(e *Event, kept *atomic.Int64) {
 		return
 	}
 
-	e.Prev, l.err = h.readPrevious(e)
+	e.Prev, l.err = previous.read(e)
 	size := e.prevBytes()
-	if !h.mayKeep(kept.Add(int64(size))) {
+	if !h.mayKeep(s.keptBytes.Add(int64(size))) {
+		s.keptBytes.Add(-int64(size))
 		e.Prev = nil
 		e.DeferredBytes = size
 	}
 	h.addQueued(e.prevBytes())
 }
 
-// mayKeep reports whether one sender may keep that many bytes of previous versions.
+// mayKeep reports whether one stream may keep that many bytes of previous versions.
 func (h *Hub) mayKeep(bytes int64) bool { return bytes <= int64(h.opts.StreamBytes) && h.hasRoom() }
 
 // compactedError is the compact revision that has made the value of a queued event unreadable.
@@ -173,29 +160,61 @@ func (h *Hub) readValue(e *Event) (err error) {
 	view := h.history(at)
 	defer func() { err = errors.Join(err, view.Close()) }()
 
-	version, ok, err := view.VersionAt(e.KV.Key, at)
-	switch {
-	case err != nil:
-		return err
-	case at < view.Compacted():
+	if at < view.Compacted() {
 		return compactedError(view.Compacted())
-	case !ok || version.ModRevision != at:
-		return fmt.Errorf("the store lacks the version of key %q of revision %d: %w", e.KV.Key, at, kv.ErrCorrupt)
+	}
+
+	version, err := view.WithValue(e.KV)
+	if err != nil {
+		return err
 	}
 
 	e.KV = version
 	return nil
 }
 
-// readPrevious returns the version before an event, or nil.
-func (h *Hub) readPrevious(e *Event) (*kv.KeyValue, error) {
-	view := h.history(e.KV.ModRevision - 1)
-	prev, err := previousIn(view, &e.Event)
-	return prev, errors.Join(err, view.Close())
+// lookupsPerView is the number of lookups after which a previousReader releases its snapshot, and the memory and the
+// files that the snapshot keeps.
+const lookupsPerView = 32
+
+// previousReader reads the previous versions of events, on one goroutine. Opening the store's tables costs as much as
+// a lookup in them, so it reuses its snapshot. It must be closed before any wait for a client.
+type previousReader struct {
+	hub     *Hub
+	view    History // nil if the reader is closed
+	finder  mvcc.VersionFinder
+	lookups int
+}
+
+// read returns the version before an event, or nil.
+func (r *previousReader) read(e *Event) (*kv.KeyValue, error) {
+	at := e.KV.ModRevision - 1
+	reusable := r.view != nil && r.lookups < lookupsPerView && r.view.Compacted() <= at && at <= r.view.Revision()
+	if !reusable {
+		r.close()
+
+		view := r.hub.history(at)
+		finder, err := view.NewVersionFinder()
+		if err != nil {
+			return nil, errors.Join(err, view.Close())
+		}
+		r.view = view
+		r.finder = finder
+	}
+
+	r.lookups++
+	return previousIn(r.finder, &e.Event)
+}
+
+func (r *previousReader) close() {
+	if r.view != nil {
+		_ = errors.Join(r.finder.Close(), r.view.Close()) // the lookups have reported their own errors
+	}
+	*r = previousReader{hub: r.hub}
 }
 
 // previousIn returns the version before an event; nil if there was none, or if it is compacted.
-func previousIn(view History, e *kv.Event) (prev *kv.KeyValue, err error) {
+func previousIn(view mvcc.VersionFinder, e *kv.Event) (prev *kv.KeyValue, err error) {
 	version, ok, err := view.VersionAt(e.KV.Key, e.KV.ModRevision-1)
 	if ok {
 		prev = &version

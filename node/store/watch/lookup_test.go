@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,6 +55,45 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 			<-caughtUp
 		}
 	})
+}
+
+// TestLookupsOverlapWithSending: while its sender waits for the client, a stream reads the previous versions for its
+// queue. A stream that is closed meanwhile leaves nothing behind.
+func TestLookupsOverlapWithSending(t *testing.T) {
+	const writes = 500
+
+	for _, closeEarly := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newStore()
+			s.onLookup = func() { <-time.After(time.Millisecond) }
+			for range writes {
+				s.write(never, []kv.KeyValue{put(1, strings.Repeat("v", 1000))})
+			}
+
+			h := New(Options{History: s.view, Revision: 1 + writes})
+			defer h.Close()
+			c := newClient(h, s)
+			c.watch(t, 1+writes, 0, Request{Key: key(1), Start: 2, PrevKV: true})
+			synctest.Wait()
+			if err := c.receive(t, 1); err != nil {
+				t.Fatal(err)
+			}
+
+			if !closeEarly {
+				<-time.After(time.Second)
+				resumed := time.Now()
+				if err := c.receive(t, writes); err != nil || time.Since(resumed) > 0 {
+					t.Errorf("the sender has waited for the disk for %v: %v", time.Since(resumed), err)
+				}
+			}
+
+			c.stream.Close()
+			<-time.After(time.Second)
+			if queued := h.Stats().QueuedBytes; queued != 0 || s.opened() != 0 || h.readingAhead.Load() != 0 {
+				t.Errorf("%d bytes are queued, and %d views are open", queued, s.opened())
+			}
+		})
+	}
 }
 
 // receive checks responses until the client has that many events.

@@ -232,6 +232,21 @@ func (v *view) RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) err
 	return cmp.Or(err, stop)
 }
 
+// finder leaves its view open.
+type finder struct{ *view }
+
+func (finder) Close() error { return nil }
+
+func (v *view) NewVersionFinder() (mvcc.VersionFinder, error) { return finder{v}, v.err }
+
+func (v *view) WithValue(bare kv.KeyValue) (kv.KeyValue, error) {
+	version, ok, err := v.VersionAt(bare.Key, bare.ModRevision)
+	if err == nil && !ok {
+		err = kv.ErrCorrupt
+	}
+	return version, err
+}
+
 func (v *view) VersionAt(key []byte, at kv.Revision) (kv.KeyValue, bool, error) {
 	v.store.mu.Lock()
 	v.store.mu.lookups++
@@ -520,6 +535,7 @@ func (c *client) read(t *testing.T, n int) int {
 			return i
 		}
 
+		c.stream.Extend(&r, c.got%4*1000)
 		if err := c.check(r); err != nil {
 			t.Fatal(err)
 		}

@@ -64,19 +64,20 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	s.hub.retain(events)
 
 	// Responses are numbered. With first = 40, response 42 is items[2], and the sender has already taken response 39.
-	if w.lastResponse >= s.mu.first {
-		last := &s.mu.items[w.lastResponse-s.mu.first]
-		if last.bytes+bytes <= joinBytes {
+	number := s.mu.first + uint64(len(s.mu.items))
+	if last := s.queuedLocked(w.lastResponse); last != nil {
+		if !last.sealed && last.bytes+bytes <= s.hub.limits.joinBytes {
 			last.Events = append(last.Events, events...)
 			last.Revision = revision
 			last.bytes += bytes
 			s.mu.bytes += bytes
 			return true
 		}
+		last.successor = number
 	}
 
 	s.pushLocked(item{Response: response, bytes: bytes})
-	w.lastResponse = s.mu.first + uint64(len(s.mu.items)) - 1
+	w.lastResponse = number
 	return true
 }
 
@@ -185,7 +186,7 @@ func (h *Hub) retain(events []*Event) {
 			continue
 		}
 
-		bytes += e.size // Hub.lookUp adds the previous version
+		bytes += e.size // Stream.lookUp adds the previous version
 		if e.lookup != nil {
 			h.inStore.Add(1)
 		}

@@ -67,6 +67,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		revisionBytes:   rng.IntN(3000),
 		unreadTicks:     3,
 		overlap:         rng.IntN(3),
+		joinBytes:       rng.IntN(1500),
 	}
 
 	for range 1 + rng.IntN(5) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"raftsman.dev/node/store/kv"
 )
@@ -51,14 +52,12 @@ const noWatcherID = -1
 // count towards StreamBytes, so a client that sends requests and never reads needs this bound.
 const maxControls = 256
 
-// joinBytes is the maximum size of a response with several revisions; a single revision may be larger.
-const joinBytes = 64 << 10
-
 // item is a queued response and its size in the stream's budget.
 type item struct {
 	Response
 	bytes   int
 	control bool
+	sealed  bool // it takes no more events: see Stream.Extend
 	dropped bool // it is not sent: see Stream.abandon
 }
 
@@ -75,6 +74,7 @@ type Stream struct {
 		sending           Response // taken last; it counts as queued until the next response is taken
 		movedAt           int64    // Hub.ticks when items[0] became the first
 		controls          int
+		ahead             readAhead
 		blocked           set[*watcher] // had no room in the queue; they resume when there is room
 		resumeRequested   bool          // the pump has been notified of the room
 		progressRequested bool          // the pump has been notified of a progress request
@@ -84,6 +84,7 @@ type Stream struct {
 	}
 	notify      chan struct{} // signals that there is a response or an error
 	controlRoom chan struct{} // signals that fewer than maxControls are queued, or an error
+	keptBytes   atomic.Int64  // of the previous versions that were read for the queued responses
 
 	// Owned by the pump:
 	behind      int         // watchers that are behind
@@ -274,7 +275,10 @@ func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 	if e.DeferredBytes == 0 {
 		return e.Prev, nil
 	}
-	return s.hub.readPrevious(e)
+
+	previous := previousReader{hub: s.hub}
+	defer previous.close()
+	return previous.read(e)
 }
 
 // take is Next, but returns false if the queue is empty.

@@ -1,0 +1,81 @@
+package watch
+
+import "testing"
+
+// wantExtended takes a response, and extends it to at most that many small events.
+func (b *fixture) wantExtended(events int, want string) {
+	b.Helper()
+	b.runUntilIdle()
+	r, ok, err := b.stream.take()
+	if !ok || err != nil {
+		b.Fatalf("no response: %v", err)
+	}
+
+	b.stream.Extend(&r, events*(eventOverhead+20))
+	if got := describe(r); got != want {
+		b.Errorf("got   %q\nwant  %q", got, want)
+	}
+}
+
+// TestExtend: a response passes those of other watchers, but no progress notification.
+func TestExtend(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.hub.limits.joinBytes = 0
+	b.watch(Request{Key: key(1), PrevKV: true})
+	b.watch(Request{Key: key(2)})
+	b.wantResponses("0@1 created", "1@1 created")
+
+	for _, value := range []string{"a", "b", "c"} {
+		b.write(put(1, value))
+		b.write(put(2, value))
+	}
+	b.stream.Progress()
+	b.runUntilIdle()
+	b.write(put(2, "d"))
+
+	b.wantExtended(2, "0@4 k001=a/2 k001=b/4(a/2)")
+	b.wantExtended(9, "1@7 k002=a/3 k002=b/5 k002=c/7")
+	b.wantResponses("0@6 k001=c/6(b/4)", "-1@7", "1@8 k002=d/8")
+
+	if stats := b.hub.Stats(); stats.QueuedBytes != 0 || stats.Events != 7 {
+		t.Errorf("%d bytes are queued after %d events, want 0 after 7", stats.QueuedBytes, stats.Events)
+	}
+}
+
+// TestExtendKeepsLaterEvents: an event that arrives during or after Extend is neither lost nor sent incomplete.
+func TestExtendKeepsLaterEvents(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.hub.limits.joinBytes = 0
+	b.watch(Request{Key: key(1), PrevKV: true})
+	b.wantResponses("0@1 created")
+	b.write(put(1, "a"))
+	b.write(put(1, "b"))
+	b.runUntilIdle()
+
+	b.hub.limits = defaultLimits()
+	b.store.onLookup = func() {
+		b.store.onLookup = nil
+		b.write(put(1, "c"))
+		b.runUntilIdle()
+	}
+	b.wantExtended(9, "0@4 k001=a/2 k001=b/3(a/2) k001=c/4(b/3)")
+
+	b.write(put(1, "d"))
+	b.wantResponses("0@5 k001=d/5(c/4)")
+}
+
+// TestExtendStopsBeforeCompactedValue: the events before the gap are delivered, and then the watcher is canceled.
+func TestExtendStopsBeforeCompactedValue(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.hub.limits.joinBytes = 0
+	for _, value := range []string{"a", "b", "c", "d"} {
+		b.write(put(1, value))
+	}
+	b.watch(Request{Key: key(1), Start: 3})
+	b.wantExtended(9, "0@5 created")
+
+	b.hub.Publish(b.store.compact(5))
+	b.tick(keptTicks + 1)
+	b.wantExtended(9, "0@3 k001=b/3")
+	b.wantResponses("0@5 canceled compacted 5")
+}
