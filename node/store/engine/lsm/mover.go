@@ -2,6 +2,7 @@ package lsm
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -111,8 +112,21 @@ func (m *mover) move(ctx context.Context, db *pebble.DB, table pebble.TableInfo)
 	<-m.inspecting
 
 	if worthIt && !m.isStopping() {
-		_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
+		compactUnlessClosed(ctx, db, start, end)
 	}
+}
+
+// compactUnlessClosed compacts a range. On a starved machine, moveTimeout can pass before the call has begun, and
+// Pebble reports a closed database with a panic.
+func compactUnlessClosed(ctx context.Context, db *pebble.DB, start, end []byte) {
+	defer func() {
+		cause := recover()
+		if err, _ := cause.(error); cause != nil && !errors.Is(err, pebble.ErrClosed) {
+			panic(cause)
+		}
+	}()
+
+	_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
 }
 
 // isWorthMoving reports whether a table is still in level 0, and should leave it.

@@ -79,6 +79,7 @@ func TestCloseWhileTheMoverIsStalled(t *testing.T) {
 		if err := d.Close(); err != nil {
 			t.Error(err)
 		}
+		compactUnlessClosed(t.Context(), d.DB, []byte("v"), []byte("w"))
 	})
 }
 
