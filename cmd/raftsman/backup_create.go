@@ -197,7 +197,7 @@ func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error
 	})
 	if err == nil && losses > 0 {
 		member.Warnings = append(member.Warnings, fmt.Sprintf("the backup is incomplete: "+
-			"keep the lines that begin with lost or uncertain (%d), because the backup does not have them", losses))
+			"save the lines that begin with lost or uncertain (%d), because this list is not stored in it", losses))
 	}
 	return member, err
 }
@@ -226,10 +226,10 @@ func (o *createOptions) createFromDirectory(
 	}
 
 	name := cmp.Or(member.Identity.Name, "the member")
-	warnings = append(member.Warnings, fmt.Sprintf("the backup has what %s had received when it stopped, at %s: "+
+	warnings = append(member.Warnings, fmt.Sprintf("the backup has what %s had on disk, last modified at %s: "+
 		"other members may have later writes", name, formatTime(member.LastWrite)))
 	if member.Uncommitted > 0 {
-		warnings = append(warnings, fmt.Sprintf("it includes %d writes that the member had not recorded as committed",
+		warnings = append(warnings, fmt.Sprintf("it includes writes that the member had not recorded as committed (%d)",
 			member.Uncommitted))
 	}
 	return created, warnings, err

@@ -297,6 +297,21 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 		check(fmt.Sprint("zeros at ", at), zeroed, intact[at:][:blockBytes], "lost: entries")
 	}
 	check("truncated", intact[:end/2], intact[end/2:], "lost: any entries after")
+
+	// Garbage over the last writes cannot be told from an interrupted write, so it is only a warning.
+	for _, zeroedBytes := range []int{0, blockBytes} {
+		garbled := bytes.Clone(intact)
+		copy(garbled[end:], bytes.Repeat([]byte{0xff}, blockBytes))
+		clear(garbled[blockBytes:][:zeroedBytes])
+		nodetest.WriteFile(t, segments[0], garbled)
+
+		stopped, err := newcluster.Salvage(m.dir, t.TempDir(), func(kv.Loss) {})
+		nodetest.NoError(t, err)
+		if !strings.Contains(fmt.Sprint(stopped.Warnings), "unreadable bytes") {
+			t.Errorf("with %d zeroed bytes, no warning names the end of the log: %q", zeroedBytes, stopped.Warnings)
+		}
+		nodetest.NoError(t, stopped.Close())
+	}
 }
 
 // TestStoreWithoutItsLog: a backup and a new cluster have the state of the store, and warn.

@@ -55,7 +55,8 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		salt = wal.RecoverSalt(vfs.OS(), logDir)
 	}
 
-	if copied && isWholeLog(logDir, salt) {
+	if tornBytes, whole := checkWholeLog(logDir, salt); copied && whole {
+		s.warnOfTornEnd(tornBytes)
 		s.Store, err = kv.Open(storeDir, smallStore())
 		if err != nil {
 			return err
@@ -106,10 +107,23 @@ func (s *Stopped) copyDamagedLog(from, to string) (complete bool, err error) {
 	return complete, err
 }
 
-// isWholeLog reports whether a log makes the store unnecessary.
-func isWholeLog(logDir string, salt uint64) bool {
+// warnOfTornEnd reports unreadable bytes after the last valid write of the log, if there are any.
+func (s *Stopped) warnOfTornEnd(bytes int64) {
+	if bytes > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the log ends with %d unreadable bytes: this is harmless if a "+
+			"crash interrupted a write, but if the disk damaged them, the latest writes are missing", bytes))
+	}
+}
+
+// checkWholeLog reports whether a log makes the store unnecessary, and how many bytes it has dropped at its end.
+func checkWholeLog(logDir string, salt uint64) (tornBytes int64, whole bool) {
 	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Salt: salt})
-	return err == nil && log.Close() == nil && storage.IsWhole(restored)
+	if err != nil {
+		return 0, false
+	}
+
+	tornBytes = log.Stats().TornBytes
+	return tornBytes, log.Close() == nil && storage.IsWhole(restored)
 }
 
 // chooseStore returns the directory of the store that has the member's data: the quarantined one, if there is one.
@@ -144,6 +158,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64) (err e
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 
+	s.warnOfTornEnd(log.TornBytes)
 	s.Uncommitted, err = countUncommitted(log.Restored, storeEnd.Index, s.Identity.Member)
 	if err != nil {
 		return err

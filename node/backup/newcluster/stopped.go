@@ -80,7 +80,7 @@ func IsDamage(err error) bool {
 // withoutLog says what a state lacks that comes from the store alone.
 func withoutLog(logDir string) string {
 	return fmt.Sprintf("the log %s, with any writes that the store had not flushed: "+
-		"usually none after a regular stop, but after a crash these may have changed or deleted any key", logDir)
+		"usually none after a regular stop, but after a crash these %s", logDir, kv.LostEntryEffects)
 }
 
 // explainStopped adds the directory and the remedy to an error. forDamage is the remedy if data is damaged.

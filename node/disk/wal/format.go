@@ -70,7 +70,7 @@ type CorruptionError struct {
 // Error says where the damage is and how to repair the cluster.
 func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("log segment %s is damaged at offset %d: %s; do not restart this member: "+
-		"remove it from the cluster and add a new one", e.File, e.Offset, e.Reason)
+		"if the other members are healthy, remove it from the cluster and add a new one", e.File, e.Offset, e.Reason)
 }
 
 // Is makes errors.Is(err, ErrCorrupt) true.

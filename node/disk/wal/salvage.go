@@ -22,6 +22,8 @@ type Remains struct {
 	LastIndex raft.Index
 	// EndUnknown is set if damage hides the end of the log, so that any number of entries may be missing there.
 	EndUnknown bool
+	// TornBytes is Stats.TornBytes. A crash leaves such bytes, but so does damage to the last writes.
+	TornBytes int64
 
 	log  *Log // only holds the open files
 	runs []run
@@ -70,6 +72,8 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 	remains.dropUnlessContinues(store)
 	if remains.EndUnknown {
 		remains.LastIndex = 0
+	} else {
+		remains.TornBytes = r.seg.endFrom(r.offset) - r.offset
 	}
 	return remains, nil
 }

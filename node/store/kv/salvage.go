@@ -320,10 +320,13 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 // that it has: the deduplication windows reject the commands that the state contains already.
 func (s *Salvager) Position() Applied { return s.store.meta.Applied }
 
+// LostEntryEffects tells a user what unreadable entries of the log may have done.
+const LostEntryEffects = "may have created, changed or deleted any key, lease, user or role, or enabled authentication"
+
 // Skip reports that the entries after the position, up to an index, are unreadable.
 func (s *Salvager) Skip(upTo uint64) {
 	if first := s.store.meta.Index + 1; s.knowsPosition && first <= upTo {
-		s.lose("entries %d to %d of the log; they may have changed or deleted any key", first, upTo)
+		s.lose("entries %d to %d of the log; they %s", first, upTo, LostEntryEffects)
 	}
 	s.store.meta.Index = upTo
 	s.knowsPosition = true
@@ -331,7 +334,7 @@ func (s *Salvager) Skip(upTo uint64) {
 
 // SkipRest reports that the log is unreadable after the position, and that its end is unknown.
 func (s *Salvager) SkipRest() {
-	s.lose("any entries after %d of the log; they may have changed or deleted any key", s.store.meta.Index)
+	s.lose("any entries after %d of the log; they %s", s.store.meta.Index, LostEntryEffects)
 }
 
 // Apply applies the next entry. If its outcome may depend on something that is lost, Apply reports all keys that it

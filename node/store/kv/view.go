@@ -100,8 +100,8 @@ func (v *View) Uncompact(to Revision) {
 	}
 }
 
-// RetainedEvents is Events for the events after a revision, including compacted ones that are not purged yet. It
-// returns ErrCompacted if the revision is before RetainedAfter.
+// RetainedEvents is StoredEvents for the events after a revision, including compacted ones that are not purged yet.
+// It returns ErrCompacted if the revision is before RetainedAfter.
 func (v *View) RetainedEvents(after Revision, f func(Event) bool) error {
 	oldest, err := v.RetainedAfter()
 	if err != nil {
