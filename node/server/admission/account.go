@@ -168,8 +168,8 @@ func (a *Account) AwaitMessage(ctx context.Context, bytes int64) error {
 	return a.await(ctx, r)
 }
 
-// SpareBytes returns how much memory may be used only to go faster: what is left of the first half of the limit.
-func (a *Account) SpareBytes() int64 { return max(0, a.controller.Limit()/2-a.controller.Used()) }
+// SpareBytes returns how much memory may be used only to go faster: what is left of the first quarter of the limit.
+func (a *Account) SpareBytes() int64 { return max(0, a.controller.Limit()/4-a.controller.Used()) }
 
 // Keep is AwaitMessage for memory that a stream keeps while it sends messages.
 func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) error {

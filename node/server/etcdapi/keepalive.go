@@ -210,7 +210,8 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 	}
 
 	// A client that does not reopen its stream would lose its leases with it. So unless the client is known to resume,
-	// the renewal gets the whole request timeout, as on etcd.
+	// the renewal gets the whole request timeout, as on etcd. The exception is a stream that was opened after another
+	// renewal had timed out, when the gate is about to reject new streams anyway.
 	timeout := s.services.RequestTimeout()
 	overdue := after(timeout)
 	var late <-chan time.Time

@@ -66,7 +66,11 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		}
 	}()
 
-	var batches watchBatcher
+	batches := watchBatcher{maxBytes: maxWatchBatch}
+	if admission.HTTPCallOf(ctx) != nil {
+		batches.maxBytes = maxHTTPWatchBatch
+	}
+
 	for {
 		r, err := w.Next(ctx)
 		if err == nil && needsLogin(&r, openedWithAuth) {

@@ -18,7 +18,7 @@ func TestWatchBatchSize(t *testing.T) {
 		"no spare memory": {10 * time.Millisecond, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var b watchBatcher
+			b := watchBatcher{maxBytes: maxWatchBatch}
 			largest := 0
 			for range 10 {
 				largest = max(largest, b.nextLimit(c.spare))

@@ -73,6 +73,7 @@ func (s *Stream) takeSuccessor(r *Response) bool {
 	r.Revision = it.Revision
 	r.successor = it.successor
 	s.mu.sending = *r
+	s.mu.joined[0]++
 	s.mu.bytes -= it.bytes
 	s.hub.events.Add(uint64(len(it.Events)))
 

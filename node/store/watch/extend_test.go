@@ -79,3 +79,27 @@ func TestExtendStopsBeforeCompactedValue(t *testing.T) {
 	b.wantExtended(9, "0@3 k001=b/3")
 	b.wantResponses("0@5 canceled compacted 5")
 }
+
+// TestExtendedResponseGetsMoreTime: a client that slows down during a large message is still reading.
+func TestExtendedResponseGetsMoreTime(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.hub.limits.joinBytes = 0
+	b.watch(Request{Key: key(1)})
+	b.wantResponses("0@1 created")
+	for range 5 {
+		b.write(put(1, "a"))
+	}
+
+	b.wantExtended(3, "0@4 k001=a/2 k001=a/3 k001=a/4")
+	b.wantExtended(1, "0@5 k001=a/5") // its send waits for the large message
+
+	b.tick(3 * int(b.hub.limits.unreadTicks))
+	if b.stream.unreadBytes() > 0 {
+		t.Error("the stream counts as unread within the time for three responses")
+	}
+
+	b.tick(3)
+	if b.stream.unreadBytes() == 0 {
+		t.Error("the stream does not count as unread after that time")
+	}
+}

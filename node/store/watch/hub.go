@@ -73,7 +73,7 @@ type Options struct {
 	RingBytes int
 	// StreamBytes bounds the events queued on one stream, and also the previous versions that it keeps for them. A
 	// watcher whose events do not fit waits until half of it is free. The default is a sixth of QueueBytes, but between
-	// 4 and 16 MiB.
+	// 4 and 16 MiB. While more than half of QueueBytes is in use, a queue grows only to 4 MiB.
 	StreamBytes int
 	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
 	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
@@ -89,6 +89,12 @@ type Options struct {
 	Rand             *rand.Rand
 }
 
+// The bounds for the default of Options.StreamBytes.
+const (
+	shortStreamBytes = 4 << 20
+	longStreamBytes  = 16 << 20
+)
+
 func (o *Options) setDefaults() {
 	if o.RingBytes == 0 {
 		o.RingBytes = 64 << 20
@@ -99,7 +105,7 @@ func (o *Options) setDefaults() {
 	if o.StreamBytes == 0 {
 		// On a busy member, an event needs about 100 ms from the pump to the client. A watcher that is behind receives
 		// at most one queue in that time, which must be well above what is written meanwhile.
-		o.StreamBytes = int(min(max(o.QueueBytes/6, 4<<20), 16<<20))
+		o.StreamBytes = int(min(max(o.QueueBytes/6, shortStreamBytes), longStreamBytes))
 	}
 	if o.MessageBytes == 0 {
 		o.MessageBytes = o.QueueBytes

@@ -129,6 +129,24 @@ func TestStreamsShareLookups(t *testing.T) {
 	}
 }
 
+// TestLookupForAnotherStreamIsForgotten: otherwise the stream would eventually stop reading ahead.
+func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
+	b := newFixture(t, Options{})
+	for range 3 {
+		b.write(put(1, "a"))
+	}
+
+	b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
+	plain := newClient(b.hub, b.store)
+	plain.watch(t, 4, 0, Request{Key: key(1), Start: 2})
+	b.runUntilIdle()
+
+	plain.read(t, 2)
+	if kept := plain.stream.keptBytes.Load(); kept != 0 {
+		t.Errorf("the stream still counts %d bytes of previous versions", kept)
+	}
+}
+
 // A compaction spares what queued events lack, unless their client waits for too long. It then gets nothing after the
 // gap.
 func TestCompactionOfQueuedEvents(t *testing.T) {

@@ -29,7 +29,7 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 
 	// While other streams have filled the shared memory, this stream still has its small reserve. Events that exceed
 	// the reserve are queued as a Large: only their position, from which the sender reads them in the store.
-	maxBytes := s.hub.opts.StreamBytes
+	maxBytes := s.hub.streamBytes()
 	if reserve := s.hub.limits.reservedBytes; !room && s.mu.bytes+bytes > reserve {
 		maxBytes = min(maxBytes, reserve)
 		if !s.isUnreadLocked() {
@@ -81,8 +81,20 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	return true
 }
 
+// streamBytes returns how many bytes one stream may queue now. A long queue only serves to catch up sooner, so a few
+// slow streams must not fill the shared room with it.
+func (h *Hub) streamBytes() int {
+	if h.queued.Load() > h.opts.QueueBytes/2 {
+		return min(h.opts.StreamBytes, shortStreamBytes)
+	}
+	return h.opts.StreamBytes
+}
+
+// isUnreadLocked reports whether the client has stopped reading. It gets as much time for a joined response as for all
+// of its parts. gRPC buffers one message, so the sender may be waiting for the response before the current one.
 func (s *Stream) isUnreadLocked() bool {
-	return len(s.mu.items) > 0 && s.hub.ticks.Load()-s.mu.movedAt > s.hub.limits.unreadTicks
+	parts := 1 + max(s.mu.joined[0], s.mu.joined[1])
+	return len(s.mu.items) > 0 && (s.hub.ticks.Load()-s.mu.movedAt)/parts > s.hub.limits.unreadTicks
 }
 
 // unreadBytes returns the size of the queue if the stream is unread, and otherwise 0.

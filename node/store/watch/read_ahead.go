@@ -116,13 +116,12 @@ func (s *Stream) takePending() *Event {
 // forgetKept makes room for more previous versions once the sender has a complete response. Another stream may have
 // read some of its versions, so the count is an estimate. Options.QueueBytes is the exact bound.
 func (s *Stream) forgetKept(r *Response) {
-	if len(r.Events) == 0 || !r.Request.PrevKV {
-		return
-	}
-
 	var bytes int64
 	for _, e := range r.Events {
-		bytes += int64(e.prevBytes() + e.DeferredBytes)
+		// Even without PrevKV, the stream may have read the previous version for another stream.
+		if r.Request.needsLookup(e) {
+			bytes += int64(e.prevBytes() + e.DeferredBytes)
+		}
 	}
 	s.keptBytes.Add(-min(bytes, s.keptBytes.Load()))
 }

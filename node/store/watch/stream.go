@@ -73,6 +73,7 @@ type Stream struct {
 		bytes             int      // of the events in items
 		sending           Response // taken last; it counts as queued until the next response is taken
 		movedAt           int64    // Hub.ticks when items[0] became the first
+		joined            [2]int64 // responses that Extend has added to sending, and to the response before it
 		controls          int
 		ahead             readAhead
 		blocked           set[*watcher] // had no room in the queue; they resume when there is room
@@ -317,11 +318,13 @@ func (s *Stream) dequeue() (Response, bool, error) {
 		s.requestResumeLocked()
 	}
 	if len(s.mu.items) == 0 {
+		s.keptBytes.Store(0) // it may include dropped responses
 		return Response{}, false, nil
 	}
 
 	it := s.popLocked()
 	s.mu.sending = it.Response
+	s.mu.joined = [2]int64{0, s.mu.joined[0]}
 	s.hub.events.Add(uint64(len(it.Events)))
 	s.requestResumeLocked()
 	if len(s.mu.items) > 0 {
@@ -362,7 +365,7 @@ func (s *Stream) requestResumeLocked() {
 		return
 	}
 
-	maxBytes := s.hub.opts.StreamBytes
+	maxBytes := s.hub.streamBytes()
 	if !s.hub.hasRoom() {
 		maxBytes = min(maxBytes, s.hub.limits.reservedBytes)
 	}
