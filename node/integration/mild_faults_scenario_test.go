@@ -328,8 +328,14 @@ func (s scenario) localWait() time.Duration {
 
 // isMild reports whether the faults must go unnoticed, apart from the wait. A shared fault prolongs a local fault.
 func (s scenario) isMild() bool {
+	// After a cut, TCP's next retransmission or an election can take two periods.
+	recovery := s.sharedWait()
+	if s.has(cutLink, cutOutgoing) {
+		recovery = max(recovery, 2*s.period())
+	}
+
 	longest := s.localWait()
-	if s.pause < s.sharedWait() { // a request may not fit between two faults, so they are one long fault
+	if s.pause < recovery { // a request may not fit between two faults, so they are one long fault
 		longest += time.Duration(s.times-1) * (s.pause + s.length)
 	}
 	return s.localWait() == 0 || longest+s.sharedWait() <= mildElections*s.election
