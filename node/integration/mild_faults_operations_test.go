@@ -75,6 +75,9 @@ func (x *trial) stopMember(name string) *outage {
 	o := &outage{member: name, address: m.ClientAddress(), led: m.Runner.Status().Leads()}
 	x.mu.Lock()
 	x.mu.outages = append(x.mu.outages, o)
+	if x.has(crash) {
+		delete(x.mu.inService, name) // Crash closes the ports, and then waits for a slow disk
+	}
 	x.mu.Unlock()
 
 	switch x.local.kind {
