@@ -98,6 +98,7 @@ func chosenSeeds() []uint64 {
 		1624558220, // the leader restarts on the slowest links, where a new connection takes 3 s
 		3092280412, // it crashes there, and is back before it has measured a round trip
 		538999259,  // reads at a follower on such links
+		3675817656, // a member joins over such links
 
 		621465,  // a follower is cut off for 3 s
 		474327,  // and for 19 s, during which it misses the release of the locks and a compaction, and needs a snapshot

@@ -14,6 +14,9 @@ import (
 const (
 	// pollTimeout bounds a whole poll.
 	pollTimeout = 5 * time.Second
+	// joinPollTimeout replaces it while a member joins, which it cannot do without a result. Such a poll opens two
+	// connections to one member, and then two to the members that it names. With TLS, that takes up to 18 round trips.
+	joinPollTimeout = 20 * time.Second
 	// maxPolled bounds the addresses of one poll.
 	maxPolled = 64
 )
@@ -93,7 +96,11 @@ type reply struct {
 
 // run asks all known addresses, and counts the replies until all have arrived. A quorum cancels the open requests.
 func (p *poll) run(ctx context.Context) (result PollResult) {
-	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	timeout := pollTimeout
+	if report := p.question.Report; report == raft.ReportClaimed || report == raft.ReportAdded {
+		timeout = joinPollTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	p.asked = map[string]bool{}
