@@ -191,7 +191,7 @@ func TestDeficits(t *testing.T) {
 func TestExceptionsAreBounded(t *testing.T) {
 	for lost, wantFailure := range map[int]bool{3: false, 4: true} {
 		x := &trial{
-			row:     row{name: "round trip of 1.5 s on F"},
+			row:     row{name: "MTU black hole on F"},
 			etcd:    []figures{withHTTPCounts(counts{})},
 			figures: withHTTPCounts(counts{}),
 		}
