@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
@@ -50,6 +51,39 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 		}
 		o.model.check(t, got, "sync %d has failed", sync)
 		must(t, l.Close())
+	}
+}
+
+// TestFailedClearingIsRepeated fails each sync of an Open that clears a torn write. After the next Open, no record of
+// that write may be left on the disk, where it could fill a hole in a later write.
+func TestFailedClearingIsRepeated(t *testing.T) {
+	options := Options{SegmentBytes: 1 << 20, Create: true, Salt: testSalt}
+	torn := vfstest.NewMem()
+	l, _, err := Open(torn, "log", options)
+	must(t, err)
+
+	path := l.path(l.number)
+	payload := strings.Repeat("torn", pageBytes)
+	_, err = l.file.WriteAt([]byte(payload), l.offset+4*pageBytes)
+	must(t, err, l.file.Sync(), l.Close())
+
+	for sync := range 2 {
+		disk := torn.Clone()
+		rule := vfstest.Rule{Ops: vfstest.OpSync, After: sync, Err: syscall.EIO}
+		if _, _, err := Open(vfstest.NewFaulty(disk, rule), "log", options); !errors.Is(err, syscall.EIO) {
+			t.Fatalf("sync %d has failed, and Open returns %v", sync, err)
+		}
+		must(t, disk.FailWriteback(path))
+
+		l, _, err := Open(disk, "log", options)
+		must(t, err)
+		must(t, l.Close())
+
+		content, err := vfs.ReadFile(disk.Crash(rand.New(rand.NewPCG(1, 1))), path, options.SegmentBytes)
+		must(t, err)
+		if strings.Contains(string(content), "torn") {
+			t.Errorf("sync %d has failed, and the torn write is still on the disk", sync)
+		}
 	}
 }
 

@@ -19,8 +19,8 @@ type RecordInfo struct {
 	// Kind is head, hard, entries, restart, cut, fill or next. It is damaged for a range that is not zero and holds no
 	// valid record.
 	Kind string `json:"kind"`
-	// Write is the number of the write that the record belongs to. Durable is set for a head only: the newest write
-	// that it proves durable.
+	// Write is the number of the write that the record belongs to, or 0 if no readable head covers the record. Durable
+	// is set for a head only: the newest write that it proves durable.
 	Write   uint64 `json:"write,omitempty"`
 	Durable uint64 `json:"durable,omitempty"`
 	// First and Last are the first and last index of a record of entries.
@@ -83,7 +83,11 @@ func inspectSegment(number uint64, b []byte, salt uint64) (all []RecordInfo) {
 		kindNext:    "next",
 	}
 
-	write, bad := uint64(0), int64(0) // the number of the last head, and the first offset of a damaged range
+	var (
+		write    uint64 // the number of the last head
+		writeEnd int64  // the offset at which that write ends
+		bad      int64  // the first offset of a damaged range
+	)
 	for at := int64(segmentHeaderSize); at < int64(len(b)); {
 		kind, body, n, ok := readRecord(b[at:], location{number, at}, salt)
 		if !ok {
@@ -103,7 +107,9 @@ func inspectSegment(number uint64, b []byte, salt uint64) (all []RecordInfo) {
 		switch kind {
 		case kindHead:
 			if h, ok := readHead(body); ok {
-				write, info.Durable = h.number, h.durable
+				write = h.number
+				writeEnd = at + int64(h.size)
+				info.Durable = h.durable
 			}
 		case kindEntries:
 			if entries, _, _ := decodeEntries(body); len(entries) > 0 {
@@ -111,7 +117,9 @@ func inspectSegment(number uint64, b []byte, salt uint64) (all []RecordInfo) {
 			}
 		}
 
-		info.Write = write
+		if at < writeEnd {
+			info.Write = write
+		}
 		all = append(all, info)
 		at += int64(n)
 	}

@@ -70,4 +70,12 @@ func TestInspect(t *testing.T) {
 	if len(entries) != 2 || len(damaged) != 1 || damaged[0].Offset != hit.Offset || damaged[0].Bytes != hit.Bytes {
 		t.Errorf("after a byte of %+v was flipped: entries %+v, damaged %+v", hit, entries, damaged)
 	}
+
+	// The hole takes the head of the last write, so its entries must not count for an earlier write.
+	if _, err := f.WriteAt(make([]byte, entries[1].Offset-hit.Offset), hit.Offset); err != nil {
+		t.Fatal(err)
+	}
+	if entries, _, _ = look(); entries[1].Write != 0 {
+		t.Errorf("after a hole: got %+v, want no write number", entries[1])
+	}
 }

@@ -266,8 +266,23 @@ func (s *segment) clearFrom(at int64) error {
 	if s.replay.readErr != nil {
 		return s.replay.readErr
 	}
+	if end == at {
+		return nil
+	}
 	s.replay.tornBytes += end - at
 
+	// After a failed sync, the next Open reads the zeros from the page cache, although the disk still has the records.
+	// So the last byte stays until the other zeros are durable, and makes that Open clear the range again.
+	if err := s.writeZeros(at, end-1); err != nil {
+		return err
+	}
+	if err := s.file.Sync(); err != nil {
+		return fmt.Errorf("sync segment %s: %w", s.replay.l.path(s.number), err)
+	}
+	return s.writeZeros(end-1, end)
+}
+
+func (s *segment) writeZeros(at, end int64) error {
 	zeros := make([]byte, min(end-at, maxRecordBytes))
 	for ; at < end; at += int64(len(zeros)) {
 		if _, err := s.file.WriteAt(zeros[:min(end-at, int64(len(zeros)))], at); err != nil {
