@@ -65,8 +65,8 @@
 //
 // A watcher never waits for the client of another stream. While the queues are full, small events pass through the
 // stream's own 16 KiB, and larger ones are queued as a Large (see below). That is slower. So when it happens to a
-// stream that is read, the hub ends streams that have taken no response for 3 s, with ErrUnread. Otherwise a stream may
-// stay unread for any time.
+// stream that is read, the hub ends streams that have taken no response for 3 s, with ErrUnread. A response that
+// Extend has joined gets that time for each of its parts. Otherwise a stream may stay unread for any time.
 //
 // # Large revisions
 //
