@@ -204,10 +204,14 @@ func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 		return fmt.Errorf("restarts with a log up to %d, but the log began after %d", now.end(), s.log.start)
 	}
 
+	// A log that conflicts with an installed snapshot is discarded. If it is also damaged, wal.Open already does that.
+	overruled := s.log.restarting && !s.log.holds(now.start, c.committedTerm(now.start))
+	mayBeGone := s.log.uncertain || overruled
+
 	for i := max(s.log.start, now.start) + 1; i <= s.log.end(); i++ {
 		was, _ := s.log.at(i)
 		committed := c.committedTerm(i) == was.term
-		if !now.holds(i, was.term) && (committed || !s.log.uncertain) {
+		if !now.holds(i, was.term) && (committed || !mayBeGone) {
 			return fmt.Errorf(
 				"restarts with a log up to %d without entry %d of term %d, which was durable (committed: %v)",
 				now.end(), i, was.term, committed)
