@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -144,7 +145,7 @@ func archiveRPO(a *api.ArchiveStatus) float64 {
 
 func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometheus.Metric) {
 	s := r.Status.TLS
-	for kind, at := range map[string]*metav1.Time{"leaf": s.CertificatesExpireAt, "root": s.RootsExpireAt} {
+	for kind, at := range map[string]*metav1.Time{"leaf": s.CertificateExpirationTime, "root": s.CAExpirationTime} {
 		if at != nil {
 			metrics <- gauge(c.expiry, float64(at.Unix()), r.Namespace, r.Name, kind)
 		}
@@ -178,14 +179,14 @@ func (c *clusterCollector) collectCluster(r *api.RaftCluster, metrics chan<- pro
 		metrics <- gauge(c.members, float64(n), r.Namespace, r.Name, kind)
 	}
 
-	disks := map[string]int{"ok": 0, "filling": 0, "low": 0, "full": 0}
+	disks := map[api.DiskState]int{api.DiskOK: 0, api.DiskFilling: 0, api.DiskLow: 0, api.DiskFull: 0}
 	for _, m := range r.Status.Members {
 		if m.Disk != "" {
 			disks[m.Disk]++
 		}
 	}
 	for state, n := range disks {
-		metrics <- gauge(c.disks, float64(n), r.Namespace, r.Name, state)
+		metrics <- gauge(c.disks, float64(n), r.Namespace, r.Name, strings.ToLower(string(state)))
 	}
 }
 

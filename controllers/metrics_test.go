@@ -49,16 +49,16 @@ func TestClusterMetrics(t *testing.T) {
 	}
 
 	r.Status.Members = []api.MemberStatus{
-		{Name: "demo-0", Disk: "ok"},
-		{Name: "demo-1", Disk: "filling"},
+		{Name: "demo-0", Disk: api.DiskOK},
+		{Name: "demo-1", Disk: api.DiskFilling},
 		{Name: "demo-2"},
 	}
 
 	r.Status.TLS = api.TLSStatus{
-		Clients:              api.TLSAllow,
-		PlainTextClients:     []string{"192.0.2.1"},
-		CertificatesExpireAt: new(metav1.Unix(100, 0)),
-		RootsExpireAt:        new(metav1.Unix(900, 0)),
+		Clients:                   api.TLSAllow,
+		PlainTextClients:          []string{"192.0.2.1"},
+		CertificateExpirationTime: new(metav1.Unix(100, 0)),
+		CAExpirationTime:          new(metav1.Unix(900, 0)),
 	}
 
 	r.Spec.Backup = &api.BackupSpec{} // without a state that can be restored

@@ -71,7 +71,7 @@ const (
 // +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.clusterName`
 // +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="Complete")].reason`
 // +kubebuilder:printcolumn:name=Revision,type=integer,JSONPath=`.status.revision`
-// +kubebuilder:printcolumn:name=Bytes,type=integer,JSONPath=`.status.bytes`
+// +kubebuilder:printcolumn:name=Bytes,type=integer,JSONPath=`.status.sizeBytes`
 // +kubebuilder:printcolumn:name=Duration,type=string,JSONPath=`.status.duration`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name=Location,type=string,JSONPath=`.status.location`,priority=1
@@ -279,21 +279,21 @@ type RaftBackupStatus struct {
 	// PublicKey verifies the signature of the backup.
 	// +optional
 	PublicKey PublicKey `json:"publicKey,omitempty"`
-	// Revision is the revision of the backup. It has all writes that were acknowledged before StartedAt.
+	// Revision is the revision of the backup. It has all writes that were acknowledged before StartTime.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
 	// Location of the stored snapshot.
 	// +optional
 	Location string `json:"location,omitempty"`
-	// Bytes is the size of the stored snapshot.
+	// SizeBytes is the size of the stored snapshot.
 	// +optional
-	Bytes int64 `json:"bytes,omitempty"`
+	SizeBytes int64 `json:"sizeBytes,omitempty"`
 	// SHA256 is the checksum of the stored snapshot.
 	// +optional
 	SHA256 string `json:"sha256,omitempty"`
-	// StartedAt is when the successful attempt began.
+	// StartTime is when the successful attempt began.
 	// +optional
-	StartedAt *metav1.Time `json:"startedAt,omitempty"`
+	StartTime *metav1.Time `json:"startTime,omitempty"`
 	// Duration of that attempt.
 	// +optional
 	Duration string `json:"duration,omitempty"`

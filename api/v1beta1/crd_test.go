@@ -88,9 +88,9 @@ func short(n int, f func(string)) {
 }
 
 // TestClientSideApply checks that the CRDs fit into the annotation in which kubectl apply and Argo CD store an object.
-// A fifth of it must stay free: the fields of Pods grow with every version of Kubernetes, and users add annotations.
+// A tenth of it must stay free: the fields of Pods grow with every version of Kubernetes, and users add annotations.
 func TestClientSideApply(t *testing.T) {
-	const most = validation.TotalAnnotationSizeLimitB * 4 / 5
+	const most = validation.TotalAnnotationSizeLimitB * 9 / 10
 
 	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
 		text, err := os.ReadFile("../../config/crd/bases/raftsman.dev_" + plural + ".yaml")

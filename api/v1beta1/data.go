@@ -118,13 +118,13 @@ type ArchiveStatus struct {
 	// Revision is the newest archived revision.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Idle is true while the archive works and has every write. Until does not advance meanwhile.
+	// Idle is true while the archive works and has every write. LatestRestorableTime does not advance meanwhile.
 	// +optional
 	Idle bool `json:"idle,omitempty"`
-	// Until is the time of the newest state that can be restored. Its age is the recovery point, unless idle is true.
-	// It is absent while the leader knows of no such state.
+	// LatestRestorableTime is the time of the newest state that can be restored. Its age is the recovery point,
+	// unless idle is true. It is absent while the leader knows of no such state.
 	// +optional
-	Until *metav1.Time `json:"until,omitempty"`
+	LatestRestorableTime *metav1.Time `json:"latestRestorableTime,omitempty"`
 	// ReplaySize is the size of the changes that a restore of the newest state replays on its backup, without
 	// compression and rounded up to a multiple of 1Mi. It is absent while the leader knows of no such backup.
 	// +optional
@@ -142,12 +142,12 @@ type ArchiveStatus struct {
 // restored.
 func (a *ArchiveStatus) Lag(now time.Time) (lag time.Duration, known bool) {
 	switch {
-	case a == nil || a.Until == nil:
+	case a == nil || a.LatestRestorableTime == nil:
 		return 0, false
 	case a.Idle:
 		return 0, true
 	}
-	return max(now.Sub(a.Until.Time), 0), true
+	return max(now.Sub(a.LatestRestorableTime.Time), 0), true
 }
 
 // BootstrapSpec selects the data with which a new cluster begins. At most one field is set.
@@ -179,7 +179,7 @@ func (c *RaftCluster) ContinuesBackups() bool {
 // InitialRestore returns a copy of the restore with which a new cluster begins; nil if it begins otherwise.
 func (c *RaftCluster) InitialRestore() *RestoreSpec {
 	if c.RestoresByDefault() {
-		return &RestoreSpec{Timeout: "12h"} // the default of the field
+		return &RestoreSpec{RestoreOptions: RestoreOptions{Timeout: "12h"}} // the default of the field
 	}
 	return c.Spec.Bootstrap.Restore.DeepCopy()
 }
@@ -189,12 +189,28 @@ type EmptyBootstrap struct{}
 
 // RestoreSpec selects the state with which a new cluster begins. By default that is the newest one at the location.
 //
+// +kubebuilder:validation:XValidation:rule="!(has(self.file) && has(self.sourceClusterID))",message="restore.file has only one state: remove sourceClusterID"
+type RestoreSpec struct {
+	RestoreOptions `json:",inline"`
+	// SourceClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it.
+	// It is needed only if the location also has other clusters.
+	// +optional
+	SourceClusterID ID `json:"sourceClusterID,omitempty"`
+	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
+	// compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
+	// state.
+	// +optional
+	KeepRevision bool `json:"keepRevision,omitempty"`
+}
+
+// RestoreOptions are the fields that spec.bootstrap.restore and spec.restoreInPlace have in common.
+//
 // +kubebuilder:validation:XValidation:rule="!(has(self.time) && has(self.revision))",message="restore.time and restore.revision exclude each other: remove one"
-// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backupName) || has(self.time) || has(self.revision) || has(self.clusterID) || has(self.branch))",message="restore.file has only one state: remove backupName, time, revision, clusterID and branch"
+// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backupName) || has(self.time) || has(self.revision) || has(self.branch))",message="restore.file has only one state: remove backupName, time, revision and branch"
 // +kubebuilder:validation:XValidation:rule="!(has(self.file) && has(self.publicKeys))",message="restore.file has no signature that could be verified: remove publicKeys"
 // +kubebuilder:validation:XValidation:rule="!has(self.file) || has(self.from)",message="restore.file needs a location: set restore.from"
 // +kubebuilder:validation:XValidation:rule="has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck",message="restore.skipHashCheck applies only to restore.file: remove it"
-type RestoreSpec struct {
+type RestoreOptions struct {
 	// From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
 	// to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
 	// own.
@@ -203,11 +219,8 @@ type RestoreSpec struct {
 	// BackupName names a backup. With time or revision, the archive is replayed on it.
 	// +optional
 	BackupName RelativePath `json:"backupName,omitempty"`
-	// ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-	// needed only if the location also has other clusters.
-	// +optional
-	ClusterID ID `json:"clusterID,omitempty"`
-	// Branch selects exactly one history. It is needed only if several fit: status.restore.message then lists them.
+	// Branch selects one history. It is needed if several histories contain the state, and the status then lists them.
+	// Without backupName, time and revision, it selects the newest state of that history.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:Pattern=`^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$`
@@ -239,11 +252,6 @@ type RestoreSpec struct {
 	// means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
 	// +optional
 	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
-	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-	// compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-	// state.
-	// +optional
-	KeepRevision bool `json:"keepRevision,omitempty"`
 	// Timeout is how long the Job of the restore may take, from its creation, before it fails.
 	// +optional
 	// +kubebuilder:default="12h"
@@ -305,6 +313,9 @@ type RestoreStatus struct {
 	// corrected.
 	// +optional
 	Message string `json:"message,omitempty"`
+	// JobError is the error of the Job while the restore of a new cluster is in the phase Failed.
+	// +optional
+	JobError string `json:"jobError,omitempty"`
 	// StartedEmpty is true if the cluster's directory in spec.backup.target had no backups, so nothing was restored.
 	// +optional
 	StartedEmpty bool `json:"startedEmpty,omitempty"`
@@ -409,8 +420,8 @@ type RecoveryStatus struct {
 	Phase Phase `json:"phase"`
 	// Plan is the hash to quote in spec.recovery.confirm. It changes with the facts on which the plan is based.
 	Plan string `json:"plan"`
-	// PlannedAt is when the operator first saw these facts.
-	PlannedAt metav1.Time `json:"plannedAt"`
+	// PlanTime is when the operator first saw these facts.
+	PlanTime metav1.Time `json:"planTime"`
 	// Evidence has one line for each disk.
 	// +listType=atomic
 	Evidence []string `json:"evidence"`

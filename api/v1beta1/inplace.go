@@ -3,17 +3,12 @@ package v1beta1
 // RestoreInPlaceSpec requests that the data of a cluster is replaced. The operator answers with a plan in
 // status.restoreInPlace. Once the restore has begun, only cancel stops it.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.clusterID) == has(self.to)",message="restoreInPlace needs both clusterID and to"
+// +kubebuilder:validation:XValidation:rule="has(self.clusterID) == (has(self.time) || has(self.revision) || has(self.backupName) || has(self.branch) || has(self.file))",message="restoreInPlace needs both clusterID and the state to restore: set time, revision, backupName, branch or file"
 type RestoreInPlaceSpec struct {
+	RestoreOptions `json:",inline"`
 	// ClusterID is status.clusterID. The restored cluster gets a new ID, so the request has no effect afterwards.
 	// +optional
 	ClusterID ID `json:"clusterID,omitempty"`
-	// To selects exactly one state: by file, or by branch and one of time, revision and backupName. Its fields are
-	// those of bootstrap.restore.
-	// +optional
-	// +kubebuilder:validation:XValidation:rule="has(self.file) || (has(self.branch) && (has(self.time) || has(self.revision) || has(self.backupName)))",message="restoreInPlace.to must select exactly one state: set branch, and time, revision or backupName"
-	// +kubebuilder:validation:XValidation:rule="!has(self.keepRevision) || !self.keepRevision",message="a restore in place always raises the revision, because clients have seen later ones: remove keepRevision"
-	To *RestoreSpec `json:"to,omitempty"`
 	// Confirm is status.restoreInPlace.plan. The restore begins when both are equal.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
@@ -42,9 +37,9 @@ type RestoreInPlaceStatus struct {
 	OldClusterID string `json:"oldClusterID"`
 	// NewClusterID is the ID of the restored cluster.
 	NewClusterID string `json:"newClusterID"`
-	// To is the confirmed state, with its location and its keys. It is set when the restore begins.
+	// Request is the confirmed request, with its location and its keys. It is set when the restore begins.
 	// +optional
-	To *RestoreSpec `json:"to,omitempty"`
+	Request *RestoreOptions `json:"request,omitempty"`
 	// OldVoters is the number of voters when the restore began, if all were healthy.
 	// +optional
 	OldVoters int32 `json:"oldVoters,omitempty"`

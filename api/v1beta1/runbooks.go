@@ -1,26 +1,33 @@
 package v1beta1
 
-import "strings"
+import (
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 // DetailsMarker ends the text of a message whose middle is left out. status.details has the whole text.
 const DetailsMarker = " (see status.details)"
 
-// FullMessage returns the whole text of the message of one of the conditions, without the name of the runbook.
-func (s *RaftClusterStatus) FullMessage(message string) string {
-	text, _, _ := strings.Cut(message, RunbookMarker)
-	short, isCut := strings.CutSuffix(text, DetailsMarker)
-	beginning, _, _ := strings.Cut(short, " … ")
-
-	for _, whole := range s.Details {
-		if isCut && strings.HasPrefix(whole, beginning) {
-			return whole
-		}
-	}
-	return text
+// ConditionDetails is the complete text of a message that was too long for its conditions.
+type ConditionDetails struct {
+	// Types are the types of the conditions that have this message.
+	// +listType=atomic
+	Types []string `json:"types"`
+	// Message is the complete text.
+	Message string `json:"message"`
 }
 
-// RetryMarker follows the cause in the message of a failed restore, and precedes what to do.
-const RetryMarker = "; to try again, "
+// FullMessage returns the complete message of one of the conditions, without the name of the runbook.
+func (s *RaftClusterStatus) FullMessage(c metav1.Condition) string {
+	for _, d := range s.Details {
+		if slices.Contains(d.Types, c.Type) {
+			return d.Message
+		}
+	}
+	return strings.TrimSuffix(c.Message, RunbookMarker+c.Reason)
+}
 
 // RunbookMarker precedes the name of a runbook at the end of a message. The name is a heading in
 // docs/guides/runbooks.md.

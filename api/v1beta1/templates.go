@@ -45,6 +45,7 @@ type PodTemplate struct {
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !(has(c.ports) || has(c.startupProbe) || has(c.livenessProbe) || has(c.readinessProbe)))",message="remove ports and probes of the container member or raftsman: Services and rolling updates depend on the operator's ports and probes"
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.env) || c.env.all(e, !(e.name in ['POD_NAME', 'POD_NAMESPACE', 'TMPDIR'])))",message="remove the variables POD_NAME, POD_NAMESPACE and TMPDIR of the container member or raftsman: the operator sets them"
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.volumeMounts) || c.volumeMounts.all(m, !m.mountPath.startsWith('/var/lib/raftsman') && !m.mountPath.startsWith('/etc/raftsman') && !m.mountPath.startsWith('/run/raftsman')))",message="the operator mounts its volumes below /var/lib/raftsman, /etc/raftsman and /run/raftsman: choose another mountPath"
+	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.volumeMounts) || c.volumeMounts.all(m, !m.mountPath.matches('^[^/]|/[.]{0,2}/')))",message="mounts of the container member or raftsman need an absolute path without //, /./ and /../: choose another mountPath"
 	Spec corev1.PodSpec `json:"spec,omitzero"`
 }
 

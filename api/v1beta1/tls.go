@@ -19,8 +19,8 @@ const (
 // TLSSpec configures encryption and certificates. Changes take effect without a restart, except the changes of
 // minVersion.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a CA can be replaced in time; raise rootLifetime or lower certificateLifetime"
-// +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || !has(self.trustDelay) || duration(self.rootLifetime).getSeconds() >= 4 * duration(self.trustDelay).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.trustDelay, or a CA expires while its successor waits; raise rootLifetime or lower trustDelay"
+// +kubebuilder:validation:XValidation:rule="!has(self.caLifetime) || duration(self.caLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.caLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a CA can be replaced in time; raise caLifetime or lower certificateLifetime"
+// +kubebuilder:validation:XValidation:rule="!has(self.caLifetime) || !has(self.trustDelay) || duration(self.caLifetime).getSeconds() >= 4 * duration(self.trustDelay).getSeconds()",message="tls.caLifetime must be at least 4 times tls.trustDelay, or a CA expires while its successor waits; raise caLifetime or lower trustDelay"
 type TLSSpec struct {
 	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
 	// text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
@@ -38,11 +38,11 @@ type TLSSpec struct {
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('21900h')",message="tls.certificateLifetime must be between 1m and 21900h"
 	CertificateLifetime Duration `json:"certificateLifetime,omitempty"`
-	// RootLifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
+	// CALifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
 	// 87600h (ten years). A change replaces the CAs.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.rootLifetime must be between 10m and 876000h"
-	RootLifetime Duration `json:"rootLifetime,omitempty"`
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.caLifetime must be between 10m and 876000h"
+	CALifetime Duration `json:"caLifetime,omitempty"`
 	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new CA.
 	// For the CA of serverSecretName, empty means 2m, or 7m if spec.access names a ServiceAccount. For the operator's
 	// CA it means a third of certificateLifetime, but at least as much.
@@ -77,12 +77,12 @@ type TLSSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	ClientCASecretName string `json:"clientCASecretName,omitempty"`
-	// SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
+	// SharedCASecretName names a Secret that the operator writes for a program that issues client certificates
 	// itself, such as Kamaji. ca.crt begins with a further CA of clients, ca.key is its key, and tls.crt and tls.key
 	// belong to the user root. Removing the field revokes all certificates of that CA.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="!self.contains('-client.')",message="names with -client. are reserved for the Secrets for ServiceAccounts: choose another tls.sharedRootSecretName"
-	SharedRootSecretName ObjectName `json:"sharedRootSecretName,omitempty"`
+	// +kubebuilder:validation:XValidation:rule="!self.contains('-client.')",message="names with -client. are reserved for the Secrets for ServiceAccounts: choose another tls.sharedCASecretName"
+	SharedCASecretName ObjectName `json:"sharedCASecretName,omitempty"`
 	// RevocationListSecretName names your own Secret whose ca.crl lists revoked client certificates, in DER or PEM.
 	// The operator replaces those that it has issued into Secrets.
 	// +optional
@@ -110,19 +110,19 @@ type TLSStatus struct {
 	// +optional
 	// +listType=atomic
 	PlainTextClients []string `json:"plainTextClients,omitempty"`
-	// CertificatesExpireAt is when the first certificate in the cluster's Secrets, or in use by a member, expires.
+	// CertificateExpirationTime is when the first certificate in the cluster's Secrets, or in use by a member, expires.
 	// +optional
-	CertificatesExpireAt *metav1.Time `json:"certificatesExpireAt,omitempty"`
-	// RootsExpireAt is when the first of the two CAs with which the operator signs expires.
+	CertificateExpirationTime *metav1.Time `json:"certificateExpirationTime,omitempty"`
+	// CAExpirationTime is when the first of the two CAs with which the operator signs expires.
 	// +optional
-	RootsExpireAt *metav1.Time `json:"rootsExpireAt,omitempty"`
+	CAExpirationTime *metav1.Time `json:"caExpirationTime,omitempty"`
 	// Rotation is the current step while CAs change: Trusting, Issuing or Retiring.
 	// +optional
 	Rotation RotationStep `json:"rotation,omitempty"`
 	// Message says what the rotation waits for.
 	// +optional
 	Message string `json:"message,omitempty"`
-	// RotationRequest is the last value of the annotation raftsman.dev/rotate-roots on which the operator has acted.
+	// RotationRequest is the last value of the annotation raftsman.dev/rotate-cas on which the operator has acted.
 	// +optional
 	RotationRequest string `json:"rotationRequest,omitempty"`
 	// Problem names Secrets that cannot be used or written, and certificates whose renewal is overdue.

@@ -33,7 +33,7 @@ import (
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
 // +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision)))) || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore) : has(oldSelf.status.migration)))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them, or use kubectl raft restore"
 // +kubebuilder:validation:XValidation:rule="!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Running', 'Failed']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup) && !has(self.spec.bootstrap.empty))",message="a restore has begun: correct spec.backup or set bootstrap.restore; to start empty, delete the RaftCluster and its volume claims, and apply it with bootstrap.empty"
-// +kubebuilder:validation:XValidation:rule="[self.metadata.name + '-client', self.metadata.name + '-member', self.metadata.name + '-metrics', self.metadata.name + '-backup-signing'].all(own, !(has(self.spec.tls) && has(self.spec.tls.sharedRootSecretName) && self.spec.tls.sharedRootSecretName == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate) && e.certificate.secretName == own)))",message="the operator already writes the Secrets NAME-client, NAME-member, NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName or tls.sharedRootSecretName"
+// +kubebuilder:validation:XValidation:rule="[self.metadata.name + '-client', self.metadata.name + '-member', self.metadata.name + '-metrics', self.metadata.name + '-backup-signing'].all(own, !(has(self.spec.tls) && has(self.spec.tls.sharedCASecretName) && self.spec.tls.sharedCASecretName == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate) && e.certificate.secretName == own)))",message="the operator already writes the Secrets NAME-client, NAME-member, NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName or tls.sharedCASecretName"
 type RaftCluster struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -63,11 +63,11 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
 // +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName, or spec.backup"
 // +kubebuilder:validation:XValidation:rule="!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))",message="serviceAccountName and serviceAccountTemplate exclude each other, because the operator does not change an existing ServiceAccount: remove one"
-// +kubebuilder:validation:XValidation:rule="!has(self.access) || (has(self.tls) && ((has(self.tls.clients) && self.tls.clients != 'Require') || has(self.tls.clientCASecretName) || has(self.tls.sharedRootSecretName))) || self.access.all(e, !has(e.password) || has(e.certificate))",message="a client with only a password cannot connect while tls.clients is Require: set tls.clients to Allow, or add certificate to its entry of access"
-// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedRootSecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedRootSecretName"
+// +kubebuilder:validation:XValidation:rule="!has(self.access) || (has(self.tls) && ((has(self.tls.clients) && self.tls.clients != 'Require') || has(self.tls.clientCASecretName) || has(self.tls.sharedCASecretName))) || self.access.all(e, !has(e.password) || has(e.certificate))",message="a client with only a password cannot connect while tls.clients is Require: set tls.clients to Allow, or add certificate to its entry of access"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedCASecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedCASecretName"
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !has(self.access) || !self.access.exists(e, has(e.password)) || self.access.exists(e, has(e.password) && has(e.user) && e.user == 'root')",message="with passwords and without TLS, backups and administrators need the password of root: add an entry of access with user: root and a password, or set tls.clients to Allow"
-// +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedRootSecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedRootSecretName)",message="tls.sharedRootSecretName is also a certificate.secretName of access: choose another name"
-// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedRootSecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an entry of access with a password"
+// +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedCASecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedCASecretName)",message="tls.sharedCASecretName is also a certificate.secretName of access: choose another name"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an entry of access with a password"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
 	// kept.
@@ -485,7 +485,7 @@ type RaftClusterStatus struct {
 	// Details are the whole texts of the conditions' messages that were shortened to 900 characters.
 	// +optional
 	// +listType=atomic
-	Details []string `json:"details,omitempty"`
+	Details []ConditionDetails `json:"details,omitempty"`
 	// Conditions of the cluster. Package v1beta1 defines all types and reasons.
 	// +optional
 	// +listType=map
@@ -500,31 +500,66 @@ type MemberStatus struct {
 	// ID is the member ID, 16 hex digits.
 	// +optional
 	ID string `json:"id,omitempty"`
-	// Role is leader, voter, learner, unjoined, removed, corrupt, copied, or unknown if the member does not answer.
+	// Role is Leader, Voter, Learner, Unjoined, Removed, Corrupt, Copied or Foreign. It is Unknown if the member does
+	// not answer.
 	// +optional
-	Role string `json:"role,omitempty"`
+	Role MemberRole `json:"role,omitempty"`
 	// Ready is true if the member serves clients.
 	Ready bool `json:"ready"`
-	// Lag of the member behind the leader: ok, behind or far.
+	// Lag of the member behind the leader: None, Behind or FarBehind.
 	// +optional
-	Lag string `json:"lag,omitempty"`
+	Lag MemberLag `json:"lag,omitempty"`
 	// Version that the member runs.
 	// +optional
 	Version string `json:"version,omitempty"`
-	// Node on which the member's Pod runs.
+	// NodeName is the node on which the member's Pod runs.
 	// +optional
-	Node string `json:"node,omitempty"`
+	NodeName string `json:"nodeName,omitempty"`
 	// Zone of that node: its label topology.kubernetes.io/zone.
 	// +optional
 	Zone string `json:"zone,omitempty"`
-	// Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
-	// the data may not grow; low, if it is below that limit; or full, if only the space for repairs is left.
+	// Disk is the state of the member's disk: OK; Filling, if the free space is less than twice the limit below which
+	// the data may not grow; Low, if it is below that limit; or Full, if only the space for repairs is left.
 	// +optional
-	Disk string `json:"disk,omitempty"`
+	Disk DiskState `json:"disk,omitempty"`
 	// LastKnownState is the last known state of the member's disk while the quorum is lost, from its newest report.
 	// +optional
 	LastKnownState *LastKnownState `json:"lastKnownState,omitempty"`
 }
+
+// MemberRole is the role of a member in its cluster, or the reason why it has none.
+type MemberRole string
+
+const (
+	RoleLeader   MemberRole = "Leader"
+	RoleVoter    MemberRole = "Voter"
+	RoleLearner  MemberRole = "Learner"
+	RoleUnjoined MemberRole = "Unjoined" // its volume is empty
+	RoleRemoved  MemberRole = "Removed"
+	RoleCorrupt  MemberRole = "Corrupt"
+	RoleCopied   MemberRole = "Copied"  // its volume is a copy of another member's volume
+	RoleForeign  MemberRole = "Foreign" // its volume belongs to another cluster
+	RoleUnknown  MemberRole = "Unknown" // it does not answer the operator
+)
+
+// MemberLag describes how far a member is behind the leader.
+type MemberLag string
+
+const (
+	LagNone      MemberLag = "None"
+	LagBehind    MemberLag = "Behind"
+	LagFarBehind MemberLag = "FarBehind" // it needs a snapshot, or does not answer the leader
+)
+
+// DiskState describes the free space on a member's volume. See MemberStatus.Disk.
+type DiskState string
+
+const (
+	DiskOK      DiskState = "OK"
+	DiskFilling DiskState = "Filling"
+	DiskLow     DiskState = "Low"
+	DiskFull    DiskState = "Full"
+)
 
 // LastKnownState is the last known state of a member's disk. It helps to decide how to recover from a lost quorum.
 type LastKnownState struct {
@@ -544,9 +579,9 @@ type LastKnownState struct {
 	// Revision is the revision that its store has applied.
 	// +optional
 	Revision int64 `json:"revision"`
-	// LastSeen is when the member last answered the operator. It is not set while the member answers.
+	// LastSeenTime is when the member last answered the operator. It is not set while the member answers.
 	// +optional
-	LastSeen *metav1.Time `json:"lastSeen,omitempty"`
+	LastSeenTime *metav1.Time `json:"lastSeenTime,omitempty"`
 }
 
 // OperationType is a kind of operation on the members.
@@ -576,12 +611,12 @@ type Operation struct {
 	// Step that the operator is about to perform or waits for.
 	// +optional
 	Step string `json:"step,omitempty"`
-	// StartedAt is when the operation began.
-	StartedAt metav1.Time `json:"startedAt"`
-	// ProgressedAt is when the number of updated Pods, voters or learners last changed during the operation.
+	// StartTime is when the operation began.
+	StartTime metav1.Time `json:"startTime"`
+	// LastProgressTime is when the number of updated Pods, voters or learners last changed during the operation.
 	// spec.progressDeadline counts from this time.
 	// +optional
-	ProgressedAt metav1.Time `json:"progressedAt,omitempty"`
+	LastProgressTime metav1.Time `json:"lastProgressTime,omitempty"`
 }
 
 // Name returns the type of the operation; empty if there is none.

@@ -28,17 +28,17 @@ func (s AutoFinalizeSpec) Delay() time.Duration {
 
 // UpgradeStatus describes an upgrade that has reached all members and is not finalized.
 type UpgradeStatus struct {
-	// To is the cluster version after the finalization, such as 0.3.
-	To string `json:"to"`
-	// HealthySince is the time from which spec.autoFinalize.after counts.
+	// TargetVersion is the cluster version after the finalization, such as 0.3.
+	TargetVersion string `json:"targetVersion"`
+	// HealthyStartTime is the time from which spec.autoFinalize.after counts.
 	// +optional
-	HealthySince metav1.Time `json:"healthySince,omitzero"`
-	// InterruptedAt is set while a member is unhealthy or not up to date, or the cluster is paused.
+	HealthyStartTime metav1.Time `json:"healthyStartTime,omitzero"`
+	// InterruptionTime is set while a member is unhealthy or not up to date, or the cluster is paused.
 	// +optional
-	InterruptedAt metav1.Time `json:"interruptedAt,omitzero"`
-	// FinalizeAt is when the operator will finalize the upgrade if the members stay healthy.
+	InterruptionTime metav1.Time `json:"interruptionTime,omitzero"`
+	// FinalizationTime is when the operator will finalize the upgrade if the members stay healthy.
 	// +optional
-	FinalizeAt metav1.Time `json:"finalizeAt,omitzero"`
+	FinalizationTime metav1.Time `json:"finalizationTime,omitzero"`
 	// Problem says why the operator does not finalize the upgrade, not even on request.
 	// +optional
 	Problem string `json:"problem,omitempty"`

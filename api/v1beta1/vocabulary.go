@@ -173,7 +173,7 @@ const (
 	EventVolumeExpanded         = "VolumeExpanded"
 	EventCertificatesIssued     = "CertificatesIssued"
 	EventCertificateProblem     = "CertificateProblem"
-	EventRootRotation           = "RootRotation"
+	EventCARotation             = "CARotation"
 	EventRestored               = "Restored"
 	EventMigrated               = "Migrated"
 	EventRecovered              = "Recovered"
@@ -205,8 +205,8 @@ const (
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"
-	// AnnotationRotateRoots on a RaftCluster replaces all CAs whenever it gets a new value.
-	AnnotationRotateRoots = "raftsman.dev/rotate-roots"
+	// AnnotationRotateCAs on a RaftCluster replaces all CAs whenever it gets a new value.
+	AnnotationRotateCAs = "raftsman.dev/rotate-cas"
 	// AnnotationOperatorNamespace on a RaftCluster asks the operator in that namespace to manage it.
 	AnnotationOperatorNamespace = "raftsman.dev/operator-namespace"
 	// AnnotationTLSDigest on a Pod changes when the kubelet should update the member's certificates.

@@ -139,12 +139,12 @@ raftsman.dev/finalize-upgrade to the new cluster version, and does not wait.`,
 		}
 
 		question := fmt.Sprintf("Finalize the upgrade of %s in namespace %s to %s, with no way back to %s?",
-			c.Name, c.Namespace, upgrade.To, c.Status.ClusterVersion)
+			c.Name, c.Namespace, upgrade.TargetVersion, c.Status.ClusterVersion)
 		if !confirmed && !output.Confirm(cmd, question) {
 			return errors.New("nothing was changed: answer yes, or set --yes")
 		}
 
-		if err := c.FinalizeUpgrade(cmd.Context(), upgrade.To); err != nil {
+		if err := c.FinalizeUpgrade(cmd.Context(), upgrade.TargetVersion); err != nil {
 			return err
 		}
 		announce(cmd, c, "finalizes the upgrade of "+c.Name)
@@ -194,7 +194,7 @@ func (o *backupOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) erro
 			return err
 		}
 		result = fmt.Sprintf("is complete: revision %d, %s in %s",
-			backup.Status.Revision, output.Bytes(backup.Status.Bytes), backup.Status.Location)
+			backup.Status.Revision, output.Bytes(backup.Status.SizeBytes), backup.Status.Location)
 	}
 
 	backup.ManagedFields = nil

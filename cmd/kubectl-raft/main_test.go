@@ -41,7 +41,7 @@ func run(t *testing.T, line, input string) (text string, code int) {
 			{Type: api.ConditionAvailable, Status: metav1.ConditionFalse, Reason: api.ReasonQuorumLost},
 		}
 		if name == "shop" {
-			c.Status.Upgrade = &api.UpgradeStatus{To: "0.3"}
+			c.Status.Upgrade = &api.UpgradeStatus{TargetVersion: "0.3"}
 		}
 		objects.WithObjects(c)
 	}

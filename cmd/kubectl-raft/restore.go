@@ -35,7 +35,7 @@ func (o *stateFlags) register(cmd *cobra.Command) {
 }
 
 // source returns the restore that the flags select in the backups of a cluster.
-func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreSpec, error) {
+func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOptions, error) {
 	// An unset variable in a script must not select the newest state.
 	for _, name := range []string{"to-time", "to-revision", "backup"} {
 		f := cmd.Flags().Lookup(name)
@@ -44,7 +44,7 @@ func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreSpe
 		}
 	}
 
-	r := api.RestoreSpec{Revision: o.revision, BackupName: api.RelativePath(o.backup), Branch: o.branch}
+	r := api.RestoreOptions{Revision: o.revision, BackupName: api.RelativePath(o.backup), Branch: o.branch}
 	if o.time != "" {
 		at, err := time.Parse(time.RFC3339, o.time)
 		if err != nil {
@@ -252,7 +252,7 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 
 // try restores a state into a temporary clone, and asks for the confirmation. It changes to so that it
 // selects exactly the state of the clone.
-func (o *restoreOptions) try(cmd *cobra.Command, c kube.Cluster, to *api.RestoreSpec) (err error) {
+func (o *restoreOptions) try(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) (err error) {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	manifest := c.NewClone(fmt.Sprintf("%.39s-trial", c.Name), to.DeepCopy())
 	manifest.OwnerReferences = []metav1.OwnerReference{resource.Owner(c.RaftCluster)}

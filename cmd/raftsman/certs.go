@@ -21,7 +21,7 @@ func newCertsCommand() *cobra.Command {
   member/    the TLS directory of the members at these hosts (--tls-dir)
   operator/  the certificate for the admin port
   client/    the certificate of the user root
-  roots/     two new CAs with their keys; not with --from
+  ca/        two new CAs with their keys; not with --from
 
 For a new host or a renewal, name the first directory with --from. Its CAs then sign, so the running cluster accepts
 the new certificates.

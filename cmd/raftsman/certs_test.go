@@ -85,7 +85,7 @@ func TestCertsProtectsTheCAs(t *testing.T) {
 	if nodetest.DescribeDir(t, "first") != before {
 		t.Error("the first directory has changed")
 	}
-	if _, err := os.Stat("next/roots"); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat("next/ca"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the CAs were copied: %v", err)
 	}
 }

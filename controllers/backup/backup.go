@@ -225,13 +225,13 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s.Branch = r.Branch
 	s.Revision = r.Revision
 	s.Location = r.Location
-	s.Bytes = r.Bytes
+	s.SizeBytes = r.Bytes
 	s.SHA256 = r.SHA256
 	s.Verified = r.Verified
 	s.Pruning = r.Pruning
 	s.Pruned = r.Pruned
 	s.Warnings = r.Warnings
-	s.StartedAt = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
+	s.StartTime = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
 
 	if r.Location == "" {
 		setState(b, api.BackupReasonSucceeded,

@@ -95,10 +95,10 @@ type summary struct {
 
 func (s *summary) add(b *api.RaftBackup) {
 	s.counts[state(b)]++
-	if isComplete(b) && (s.newest.StartedAt == nil || s.newest.StartedAt.Before(b.Status.StartedAt)) {
-		s.newest.StartedAt = b.Status.StartedAt
+	if isComplete(b) && (s.newest.StartTime == nil || s.newest.StartTime.Before(b.Status.StartTime)) {
+		s.newest.StartTime = b.Status.StartTime
 		s.newest.Duration = b.Status.Duration
-		s.newest.Bytes = b.Status.Bytes
+		s.newest.SizeBytes = b.Status.SizeBytes
 	}
 }
 
@@ -127,12 +127,12 @@ func (c *Collector) collectBackups(of series, s *summary, metrics chan<- prometh
 	for state, n := range s.counts {
 		metrics <- of.metric(c.backups, prometheus.GaugeValue, n, state)
 	}
-	if newest.StartedAt != nil {
-		metrics <- of.metric(c.lastSuccess, prometheus.GaugeValue, float64(newest.StartedAt.Unix()))
+	if newest.StartTime != nil {
+		metrics <- of.metric(c.lastSuccess, prometheus.GaugeValue, float64(newest.StartTime.Unix()))
 	}
 	if took, err := time.ParseDuration(newest.Duration); err == nil { // both are unknown if the Job's Pod was gone
 		metrics <- of.metric(c.lastDuration, prometheus.GaugeValue, took.Seconds())
-		metrics <- of.metric(c.lastSize, prometheus.GaugeValue, float64(newest.Bytes))
+		metrics <- of.metric(c.lastSize, prometheus.GaugeValue, float64(newest.SizeBytes))
 	}
 }
 

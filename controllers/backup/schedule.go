@@ -186,7 +186,7 @@ func (c *Controller) repeatedByHand(ctx context.Context, s *api.RaftBackupSchedu
 
 	var names []string
 	for _, b := range list.Items {
-		isNewer := s.Status.LastFailedTime.Before(b.Status.StartedAt)
+		isNewer := s.Status.LastFailedTime.Before(b.Status.StartTime)
 		if isComplete(&b) && isNewer && equality.Semantic.DeepEqual(b.Spec, s.Spec.Backup) {
 			names = append(names, b.Name)
 		}
@@ -280,7 +280,7 @@ func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup
 			cmp.Or(b.CreationTimestamp.Compare(s.LastFailedTime.Time), strings.Compare(b.Name, s.LastFailedBackup)) <= 0
 		switch {
 		case isComplete(&b):
-			s.LastSuccessfulTime = b.Status.StartedAt
+			s.LastSuccessfulTime = b.Status.StartTime
 			s.LastSuccessfulBackup = b.Name
 			s.Pruning = b.Status.Pruning
 		case isFailed(&b) && !counted:

@@ -53,7 +53,7 @@ func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) ti
 func (r *Reconciler) recordTLSChanges(c *api.RaftCluster, before api.TLSStatus) {
 	now := c.Status.TLS
 	if now.Rotation != before.Rotation {
-		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventRootRotation, syncAction, "%s",
+		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventCARotation, syncAction, "%s",
 			observe.Truncate(cmp.Or(now.Message, "the change of CAs is complete"), maxNote))
 	}
 	if now.Problem != before.Problem && now.Problem != "" {

@@ -65,9 +65,9 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	case !errors.Is(err, secrets.ErrNoCAs):
 		r.recordOtherOperator(c, "Adopt", err.Error())
 		return later, nil
-	case c.Annotations[api.AnnotationRotateRoots] != own: // the copy may only be late, as under GitOps
+	case c.Annotations[api.AnnotationRotateCAs] != own: // the copy may only be late, as under GitOps
 		r.recordOtherOperator(c, "AwaitCAs", fmt.Sprintf("copy its CAs or, if they are lost, set the annotation %s=%s",
-			api.AnnotationRotateRoots, own))
+			api.AnnotationRotateCAs, own))
 		return later, nil
 	}
 

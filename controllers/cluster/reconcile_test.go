@@ -69,8 +69,8 @@ func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			observed := &observe.Observation{Cluster: &api.RaftCluster{}}
-			progressedAt := metav1.NewTime(time.Now().Add(-c.stalledFor))
-			observed.Seen.Persisted.Operation = &api.Operation{ProgressedAt: progressedAt}
+			lastProgressTime := metav1.NewTime(time.Now().Add(-c.stalledFor))
+			observed.Seen.Persisted.Operation = &api.Operation{LastProgressTime: lastProgressTime}
 
 			step, err := (&Reconciler{}).handleResult(t.Context(), observed, plan.Step{Action: plan.DeletePod{}}, c.err)
 			quoted := step.Reason == api.ReasonRequestRefused && strings.Contains(step.Message, cause.Error())

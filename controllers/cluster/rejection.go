@@ -38,7 +38,7 @@ func (r *Reconciler) withRejection(
 		return step, false
 	}
 	op := s.Seen.Persisted.Operation
-	persistent := op != nil && time.Since(op.ProgressedAt.Time) >= rejectionTolerance
+	persistent := op != nil && time.Since(op.LastProgressTime.Time) >= rejectionTolerance
 	if errors.Is(err, act.ErrTemporary) && !persistent {
 		return step, false
 	}

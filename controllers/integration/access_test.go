@@ -135,7 +135,7 @@ func TestAccessWithSecrets(t *testing.T) {
 
 // TestAccessOfNamedUsers gives a user a password and a Secret of its choice, in a cluster that accepts plain text.
 func TestAccessOfNamedUsers(t *testing.T) {
-	const spec = "{replicas: 1, tls: {clients: Allow, sharedRootSecretName: shared}, access: [{user: shop, " +
+	const spec = "{replicas: 1, tls: {clients: Allow, sharedCASecretName: shared}, access: [{user: shop, " +
 		"prefixes: [shop/], password: {secretName: login}, certificate: {secretName: shop-tls, caKey: roots.pem}}]}"
 	c := newCluster(t, "")
 	c.runOperator(t)

@@ -147,8 +147,8 @@ func TestBackup(t *testing.T) {
 	})
 
 	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "7 is stored in s3://one/a.db; began a new branch").Status
-	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.Bytes != 9 ||
-		s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartedAt.Unix() != began.Unix() {
+	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.SizeBytes != 9 ||
+		s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartTime.Unix() != began.Unix() {
 		t.Errorf("the status of a complete backup is %+v", s)
 	}
 
@@ -432,7 +432,7 @@ func TestArchive(t *testing.T) {
 
 	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
-	if a.Revision != 7 || time.Since(a.Until.Time) < time.Minute ||
+	if a.Revision != 7 || time.Since(a.LatestRestorableTime.Time) < time.Minute ||
 		!slices.Contains(conditions(r), api.ConditionArchiving) {
 		t.Errorf("with a complete archive: %s", describe(r))
 	}

@@ -92,12 +92,12 @@ func checkStatus(t *testing.T, got *api.RaftCluster) {
 	leaders := 0
 	for i, m := range s.Members {
 		if m.Name != "demo-"+string(rune('0'+i)) || len(m.ID) != 16 || !m.Ready || m.Version != "0.2.0" ||
-			m.Lag != "ok" {
+			m.Lag != api.LagNone {
 			t.Errorf("member %d: %+v", i, m)
 		}
-		if m.Role == "leader" {
+		if m.Role == api.RoleLeader {
 			leaders++
-		} else if m.Role != "voter" {
+		} else if m.Role != api.RoleVoter {
 			t.Errorf("role of %s: %s", m.Name, m.Role)
 		}
 	}

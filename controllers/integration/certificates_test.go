@@ -140,17 +140,17 @@ func TestRotationWithCrashes(t *testing.T) {
 	c.waitReady(t)
 	op.done <- op.stop()
 	old := c.caSecret(t).Data
-	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"=1")
+	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"=1")
 
 	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation",
 		func() bool {
 			s := c.get(t).Status.TLS
 			return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring &&
-				bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.caSecret(t).Data["member-root.crt"])
+				bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.caSecret(t).Data["member-ca.crt"])
 		})
-	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-root.crt"]) ||
+	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-ca.crt"]) ||
 		!bytes.Equal(c.memberFile(t, pki.FileClientCA),
-			slices.Concat(old["client-root.crt"], c.caSecret(t).Data["client-root.crt"])) {
+			slices.Concat(old["client-ca.crt"], c.caSecret(t).Data["client-ca.crt"])) {
 		t.Error("the members must trust only the new member CA, and both client CAs")
 	}
 
@@ -235,9 +235,9 @@ func TestRenewalWhilePausedAndUnreachable(t *testing.T) {
 	c.suite.world.disconnect(c.namespace, "demo-0", true)
 	c.setSpec(t, "{replicas: 1, paused: true, tls: {certificateLifetime: 1m}}")
 	first := c.waitFor(t, "short certificates", func(r *api.RaftCluster) bool {
-		return time.Until(r.Status.TLS.CertificatesExpireAt.Time) <= time.Minute
+		return time.Until(r.Status.TLS.CertificateExpirationTime.Time) <= time.Minute
 	})
 	c.waitFor(t, "their renewal", func(r *api.RaftCluster) bool {
-		return first.Status.TLS.CertificatesExpireAt.Before(r.Status.TLS.CertificatesExpireAt)
+		return first.Status.TLS.CertificateExpirationTime.Before(r.Status.TLS.CertificateExpirationTime)
 	})
 }

@@ -50,7 +50,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 		"2026-01-02T03:04:05.5+02:00": true,
 	} {
 		status := fmt.Appendf(nil, `{"status":{"replicas":0,"readyReplicas":0,"votingMembers":0,"learners":0,
-			"updatedReplicas":0,"tls":{"rootsExpireAt":%q}}}`, at)
+			"updatedReplicas":0,"tls":{"caExpirationTime":%q}}}`, at)
 		patch := client.RawPatch(types.MergePatchType, status)
 		err := c.suite.api.Status().Patch(t.Context(), live, patch, client.DryRunAll)
 		if (valid && err != nil) || (!valid && !apierrors.IsInvalid(err)) {

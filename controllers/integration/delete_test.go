@@ -105,7 +105,7 @@ func TestOrphansAreAdopted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	old, pods := c.waitReady(t), c.podUIDs(t)
-	ca := string(c.caSecret(t).Data["member-root.crt"])
+	ca := string(c.caSecret(t).Data["member-ca.crt"])
 	c.kubectl(t, "delete", "raftcluster/demo", "--cascade=orphan")
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func TestOrphansAreAdopted(t *testing.T) {
 		t.Errorf("cluster %s with Pods %v was taken over as %s with %v",
 			old.Status.ClusterID, pods, r.Status.ClusterID, c.podUIDs(t))
 	}
-	if string(c.caSecret(t).Data["member-root.crt"]) != ca {
+	if string(c.caSecret(t).Data["member-ca.crt"]) != ca {
 		t.Error("the CAs were replaced")
 	}
 

@@ -49,8 +49,8 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 
 	c.runOperator(t)
 	c.waitFor(t, "waiting for demo-0 alone", func(r *api.RaftCluster) bool {
-		return len(r.Status.Members) == 3 && r.Status.Members[1].Role == "unjoined" &&
-			r.Status.Members[2].Role == "unjoined"
+		return len(r.Status.Members) == 3 && r.Status.Members[1].Role == api.RoleUnjoined &&
+			r.Status.Members[2].Role == api.RoleUnjoined
 	})
 	c.evict(t, "demo-1")
 	c.evict(t, "demo-2")

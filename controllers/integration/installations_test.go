@@ -87,7 +87,7 @@ func TestSecondInstallation(t *testing.T) {
 	c.waitEventMessage(t, api.EventOtherOperator, "if they are lost")
 	c.checkNoEvent(t, api.EventOperatorChanged)
 
-	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"="+c.namespace)
+	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"="+c.namespace)
 	c.waitFor(t, "new CAs", func(r *api.RaftCluster) bool { return r.Status.TLS.Rotation != "" })
 	c.waitReady(t)
 	c.waitJob(t, "first-backup")
@@ -144,7 +144,7 @@ func TestMoveToSecondInstallation(t *testing.T) {
 		t.Errorf("the NetworkPolicy still admits the first installation:\n%s", policy)
 	}
 	c.checkNoEvent(t, api.EventQuorumLost)
-	c.checkNoEvent(t, api.EventRootRotation)
+	c.checkNoEvent(t, api.EventCARotation)
 
 	c.delete(t)
 	c.waitCAsDeleted(t)

@@ -20,7 +20,7 @@ func (c *cluster) waitReplaced(t *testing.T, pod, old string) {
 	t.Helper()
 	c.waitFor(t, pod+" under a new ID", func(r *api.RaftCluster) bool {
 		i := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == pod })
-		return i >= 0 && r.Status.Members[i].ID != old && r.Status.Members[i].Role != "unjoined" &&
+		return i >= 0 && r.Status.Members[i].ID != old && r.Status.Members[i].Role != api.RoleUnjoined &&
 			condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 	})
 }

@@ -44,7 +44,7 @@ const (
 )
 
 // polled matches the reads that the operator repeats for an idle cluster: its CAs, a user's Secret, and its PodMonitor.
-var polled = regexp.MustCompile(` get \S+/(secrets/raftsman-roots\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
+var polled = regexp.MustCompile(` get \S+/(secrets/raftsman-ca\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
 
 // manyClusters is a set of RaftClusters that are managed by one operator in its own process.
 type manyClusters struct {

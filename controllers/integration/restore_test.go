@@ -216,7 +216,7 @@ func TestDefaultBootstrapCorrected(t *testing.T) {
 	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Error: "set the cluster ID"})
 	c.waitReason(t, api.ReasonRestoreFailed, "set the cluster ID")
 
-	c.setSpec(t, "{"+backup+", bootstrap: {restore: {clusterID: 00000000000000ab}}}")
+	c.setSpec(t, "{"+backup+", bootstrap: {restore: {sourceClusterID: 00000000000000ab}}}")
 	p := c.waitJob(t, "demo-restore")
 	checkArguments(t, p, "--from="+c.directory("one"), "--from-cluster=00000000000000ab")
 	if args := memberContainer(p).Args; slices.Contains(args, "--or-empty") {

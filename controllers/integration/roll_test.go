@@ -149,7 +149,7 @@ func TestDeadline(t *testing.T) {
 	// Simulate an hour without progress.
 	err := wait(t.Context(), waitLimit, "the time of the last progress is changed", func() error {
 		r := c.get(t)
-		r.Status.Operation.ProgressedAt = metav1.NewTime(time.Now().Add(-time.Hour).Truncate(time.Second))
+		r.Status.Operation.LastProgressTime = metav1.NewTime(time.Now().Add(-time.Hour).Truncate(time.Second))
 		return c.suite.api.Status().Update(t.Context(), r)
 	})
 	if err != nil {

@@ -183,7 +183,7 @@ func TestSigner(t *testing.T) {
 	c.waitAnswer(t, "annotated", "Denied", "raftsman.dev/user is unknown")
 
 	c.waitBundle(t, 1)
-	c.kubectl(t, "annotate", "raftcluster", c.name, api.AnnotationRotateRoots+"=1")
+	c.kubectl(t, "annotate", "raftcluster", c.name, api.AnnotationRotateCAs+"=1")
 	c.waitBundle(t, 2)
 	c.delete(t)
 	c.waitBundle(t, 0)

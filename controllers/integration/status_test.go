@@ -60,7 +60,7 @@ func TestMajorityOnOneNode(t *testing.T) {
 	c.waitReady(t)
 
 	r := c.waitDegraded(t, api.ReasonMajorityOnOneNode, "3 of 3 voters (demo-0, demo-1, demo-2) run on node only")
-	if r.Status.Members[1].Node != "only" || !strings.Contains(c.kubectl(t, "get", "raft"), "MajorityOnOneNode") {
+	if r.Status.Members[1].NodeName != "only" || !strings.Contains(c.kubectl(t, "get", "raft"), "MajorityOnOneNode") {
 		t.Errorf("the status has the reason %q and the members %+v", r.Status.Reason, r.Status.Members)
 	}
 }

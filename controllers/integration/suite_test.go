@@ -408,7 +408,7 @@ func (c *cluster) waitReady(t *testing.T) *api.RaftCluster {
 func condition(c *api.RaftCluster, kind string) metav1.Condition {
 	for _, cond := range c.Status.Conditions {
 		if cond.Type == kind {
-			cond.Message = c.Status.FullMessage(cond.Message)
+			cond.Message = c.Status.FullMessage(cond)
 			return cond
 		}
 	}

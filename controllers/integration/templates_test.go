@@ -99,7 +99,7 @@ func TestCommonMetadata(t *testing.T) {
 	}
 
 	cas := &corev1.Secret{}
-	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-roots." + c.namespace + ".demo"}
+	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-ca." + c.namespace + ".demo"}
 	if err := c.suite.api.Get(t.Context(), key, cas); err != nil || cas.Labels["team"] != "platform" {
 		t.Errorf("the CAs have the labels %v, want the operator's labels: %v", cas.Labels, err)
 	}

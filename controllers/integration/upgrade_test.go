@@ -101,7 +101,7 @@ func (c *cluster) exceedDeadline(t *testing.T) {
 		if condition(r, api.ConditionProgressing).Reason != api.ReasonPodBlocked {
 			return false
 		}
-		r.Status.Operation.ProgressedAt = metav1.NewTime(time.Now().Add(-time.Hour))
+		r.Status.Operation.LastProgressTime = metav1.NewTime(time.Now().Add(-time.Hour))
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
 }
@@ -114,13 +114,13 @@ func TestAutoFinalize(t *testing.T) {
 
 	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0'}")
 	r := c.waitReady(t)
-	if u := r.Status.Upgrade; u == nil || u.FinalizeAt.Sub(u.HealthySince.Time) != 24*time.Hour {
+	if u := r.Status.Upgrade; u == nil || u.FinalizationTime.Sub(u.HealthyStartTime.Time) != 24*time.Hour {
 		t.Fatalf("the upgrade is %+v, want it finalized after a day", u)
 	}
 
 	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0', autoFinalize: {enabled: false}}")
 	c.waitFor(t, "a day has passed", func(r *api.RaftCluster) bool {
-		r.Status.Upgrade.HealthySince = metav1.NewTime(time.Now().Add(-25 * time.Hour))
+		r.Status.Upgrade.HealthyStartTime = metav1.NewTime(time.Now().Add(-25 * time.Hour))
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
 	c.checkUnchanged(t, 2*time.Second, c.waitUnchanged(t).ResourceVersion)
@@ -169,7 +169,7 @@ func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
 	c.waitFor(t, "a day has passed", func(r *api.RaftCluster) bool {
-		r.Status.Upgrade.HealthySince = metav1.NewTime(time.Now().Add(-25 * time.Hour))
+		r.Status.Upgrade.HealthyStartTime = metav1.NewTime(time.Now().Add(-25 * time.Hour))
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
 	c.waitFor(t, "waiting for the other cluster", func(r *api.RaftCluster) bool {

@@ -126,8 +126,8 @@ func refusals() []refusal {
 			"tls.certificateLifetime must be between 1m and",
 		},
 		{"lifetime in days", "", "{tls: {certificateLifetime: 90d}}", "tls.certificateLifetime must be between 1m and"},
-		{"long delay", "", "{tls: {rootLifetime: 8760h, trustDelay: 9000h}}", "raise rootLifetime or lower trustDelay"},
-		{"short CAs", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
+		{"long delay", "", "{tls: {caLifetime: 8760h, trustDelay: 9000h}}", "raise caLifetime or lower trustDelay"},
+		{"short CAs", "", "{tls: {caLifetime: 2160h}}", "raise caLifetime or lower certificateLifetime"},
 		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
 		{
 			"restore and migration",
@@ -157,20 +157,9 @@ func refusals() []refusal {
 			"{}",
 			"migration cannot be removed",
 		},
-		{"in place, no ID", "", "{restoreInPlace: {to: {branch: 00000000000000ab-1, revision: 5}}}", "needs both"},
-		{
-			"in place, to a state that may change",
-			"",
-			"{restoreInPlace: {clusterID: 00000000000000ab, to: {branch: 00000000000000ab-1}}}",
-			"must select exactly one state",
-		},
-		{
-			"in place, with the old revisions",
-			"",
-			"{restoreInPlace: {clusterID: 00000000000000ab, to: {branch: 00000000000000ab-1, revision: 5, " +
-				"keepRevision: true}}}",
-			"always raises the revision",
-		},
+		{"in place, no ID", "", "{restoreInPlace: {revision: 5}}", "needs both"},
+		{"in place, no state", "", "{restoreInPlace: {clusterID: 00000000000000ab}}", "needs both"},
+		{"in place, no location", "", "{restoreInPlace: {clusterID: 00000000000000ab, file: a}}", "needs a location"},
 		{"a restore from nowhere", "", "{bootstrap: {restore: {revision: 5}}}", "bootstrap.restore has no source"},
 		{
 			"time and revision",
@@ -278,6 +267,10 @@ func templateRefusals() []refusal {
 		{"a member's probe", "", member("readinessProbe: {tcpSocket: {port: 1}}"), "remove ports and probes"},
 		{"a member's name", "", member("env: [{name: POD_NAME, value: a}]"), "the operator sets them"},
 		{"a member's resources", "", member("resources: {limits: {cpu: 1}}"), "in spec.resources"},
+		{"double slash", "", member("volumeMounts: [{name: a, mountPath: /var//lib/raftsman}]"), "another mountPath"},
+		{"dot", "", member("volumeMounts: [{name: a, mountPath: /etc/./raftsman}]"), "another mountPath"},
+		{"two dots", "", member("volumeMounts: [{name: a, mountPath: /a/../run/raftsman}]"), "another mountPath"},
+		{"relative", "", member("volumeMounts: [{name: a, mountPath: var/lib/raftsman}]"), "another mountPath"},
 		{"hidden data", "", member("volumeMounts: [{name: a, mountPath: /var/lib/raftsman/log}]"), "another mountPath"},
 		{"a Job's sidecar", "", "{jobPodTemplate: {spec: {containers: [{name: a, image: a}]}}}", "initContainers"},
 		{"a Job's command", "", "{jobPodTemplate: {spec: {containers: [{name: raftsman, args: [a]}]}}}", "and args"},
@@ -337,12 +330,12 @@ func accessRefusals() []refusal {
 		{"access without a certificate", "", "{access: [" + password + "]}", "set tls.clients to Allow"},
 		{"access without root", "", with("clients: Disable", password), "user: root and a password"},
 		{"access without TLS", "", with("clients: Disable", certificate), "set it to Allow"},
-		{"access in the shared CA", "", with("sharedRootSecretName: p", certificate), "choose another name"},
-		{"access for all tenants", "", with("clients: Allow, sharedRootSecretName: p", ""), "set it to Require"},
+		{"access in the shared CA", "", with("sharedCASecretName: p", certificate), "choose another name"},
+		{"access for all tenants", "", with("clients: Allow, sharedCASecretName: p", ""), "set it to Require"},
 		{"access with one key twice", "", secret("secretName: a, caKey: tls.crt"), "choose three names"},
 		{"access in an account's Secret", "", secret("secretName: a-client.b.c"), "choose another"},
 		{"access in the members' Secret", "", secret("secretName: NAME-member"), "already writes"},
-		{"access in the signing key", "", with("sharedRootSecretName: NAME-backup-signing", ""), "already writes"},
+		{"access in the signing key", "", with("sharedCASecretName: NAME-backup-signing", ""), "already writes"},
 	}
 }
 

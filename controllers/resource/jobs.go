@@ -203,7 +203,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 		"--managed",
 		"--download-dir=$(TMPDIR)",
 		"--from="+from,
-		"--from-cluster="+string(r.ClusterID),
+		"--from-cluster="+string(r.SourceClusterID),
 		"--branch="+r.Branch,
 		"--backup="+string(r.BackupName),
 		"--file="+string(r.File),

@@ -204,7 +204,7 @@ func sign(
 	}
 	if ca.Certificate.NotAfter.Sub(now) < time.Hour {
 		return errors.New("the client CA expires within an hour, and Kubernetes accepts no shorter certificate: " +
-			"raise spec.tls.rootLifetime, or replace the CA")
+			"raise spec.tls.caLifetime, or replace the CA")
 	}
 
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)

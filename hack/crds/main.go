@@ -25,6 +25,12 @@ const (
 	maxProjectedSources = 32
 )
 
+// These bounds keep the rule that checks mount paths within the API server's cost limit.
+const (
+	maxContainers      = 32
+	maxMountPathLength = 512
+)
+
 // timePattern narrows the format date-time, which also admits a lower-case t or z, and any offset.
 const timePattern = `^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$`
 
@@ -92,6 +98,10 @@ func adjust(path string, schema object) {
 		schema["maxItems"] = maxVolumes
 	case strings.HasSuffix(path, ".projected.sources") && schema["type"] == "array":
 		schema["maxItems"] = maxProjectedSources
+	case strings.HasSuffix(path, "Template.spec.containers") && schema["type"] == "array":
+		schema["maxItems"] = maxContainers
+	case strings.HasSuffix(path, "Template.spec.containers.volumeMounts.mountPath"):
+		schema["maxLength"] = maxMountPathLength
 	}
 
 	switch {
@@ -103,9 +113,7 @@ func adjust(path string, schema object) {
 		adjustEmbedded(schema)
 	case strings.Contains(path, ".networkPolicy.clients."), strings.Contains(path, ".networkPolicy.metrics."):
 		delete(schema, "description") // see adjustEmbedded
-	case strings.HasPrefix(path, ".spec.restoreInPlace.to."):
-		delete(schema, "description") // bootstrap.restore has the same fields
-	case strings.HasPrefix(path, ".status.restoreInPlace.to."): // the operator copies it from a valid spec
+	case strings.HasPrefix(path, ".status.restoreInPlace.request."): // the operator copies it from a valid spec
 		maps.DeleteFunc(schema, func(key string, _ any) bool {
 			return !slices.Contains([]string{"type", "properties", "items"}, key)
 		})

@@ -74,7 +74,7 @@ func (s *suite) access(t *testing.T) {
 		Key:  "/raftsman/client.pem",
 	})
 
-	s.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, api.AnnotationRotateRoots+"=1")
+	s.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, api.AnnotationRotateCAs+"=1")
 	s.until(t, "the trust bundle has the old and the new CA", func(ctx context.Context) error {
 		text, err := s.k.Run(ctx, s.k.Kubectl, "get", "clustertrustbundle", bundle, "-o",
 			"jsonpath={.spec.trustBundle}")

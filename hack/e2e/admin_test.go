@@ -45,12 +45,12 @@ func (c cluster) operatorCertificate(ctx context.Context) (pki.KeyPair, error) {
 		return *keyPair(secret), err
 	}
 
-	roots, err := c.k.Secret(ctx, system, "raftsman-roots."+c.certifiedName())
+	roots, err := c.k.Secret(ctx, system, "raftsman-ca."+c.certifiedName())
 	if err != nil {
 		return pki.KeyPair{}, err
 	}
 
-	root, err := pki.ParseCA(pki.KeyPair{Cert: roots["member-root.crt"], Key: roots["member-root.key"]})
+	root, err := pki.ParseCA(pki.KeyPair{Cert: roots["member-ca.crt"], Key: roots["member-ca.key"]})
 	if err != nil {
 		return pki.KeyPair{}, err
 	}

@@ -305,10 +305,10 @@ func (s *suite) backupLatency(t *testing.T) {
 	var busy []history.Gap
 	for i, b := range done {
 		took, _ := time.ParseDuration(b.Duration)
-		from := b.StartedAt.Sub(result.Began) // rounded down to a second
+		from := b.StartTime.Sub(result.Began) // rounded down to a second
 		busy = append(busy, history.Gap{From: from, To: from + took + time.Second})
 		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during",
-			b.Bytes>>20, took, p99(result.History, idle[i]), p99(result.History, busy[i]))
+			b.SizeBytes>>20, took, p99(result.History, idle[i]), p99(result.History, busy[i]))
 	}
 
 	c.say("  %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", parts*keys*valueBytes>>20)

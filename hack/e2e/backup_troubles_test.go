@@ -265,7 +265,7 @@ func (s *suite) namespaceCopied(t *testing.T) {
 
 func copiedMembers(live *api.RaftCluster) (names []string) {
 	for _, m := range live.Status.Members {
-		if m.Role == "copied" {
+		if m.Role == api.RoleCopied {
 			names = append(names, m.Name)
 		}
 	}

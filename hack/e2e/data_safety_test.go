@@ -140,13 +140,13 @@ func (d *deployment) restoreWithFaults(t *testing.T, r runningLoad, id string) {
 	d.kubectl(t, "delete", "-n", d.namespace, "raftcluster/"+d.name, "--cascade=foreground")
 	d.kubectl(t, "delete", "pvc", "-n", d.namespace, "-l", api.LabelCluster+"="+d.name)
 	r.pause(false)
-	d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {from: %s, clusterID: %q, publicKeys: [%q]}}}",
+	d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {from: %s, sourceClusterID: %q, publicKeys: [%q]}}}",
 		s3Directory(d.cluster), unknown, key))
 	d.upgrade(t)
 	d.awaitCondition(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
 
 	d.killingOperator(t, func() {
-		d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {clusterID: %q}}}", id))
+		d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {sourceClusterID: %q}}}", id))
 		d.upgrade(t)
 		if err := d.killObjectStore(t.Context(), "during a restore"); err != nil {
 			t.Fatal(err)

@@ -115,7 +115,7 @@ func (c cluster) rotateCAs(t *testing.T, request string) {
 	t.Helper()
 	before, paths := c.certificates(t), c.credentials(t)
 	c.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, "--overwrite",
-		api.AnnotationRotateRoots+"="+request)
+		api.AnnotationRotateCAs+"="+request)
 	connections := 0
 
 	c.until(t, "the CAs are replaced", func(context.Context) error {

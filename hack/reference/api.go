@@ -232,8 +232,8 @@ func (f *fieldTables) knownType(path string, field schema) string {
 		}
 	}
 
-	if path == "restoreInPlace.to" { // the CRD has no room for the descriptions of its fields
-		return "as [bootstrap.restore](api.md#begin-with-existing-data)"
+	if path == "restoreInPlace.request" { // the CRD has no room for the descriptions of its fields
+		return "as [spec.restoreInPlace](api.md#restore-in-place)"
 	}
 
 	for _, shared := range sharedTypes {

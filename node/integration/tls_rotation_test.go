@@ -176,7 +176,7 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 	wantPorts(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
 	wantPorts(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
 	wantPorts(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
-	wantMetric(t, cluster, "a", `raftsman_tls_root_expiry_timestamp_seconds{port="peer"}`,
+	wantMetric(t, cluster, "a", `raftsman_tls_ca_expiry_timestamp_seconds{port="peer"}`,
 		members.Certificate.NotAfter.Unix())
 	wantMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`,
 		clients.IssueTime.Add(time.Hour).Unix())

@@ -198,12 +198,12 @@ groups:
         expr: |
           min by (namespace, name) (
             raftsman_tls_certificate_expiry_timestamp_seconds - time() < raftsman_tls_certificate_lifetime_seconds / 6
-            or raftsman_tls_root_expiry_timestamp_seconds - time() < 7 * 86400
+            or raftsman_tls_ca_expiry_timestamp_seconds - time() < 7 * 86400
           )
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A member's certificate is in the last sixth of its lifetime, or its roots expire within a week.
+          summary: A member's certificate is in the last sixth of its lifetime, or its CAs expire within a week.
           description: >-
             A certificate of cluster {{ $labels.namespace }}/{{ $labels.name }} expires in {{ $value | humanizeDuration }}.
 

@@ -603,17 +603,11 @@ spec:
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       branch:
-                        description: 'Branch selects exactly one history. It is needed
-                          only if several fit: status.restore.message then lists them.'
+                        description: |-
+                          Branch selects one history. It is needed if several histories contain the state, and the status then lists them.
+                          Without backupName, time and revision, it selects the newest state of that history.
                         maxLength: 64
                         pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
-                        type: string
-                      clusterID:
-                        description: |-
-                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-                          needed only if the location also has other clusters.
-                        maxLength: 16
-                        pattern: ^[0-9a-f]{16}$
                         type: string
                       file:
                         description: |-
@@ -799,6 +793,13 @@ spec:
                         description: SkipHashCheck accepts a file without a checksum,
                           such as etcd's member/snap/db. It may lack the last writes.
                         type: boolean
+                      sourceClusterID:
+                        description: |-
+                          SourceClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it.
+                          It is needed only if the location also has other clusters.
+                        maxLength: 16
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
                       time:
                         description: Time restores the state at the beginning of this
                           second, such as 2026-12-24T14:05:00Z. It needs an archive.
@@ -822,13 +823,15 @@ spec:
                           rule: '!self.contains(''d'')'
                     type: object
                     x-kubernetes-validations:
+                    - message: 'restore.file has only one state: remove sourceClusterID'
+                      rule: '!(has(self.file) && has(self.sourceClusterID))'
                     - message: 'restore.time and restore.revision exclude each other:
                         remove one'
                       rule: '!(has(self.time) && has(self.revision))'
                     - message: 'restore.file has only one state: remove backupName,
-                        time, revision, clusterID and branch'
+                        time, revision and branch'
                       rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
-                        || has(self.revision) || has(self.clusterID) || has(self.branch))'
+                        || has(self.revision) || has(self.branch))'
                     - message: 'restore.file has no signature that could be verified:
                         remove publicKeys'
                       rule: '!(has(self.file) && has(self.publicKeys))'
@@ -1893,6 +1896,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: set
                                   mountPath:
+                                    maxLength: 512
                                     type: string
                                   mountPropagation:
                                     type: string
@@ -1920,7 +1924,7 @@ spec:
                           required:
                           - name
                           type: object
-                        maxItems: 256
+                        maxItems: 32
                         type: array
                         x-kubernetes-list-map-keys:
                         - name
@@ -4058,6 +4062,11 @@ spec:
                         in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
                         c.volumeMounts.all(m, !m.mountPath.startsWith(''/var/lib/raftsman'')
                         && !m.mountPath.startsWith(''/etc/raftsman'') && !m.mountPath.startsWith(''/run/raftsman'')))'
+                    - message: 'mounts of the container member or raftsman need an
+                        absolute path without //, /./ and /../: choose another mountPath'
+                      rule: '!has(self.containers) || self.containers.all(c, !(c.name
+                        in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
+                        c.volumeMounts.all(m, !m.mountPath.matches(''^[^/]|/[.]{0,2}/'')))'
                 type: object
                 x-kubernetes-validations:
                 - message: 'the only container of a Job is named raftsman, because
@@ -5514,6 +5523,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: set
                                   mountPath:
+                                    maxLength: 512
                                     type: string
                                   mountPropagation:
                                     type: string
@@ -5541,7 +5551,7 @@ spec:
                           required:
                           - name
                           type: object
-                        maxItems: 256
+                        maxItems: 32
                         type: array
                         x-kubernetes-list-map-keys:
                         - name
@@ -7679,6 +7689,11 @@ spec:
                         in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
                         c.volumeMounts.all(m, !m.mountPath.startsWith(''/var/lib/raftsman'')
                         && !m.mountPath.startsWith(''/etc/raftsman'') && !m.mountPath.startsWith(''/run/raftsman'')))'
+                    - message: 'mounts of the container member or raftsman need an
+                        absolute path without //, /./ and /../: choose another mountPath'
+                      rule: '!has(self.containers) || self.containers.all(c, !(c.name
+                        in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
+                        c.volumeMounts.all(m, !m.mountPath.matches(''^[^/]|/[.]{0,2}/'')))'
                 type: object
                 x-kubernetes-validations:
                 - message: a sidecar needs an image; to change the container of the
@@ -7884,6 +7899,19 @@ spec:
                   RestoreInPlace replaces the data by an earlier state, and keeps the RaftCluster, its Services and its CAs. All
                   later writes are lost. kubectl raft restore sets it.
                 properties:
+                  backupName:
+                    description: BackupName names a backup. With time or revision,
+                      the archive is replayed on it.
+                    maxLength: 512
+                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                    type: string
+                  branch:
+                    description: |-
+                      Branch selects one history. It is needed if several histories contain the state, and the status then lists them.
+                      Without backupName, time and revision, it selects the newest state of that history.
+                    maxLength: 64
+                    pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
+                    type: string
                   cancel:
                     description: |-
                       Cancel is status.restoreInPlace.plan. It stops that restore and starts the old members again, unless the restored
@@ -7901,193 +7929,224 @@ spec:
                       begins when both are equal.
                     maxLength: 64
                     type: string
-                  to:
+                  file:
                     description: |-
-                      To selects exactly one state: by file, or by branch and one of time, revision and backupName. Its fields are
-                      those of bootstrap.restore.
+                      File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
+                      compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
+                    maxLength: 512
+                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                    type: string
+                  from:
+                    description: |-
+                      From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
+                      to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
+                      own.
                     properties:
-                      backupName:
-                        maxLength: 512
-                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                        type: string
-                      branch:
-                        maxLength: 64
-                        pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
-                        type: string
-                      clusterID:
-                        maxLength: 16
-                        pattern: ^[0-9a-f]{16}$
-                        type: string
-                      file:
-                        maxLength: 512
-                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                        type: string
-                      from:
+                      s3:
+                        description: S3 is a bucket of Amazon S3, or of another server
+                          with its API.
                         properties:
-                          s3:
+                          bucket:
+                            description: Bucket must exist.
+                            maxLength: 222
+                            pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'bucket is only a name: remove s3://, and write
+                                the rest of the path as prefix'
+                              rule: '!self.contains(''/'')'
+                          caSecretName:
+                            description: CASecretName names a Secret whose ca.crt
+                              holds the CAs of the server. Empty means the public
+                              CAs.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          credentialsSecretName:
+                            description: |-
+                              CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+                              Pod's own identity: the members' ServiceAccount, or the node's identity.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: Endpoint is the URL of the server. Empty
+                              means Amazon S3.
+                            maxLength: 512
+                            pattern: ^https?://[^/@?#\s]+/?$
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'endpoint is a URL: write for example https://minio:9000'
+                              rule: self.startsWith('http://') || self.startsWith('https://')
+                          objectLock:
+                            description: ObjectLock protects new objects from deletion.
+                              The bucket must have Object Lock enabled.
                             properties:
-                              bucket:
-                                maxLength: 222
-                                pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                              mode:
+                                description: Mode is Governance, which privileged
+                                  users can override, or Compliance.
+                                enum:
+                                - Governance
+                                - Compliance
+                                type: string
+                              retention:
+                                description: Retention is how long an object is protected,
+                                  in whole days, such as 720h.
+                                maxLength: 32
+                                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                                 type: string
                                 x-kubernetes-validations:
-                                - message: 'bucket is only a name: remove s3://, and
-                                    write the rest of the path as prefix'
-                                  rule: '!self.contains(''/'')'
-                              caSecretName:
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                type: string
-                              credentialsSecretName:
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                type: string
-                              endpoint:
-                                maxLength: 512
-                                pattern: ^https?://[^/@?#\s]+/?$
-                                type: string
-                                x-kubernetes-validations:
-                                - message: 'endpoint is a URL: write for example https://minio:9000'
-                                  rule: self.startsWith('http://') || self.startsWith('https://')
-                              objectLock:
-                                properties:
-                                  mode:
-                                    enum:
-                                    - Governance
-                                    - Compliance
-                                    type: string
-                                  retention:
-                                    maxLength: 32
-                                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
-                                    type: string
-                                    x-kubernetes-validations:
-                                    - message: objectLock.retention must be a multiple
-                                        of 24h, such as 720h, and at most 876000h
-                                      rule: duration(self) >= duration('24h') && duration(self)
-                                        <= duration('876000h') && duration(self).getSeconds()
-                                        % 86400 == 0
-                                    - message: 'a duration has the units ms, s, m
-                                        and h: write 24h for a day'
-                                      rule: '!self.contains(''d'')'
-                                required:
-                                - mode
-                                - retention
-                                type: object
-                              pathStyle:
-                                type: boolean
-                              prefix:
-                                maxLength: 512
-                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                                type: string
-                              region:
-                                maxLength: 64
-                                type: string
-                              serverSideEncryption:
-                                properties:
-                                  algorithm:
-                                    enum:
-                                    - AES256
-                                    - aws:kms
-                                    type: string
-                                  kmsKeyID:
-                                    maxLength: 2048
-                                    pattern: ^[!-~]+$
-                                    type: string
-                                required:
-                                - algorithm
-                                type: object
-                                x-kubernetes-validations:
-                                - message: 'kmsKeyID is only for SSE-KMS: set algorithm
-                                    to aws:kms, or remove kmsKeyID'
-                                  rule: '!has(self.kmsKeyID) || self.algorithm ==
-                                    ''aws:kms'''
+                                - message: objectLock.retention must be a multiple
+                                    of 24h, such as 720h, and at most 876000h
+                                  rule: duration(self) >= duration('24h') && duration(self)
+                                    <= duration('876000h') && duration(self).getSeconds()
+                                    % 86400 == 0
+                                - message: 'a duration has the units ms, s, m and
+                                    h: write 24h for a day'
+                                  rule: '!self.contains(''d'')'
                             required:
-                            - bucket
+                            - mode
+                            - retention
                             type: object
-                          volume:
+                          pathStyle:
+                            description: PathStyle puts the bucket into the path of
+                              requests instead of the host name.
+                            type: boolean
+                          prefix:
+                            description: Prefix of all objects.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                          region:
+                            description: Region of the bucket. Empty means that the
+                              server is asked.
+                            maxLength: 64
+                            type: string
+                          serverSideEncryption:
+                            description: |-
+                              ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
+                              need it.
                             properties:
-                              claimName:
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                              algorithm:
+                                description: Algorithm is AES256 for SSE-S3, or aws:kms
+                                  for SSE-KMS.
+                                enum:
+                                - AES256
+                                - aws:kms
                                 type: string
-                              path:
-                                maxLength: 512
-                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                              kmsKeyID:
+                                description: KMSKeyID is the ID or ARN of the key
+                                  for aws:kms. Empty means that the server chooses
+                                  the key.
+                                maxLength: 2048
+                                pattern: ^[!-~]+$
                                 type: string
                             required:
-                            - claimName
+                            - algorithm
                             type: object
+                            x-kubernetes-validations:
+                            - message: 'kmsKeyID is only for SSE-KMS: set algorithm
+                                to aws:kms, or remove kmsKeyID'
+                              rule: '!has(self.kmsKeyID) || self.algorithm == ''aws:kms'''
+                        required:
+                        - bucket
                         type: object
-                        x-kubernetes-validations:
-                        - message: set either s3 or volume
-                          rule: has(self.s3) != has(self.volume)
-                      identitySecretName:
-                        maxLength: 253
-                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                        type: string
-                      keepRevision:
-                        type: boolean
-                      publicKeys:
-                        items:
-                          maxLength: 60
-                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
-                          type: string
-                        maxItems: 16
-                        type: array
-                        x-kubernetes-list-type: atomic
-                      revision:
-                        format: int64
-                        minimum: 1
-                        type: integer
-                        x-kubernetes-validations:
-                        - rule: self == self
-                      skipHashCheck:
-                        type: boolean
-                      time:
-                        maxLength: 25
-                        pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
-                        type: string
-                      timeout:
-                        default: 12h
-                        maxLength: 32
-                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
-                        type: string
-                        x-kubernetes-validations:
-                        - message: restore.timeout must be a duration between 1s and
-                            720h
-                          rule: duration(self) >= duration('1s') && duration(self)
-                            <= duration('720h')
-                        - message: 'a duration has the units ms, s, m and h: write
-                            24h for a day'
-                          rule: '!self.contains(''d'')'
+                      volume:
+                        description: Volume is a directory on a volume.
+                        properties:
+                          claimName:
+                            description: |-
+                              ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+                              then.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          path:
+                            description: Path of the directory within the volume.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: 'restoreInPlace.to must select exactly one state: set
-                        branch, and time, revision or backupName'
-                      rule: has(self.file) || (has(self.branch) && (has(self.time)
-                        || has(self.revision) || has(self.backupName)))
-                    - message: 'a restore in place always raises the revision, because
-                        clients have seen later ones: remove keepRevision'
-                      rule: '!has(self.keepRevision) || !self.keepRevision'
-                    - message: 'restore.time and restore.revision exclude each other:
-                        remove one'
-                      rule: '!(has(self.time) && has(self.revision))'
-                    - message: 'restore.file has only one state: remove backupName,
-                        time, revision, clusterID and branch'
-                      rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
-                        || has(self.revision) || has(self.clusterID) || has(self.branch))'
-                    - message: 'restore.file has no signature that could be verified:
-                        remove publicKeys'
-                      rule: '!(has(self.file) && has(self.publicKeys))'
-                    - message: 'restore.file needs a location: set restore.from'
-                      rule: '!has(self.file) || has(self.from)'
-                    - message: 'restore.skipHashCheck applies only to restore.file:
-                        remove it'
-                      rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
+                    - message: set either s3 or volume
+                      rule: has(self.s3) != has(self.volume)
+                  identitySecretName:
+                    description: |-
+                      IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
+                      means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                  publicKeys:
+                    description: |-
+                      PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
+                      this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
+                      key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
+                    items:
+                      description: |-
+                        PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+                        key's PEM file.
+                      maxLength: 60
+                      pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  revision:
+                    description: Revision restores the state at this revision.
+                    format: int64
+                    minimum: 1
+                    type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
+                  skipHashCheck:
+                    description: SkipHashCheck accepts a file without a checksum,
+                      such as etcd's member/snap/db. It may lack the last writes.
+                    type: boolean
+                  time:
+                    description: Time restores the state at the beginning of this
+                      second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                    maxLength: 25
+                    pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
+                    type: string
+                  timeout:
+                    default: 12h
+                    description: Timeout is how long the Job of the restore may take,
+                      from its creation, before it fails.
+                    maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: restore.timeout must be a duration between 1s and 720h
+                      rule: duration(self) >= duration('1s') && duration(self) <=
+                        duration('720h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
                 type: object
                 x-kubernetes-validations:
-                - message: restoreInPlace needs both clusterID and to
-                  rule: has(self.clusterID) == has(self.to)
+                - message: 'restoreInPlace needs both clusterID and the state to restore:
+                    set time, revision, backupName, branch or file'
+                  rule: has(self.clusterID) == (has(self.time) || has(self.revision)
+                    || has(self.backupName) || has(self.branch) || has(self.file))
+                - message: 'restore.time and restore.revision exclude each other:
+                    remove one'
+                  rule: '!(has(self.time) && has(self.revision))'
+                - message: 'restore.file has only one state: remove backupName, time,
+                    revision and branch'
+                  rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
+                    || has(self.revision) || has(self.branch))'
+                - message: 'restore.file has no signature that could be verified:
+                    remove publicKeys'
+                  rule: '!(has(self.file) && has(self.publicKeys))'
+                - message: 'restore.file needs a location: set restore.from'
+                  rule: '!has(self.file) || has(self.from)'
+                - message: 'restore.skipHashCheck applies only to restore.file: remove
+                    it'
+                  rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
               serviceAccountName:
                 description: |-
                   ServiceAccountName names an existing ServiceAccount for members and Jobs, instead of NAME-member. The operator
@@ -8415,6 +8474,20 @@ spec:
                 description: TLS configures encryption and certificates. By default
                   all ports use TLS with certificates from the operator.
                 properties:
+                  caLifetime:
+                    description: |-
+                      CALifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
+                      87600h (ten years). A change replaces the CAs.
+                    maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: tls.caLifetime must be between 10m and 876000h
+                      rule: duration(self) >= duration('10m') && duration(self) <=
+                        duration('876000h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
                   certificateLifetime:
                     description: |-
                       CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
@@ -8481,20 +8554,6 @@ spec:
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
-                  rootLifetime:
-                    description: |-
-                      RootLifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
-                      87600h (ten years). A change replaces the CAs.
-                    maxLength: 32
-                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
-                    type: string
-                    x-kubernetes-validations:
-                    - message: tls.rootLifetime must be between 10m and 876000h
-                      rule: duration(self) >= duration('10m') && duration(self) <=
-                        duration('876000h')
-                    - message: 'a duration has the units ms, s, m and h: write 24h
-                        for a day'
-                      rule: '!self.contains(''d'')'
                   serverSecretName:
                     description: |-
                       ServerSecretName names your own Secret (tls.crt, tls.key, optionally ca.crt) with the certificate of the client
@@ -8503,9 +8562,9 @@ spec:
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
-                  sharedRootSecretName:
+                  sharedCASecretName:
                     description: |-
-                      SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
+                      SharedCASecretName names a Secret that the operator writes for a program that issues client certificates
                       itself, such as Kamaji. ca.crt begins with a further CA of clients, ca.key is its key, and tls.crt and tls.key
                       belong to the user root. Removing the field revokes all certificates of that CA.
                     maxLength: 253
@@ -8513,7 +8572,7 @@ spec:
                     type: string
                     x-kubernetes-validations:
                     - message: 'names with -client. are reserved for the Secrets for
-                        ServiceAccounts: choose another tls.sharedRootSecretName'
+                        ServiceAccounts: choose another tls.sharedCASecretName'
                       rule: '!self.contains(''-client.'')'
                   trustDelay:
                     description: |-
@@ -8532,16 +8591,16 @@ spec:
                       rule: '!self.contains(''d'')'
                 type: object
                 x-kubernetes-validations:
-                - message: tls.rootLifetime must be at least 4 times tls.certificateLifetime
-                    (default 2160h), so that a CA can be replaced in time; raise rootLifetime
+                - message: tls.caLifetime must be at least 4 times tls.certificateLifetime
+                    (default 2160h), so that a CA can be replaced in time; raise caLifetime
                     or lower certificateLifetime
-                  rule: '!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds()
+                  rule: '!has(self.caLifetime) || duration(self.caLifetime).getSeconds()
                     >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime)
                     : duration(''2160h'')).getSeconds()'
-                - message: tls.rootLifetime must be at least 4 times tls.trustDelay,
-                    or a CA expires while its successor waits; raise rootLifetime
-                    or lower trustDelay
-                  rule: '!has(self.rootLifetime) || !has(self.trustDelay) || duration(self.rootLifetime).getSeconds()
+                - message: tls.caLifetime must be at least 4 times tls.trustDelay,
+                    or a CA expires while its successor waits; raise caLifetime or
+                    lower trustDelay
+                  rule: '!has(self.caLifetime) || !has(self.trustDelay) || duration(self.caLifetime).getSeconds()
                     >= 4 * duration(self.trustDelay).getSeconds()'
               watchProgressNotifyInterval:
                 description: |-
@@ -8583,12 +8642,12 @@ spec:
                 of access'
               rule: '!has(self.access) || (has(self.tls) && ((has(self.tls.clients)
                 && self.tls.clients != ''Require'') || has(self.tls.clientCASecretName)
-                || has(self.tls.sharedRootSecretName))) || self.access.all(e, !has(e.password)
+                || has(self.tls.sharedCASecretName))) || self.access.all(e, !has(e.password)
                 || has(e.certificate))'
             - message: 'certificates do not work while tls.clients is Disable: set
-                it to Allow, or remove certificate from access and tls.sharedRootSecretName'
+                it to Allow, or remove certificate from access and tls.sharedCASecretName'
               rule: '!(has(self.tls) && has(self.tls.clients) && self.tls.clients
-                == ''Disable'') || !(has(self.tls.sharedRootSecretName) || (has(self.access)
+                == ''Disable'') || !(has(self.tls.sharedCASecretName) || (has(self.access)
                 && self.access.exists(e, has(e.certificate))))'
             - message: 'with passwords and without TLS, backups and administrators
                 need the password of root: add an entry of access with user: root
@@ -8597,15 +8656,15 @@ spec:
                 == ''Disable'') || !has(self.access) || !self.access.exists(e, has(e.password))
                 || self.access.exists(e, has(e.password) && has(e.user) && e.user
                 == ''root'')'
-            - message: 'tls.sharedRootSecretName is also a certificate.secretName
-                of access: choose another name'
-              rule: '!has(self.access) || !has(self.tls) || !has(self.tls.sharedRootSecretName)
+            - message: 'tls.sharedCASecretName is also a certificate.secretName of
+                access: choose another name'
+              rule: '!has(self.access) || !has(self.tls) || !has(self.tls.sharedCASecretName)
                 || self.access.all(e, !has(e.certificate) || e.certificate.secretName
-                != self.tls.sharedRootSecretName)'
+                != self.tls.sharedCASecretName)'
             - message: 'without a password, tls.clients: Allow gives every client
                 full access, also to the keys of the shared CA''s users: set it to
                 Require, or add an entry of access with a password'
-              rule: '!(has(self.tls) && has(self.tls.sharedRootSecretName) && has(self.tls.clients)
+              rule: '!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients)
                 && self.tls.clients == ''Allow'') || (has(self.access) && self.access.exists(e,
                 has(e.password)))'
           status:
@@ -8632,8 +8691,15 @@ spec:
                     type: string
                   idle:
                     description: Idle is true while the archive works and has every
-                      write. Until does not advance meanwhile.
+                      write. LatestRestorableTime does not advance meanwhile.
                     type: boolean
+                  latestRestorableTime:
+                    description: |-
+                      LatestRestorableTime is the time of the newest state that can be restored. Its age is the recovery point,
+                      unless idle is true. It is absent while the leader knows of no such state.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
                   notice:
                     description: Notice says that the current leader has begun a new
                       branch, or has found a gap in the archive.
@@ -8659,13 +8725,6 @@ spec:
                     description: |-
                       Schedule is the schedule of the oldest scheduled backup at the target. While there is such a backup, only
                       schedules delete old parts of the archive. Otherwise the leader does, and keeps at least the last 7 days.
-                    type: string
-                  until:
-                    description: |-
-                      Until is the time of the newest state that can be restored. Its age is the recovery point, unless idle is true.
-                      It is absent while the leader knows of no such state.
-                    format: date-time
-                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                 type: object
               clientSecretName:
@@ -8757,7 +8816,23 @@ spec:
                 description: Details are the whole texts of the conditions' messages
                   that were shortened to 900 characters.
                 items:
-                  type: string
+                  description: ConditionDetails is the complete text of a message
+                    that was too long for its conditions.
+                  properties:
+                    message:
+                      description: Message is the complete text.
+                      type: string
+                    types:
+                      description: Types are the types of the conditions that have
+                        this message.
+                      items:
+                        type: string
+                      type: array
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - message
+                  - types
+                  type: object
                 type: array
                 x-kubernetes-list-type: atomic
               endpoint:
@@ -8795,15 +8870,15 @@ spec:
                   properties:
                     disk:
                       description: |-
-                        Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
-                        the data may not grow; low, if it is below that limit; or full, if only the space for repairs is left.
+                        Disk is the state of the member's disk: OK; Filling, if the free space is less than twice the limit below which
+                        the data may not grow; Low, if it is below that limit; or Full, if only the space for repairs is left.
                       type: string
                     id:
                       description: ID is the member ID, 16 hex digits.
                       type: string
                     lag:
-                      description: 'Lag of the member behind the leader: ok, behind
-                        or far.'
+                      description: 'Lag of the member behind the leader: None, Behind
+                        or FarBehind.'
                       type: string
                     lastKnownState:
                       description: LastKnownState is the last known state of the member's
@@ -8825,9 +8900,9 @@ spec:
                             its log.
                           format: int64
                           type: integer
-                        lastSeen:
-                          description: LastSeen is when the member last answered the
-                            operator. It is not set while the member answers.
+                        lastSeenTime:
+                          description: LastSeenTime is when the member last answered
+                            the operator. It is not set while the member answers.
                           format: date-time
                           pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                           type: string
@@ -8856,15 +8931,17 @@ spec:
                     name:
                       description: Name of the member and of its Pod.
                       type: string
-                    node:
-                      description: Node on which the member's Pod runs.
+                    nodeName:
+                      description: NodeName is the node on which the member's Pod
+                        runs.
                       type: string
                     ready:
                       description: Ready is true if the member serves clients.
                       type: boolean
                     role:
-                      description: Role is leader, voter, learner, unjoined, removed,
-                        corrupt, copied, or unknown if the member does not answer.
+                      description: |-
+                        Role is Leader, Voter, Learner, Unjoined, Removed, Corrupt, Copied or Foreign. It is Unknown if the member does
+                        not answer.
                       type: string
                     version:
                       description: Version that the member runs.
@@ -8923,18 +9000,18 @@ spec:
                 description: Operation is the operation that the operator performs.
                   It is written before the operation starts.
                 properties:
-                  member:
-                    description: Member that the current step concerns, if any.
-                    type: string
-                  progressedAt:
+                  lastProgressTime:
                     description: |-
-                      ProgressedAt is when the number of updated Pods, voters or learners last changed during the operation.
+                      LastProgressTime is when the number of updated Pods, voters or learners last changed during the operation.
                       spec.progressDeadline counts from this time.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
-                  startedAt:
-                    description: StartedAt is when the operation began.
+                  member:
+                    description: Member that the current step concerns, if any.
+                    type: string
+                  startTime:
+                    description: StartTime is when the operation began.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
@@ -8946,7 +9023,7 @@ spec:
                     description: Type of the operation.
                     type: string
                 required:
-                - startedAt
+                - startTime
                 - type
                 type: object
               operatorNamespace:
@@ -8989,8 +9066,8 @@ spec:
                     description: Plan is the hash to quote in spec.recovery.confirm.
                       It changes with the facts on which the plan is based.
                     type: string
-                  plannedAt:
-                    description: PlannedAt is when the operator first saw these facts.
+                  planTime:
+                    description: PlanTime is when the operator first saw these facts.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
@@ -9012,7 +9089,7 @@ spec:
                 - mayBeLost
                 - phase
                 - plan
-                - plannedAt
+                - planTime
                 - steps
                 - survivor
                 - survivorID
@@ -9052,6 +9129,10 @@ spec:
                   branch:
                     description: Branch is the ID of the history to which the restored
                       state belongs.
+                    type: string
+                  jobError:
+                    description: JobError is the error of the Job while the restore
+                      of a new cluster is in the phase Failed.
                     type: string
                   message:
                     description: |-
@@ -9114,6 +9195,10 @@ spec:
                     description: Branch is the ID of the history to which the restored
                       state belongs.
                     type: string
+                  jobError:
+                    description: JobError is the error of the Job while the restore
+                      of a new cluster is in the phase Failed.
+                    type: string
                   message:
                     description: |-
                       Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
@@ -9143,37 +9228,13 @@ spec:
                     description: Plan is the hash to quote in confirm or cancel. It
                       is valid for one attempt on one RaftCluster.
                     type: string
-                  revision:
-                    description: Revision is the revision of the restored state.
-                    format: int64
-                    type: integer
-                  signaturesVerified:
-                    description: SignaturesVerified is true if the restore has used
-                      only objects that its public keys verify.
-                    type: boolean
-                  source:
-                    description: Source is the snapshot with which the restore has
-                      begun.
-                    type: string
-                  startedEmpty:
-                    description: StartedEmpty is true if the cluster's directory in
-                      spec.backup.target had no backups, so nothing was restored.
-                    type: boolean
-                  time:
-                    description: Time is the time of the restored state. It is absent
-                      if the source does not record it.
-                    format: date-time
-                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
-                    type: string
-                  to:
-                    description: To is the confirmed state, with its location and
-                      its keys. It is set when the restore begins.
+                  request:
+                    description: Request is the confirmed request, with its location
+                      and its keys. It is set when the restore begins.
                     properties:
                       backupName:
                         type: string
                       branch:
-                        type: string
-                      clusterID:
                         type: string
                       file:
                         type: string
@@ -9220,8 +9281,6 @@ spec:
                         type: object
                       identitySecretName:
                         type: string
-                      keepRevision:
-                        type: boolean
                       publicKeys:
                         items:
                           type: string
@@ -9240,9 +9299,9 @@ spec:
                         remove one'
                       rule: '!(has(self.time) && has(self.revision))'
                     - message: 'restore.file has only one state: remove backupName,
-                        time, revision, clusterID and branch'
+                        time, revision and branch'
                       rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
-                        || has(self.revision) || has(self.clusterID) || has(self.branch))'
+                        || has(self.revision) || has(self.branch))'
                     - message: 'restore.file has no signature that could be verified:
                         remove publicKeys'
                       rule: '!(has(self.file) && has(self.publicKeys))'
@@ -9251,6 +9310,28 @@ spec:
                     - message: 'restore.skipHashCheck applies only to restore.file:
                         remove it'
                       rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
+                  revision:
+                    description: Revision is the revision of the restored state.
+                    format: int64
+                    type: integer
+                  signaturesVerified:
+                    description: SignaturesVerified is true if the restore has used
+                      only objects that its public keys verify.
+                    type: boolean
+                  source:
+                    description: Source is the snapshot with which the restore has
+                      begun.
+                    type: string
+                  startedEmpty:
+                    description: StartedEmpty is true if the cluster's directory in
+                      spec.backup.target had no backups, so nothing was restored.
+                    type: boolean
+                  time:
+                    description: Time is the time of the restored state. It is absent
+                      if the source does not record it.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
                   unused:
                     description: Unused describes newer data at the location that
                       the restored state does not have.
@@ -9308,8 +9389,14 @@ spec:
               tls:
                 description: TLS is the state of encryption and certificates.
                 properties:
-                  certificatesExpireAt:
-                    description: CertificatesExpireAt is when the first certificate
+                  caExpirationTime:
+                    description: CAExpirationTime is when the first of the two CAs
+                      with which the operator signs expires.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
+                  certificateExpirationTime:
+                    description: CertificateExpirationTime is when the first certificate
                       in the cluster's Secrets, or in use by a member, expires.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
@@ -9336,19 +9423,13 @@ spec:
                     description: Problem names Secrets that cannot be used or written,
                       and certificates whose renewal is overdue.
                     type: string
-                  rootsExpireAt:
-                    description: RootsExpireAt is when the first of the two CAs with
-                      which the operator signs expires.
-                    format: date-time
-                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
-                    type: string
                   rotation:
                     description: 'Rotation is the current step while CAs change: Trusting,
                       Issuing or Retiring.'
                     type: string
                   rotationRequest:
                     description: RotationRequest is the last value of the annotation
-                      raftsman.dev/rotate-roots on which the operator has acted.
+                      raftsman.dev/rotate-cas on which the operator has acted.
                     type: string
                 type: object
               updatedReplicas:
@@ -9360,9 +9441,9 @@ spec:
                 description: Upgrade is set from when all members run a new minor
                   version until the upgrade is finalized.
                 properties:
-                  finalizeAt:
-                    description: FinalizeAt is when the operator will finalize the
-                      upgrade if the members stay healthy.
+                  finalizationTime:
+                    description: FinalizationTime is when the operator will finalize
+                      the upgrade if the members stay healthy.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
@@ -9370,14 +9451,14 @@ spec:
                     description: Finalizing is set before the operator sends the request
                       to the members. From then on it refuses a downgrade.
                     type: boolean
-                  healthySince:
-                    description: HealthySince is the time from which spec.autoFinalize.after
+                  healthyStartTime:
+                    description: HealthyStartTime is the time from which spec.autoFinalize.after
                       counts.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
-                  interruptedAt:
-                    description: InterruptedAt is set while a member is unhealthy
+                  interruptionTime:
+                    description: InterruptionTime is set while a member is unhealthy
                       or not up to date, or the cluster is paused.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
@@ -9386,12 +9467,12 @@ spec:
                     description: Problem says why the operator does not finalize the
                       upgrade, not even on request.
                     type: string
-                  to:
-                    description: To is the cluster version after the finalization,
+                  targetVersion:
+                    description: TargetVersion is the cluster version after the finalization,
                       such as 0.3.
                     type: string
                 required:
-                - to
+                - targetVersion
                 type: object
               version:
                 description: Version that all members run. It keeps its value while
@@ -9463,10 +9544,10 @@ spec:
             && !has(self.spec.bootstrap.empty))'
         - message: 'the operator already writes the Secrets NAME-client, NAME-member,
             NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName
-            or tls.sharedRootSecretName'
+            or tls.sharedCASecretName'
           rule: '[self.metadata.name + ''-client'', self.metadata.name + ''-member'',
             self.metadata.name + ''-metrics'', self.metadata.name + ''-backup-signing''].all(own,
-            !(has(self.spec.tls) && has(self.spec.tls.sharedRootSecretName) && self.spec.tls.sharedRootSecretName
+            !(has(self.spec.tls) && has(self.spec.tls.sharedCASecretName) && self.spec.tls.sharedCASecretName
             == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate)
             && e.certificate.secretName == own)))'
     served: true

@@ -39,7 +39,7 @@ func accessResult(err error) status.Result {
 
 // warn adds a warning with the message of a condition.
 func (c Cluster) warn(s *status.Cluster, topic string, condition metav1.Condition) {
-	s.Add(topic, status.Warning, runbookOf(condition), "%s", c.Status.FullMessage(condition.Message))
+	s.Add(topic, status.Warning, runbookOf(condition), "%s", c.Status.FullMessage(condition))
 }
 
 // runbookOf returns the runbook for the reason of a condition; empty if it has none.
@@ -173,15 +173,15 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 		}
 		s.Add(topic, status.Note, "", "clients may connect in plain text, %s", risk)
 	}
-	if s.CertificatesExpireAt.IsZero() {
+	if s.CertificateExpirationTime.IsZero() {
 		s.Undetermined(topic, "the operator has not reported when they expire")
 		return
 	}
 
 	// The operator renews a certificate when a third of its lifetime is left. If it does not run, it cannot report that
 	// a renewal is overdue.
-	overdue := s.CertificatesExpireAt.Sub(now) < authority.Lifetime(c.RaftCluster)/6
-	expiry := describeExpiry(s.CertificatesExpireAt, now)
+	overdue := s.CertificateExpirationTime.Sub(now) < authority.Lifetime(c.RaftCluster)/6
+	expiry := describeExpiry(s.CertificateExpirationTime, now)
 	if overdue && c.Status.TLS.Problem == "" {
 		s.Add(topic, status.Warning, api.EventCertificateProblem, "a certificate %s, and has not been renewed", expiry)
 	}
@@ -235,13 +235,13 @@ func (c Cluster) describeBackups(
 	// A backup from before this RaftCluster was created has the data of an earlier cluster with the same name.
 	last := ""
 	offer := func(name string, at *metav1.Time) {
-		if at != nil && !at.Before(&c.CreationTimestamp) && at.After(s.LastBackupAt) {
-			last, s.LastBackupAt = name, at.Time
+		if at != nil && !at.Before(&c.CreationTimestamp) && at.After(s.LastBackupTime) {
+			last, s.LastBackupTime = name, at.Time
 		}
 	}
 	for _, b := range backups.value {
 		if meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
-			offer(b.Name, b.Status.StartedAt)
+			offer(b.Name, b.Status.StartTime)
 		}
 	}
 
@@ -258,7 +258,7 @@ func (c Cluster) describeBackups(
 		parts[0] = "the archive has its own; no RaftBackup is complete"
 	}
 	if last != "" {
-		parts[0] = fmt.Sprintf("the newest is %s old (%s)", output.Duration(now.Sub(s.LastBackupAt)), last)
+		parts[0] = fmt.Sprintf("the newest is %s old (%s)", output.Duration(now.Sub(s.LastBackupTime)), last)
 	}
 	if len(next) > 0 {
 		wait := slices.MinFunc(next, time.Time.Compare).Sub(now)
@@ -304,7 +304,7 @@ func (c Cluster) checkBackups(
 	// A schedule reports its own failures. Another one matters until a later backup has succeeded.
 	for _, b := range backups.value {
 		failed := meta.FindStatusCondition(b.Status.Conditions, api.BackupFailed)
-		matters := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupAt)
+		matters := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupTime)
 		if matters && failed != nil && failed.Status == metav1.ConditionTrue {
 			s.Add(status.TopicBackups, status.Warning, api.BackupReasonFailed,
 				"RaftBackup %s: %s", b.Name, failed.Message)
@@ -312,7 +312,7 @@ func (c Cluster) checkBackups(
 	}
 
 	switch {
-	case !s.LastBackupAt.IsZero():
+	case !s.LastBackupTime.IsZero():
 		s.Pass(status.TopicBackups, "%s", s.Backups)
 	case !s.Has(status.TopicBackups) && !c.Archives():
 		s.Add(status.TopicBackups, status.Note, "", "the cluster has no backup: see docs/guides/backup.md")

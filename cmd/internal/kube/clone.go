@@ -25,7 +25,7 @@ import (
 // Source completes the selection of a state with the location and the keys of the cluster's backups. A backupName that
 // names a RaftBackup needs neither, because the operator reads them from it. It returns an error if the cluster has no
 // backups, and the errors of the API server.
-func (c Cluster) Source(ctx context.Context, r api.RestoreSpec) (*api.RestoreSpec, error) {
+func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.RestoreOptions, error) {
 	own := c.Spec.Backup
 	if own != nil {
 		r.IdentitySecretName = own.Encryption.Identity()
@@ -65,10 +65,10 @@ func (c Cluster) Source(ctx context.Context, r api.RestoreSpec) (*api.RestoreSpe
 // NewClone returns a RaftCluster of one member that restores a result of Source. It has what the members of c need to
 // run and to reach the backups. It has nothing that would let it pass for c: no backups of its own, no users or
 // certificates of the spec, no Service of another type, and no labels by which a deployment tool claims objects.
-func (c Cluster) NewClone(name string, r *api.RestoreSpec) *api.RaftCluster {
+func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 	spec := c.Spec.DeepCopy()
 	spec.Replicas = new(int32(1))
-	spec.Bootstrap = api.BootstrapSpec{Restore: r}
+	spec.Bootstrap = api.BootstrapSpec{Restore: &api.RestoreSpec{RestoreOptions: *r}}
 	spec.Image = cmp.Or(c.Status.Image, spec.Image) // the image of the spec may be refused or broken
 	spec.DisruptionBudget.Enabled = new(false)
 
@@ -154,7 +154,10 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 	}
 
 	// The advice in the message concerns objects that are about to be deleted.
-	cause, _, _ := strings.Cut(clone.stalledMessage(), api.RetryMarker)
+	cause := clone.stalledMessage()
+	if restore := clone.Status.Restore; restore != nil && restore.JobError != "" {
+		cause = "nothing was restored: " + restore.JobError
+	}
 	return clone, errors.Join(errors.New(cause), clone.DeleteClone(ctx))
 }
 
@@ -180,7 +183,7 @@ func (c Cluster) checkNoVolumes(ctx context.Context) error {
 
 // stalledMessage returns the whole message of the condition Stalled, which must be present.
 func (c Cluster) stalledMessage() string {
-	return c.Status.FullMessage(meta.FindStatusCondition(c.Status.Conditions, api.ConditionStalled).Message)
+	return c.Status.FullMessage(c.condition(api.ConditionStalled))
 }
 
 // isUnusedByClone reports whether a claim was created for a clone that has never served.
@@ -238,7 +241,7 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 				return done, err
 			}
 			if now := meta.FindStatusCondition(c.Status.Conditions, api.ConditionProgressing); now != nil {
-				state = c.Status.FullMessage(now.Message)
+				state = c.Status.FullMessage(*now)
 			}
 		}
 

@@ -75,7 +75,7 @@ func parseCluster(t *testing.T, text string) *api.RaftCluster {
 
 func TestNewClone(t *testing.T) {
 	c := Cluster{RaftCluster: parseCluster(t, released)}
-	source, err := c.Source(t.Context(), api.RestoreSpec{Revision: 7})
+	source, err := c.Source(t.Context(), api.RestoreOptions{Revision: 7})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestCloneLeavesKeptVolumes(t *testing.T) {
 	c := Cluster{parseCluster(t, released), &Client{Objects: objects}}
 	c.Namespace = kept.Namespace
 
-	clone := c.NewClone("copy", &api.RestoreSpec{})
+	clone := c.NewClone("copy", &api.RestoreOptions{})
 	_, err = c.CreateClone(t.Context(), clone, func(string) { t.Fatal("it is created") })
 	if err == nil || !strings.Contains(err.Error(), kept.Name) {
 		t.Errorf("the error is %v", err)

@@ -103,7 +103,7 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 		Rollback:  c.describeRollback(),
 	}
 	if upgrade := c.Status.Upgrade; upgrade != nil {
-		s.UpgradeTo = upgrade.To
+		s.UpgradeTo = upgrade.TargetVersion
 	}
 
 	if lag, known := c.Status.Archive.Lag(now); known {
@@ -115,9 +115,9 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 	}
 
 	tls := c.Status.TLS
-	if tls.CertificatesExpireAt != nil {
-		s.CertificatesExpireAt = tls.CertificatesExpireAt.Time
-		s.Certificates = "the first one " + describeExpiry(s.CertificatesExpireAt, now)
+	if tls.CertificateExpirationTime != nil {
+		s.CertificateExpirationTime = tls.CertificateExpirationTime.Time
+		s.Certificates = "the first one " + describeExpiry(s.CertificateExpirationTime, now)
 	}
 	if tls.Rotation != "" {
 		s.Certificates += fmt.Sprintf("; the CAs are being replaced (%s)", tls.Rotation)
@@ -135,12 +135,13 @@ func (c Cluster) describeRollback() string {
 		return "the members can no longer go back, because the operator is finalizing it"
 	case upgrade.Problem != "":
 		return "the members can still go back, because " + upgrade.Problem
-	case upgrade.To != "" && c.Annotations[api.AnnotationFinalizeUpgrade] == upgrade.To:
+	case upgrade.TargetVersion != "" && c.Annotations[api.AnnotationFinalizeUpgrade] == upgrade.TargetVersion:
 		return until + "the operator finalizes it, which has been requested and may happen at any moment"
 	case c.Spec.AutoFinalize.Delay() == 0:
 		return until + "you run kubectl raft finalize-upgrade " + c.Name
-	case !upgrade.FinalizeAt.IsZero():
-		return until + "the operator finalizes it, which is due at " + upgrade.FinalizeAt.UTC().Format(time.RFC3339)
+	case !upgrade.FinalizationTime.IsZero():
+		return until + "the operator finalizes it, which is due at " +
+			upgrade.FinalizationTime.UTC().Format(time.RFC3339)
 	}
 	return until + "the operator finalizes it, for which no time is known yet"
 }
@@ -185,12 +186,12 @@ func (c Cluster) recordedVerdict() status.Verdict {
 // describeOperation returns what the operator does; empty if it does nothing.
 func (c Cluster) describeOperation(now time.Time) string {
 	progressing := c.condition(api.ConditionProgressing)
-	message, _, _ := strings.Cut(progressing.Message, api.RunbookMarker) // a check names the runbook
+	message := c.Status.FullMessage(progressing)
 
 	op := c.Status.Operation
 	switch {
 	case op != nil:
-		return fmt.Sprintf("%s, for %s: %s", op.Type, output.Duration(now.Sub(op.StartedAt.Time)), message)
+		return fmt.Sprintf("%s, for %s: %s", op.Type, output.Duration(now.Sub(op.StartTime.Time)), message)
 	case progressing.Status == metav1.ConditionTrue:
 		return message
 	}
@@ -238,11 +239,11 @@ func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (membe
 		members = append(members, status.Member{
 			Name:    m.Name,
 			ID:      m.ID,
-			Role:    m.Role,
+			Role:    strings.ToLower(string(m.Role)),
 			Ready:   m.Ready,
-			Disk:    m.Disk,
+			Disk:    strings.ToLower(string(m.Disk)),
 			Version: m.Version,
-			Node:    m.Node,
+			Node:    m.NodeName,
 			Zone:    m.Zone,
 		})
 	}

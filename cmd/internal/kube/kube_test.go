@@ -50,14 +50,14 @@ func newWorld() *world {
 		{Type: api.ConditionReady, Status: metav1.ConditionTrue},
 	}
 
-	for i, role := range []string{status.RoleLeader, status.RoleVoter, status.RoleVoter} {
+	for i, role := range []api.MemberRole{api.RoleLeader, api.RoleVoter, api.RoleVoter} {
 		name := fmt.Sprint("demo-", i)
 		s.Members = append(s.Members, api.MemberStatus{
 			Name:  name,
 			ID:    fmt.Sprint("id", i),
 			Role:  role,
 			Ready: true,
-			Lag:   "ok",
+			Lag:   api.LagNone,
 		})
 		w.addPod(name, map[string]string{api.LabelCluster: "demo"})
 	}
@@ -96,7 +96,11 @@ func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
 // addPrunedArchive enables the archive, and returns the spec of a schedule that deletes its old parts.
 func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
 	w.cluster.Spec.Backup = &api.BackupSpec{Target: api.Location{S3: &api.S3Location{Bucket: "own"}}}
-	w.cluster.Status.Archive = &api.ArchiveStatus{Schedule: "nightly", Revision: 7, Until: new(metav1.Now())}
+	w.cluster.Status.Archive = &api.ArchiveStatus{
+		Schedule:             "nightly",
+		Revision:             7,
+		LatestRestorableTime: new(metav1.Now()),
+	}
 	spec := &w.addSchedule("nightly", "").Spec
 	spec.Backup.Target = nil
 	spec.Keep.Count = 7
@@ -105,7 +109,7 @@ func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
 
 // upgrade begins an upgrade that the operator finalizes by itself.
 func (w *world) upgrade() *api.UpgradeStatus {
-	w.cluster.Status.Upgrade = &api.UpgradeStatus{To: "0.3"}
+	w.cluster.Status.Upgrade = &api.UpgradeStatus{TargetVersion: "0.3"}
 	return w.cluster.Status.Upgrade
 }
 
@@ -235,13 +239,13 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
 		}},
 		{`go back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *world) {
-			w.upgrade().FinalizeAt = metav1.Unix(24*3600, 0)
+			w.upgrade().FinalizationTime = metav1.Unix(24*3600, 0)
 		}},
 		{`no time is known yet`, nil, func(w *world) { w.upgrade() }},
 		{`still go back, because it is too new`, nil, func(w *world) { w.upgrade().Problem = "it is too new" }},
 		{`can no longer go back`, nil, func(w *world) { w.upgrade().Finalizing = true }},
 		{`at any moment`, nil, func(w *world) {
-			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.upgrade().To}
+			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.upgrade().TargetVersion}
 		}},
 		{`until you run kubectl raft finalize-upgrade demo`, nil, func(w *world) {
 			w.upgrade()
@@ -284,14 +288,16 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Status.OperatorNamespace = "uninstalled"
 		}},
 		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *world) {
-			w.cluster.Status.TLS.CertificatesExpireAt = new(metav1.NewTime(time.Now().Add(-time.Hour)))
+			w.cluster.Status.TLS.CertificateExpirationTime = new(metav1.NewTime(time.Now().Add(-time.Hour)))
 		}},
 		{`nightly: denied +runbook: BackupFailed`, status.ExitWarning, func(w *world) {
 			failed := metav1.Condition{Type: api.ScheduleBackingUp, Status: metav1.ConditionFalse, Message: "denied"}
 			w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
 		}},
 		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *world) {
-			w.cluster.Status.Details = []string{"the whole text"}
+			w.cluster.Status.Details = []api.ConditionDetails{
+				{Types: []string{api.ConditionStalled}, Message: "the whole text"},
+			}
 			w.cluster.Status.Conditions = append(w.cluster.Status.Conditions, metav1.Condition{
 				Type:    api.ConditionStalled,
 				Status:  metav1.ConditionTrue,
@@ -413,7 +419,7 @@ func TestReportHasNothingConfidential(t *testing.T) {
 	w.logs = map[string]string{"demo-0": "2026-01-01T00:00:01Z " + string(line)}
 	w.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "visible-account", Prefixes: []string{"secret/"}}}
 	w.cluster.Annotations = map[string]string{corev1.LastAppliedConfigAnnotation: "secret"}
-	w.cluster.Status.Details = []string{fmt.Sprintf("the value of key %q is damaged", key)}
+	w.cluster.Status.Details = []api.ConditionDetails{{Message: fmt.Sprintf("the value of key %q is damaged", key)}}
 	w.pods[0].Spec.Containers = []corev1.Container{{Env: []corev1.EnvVar{{Name: "visible-name", Value: "secret"}}}}
 
 	var file bytes.Buffer

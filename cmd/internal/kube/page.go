@@ -86,7 +86,7 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster {
 	described := c.describe(now)
 	c.checkCertificates(described, now)
-	if described.CertificatesExpireAt.IsZero() {
+	if described.CertificateExpirationTime.IsZero() {
 		described.Certificates = ""
 	}
 
@@ -98,7 +98,7 @@ func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster
 
 	c.describeBackups(described, s.backups, s.schedules, now)
 	c.checkBackups(described, s.backups, s.schedules, now)
-	if described.LastBackupAt.IsZero() {
+	if described.LastBackupTime.IsZero() {
 		described.Backups = "" // the target may have backups without a RaftBackup, such as the archive's own
 	}
 	return *described

@@ -41,7 +41,7 @@ func TestPageHasBackupsAndCertificates(t *testing.T) {
 	schedule := w.addSchedule("daily", "claim")
 	schedule.Status.LastSuccessfulBackup = "daily-1"
 	schedule.Status.LastSuccessfulTime = &metav1.Time{Time: time.Now().Add(-10 * time.Hour)}
-	w.cluster.Status.TLS.CertificatesExpireAt = schedule.Status.LastSuccessfulTime
+	w.cluster.Status.TLS.CertificateExpirationTime = schedule.Status.LastSuccessfulTime
 
 	s := describe()
 	if !strings.Contains(s.Backups, "10h old (daily-1)") || !strings.Contains(s.Certificates, "expired 10h ago") {

@@ -13,7 +13,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/cmd/internal/status"
 )
 
 // Restorable returns why the operator would not begin a restore in place now; nil if it would.
@@ -40,7 +39,7 @@ func (c Cluster) MayServe() bool {
 // name is empty if there is none.
 func (c Cluster) NewestSurvivor() (name string, revision int64) {
 	for _, m := range c.Status.Members {
-		answers := m.Role == status.RoleVoter || m.Role == status.RoleLearner
+		answers := m.Role == api.RoleVoter || m.Role == api.RoleLearner
 		if answers && m.LastKnownState != nil && m.LastKnownState.Revision > revision {
 			name, revision = m.Name, m.LastKnownState.Revision
 		}
@@ -51,8 +50,8 @@ func (c Cluster) NewestSurvivor() (name string, revision int64) {
 // BeginRestore requests a restore in place of the cluster that c has read, confirms its plan, and waits until it has
 // begun. It then removes the request from the spec, as it does after a refusal: the operator no longer needs it. An
 // error is the operator's refusal, or comes from the API server.
-func (c Cluster) BeginRestore(ctx context.Context, to *api.RestoreSpec) (err error) {
-	request := api.RestoreInPlaceSpec{ClusterID: api.ID(c.Status.ClusterID), To: to}
+func (c Cluster) BeginRestore(ctx context.Context, to *api.RestoreOptions) (err error) {
+	request := api.RestoreInPlaceSpec{ClusterID: api.ID(c.Status.ClusterID), RestoreOptions: *to}
 	if err := c.setRestoreRequest(ctx, request); err != nil {
 		return err
 	}
@@ -64,9 +63,10 @@ func (c Cluster) BeginRestore(ctx context.Context, to *api.RestoreSpec) (err err
 	return c.await(ctx, func(string) {}, func() (done bool, _ error) {
 		restore := c.Status.RestoreInPlace
 		switch {
-		case restore != nil && restore.Plan == request.Confirm && restore.To != nil:
+		case restore != nil && restore.Plan == request.Confirm && restore.Request != nil:
 			return true, nil
-		case restore == nil || restore.To != nil || !equality.Semantic.DeepEqual(c.Spec.RestoreInPlace.To, written.To):
+		case restore == nil || restore.Request != nil ||
+			!equality.Semantic.DeepEqual(c.Spec.RestoreInPlace.RestoreOptions, written.RestoreOptions):
 			return false, errors.New("another client has changed spec.restoreInPlace: if a GitOps tool reverts it, " +
 				"suspend the tool; then check kubectl raft status, and try again")
 		case restore.Phase == api.PhaseRefused:
@@ -111,7 +111,7 @@ func (c Cluster) setRestoreRequest(ctx context.Context, r api.RestoreInPlaceSpec
 		{"op": "test", "path": "/metadata/uid", "value": c.UID},
 		{"op": "add", "path": path, "value": r},
 	}
-	if r == (api.RestoreInPlaceSpec{}) {
+	if r.ClusterID == "" && r.Cancel == "" {
 		operations = append(operations, map[string]any{"op": "remove", "path": path})
 	}
 

@@ -111,7 +111,7 @@ func (a *audit) checkOperator() {
 	a.speaker, a.output = "operator", m.Status.Conditions
 	available := meta.FindStatusCondition(m.Status.Conditions, api.ConditionAvailable)
 	degraded := meta.FindStatusCondition(m.Status.Conditions, api.ConditionDegraded)
-	misses := func(s api.MemberStatus) bool { return s.Role == status.RoleUnknown && a.pod(s.Name).Report != nil }
+	misses := func(s api.MemberStatus) bool { return s.Role == api.RoleUnknown && a.pod(s.Name).Report != nil }
 	lacksSources := m.Status.ClusterID == "" || slices.ContainsFunc(m.Status.Members, misses)
 
 	a.check("available", available.Status == "True", m.Leader != "")

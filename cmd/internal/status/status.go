@@ -33,8 +33,8 @@ type Cluster struct {
 	Archive      string `json:"archive,omitempty"`
 	Certificates string `json:"certificates,omitempty"`
 
-	LastBackupAt         time.Time `json:"lastBackupAt,omitzero"`
-	CertificatesExpireAt time.Time `json:"certificatesExpireAt,omitzero"`
+	LastBackupTime            time.Time `json:"lastBackupTime,omitzero"`
+	CertificateExpirationTime time.Time `json:"certificateExpirationTime,omitzero"`
 
 	Members []Member `json:"members"`
 	Checks  []Check  `json:"checks"`

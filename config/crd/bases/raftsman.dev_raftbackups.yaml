@@ -24,7 +24,7 @@ spec:
     - jsonPath: .status.revision
       name: Revision
       type: integer
-    - jsonPath: .status.bytes
+    - jsonPath: .status.sizeBytes
       name: Bytes
       type: integer
     - jsonPath: .status.duration
@@ -359,10 +359,6 @@ spec:
               branch:
                 description: Branch is the ID of the history to which the backup belongs.
                 type: string
-              bytes:
-                description: Bytes is the size of the stored snapshot.
-                format: int64
-                type: integer
               clusterID:
                 description: ClusterID is the ID of the cluster that was backed up.
                 type: string
@@ -457,14 +453,18 @@ spec:
                 type: string
               revision:
                 description: Revision is the revision of the backup. It has all writes
-                  that were acknowledged before StartedAt.
+                  that were acknowledged before StartTime.
                 format: int64
                 type: integer
               sha256:
                 description: SHA256 is the checksum of the stored snapshot.
                 type: string
-              startedAt:
-                description: StartedAt is when the successful attempt began.
+              sizeBytes:
+                description: SizeBytes is the size of the stored snapshot.
+                format: int64
+                type: integer
+              startTime:
+                description: StartTime is when the successful attempt began.
                 format: date-time
                 pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string

@@ -119,7 +119,7 @@ func (w *world) wantAccepted(what string, client Data, want bool) {
 
 func TestSharedCA(t *testing.T) {
 	w := running(t)
-	w.Cluster.Spec.TLS.SharedRootSecretName = clientName
+	w.Cluster.Spec.TLS.SharedCASecretName = clientName
 	w.reconcile()
 	if w.Published[clientName][keyCAKey] != nil {
 		t.Error("the key is published before the members trust the CA")
@@ -139,14 +139,14 @@ func TestSharedCA(t *testing.T) {
 	w.wantAccepted("a tenant of the retired CA", first, false)
 	w.wantAccepted("a tenant of the new CA, later", second, true)
 
-	w.Cluster.Spec.TLS.SharedRootSecretName = ""
+	w.Cluster.Spec.TLS.SharedCASecretName = ""
 	w.settle()
 	w.wantAccepted("a tenant after the removal of the field", second, false)
 }
 
 func TestOtherClientsNeverTrustTheSharedCA(t *testing.T) {
 	w := newWorld(t)
-	w.Cluster.Spec.TLS.SharedRootSecretName = clientName
+	w.Cluster.Spec.TLS.SharedCASecretName = clientName
 	w.settle()
 	shared := Decode(w.stored).Shared.CA.Cert
 

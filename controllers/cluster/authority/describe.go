@@ -37,7 +37,7 @@ func Describe(s *State, in Input) plan.TLS {
 	t.Clients = api.TLSMode(s.ConfirmedMode)
 	t.Status.Clients = cmp.Or(t.Clients, t.Status.Clients)
 	t.Status.PlainTextClients, t.Status.RotationRequest = plainTextClients(in.Seen), s.RotationRequest
-	t.Status.RootsExpireAt = new(metav1.NewTime(expiry(s.MemberIssuer.CA.Cert, s.ClientIssuer.CA.Cert)))
+	t.Status.CAExpirationTime = new(metav1.NewTime(expiry(s.MemberIssuer.CA.Cert, s.ClientIssuer.CA.Cert)))
 	t.Status.Rotation, t.Status.Message = s.rotation(in)
 	if s.ConfirmedMode != want || s.Mode != want {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
@@ -115,7 +115,7 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 		}
 	}
 	if !first.IsZero() {
-		t.Status.CertificatesExpireAt = new(metav1.NewTime(first))
+		t.Status.CertificateExpirationTime = new(metav1.NewTime(first))
 	}
 }
 

@@ -35,8 +35,8 @@ func SharedCAKeys() KeyNames {
 }
 
 const (
-	defaultLifetime     = 90 * 24 * time.Hour
-	defaultRootLifetime = 3650 * 24 * time.Hour
+	defaultLifetime   = 90 * 24 * time.Hour
+	defaultCALifetime = 3650 * 24 * time.Hour
 	// The kubelet updates a mounted Secret within secretDelay. It caches a ClusterTrustBundle for five more minutes.
 	secretDelay      = 2 * time.Minute
 	trustBundleDelay = 7 * time.Minute
@@ -77,8 +77,8 @@ func PodCertificateLifetime(c *api.RaftCluster) time.Duration {
 	return min(max(Lifetime(c), time.Hour), 24*time.Hour)
 }
 
-func rootLifetime(c *api.RaftCluster) time.Duration {
-	return c.Spec.TLS.RootLifetime.Or(defaultRootLifetime)
+func caLifetime(c *api.RaftCluster) time.Duration {
+	return c.Spec.TLS.CALifetime.Or(defaultCALifetime)
 }
 
 // trustDelay returns how long clients have to load a ca.crt with a new CA, before the members present its certificate.

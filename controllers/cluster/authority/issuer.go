@@ -55,7 +55,7 @@ type issuer struct {
 // newCA creates a CA. Its name contains the time, because some TLS libraries try only the first CA of a name.
 func newCA(in Input, purpose string) (*pki.CA, error) {
 	name := fmt.Sprintf("Raftsman %s CA %s", purpose, in.Now.Format(time.RFC3339Nano))
-	return pki.NewCA(name, in.Now, rootLifetime(in.Cluster))
+	return pki.NewCA(name, in.Now, caLifetime(in.Cluster))
 }
 
 // rotate creates a successor if it is requested or due. The successor signs once it is established in all bundles, or
@@ -65,7 +65,7 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 	usable := func(c *x509.Certificate) bool {
 		return !in.Now.Before(c.NotBefore) && c.NotAfter.Sub(in.Now) > min(Lifetime(in.Cluster)/3, time.Hour)
 	}
-	otherLifetime := (ca.NotAfter.Sub(ca.NotBefore) - pki.Backdate - rootLifetime(in.Cluster)).Abs() > time.Second
+	otherLifetime := (ca.NotAfter.Sub(ca.NotBefore) - pki.Backdate - caLifetime(in.Cluster)).Abs() > time.Second
 	due := otherLifetime || !usable(ca) || !in.Now.Before(pki.RenewalTime(ca))
 	if !requested && !due && i.Next.Cert == nil {
 		return nil

@@ -61,7 +61,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 		Clients:         map[string]certificate{},
 		RevocationList:  in.Directory[pki.FileClientCRL],
 		Mode:            mode,
-		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
+		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateCAs],
 	}
 	if grants, err := pki.ParseGrants(in.Directory[pki.FileClientGrants]); err == nil {
 		s.Grants = grants
@@ -154,7 +154,7 @@ func (s *State) confirm(in Input) {
 }
 
 func (s *State) rotate(in Input) error {
-	request := in.Cluster.Annotations[api.AnnotationRotateRoots]
+	request := in.Cluster.Annotations[api.AnnotationRotateCAs]
 	requested := request != "" && request != s.RotationRequest
 	if requested {
 		s.RotationRequest = request

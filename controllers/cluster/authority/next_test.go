@@ -25,7 +25,8 @@ func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
 		w.check()
 		w.settle()
 		s := w.tls.Status
-		if s.Problem != "" || s.CertificatesExpireAt.Sub(w.Now) < 30*day || s.RootsExpireAt.Sub(w.Now) < 1000*day {
+		if s.Problem != "" || s.CertificateExpirationTime.Sub(w.Now) < 30*day ||
+			s.CAExpirationTime.Sub(w.Now) < 1000*day {
 			t.Fatalf("at %s the status is %+v, want no problem, certificates for 30 days and CAs for 1000", w.Now, s)
 		}
 	}
@@ -53,8 +54,8 @@ func TestRenewalAfterTwoThirds(t *testing.T) {
 			}
 
 			w.pass(time.Second)
-			if w.tls.Status.CertificatesExpireAt.Sub(w.Now) != 90*day {
-				t.Errorf("at %s the certificates expire at %s", w.Now, w.tls.Status.CertificatesExpireAt)
+			if w.tls.Status.CertificateExpirationTime.Sub(w.Now) != 90*day {
+				t.Errorf("at %s the certificates expire at %s", w.Now, w.tls.Status.CertificateExpirationTime)
 			}
 		})
 	}
@@ -85,11 +86,11 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 
 	w.Cluster.Spec.TLS = api.TLSSpec{
 		CertificateLifetime: duration(time.Minute),
-		RootLifetime:        duration(10 * time.Minute),
+		CALifetime:          duration(10 * time.Minute),
 	}
 	w.settle()
-	if w.tls.Status.CertificatesExpireAt.Sub(w.Now) != time.Minute {
-		t.Errorf("the certificates expire at %s", w.tls.Status.CertificatesExpireAt)
+	if w.tls.Status.CertificateExpirationTime.Sub(w.Now) != time.Minute {
+		t.Errorf("the certificates expire at %s", w.tls.Status.CertificateExpirationTime)
 	}
 
 	w.pass(4 * time.Minute)
@@ -373,7 +374,7 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	w.Now = w.Now.Add(80 * day)
 	w.reconcile()
 	s := w.tls.Status
-	if s.CertificatesExpireAt.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
+	if s.CertificateExpirationTime.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
 		t.Errorf("the status is %+v, want certificates for 10 days, and that demo-1 still uses them", s)
 	}
 }

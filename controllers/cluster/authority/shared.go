@@ -19,7 +19,7 @@ type sharedCA struct {
 
 // rotateShared creates, replaces or removes the shared CA.
 func (s *State) rotateShared(in Input, requested bool) (err error) {
-	name := string(in.Cluster.Spec.TLS.SharedRootSecretName)
+	name := string(in.Cluster.Spec.TLS.SharedCASecretName)
 	if name == "" { // removing the field revokes access
 		s.Shared = sharedCA{}
 		s.withdrawCAs(func(r trustedCA) bool { return r.Shared })

@@ -49,8 +49,8 @@ type State struct {
 // The keys of the Secret that stores a State. The CAs that sign have keys of their own, for use with other tools.
 const (
 	keyState                    = "state.json"
-	keyMemberCA, keyMemberCAKey = "member-root.crt", "member-root.key"
-	keyClientCA, keyClientCAKey = "client-root.crt", "client-root.key"
+	keyMemberCA, keyMemberCAKey = "member-ca.crt", "member-ca.key"
+	keyClientCA, keyClientCAKey = "client-ca.crt", "client-ca.key"
 )
 
 // Encode returns the contents of the Secret that stores the state.

@@ -200,7 +200,7 @@ func (w *world) accepts(member, client Data) error {
 	return certificate{Cert: client[keyCert], Key: client[keyKey]}.verify(member[pki.FileClientCA], w.Now)
 }
 
-func (w *world) rotate() { w.Cluster.Annotations[api.AnnotationRotateRoots] += "x" }
+func (w *world) rotate() { w.Cluster.Annotations[api.AnnotationRotateCAs] += "x" }
 
 func (w *world) wantRotation(want api.RotationStep) {
 	w.t.Helper()

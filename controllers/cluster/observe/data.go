@@ -52,15 +52,18 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 // restoreInPlace returns the request of the spec. Errors come from the API server.
 func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.RestoreInPlace, error) {
 	want := plan.RestoreInPlace{Request: c.Spec.RestoreInPlace}
-	to := want.Request.To
+
+	var options *api.RestoreOptions
 	if status := c.Status.RestoreInPlace; status.InProgress() {
-		to = status.To
+		options = status.Request
+	} else if want.Request.ClusterID != "" {
+		options = &want.Request.RestoreOptions
 	}
-	if to == nil {
+	if options == nil {
 		return want, nil
 	}
 
-	r, err := o.restore(ctx, c, to.DeepCopy())
+	r, err := o.restore(ctx, c, &api.RestoreSpec{RestoreOptions: *options.DeepCopy()})
 	if err != nil {
 		return want, err
 	}
@@ -154,7 +157,7 @@ func (o Observer) addBackup(ctx context.Context, namespace string, r *api.Restor
 	}
 
 	r.From = b.Status.Target.DirectoryOf(namespace, b.Spec.ClusterName)
-	r.ClusterID = api.ID(b.Status.ClusterID)
+	r.SourceClusterID = api.ID(b.Status.ClusterID)
 	r.Branch = cmp.Or(r.Branch, b.Status.Branch)
 	r.IdentitySecretName = cmp.Or(r.IdentitySecretName, b.Spec.Encryption.Identity())
 	if key := b.Status.PublicKey; key != "" {

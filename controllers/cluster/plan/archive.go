@@ -58,14 +58,14 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 	}
 
 	a.Revision = reported.Revision
-	a.Until = new(statusTime(reported.Until))
+	a.LatestRestorableTime = new(statusTime(reported.Until))
 
 	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
 	works := reported.Problem == "" && !reported.NeedsBackup && punctual
 	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision
 	a.Idle = works && unchanged && reported.Revision == leader.Revision
 	if a.Idle && before.Idle {
-		a.Until = before.Until
+		a.LatestRestorableTime = before.LatestRestorableTime
 	}
 	return a
 }

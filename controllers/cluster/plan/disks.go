@@ -10,32 +10,24 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Values of status.members[].disk.
-const (
-	diskOK      = "ok"
-	diskFilling = "filling"
-	diskLow     = "low"
-	diskFull    = "full"
-)
-
 // diskState returns the state of a disk, given its previous state. A disk that was not ok needs 50 % more free space to
 // become ok again (hysteresis), so that the state does not flap.
-func diskState(d *admin.Disk, before string) string {
+func diskState(d *admin.Disk, before api.DiskState) api.DiskState {
 	bound := 2 * d.LowBytes
-	if before != "" && before != diskOK {
+	if before != "" && before != api.DiskOK {
 		bound += d.LowBytes
 	}
 
 	switch {
 	case d.Out || d.UnfitSnapshotBytes > 0:
-		return diskFull
+		return api.DiskFull
 	case d.Low:
-		return diskLow
+		return api.DiskLow
 	case d.FreeBytes < bound:
-		return diskFilling
+		return api.DiskFilling
 	}
 
-	return diskOK
+	return api.DiskOK
 }
 
 // previous returns the status of the same member in the last status; zero if there was none.
@@ -48,8 +40,8 @@ func previous(before []api.MemberStatus, m *api.MemberStatus) api.MemberStatus {
 func describeShortage(want Spec, list []api.MemberStatus, seen Observation) string {
 	var short []string
 	for _, m := range list {
-		if m.Disk != "" && m.Disk != diskOK {
-			short = append(short, fmt.Sprintf("%s is %s", m.Name, m.Disk))
+		if m.Disk != "" && m.Disk != api.DiskOK {
+			short = append(short, fmt.Sprintf("%s is %s", m.Name, strings.ToLower(string(m.Disk))))
 		}
 	}
 
@@ -97,7 +89,7 @@ func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 		m.LastKnownState = previous(before, m).LastKnownState
 		if last := seen.LastReports[m.Name]; last.Status != nil && last.MemberID == m.ID {
 			m.LastKnownState = lastKnownState(last.Status)
-			m.LastKnownState.LastSeen = new(statusTime(last.At))
+			m.LastKnownState.LastSeenTime = new(statusTime(last.At))
 		}
 	}
 }

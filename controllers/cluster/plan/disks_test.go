@@ -6,18 +6,19 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // A half-empty volume is full for a member that needs a larger snapshot to catch up.
 func TestVolumeWithoutRoomForASnapshot(t *testing.T) {
 	limit := resource.MustParse("10Gi")
 	disk := admin.Disk{FreeBytes: 1 << 29, SizeBytes: 1 << 30, LowBytes: 1 << 27}
-	if state, size := diskState(&disk, ""), grownSize(&disk, limit); state != diskOK || !size.IsZero() {
+	if state, size := diskState(&disk, ""), grownSize(&disk, limit); state != api.DiskOK || !size.IsZero() {
 		t.Errorf("without a snapshot the disk is %s, and grows to %s", state, size.String())
 	}
 
 	disk.UnfitSnapshotBytes = 1 << 30
-	if state, size := diskState(&disk, ""), grownSize(&disk, limit); state != diskFull || size.String() != "2Gi" {
+	if state, size := diskState(&disk, ""), grownSize(&disk, limit); state != api.DiskFull || size.String() != "2Gi" {
 		t.Errorf("with a snapshot the disk is %s, and grows to %s", state, size.String())
 	}
 }

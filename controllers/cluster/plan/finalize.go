@@ -40,20 +40,22 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 
 	s := Step{
 		Reason:  api.ReasonFinalizingUpgrade,
-		Message: fmt.Sprintf("raising the cluster version from %s to %s", seen.clusterVersion(), upgrade.To),
+		Message: fmt.Sprintf("raising the cluster version from %s to %s", seen.clusterVersion(), upgrade.TargetVersion),
 	}
 	if upgrade.Finalizing {
 		leader, _ := seen.Leader()
-		s.Action = FinalizeUpgrade{Leader: leader, Version: upgrade.To}
+		s.Action = FinalizeUpgrade{Leader: leader, Version: upgrade.TargetVersion}
 		s.Event = api.EventUpgradeFinalized
 		return s, true
 	}
 
 	// The request is the remedy for a second upgrade that is refused, so a later version in the spec permits it.
 	wanted := minorOf(want.Version)
-	staysUpgraded := seen.Image(want) == want.Image || (wanted != nil && !isLater(upgrade.To, wanted.String()))
-	requested := want.FinalizeUpgrade == upgrade.To && staysUpgraded
-	due := upgrade.InterruptedAt.IsZero() && !upgrade.FinalizeAt.IsZero() && !now.Before(upgrade.FinalizeAt.Time)
+	staysUpgraded := seen.Image(want) == want.Image ||
+		(wanted != nil && !isLater(upgrade.TargetVersion, wanted.String()))
+	requested := want.FinalizeUpgrade == upgrade.TargetVersion && staysUpgraded
+	due := upgrade.InterruptionTime.IsZero() && !upgrade.FinalizationTime.IsZero() &&
+		!now.Before(upgrade.FinalizationTime.Time)
 
 	upgrade.Finalizing = true
 	s.Action = PatchStatus{
@@ -73,14 +75,14 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 
 	if seen.allMembersHealthy() {
 		to := seen.supportedByAll()
-		otherRelease := to != upgrade.To || commonVersion(seen) != seen.Persisted.Version
-		unfinished := isLater(upgrade.To, seen.clusterVersion())
-		staysDecided := upgrade.Finalizing && unfinished && !isLater(upgrade.To, to)
+		otherRelease := to != upgrade.TargetVersion || commonVersion(seen) != seen.Persisted.Version
+		unfinished := isLater(upgrade.TargetVersion, seen.clusterVersion())
+		staysDecided := upgrade.Finalizing && unfinished && !isLater(upgrade.TargetVersion, to)
 		if otherRelease && !staysDecided {
-			upgrade = api.UpgradeStatus{To: to}
+			upgrade = api.UpgradeStatus{TargetVersion: to}
 		}
 	}
-	if !isLater(upgrade.To, seen.clusterVersion()) {
+	if !isLater(upgrade.TargetVersion, seen.clusterVersion()) {
 		return nil
 	}
 
@@ -89,9 +91,9 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 	}
 
 	// The time begins only under the new operator. Otherwise its upgrade would end the way back at once.
-	upgrade.Problem = want.tooNew(upgrade.To)
+	upgrade.Problem = want.tooNew(upgrade.TargetVersion)
 	if upgrade.Problem != "" {
-		return &api.UpgradeStatus{To: upgrade.To, Problem: upgrade.Problem}
+		return &api.UpgradeStatus{TargetVersion: upgrade.TargetVersion, Problem: upgrade.Problem}
 	}
 
 	measureHealth(&upgrade, want, seen, now)
@@ -109,24 +111,24 @@ func (s Spec) tooNew(clusterVersion string) string {
 
 // measureHealth updates the times of an upgrade. A crash counts even if the operator never saw the member down.
 func measureHealth(u *api.UpgradeStatus, want Spec, seen Observation, now time.Time) {
-	failed := func(p Pod) bool { return p.CrashedAt.After(u.HealthySince.Time) || isCorrupt(p) }
-	tooLong := !u.InterruptedAt.IsZero() && now.Sub(u.InterruptedAt.Time) > maxInterruption
+	failed := func(p Pod) bool { return p.CrashedAt.After(u.HealthyStartTime.Time) || isCorrupt(p) }
+	tooLong := !u.InterruptionTime.IsZero() && now.Sub(u.InterruptionTime.Time) > maxInterruption
 	if tooLong || slices.ContainsFunc(seen.Pods, failed) {
-		u.HealthySince = metav1.Time{}
+		u.HealthyStartTime = metav1.Time{}
 	}
 
 	if seen.isRolledOut(want) && seen.Image(want) == want.Image && !want.Paused {
-		u.InterruptedAt = metav1.Time{}
-		if u.HealthySince.IsZero() {
-			u.HealthySince = statusTime(now)
+		u.InterruptionTime = metav1.Time{}
+		if u.HealthyStartTime.IsZero() {
+			u.HealthyStartTime = statusTime(now)
 		}
-	} else if u.InterruptedAt.IsZero() {
-		u.InterruptedAt = statusTime(now)
+	} else if u.InterruptionTime.IsZero() {
+		u.InterruptionTime = statusTime(now)
 	}
 
-	u.FinalizeAt = metav1.Time{}
-	if want.FinalizeAfter > 0 && !u.HealthySince.IsZero() {
-		u.FinalizeAt = statusTime(u.HealthySince.Add(want.FinalizeAfter))
+	u.FinalizationTime = metav1.Time{}
+	if want.FinalizeAfter > 0 && !u.HealthyStartTime.IsZero() {
+		u.FinalizationTime = statusTime(u.HealthyStartTime.Add(want.FinalizeAfter))
 	}
 }
 
@@ -193,11 +195,13 @@ func checkUnfinalizedUpgrade(s *situation) finding {
 	}
 
 	when := "by kubectl raft finalize-upgrade " + s.want.Name
-	if !upgrade.FinalizeAt.IsZero() {
-		when = "at " + upgrade.FinalizeAt.UTC().Format(time.RFC3339)
+	if !upgrade.FinalizationTime.IsZero() {
+		when = "at " + upgrade.FinalizationTime.UTC().Format(time.RFC3339)
 		if other := s.seen.Blocking.Name; other != "" {
 			when = "after the rollout of RaftCluster " + other
 		}
 	}
-	return finding{detail: "the upgrade to " + upgrade.To + " can be taken back until it is finalized " + when}
+	return finding{
+		detail: "the upgrade to " + upgrade.TargetVersion + " can be taken back until it is finalized " + when,
+	}
 }

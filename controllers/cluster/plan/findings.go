@@ -241,7 +241,7 @@ func checkDeadline(s *situation) finding {
 	limit := cmp.Or(s.want.ProgressDeadline, DefaultDeadline)
 	last := s.seen.Persisted.Operation
 	continues := op != "" && last != nil && last.Type == op
-	if !continues || s.step.Stalled != "" || s.now.Sub(last.ProgressedAt.Time) <= limit {
+	if !continues || s.step.Stalled != "" || s.now.Sub(last.LastProgressTime.Time) <= limit {
 		return finding{}
 	}
 	if s.seen.hasProgressed() {

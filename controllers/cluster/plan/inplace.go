@@ -39,12 +39,13 @@ type RestoreInPlace struct {
 // requestedRestore returns the plan for the request in the spec; nil if there is none, or if it has been performed.
 func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
 	request := want.InPlace.Request
-	if request.To == nil || slices.Contains(seen.Persisted.AbandonedClusters, string(request.ClusterID)) {
+	if request.ClusterID == "" || slices.Contains(seen.Persisted.AbandonedClusters, string(request.ClusterID)) {
 		return nil
 	}
 
 	// API types can always be encoded.
-	facts, _ := json.Marshal([]any{want.UID, request.ClusterID, request.To, seen.Persisted.AbandonedClusters})
+	abandoned := seen.Persisted.AbandonedClusters
+	facts, _ := json.Marshal([]any{want.UID, request.ClusterID, request.RestoreOptions, abandoned})
 	hash := sha256.Sum256(facts)
 	p := &api.RestoreInPlaceStatus{
 		Plan:         fmt.Sprintf("plan-%x", hash[:6]),
@@ -94,7 +95,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	}
 
 	p.Phase, p.Message = api.PhaseRunning, ""
-	p.To = &want.InPlace.Restore.Spec
+	p.Request = &want.InPlace.Restore.Spec.RestoreOptions
 	if leader, ok := seen.Leader(); ok {
 		m := leader.membership()
 		if n := countKeepingUp(leader, m.Voters(), nil); !m.Joint && n == m.requiredPods(want) {
@@ -148,7 +149,7 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		Member:  want.Pod(0),
 		Image:   seen.Image(want),
 		Key:     status.NewClusterID + "-" + want.InPlace.Restore.Digest + "-" + claim.UID,
-		Restore: status.To,
+		Restore: &api.RestoreSpec{RestoreOptions: *status.Request},
 	}
 
 	// A Pod that another client has started may have changed the volume, and a Job's Pod keeps a deleted claim.
@@ -314,7 +315,7 @@ func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreIn
 	}
 
 	p := requestedRestore(want, seen)
-	if p == nil && status != nil && status.To != nil {
+	if p == nil && status != nil && status.Request != nil {
 		return status
 	}
 	return p

@@ -17,16 +17,18 @@ const maxMessage = 900
 
 // brief returns a message as a condition shows it, with the runbook of its reason. If it has to leave out the middle of
 // the message, it adds the whole to status.details.
-func brief(status *api.RaftClusterStatus, reason, message string) string {
+func brief(status *api.RaftClusterStatus, c metav1.Condition) string {
+	message := c.Message
 	if len(message) > maxMessage {
-		if !slices.Contains(status.Details, message) {
-			status.Details = append(status.Details, message)
-		}
+		isSame := func(d api.ConditionDetails) bool { return d.Message == message }
+		details := findOrAdd(&status.Details, api.ConditionDetails{Message: message}, isSame)
+		details.Types = append(details.Types, c.Type)
+
 		message = admin.Shorten(message, maxMessage-len(api.DetailsMarker)) + api.DetailsMarker
 	}
 
-	if slices.Contains(api.Runbooks(), reason) {
-		message += api.RunbookMarker + reason
+	if slices.Contains(api.Runbooks(), c.Reason) {
+		message += api.RunbookMarker + c.Reason
 	}
 	return message
 }
@@ -37,7 +39,7 @@ func shortenMessages(status *api.RaftClusterStatus) {
 	for i := range status.Conditions {
 		c := &status.Conditions[i]
 		if !strings.Contains(c.Message, api.RunbookMarker) { // a condition of another controller stays
-			c.Message = brief(status, c.Reason, c.Message)
+			c.Message = brief(status, *c)
 		}
 	}
 }

@@ -22,8 +22,8 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 
 	for _, message := range messages {
 		status := &api.RaftClusterStatus{Conditions: []metav1.Condition{
-			{Reason: api.ReasonQuorumLost, Message: message},
-			{Reason: api.ReasonRollingUpdate, Message: message},
+			{Type: api.ConditionReady, Reason: api.ReasonQuorumLost, Message: message},
+			{Type: api.ConditionProgressing, Reason: api.ReasonRollingUpdate, Message: message},
 		}}
 		shortenMessages(status)
 
@@ -34,8 +34,10 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 		if !strings.Contains(other, message[len(message)-4:]+api.DetailsMarker) && other != message {
 			t.Errorf("%q has lost its end: %q", message, other)
 		}
-		if got := status.FullMessage(needsPerson); got != message || len(status.Details) > 1 {
-			t.Errorf("%q is restored as %q from %d details", message, got, len(status.Details))
+		for _, c := range status.Conditions {
+			if got := status.FullMessage(c); got != message || len(status.Details) > 1 {
+				t.Errorf("%q is restored as %q from %d details", message, got, len(status.Details))
+			}
 		}
 	}
 }
@@ -45,7 +47,10 @@ func TestWarningsSurviveTheCut(t *testing.T) {
 	seen := Observation{Persisted: PersistedState{ClusterID: "0123456789abcdef"}}
 	stray := Pod{Name: "a-cluster-with-a-long-name-0", Report: &admin.Status{ClusterID: "fedcba9876543210"}}
 
-	message := brief(&api.RaftClusterStatus{}, api.ReasonClusterIDMismatch, otherClusterMessage(seen, stray))
+	message := brief(&api.RaftClusterStatus{}, metav1.Condition{
+		Reason:  api.ReasonClusterIDMismatch,
+		Message: otherClusterMessage(seen, stray),
+	})
 	for _, advice := range []string{"do not delete any volume", "--cascade=orphan", "restore the volumes"} {
 		if !strings.Contains(message, advice) {
 			t.Errorf("%q is cut off: %s", advice, message)

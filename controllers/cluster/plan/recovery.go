@@ -68,8 +68,8 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		return s
 	}
 
-	gap := max(minObservationGap, 3*want.ElectionTimeout) + time.Second // PlannedAt is rounded down
-	if now.Sub(status.PlannedAt.Time).Abs() < gap {
+	gap := max(minObservationGap, 3*want.ElectionTimeout) + time.Second // PlanTime is rounded down
+	if now.Sub(status.PlanTime.Time).Abs() < gap {
 		s.Action, s.Stalled = Wait{}, ""
 		s.Message = "the recovery is confirmed: checking that no quorum forms by itself"
 		return s
@@ -193,7 +193,7 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	p := &api.RecoveryStatus{
 		Phase:      api.PhasePlanned,
 		Plan:       planHash(seen, members),
-		PlannedAt:  statusTime(now),
+		PlanTime:   statusTime(now),
 		Survivor:   survivor.Name,
 		SurvivorID: survivor.Report.MemberID,
 		MayBeLost:  describeLoss(seen, survivor, members),

@@ -207,7 +207,7 @@ func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bo
 			j.Problem, c.Name, c.Refusal)), true
 	}
 	if j.Failed {
-		return failedRestore(s, j.Problem+api.RetryMarker+"correct the spec or delete Job "+j.Name), true
+		return failedRestore(s, j.Problem+"; to try again, correct the spec or delete Job "+j.Name), true
 	}
 	return s, false
 }
@@ -264,6 +264,11 @@ func describeRestore(status *api.RestoreStatus, job *Job, step Step) {
 	}
 
 	status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
+	status.JobError = ""
+	if status.Phase == api.PhaseFailed && job != nil {
+		status.JobError = job.Problem
+	}
+
 	retries := step.Reason == api.ReasonRestoring && job != nil && job.Problem != "" && !job.Succeeded
 	held := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {

@@ -91,8 +91,9 @@ func TestRestoreOnFullVolume(t *testing.T) {
 // TestRestoreGoesFirst checks that the Pods start before a restore unless its source may be a volume and no member has
 // a claim.
 func TestRestoreGoesFirst(t *testing.T) {
-	volume := Restore{Spec: api.RestoreSpec{From: &api.Location{Volume: &api.VolumeLocation{}}}}
-	bucket := Restore{Spec: api.RestoreSpec{From: &api.Location{S3: &api.S3Location{}}}}
+	var volume, bucket Restore
+	volume.Spec.From = &api.Location{Volume: &api.VolumeLocation{}}
+	bucket.Spec.From = &api.Location{S3: &api.S3Location{}}
 	for _, r := range []struct {
 		name    string
 		restore Restore

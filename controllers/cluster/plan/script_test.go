@@ -299,7 +299,7 @@ func (w *world) status() string {
 
 	if s.Operation != nil {
 		fmt.Fprintf(&b, "operation %s %s %s since %s\n",
-			s.Operation.Type, s.Operation.Step, s.Operation.Member, s.Operation.StartedAt.UTC().Format(time.TimeOnly))
+			s.Operation.Type, s.Operation.Step, s.Operation.Member, s.Operation.StartTime.UTC().Format(time.TimeOnly))
 	}
 
 	return b.String()

@@ -95,11 +95,11 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 
 	at := statusTime(now)
 	op := &api.Operation{
-		Type:         step.Operation,
-		Step:         step.Kind(),
-		Member:       step.Member(),
-		StartedAt:    at,
-		ProgressedAt: at,
+		Type:             step.Operation,
+		Step:             step.Kind(),
+		Member:           step.Member(),
+		StartTime:        at,
+		LastProgressTime: at,
 	}
 
 	last := seen.Persisted.Operation
@@ -107,9 +107,9 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 		return op
 	}
 
-	op.StartedAt = last.StartedAt
+	op.StartTime = last.StartTime
 	if !seen.hasProgressed() {
-		op.ProgressedAt = last.ProgressedAt
+		op.LastProgressTime = last.LastProgressTime
 	}
 	return op
 }
@@ -119,12 +119,12 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 	var list []api.MemberStatus
 	m := seen.Membership()
 	for _, p := range seen.Pods {
-		s := api.MemberStatus{Name: p.Name, Role: "unknown", Ready: p.Ready && !p.Terminating}
-		s.Node, s.Zone = p.Node, p.Zone
+		s := api.MemberStatus{Name: p.Name, Role: api.RoleUnknown, Ready: p.Ready && !p.Terminating}
+		s.NodeName, s.Zone = p.Node, p.Zone
 		if r := p.Report; r != nil {
 			s.ID = r.MemberID
 			s.Version = r.Version
-			s.Role = string(r.State)
+			s.Role = roleOutsideCluster(r.State)
 			if seen.isMember(p) {
 				s.Role, s.Lag = role(seen, m, r.MemberID), lag(seen, r.MemberID)
 			}
@@ -150,33 +150,48 @@ func addSilentMembers(list []api.MemberStatus, m *Membership) []api.MemberStatus
 		}
 		unanswered := func(s api.MemberStatus) bool { return s.Name == e.Name && s.ID == "" }
 		s := findOrAdd(&list, api.MemberStatus{Name: e.Name}, unanswered)
-		s.ID, s.Role = e.ID, "unknown"
+		s.ID, s.Role = e.ID, api.RoleUnknown
 	}
 	return list
 }
 
-func role(seen Observation, m *Membership, id string) string {
+// roleOutsideCluster returns the role of a member that does not take part in this cluster.
+func roleOutsideCluster(state admin.State) api.MemberRole {
+	switch state {
+	case admin.StateUnjoined:
+		return api.RoleUnjoined
+	case admin.StateRemoved:
+		return api.RoleRemoved
+	case admin.StateCorrupt:
+		return api.RoleCorrupt
+	case admin.StateCopied:
+		return api.RoleCopied
+	}
+	return api.RoleForeign
+}
+
+func role(seen Observation, m *Membership, id string) api.MemberRole {
 	if m == nil {
-		return "unknown"
+		return api.RoleUnknown
 	}
 
 	e, ok := m.Find(id)
 	leader, hasLeader := seen.Leader()
 	switch {
 	case hasLeader && leader.Report.MemberID == id:
-		return "leader"
+		return api.RoleLeader
 	case !ok:
-		return string(admin.StateRemoved)
+		return api.RoleRemoved
 	case e.Suffrage == admin.SuffrageLearner:
-		return "learner"
+		return api.RoleLearner
 	}
 
-	return "voter"
+	return api.RoleVoter
 }
 
 // lag returns a word instead of a number of entries. A number would change under any load, and each poll would write
 // the status.
-func lag(seen Observation, id string) string {
+func lag(seen Observation, id string) api.MemberLag {
 	leader, ok := seen.Leader()
 	if !ok {
 		return ""
@@ -185,12 +200,12 @@ func lag(seen Observation, id string) string {
 	p := progress(leader, id)
 	switch {
 	case keepsUp(leader, id):
-		return "ok"
+		return api.LagNone
 	case p.Mode == "snapshot" || !p.Active:
-		return "far"
+		return api.LagFarBehind
 	}
 
-	return "behind"
+	return api.LagBehind
 }
 
 // conditions sets all conditions. Reconciling and Stalled are present only while they are True.

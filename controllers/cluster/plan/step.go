@@ -331,7 +331,7 @@ func (p PatchStatus) describe() string {
 		fmt.Fprintf(&b, " recovery=%s", p.Recovery.Phase)
 	}
 	if p.Upgrade != nil {
-		fmt.Fprintf(&b, " finalizing=%s", p.Upgrade.To)
+		fmt.Fprintf(&b, " finalizing=%s", p.Upgrade.TargetVersion)
 	}
 	if p.Rollout != nil {
 		fmt.Fprintf(&b, " rollout blocking=%v", p.Rollout.Blocking)

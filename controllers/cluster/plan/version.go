@@ -67,7 +67,7 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	current := seen.clusterVersion()
 	least := current
 	if u := seen.Persisted.Upgrade; u != nil && u.Finalizing {
-		least = u.To
+		least = u.TargetVersion
 	}
 	if strings.HasPrefix(wanted, least+".") {
 		return "" // the usual case, without parsing

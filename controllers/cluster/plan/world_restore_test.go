@@ -65,7 +65,8 @@ func (w *world) setRequest(r api.RestoreInPlaceSpec) {
 
 // requestRestore requests a new restore, and returns the request with its confirmation.
 func (w *world) requestRestore() api.RestoreInPlaceSpec {
-	r := api.RestoreInPlaceSpec{ClusterID: api.ID(w.persisted.ClusterID), To: &api.RestoreSpec{Branch: w.id("branch")}}
+	r := api.RestoreInPlaceSpec{ClusterID: api.ID(w.persisted.ClusterID)}
+	r.Branch = w.id("branch")
 	w.setRequest(r)
 	if p := requestedRestore(w.want, Observation{Persisted: w.persisted}); p != nil {
 		r.Confirm = p.Plan

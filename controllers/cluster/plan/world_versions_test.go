@@ -114,7 +114,7 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 	w.persisted.Image = cmp.Or(p.Image, w.persisted.Image)
 	w.persisted.Upgrade = cmp.Or(p.Upgrade, w.persisted.Upgrade)
 	w.persisted.Rollout = cmp.Or(p.Rollout, w.persisted.Rollout)
-	automatic := p.Upgrade != nil && w.want.FinalizeUpgrade != p.Upgrade.To
+	automatic := p.Upgrade != nil && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion
 	if (p.Rollout != nil || automatic) && w.blocking.Name != "" {
 		w.violation("%s does not wait for the other cluster", s)
 	}
@@ -122,21 +122,21 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 		return
 	}
 
-	if w.minor < minorIn(p.Upgrade.To) {
+	if w.minor < minorIn(p.Upgrade.TargetVersion) {
 		w.violation("%s, although the spec has gone back to %s", s, w.want.Image)
 	}
-	if own := w.want.OperatorVersion; own != "" && minorIn(own) < minorIn(p.Upgrade.To) {
+	if own := w.want.OperatorVersion; own != "" && minorIn(own) < minorIn(p.Upgrade.TargetVersion) {
 		w.violation("%s by the operator %s", s, own)
 	}
 	proven := w.want.FinalizeAfter > 0 && w.now.Sub(w.lastCrash) >= w.want.FinalizeAfter
-	if !proven && w.want.FinalizeUpgrade != p.Upgrade.To {
+	if !proven && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion {
 		w.violation("%s is neither due nor requested", s)
 	}
 }
 
 // finalize raises the cluster version, unless the members would reject that.
 func (w *world) finalize(s Step, a FinalizeUpgrade) {
-	if u := w.persisted.Upgrade; u == nil || !u.Finalizing || u.To != a.Version {
+	if u := w.persisted.Upgrade; u == nil || !u.Finalizing || u.TargetVersion != a.Version {
 		w.violation("%s was not announced", s)
 	}
 
@@ -169,7 +169,7 @@ func (w *world) upgradeForbidden(tag string) bool {
 	}
 
 	to := minorIn(tag)
-	if u := w.persisted.Upgrade; u != nil && u.Finalizing && to < minorIn(u.To) {
+	if u := w.persisted.Upgrade; u != nil && u.Finalizing && to < minorIn(u.TargetVersion) {
 		return true
 	}
 

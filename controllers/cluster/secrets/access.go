@@ -17,7 +17,7 @@ import (
 // addChosenClients adds the Secrets whose names the spec chooses. The CRD keeps these names apart from each other, and
 // from the operator's other Secrets.
 func (s *Set) addChosenClients() {
-	if name := string(s.cluster.Spec.TLS.SharedRootSecretName); name != "" {
+	if name := string(s.cluster.Spec.TLS.SharedCASecretName); name != "" {
 		s.clients[name] = userLeaf(api.RootUser)
 		s.keyNames[name] = authority.SharedCAKeys()
 	}

@@ -27,7 +27,7 @@ var ErrNoCAs = errors.New("the RaftCluster has no CAs yet")
 
 // CASecretName returns the name of the Secret in the operator's namespace that holds the CAs of a RaftCluster.
 func CASecretName(cluster client.ObjectKey) string {
-	return "raftsman-roots." + cluster.Namespace + "." + cluster.Name
+	return "raftsman-ca." + cluster.Namespace + "." + cluster.Name
 }
 
 func caSecret(namespace string, c *api.RaftCluster, data authority.Data) *corev1.Secret {

@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-const caSecretName = "raftsman-roots.shop.demo"
+const caSecretName = "raftsman-ca.shop.demo"
 
 // server is an API server with one RaftCluster. It rejects reads of the Secret unreadable and writes of the Secret
 // unwritable.
@@ -95,7 +95,7 @@ func TestUnreadableCAsAreNotLost(t *testing.T) {
 	before := store.Load(t.Context(), s.cluster).HTTP
 	s.unreadable = caSecretName
 	got := reconcile(0).Status
-	if s.writes != 0 || !strings.Contains(got.Problem, caSecretName) || got.CertificatesExpireAt == nil {
+	if s.writes != 0 || !strings.Contains(got.Problem, caSecretName) || got.CertificateExpirationTime == nil {
 		t.Errorf("%d writes, status %+v", s.writes, got)
 	}
 	if store.Load(t.Context(), s.cluster).HTTP != before {
@@ -146,7 +146,7 @@ func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 		s, _, reconcile := start(t)
 		s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
 		reconcile(0)
-		ca := s.secrets[caSecretName].Data["client-root.crt"]
+		ca := s.secrets[caSecretName].Data["client-ca.crt"]
 		s.cluster.UID = "2"
 		if orphaned {
 			s.secrets["demo-member"].OwnerReferences = nil
@@ -161,7 +161,7 @@ func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 			!metav1.IsControlledBy(member, s.cluster) {
 			t.Errorf("orphaned %t: the members' Secret has the wrong CAs or owner", orphaned)
 		}
-		if kept := bytes.Equal(s.secrets[caSecretName].Data["client-root.crt"], ca); kept != orphaned {
+		if kept := bytes.Equal(s.secrets[caSecretName].Data["client-ca.crt"], ca); kept != orphaned {
 			t.Errorf("orphaned %t: the previous CA still signs: %t", orphaned, kept)
 		}
 	}

@@ -251,8 +251,8 @@ func (s *Set) checkCluster(ctx context.Context) error {
 	}
 
 	isOurs := live != nil && live.UID == c.UID && live.DeletionTimestamp == nil && !s.mayHaveMoved(live)
-	rotation := c.Annotations[api.AnnotationRotateRoots]
-	if isOurs && live.Generation == c.Generation && live.Annotations[api.AnnotationRotateRoots] == rotation {
+	rotation := c.Annotations[api.AnnotationRotateCAs]
+	if isOurs && live.Generation == c.Generation && live.Annotations[api.AnnotationRotateCAs] == rotation {
 		return nil
 	}
 	clusters := api.GroupVersion().WithResource("raftclusters").GroupResource()

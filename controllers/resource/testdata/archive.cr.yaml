@@ -50,7 +50,7 @@ spec:
         region: eu-1
         pathStyle: true
         credentialsSecretName: s3
-        caSecretName: s3-roots
+        caSecretName: s3-ca
         objectLock: {mode: Compliance, retention: 720h}
         serverSideEncryption: {algorithm: "aws:kms", kmsKeyID: "arn:aws:kms:eu-1:111122223333:key/backups"}
   bootstrap:

@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: d0880c69f0c52371
+    raftsman.dev/applied: aa85a2b0b2788319
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -321,7 +321,7 @@ spec:
         secret:
           defaultMode: 292
           optional: true
-          secretName: s3-roots
+          secretName: s3-ca
       - name: raftsman-signing-secret
         secret:
           defaultMode: 292

@@ -364,7 +364,7 @@ spec:
       - name: raftsman-ca-secret
         secret:
           defaultMode: 292
-          secretName: s3-roots
+          secretName: s3-ca
       - name: raftsman-signing-secret
         secret:
           defaultMode: 292

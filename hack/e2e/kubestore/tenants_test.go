@@ -97,7 +97,7 @@ func TestTenants(t *testing.T) {
 func newKamaji(t *testing.T, binary string) *kamaji {
 	c, err := recipes.Cluster("../../..", "Kamaji")
 	must(t, err)
-	name := string(c.Spec.TLS.SharedRootSecretName)
+	name := string(c.Spec.TLS.SharedCASecretName)
 	state, err := authority.Next(nil, authority.Input{
 		Cluster: c,
 		Hosts:   []string{"127.0.0.1"},

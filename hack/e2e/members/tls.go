@@ -62,7 +62,7 @@ func (g *Group) RootFiles() certs.Files { return rootFiles(g.Dir) }
 // ClientTLS issues a client certificate with a Common Name for a group with TLS, and returns the settings of its
 // holder. The name need not be the name of a user.
 func (g *Group) ClientTLS(name string) (*tls.Config, error) {
-	path := filepath.Join(tlsDir(g.Dir), certs.DirRoots, "client")
+	path := filepath.Join(tlsDir(g.Dir), certs.DirCA, "client")
 	cert, certErr := os.ReadFile(path + ".crt")
 	key, keyErr := os.ReadFile(path + ".key")
 	if err := errors.Join(certErr, keyErr); err != nil {

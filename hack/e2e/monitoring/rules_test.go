@@ -71,7 +71,7 @@ func healthy() values {
 		`raftsman_tls_reload_failed`:                                 "0",
 		`raftsman_tls_certificate_expiry_timestamp_seconds`:          "2592000", // 30 days
 		`raftsman_tls_certificate_lifetime_seconds`:                  "7776000", // 90 days
-		`raftsman_tls_root_expiry_timestamp_seconds`:                 "315360000",
+		`raftsman_tls_ca_expiry_timestamp_seconds`:                   "315360000",
 		`raftsman_denied_requests_total{reason="invalid_token"}`:     "+5",
 		`raftsman_denied_requests_total{reason="permission_denied"}`: "+0",
 
@@ -159,7 +159,7 @@ func ruleCases() []ruleCase {
 			"raftsman_tls_certificate_expiry_timestamp_seconds": "43200",
 			"raftsman_tls_certificate_lifetime_seconds":         "86400",
 		}),
-		fires("the CAs expire", values{"raftsman_tls_root_expiry_timestamp_seconds": "500000"},
+		fires("the CAs expire", values{"raftsman_tls_ca_expiry_timestamp_seconds": "500000"},
 			"RaftsmanCertificateExpiring"),
 		fires("invalid files", values{"1:raftsman_tls_reload_failed": "1"}, "RaftsmanCertificateInvalid"),
 		fires("denials", values{`raftsman_denied_requests_total{reason="permission_denied"}`: "+1"},

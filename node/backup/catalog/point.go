@@ -48,7 +48,7 @@ const idleDelay = 90 * time.Second
 
 // How a person chooses, in both the command and the RaftCluster.
 const (
-	chooseCluster = "set the cluster ID (--from-cluster, or restore.clusterID)"
+	chooseCluster = "set the cluster ID (--from-cluster, or restore.sourceClusterID)"
 	chooseBranch  = "set the branch (--branch, or restore.branch)"
 	chooseFile    = "give no public key, and set the file (--file, or restore.file) to"
 )

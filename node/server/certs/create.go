@@ -20,11 +20,11 @@ const (
 	DirMember = "member"
 	// DirOperator holds the CredentialFiles for the admin port, and DirClient the files for the user root.
 	DirOperator, DirClient = "operator", "client"
-	// DirRoots holds both CAs with their keys. Members do not need them.
-	DirRoots = "roots"
+	// DirCA holds both CAs with their keys. Members do not need them.
+	DirCA = "ca"
 )
 
-// The names of the CAs in DirRoots.
+// The names of the CAs in DirCA.
 const (
 	memberCA = "member"
 	clientCA = "client"
@@ -32,7 +32,7 @@ const (
 
 // caFiles returns the certificate and the key of a CA in a directory of Create.
 func caFiles(dir, name string) Files {
-	base := filepath.Join(dir, DirRoots, name)
+	base := filepath.Join(dir, DirCA, name)
 	return Files{Cert: base + ".crt", Key: base + ".key"}
 }
 

@@ -25,11 +25,11 @@ func TestIssueChecksTheCAs(t *testing.T) {
 		"expired CAs":          {age: CALifetime, want: "has expired"},
 		"wrong clock":          {age: -time.Hour, want: "clock"},
 		"no key of a member":   {missing: "member/member.key"},
-		"no CAs":               {missing: "roots", want: "roots/member.crt: no such file"},
-		"no key of a CA":       {missing: "roots/client.key", want: "roots/client.key: no such file"},
-		"foreign key":          {foreign: []string{"roots/member.key"}, want: "not a CA and its key"},
-		"foreign member CA":    {foreign: []string{"roots/member.key", "roots/member.crt"}, want: "has not signed"},
-		"foreign client CA":    {foreign: []string{"roots/client.key", "roots/client.crt"}, want: "has not signed"},
+		"no CAs":               {missing: "ca", want: "ca/member.crt: no such file"},
+		"no key of a CA":       {missing: "ca/client.key", want: "ca/client.key: no such file"},
+		"foreign key":          {foreign: []string{"ca/member.key"}, want: "not a CA and its key"},
+		"foreign member CA":    {foreign: []string{"ca/member.key", "ca/member.crt"}, want: "has not signed"},
+		"foreign client CA":    {foreign: []string{"ca/client.key", "ca/client.crt"}, want: "has not signed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			from, parent := t.TempDir(), t.TempDir()

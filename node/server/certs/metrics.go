@@ -37,8 +37,8 @@ func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
 	byPort("raftsman_tls_certificate_lifetime_seconds", metrics.TypeGauge,
 		"Length of the period in which the port's certificate is valid.",
 		func(s Stats) (float64, bool) { return s.CertificateLifetime.Seconds(), s.CertificateLifetime > 0 })
-	byPort("raftsman_tls_root_expiry_timestamp_seconds", metrics.TypeGauge,
-		"When the last of the roots that the port trusts expires, in Unix time.",
+	byPort("raftsman_tls_ca_expiry_timestamp_seconds", metrics.TypeGauge,
+		"When the last of the CAs that the port trusts expires, in Unix time.",
 		func(s Stats) (float64, bool) { return timestamp(s.CAExpiry) })
 }
 

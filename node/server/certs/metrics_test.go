@@ -36,7 +36,7 @@ func TestTLSMetricsFollowFiles(t *testing.T) {
 			t.Errorf("raftsman_tls_reload_failed is not %v: %v", reloadFailed, got)
 		}
 
-		for kind, lifetime := range map[string]time.Duration{"certificate": time.Hour, "root": certs.CALifetime} {
+		for kind, lifetime := range map[string]time.Duration{"certificate": time.Hour, "ca": certs.CALifetime} {
 			name := "raftsman_tls_" + kind + "_expiry_timestamp_seconds"
 			peer := name + `{port="peer"}`
 			if want := float64(now.Add(lifetime).Unix()); got[peer] != want {
