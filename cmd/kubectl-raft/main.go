@@ -103,6 +103,7 @@ Commands that only read need no NAME if the namespace has one RaftCluster.`
 		p.newRevertCommand(),
 		p.newCloneCommand(),
 		p.newRestoreCommand(),
+		p.newRecoverCommand(),
 		p.newRestartCommand(),
 		p.newPauseCommand(),
 		p.newResumeCommand(),

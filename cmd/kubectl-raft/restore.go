@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,14 +30,31 @@ func (o *stateFlags) register(cmd *cobra.Command) {
 	f.StringVar(&o.time, "to-time", "", "the state at the beginning of this second, such as 2026-12-24T14:05:00Z")
 	f.Int64Var(&o.revision, "to-revision", 0, "the state at this revision")
 	f.StringVar(&o.backup, "backup", "", "the state of this RaftBackup, or of this backup at the cluster's target")
-	f.StringVar(&o.branch, "branch", "", "the history to use, if several have that state")
+	f.StringVar(&o.branch, "branch", "", "the history to use; without another flag, its newest state")
 	cmd.MarkFlagsMutuallyExclusive("to-time", "to-revision", "backup")
+}
+
+// String returns the flags that are set, each after a space.
+func (o *stateFlags) String() (flags string) {
+	switch {
+	case o.time != "":
+		flags = " --to-time " + o.time
+	case o.revision != 0:
+		flags = fmt.Sprint(" --to-revision ", o.revision)
+	case o.backup != "":
+		flags = " --backup " + o.backup
+	}
+
+	if o.branch != "" {
+		flags += " --branch " + o.branch
+	}
+	return flags
 }
 
 // source returns the restore that the flags select in the backups of a cluster.
 func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOptions, error) {
 	// An unset variable in a script must not select the newest state.
-	for _, name := range []string{"to-time", "to-revision", "backup"} {
+	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
 		f := cmd.Flags().Lookup(name)
 		if f.Changed && (f.Value.String() == f.DefValue || o.revision < 0) {
 			return nil, fmt.Errorf("--%s is %q: set it to the state that you want", name, f.Value)
@@ -56,7 +73,18 @@ func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOpt
 	return c.Source(cmd.Context(), r)
 }
 
-func (o *stateFlags) selectsNewest() bool { return o.time == "" && o.revision == 0 && o.backup == "" }
+// selectsNewest reports whether the flags select the newest state of the cluster's current history.
+func (o *stateFlags) selectsNewest(c kube.Cluster) bool {
+	archive, _ := c.Archive()
+	return o.time == "" && o.revision == 0 && o.backup == "" && (o.branch == "" || o.branch == archive.Branch)
+}
+
+const operatorContinues = "The operator continues even if you interrupt this command."
+
+// withStatusHint adds to an error how to follow the operator without the command.
+func withStatusHint(err error, c kube.Cluster) error {
+	return fmt.Errorf("%w\nFollow the cluster with: kubectl raft status -n %s %s -w", err, c.Namespace, c.Name)
+}
 
 // progressOf returns a function that shows the progress of an object.
 func progressOf(cmd *cobra.Command, name string) func(string) {
@@ -129,12 +157,7 @@ func describeClone(ctx context.Context, w io.Writer, original, clone kube.Cluste
 	fmt.Fprintf(w, "  keys: %s; now in %s: %s\n", countKeys(ctx, clone), original.Name, countKeys(ctx, original))
 
 	for _, unused := range r.Unused {
-		// Each earlier restore has left a branch that no longer matters.
-		ofAnother := strings.HasPrefix(unused, "branch ") && !strings.HasPrefix(unused, "branch "+r.Branch) &&
-			!strings.HasPrefix(unused, "branch "+original.Status.ClusterID)
-		if !ofAnother {
-			fmt.Fprintln(w, "  not in it:", unused)
-		}
+		fmt.Fprintln(w, "  not in it:", unused)
 	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(w, "  warning:", warning)
@@ -162,10 +185,13 @@ func countKeys(ctx context.Context, c kube.Cluster) string {
 // restoreOptions are the flags of `kubectl raft restore`.
 type restoreOptions struct {
 	plugin
-	state                         stateFlags
-	confirmed, skipBackup, cancel bool
-	// wayBack says how to undo the restore, once the backup for that exists.
-	wayBack string
+	state      stateFlags
+	confirmed  bool
+	skipTrial  bool
+	skipBackup bool
+	cancel     bool
+	// undo is the line that says how to undo the restore; empty if that is not possible.
+	undo string
 }
 
 func (p plugin) newRestoreCommand() *cobra.Command {
@@ -175,9 +201,10 @@ func (p plugin) newRestoreCommand() *cobra.Command {
 		Short: "Take a cluster back to an earlier state; all later writes are lost",
 		Long: `Take a cluster back to an earlier state. It keeps its name, its Service and its certificates.
 
-The command first restores the state into a temporary clone, shows it, and asks for a confirmation.
-It takes a backup as the way back. Then the operator stops all members and replaces their data, also
-if the command is interrupted. A cluster that does not serve gets its newest state by default.`,
+The command first restores the state into a temporary clone, shows it, and asks for confirmation.
+It takes a backup, and prints the command that undoes the restore. Then the operator stops all
+members and replaces their data, even if you interrupt the command. A cluster that is down gets its
+newest state by default.`,
 		Example: `  kubectl raft restore demo --to-time 2026-12-24T14:05:00Z
   kubectl raft restore demo --backup before-upgrade`,
 		Args: takes(1, 1),
@@ -186,9 +213,10 @@ if the command is interrupted. A cluster that does not serve gets its newest sta
 	o.state.register(cmd)
 	f := cmd.Flags()
 	f.BoolVarP(&o.confirmed, "yes", "y", false, "do not ask for a confirmation")
+	f.BoolVar(&o.skipTrial, "skip-trial", false, "do not try the restore in a temporary clone first")
 	f.BoolVar(&o.skipBackup, "skip-backup", false, "take no backup of the present state")
 	f.BoolVar(&o.cancel, "cancel", false, "stop the restore in progress, and start the old members again")
-	for _, name := range []string{"to-time", "to-revision", "backup"} {
+	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
 		cmd.MarkFlagsMutuallyExclusive("cancel", name)
 	}
 	return p.onCluster(cmd, o.run)
@@ -204,9 +232,9 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 		return err
 	}
 
-	fmt.Fprintln(out, "The operator continues also if you interrupt this command.")
-	if err := c.AwaitRestore(ctx, progressOf(cmd, c.Name)); err != nil {
-		return fmt.Errorf("%w\nFollow it with: kubectl raft status -n %s %s -w", err, c.Namespace, c.Name)
+	fmt.Fprintln(out, operatorContinues)
+	if err := c.AwaitReady(ctx, progressOf(cmd, c.Name)); err != nil {
+		return withStatusHint(err, c)
 	}
 
 	// Another person may have canceled the restore, or the cancellation may have come too late.
@@ -220,7 +248,7 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	case result.Phase != want:
 		return fmt.Errorf("the restore is %s and not %s: %s", result.Phase, want, result.Message)
 	}
-	fmt.Fprintf(out, "%s is ready: %s\n%s", c.Name, result.Message, o.wayBack)
+	fmt.Fprintf(out, "%s is ready: %s\n%s", c.Name, result.Message, o.undo)
 	return nil
 }
 
@@ -229,7 +257,7 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 	if err := c.Restorable(); err != nil {
 		return err
 	}
-	if o.state.selectsNewest() && c.MayServe() {
+	if o.state.selectsNewest(c) && c.MayServe() {
 		return fmt.Errorf("%s serves clients: set --to-time, --to-revision or --backup", c.Name)
 	}
 
@@ -237,52 +265,107 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := o.try(cmd, c, to); err != nil {
+	if err := o.review(cmd, c, to); err != nil {
 		return fmt.Errorf("%s is unchanged: %w", c.Name, err)
 	}
-	if err := o.backUp(cmd, c); err != nil {
+	if err := o.prepareUndo(cmd, c); err != nil {
 		return fmt.Errorf("this command has not changed %s: %w", c.Name, err)
 	}
-	if err := c.BeginRestore(cmd.Context(), to); err != nil {
+	if err := c.BeginRestore(cmd.Context(), to, progressOf(cmd, c.Name)); err != nil {
 		return fmt.Errorf("%w\nTo see whether the restore has begun: kubectl raft status -n %s %s",
 			err, c.Namespace, c.Name)
 	}
 	return nil
 }
 
-// try restores a state into a temporary clone, and asks for the confirmation. It changes to so that it
-// selects exactly the state of the clone.
-func (o *restoreOptions) try(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) (err error) {
+// review checks the restore, and asks for the confirmation. It completes to, so that it selects the confirmed state.
+func (o *restoreOptions) review(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) error {
+	// The operator checks again when it begins. This check only saves the user a trial that would be in vain.
+	if c.MayServe() {
+		if err := c.CheckRestore(cmd.Context(), to, progressOf(cmd, c.Name)); err != nil {
+			return err
+		}
+	}
+
+	if o.skipTrial {
+		return o.confirmWithoutTrial(cmd, c, to)
+	}
+	return o.confirmAfterTrial(cmd, c, to)
+}
+
+// confirmAfterTrial restores the state into a temporary clone, which exists until the user has answered.
+func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) (err error) {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	manifest := c.NewClone(fmt.Sprintf("%.39s-trial", c.Name), to.DeepCopy())
 	manifest.OwnerReferences = []metav1.OwnerReference{resource.Owner(c.RaftCluster)}
 
-	fmt.Fprintf(out, "Trying the restore in the temporary cluster %s. %s keeps running.\n", manifest.Name, c.Name)
+	fmt.Fprintf(out, "Trying the restore in the temporary cluster %s, without changing %s. "+
+		"If there is no room for it, use --skip-trial.\n", manifest.Name, c.Name)
 	trial, err := c.CreateClone(ctx, manifest, progressOf(cmd, manifest.Name))
 	if trial.UID != "" {
 		defer func() { err = errors.Join(err, trial.DeleteClone(context.WithoutCancel(ctx))) }()
 	}
-	if apierrors.IsAlreadyExists(err) {
+
+	switch {
+	case apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("%w: another restore waits for its confirmation; if it was killed, delete that cluster", err)
-	}
-	if err != nil {
+	case errors.Is(err, kube.ErrCloneBlocked), apierrors.IsForbidden(err):
+		return fmt.Errorf("%w\nThe restore itself needs no additional volume. To restore without a trial: %s",
+			err, restoreCommand(c, o.state.String()+" --skip-trial"))
+	case err != nil:
 		return err
 	}
 
 	proven := trial.Status.Restore
 	to.Branch = proven.Branch
-	if o.state.selectsNewest() {
+	if o.state.selectsNewest(c) {
 		to.Revision = proven.Revision
 	}
 
 	describeClone(ctx, out, c, trial)
 	fmt.Fprintf(out, "To read it, use another terminal: kubectl raft etcdctl -n %s %s -- get KEY\n",
 		c.Namespace, trial.Name)
-	if err := o.checkSurvivors(cmd, c, proven.Revision); err != nil {
+	return o.confirm(cmd, c, proven.Revision)
+}
+
+// confirmWithoutTrial checks what the status can tell about the state.
+func (o *restoreOptions) confirmWithoutTrial(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) error {
+	if at, err := time.Parse(time.RFC3339, to.Time); err == nil && at.After(time.Now()) {
+		return fmt.Errorf("--to-time is in the future (%s): check its time zone", to.Time)
+	}
+
+	revision := to.Revision
+	if o.state.selectsNewest(c) {
+		archive, _ := c.Archive()
+		if archive.Branch == "" {
+			return fmt.Errorf("without a trial, the newest state is unknown: set --backup to one of "+
+				"kubectl get raftbackups -n %s", c.Namespace)
+		}
+		to.Branch = archive.Branch
+		revision = archive.Revision
+	}
+
+	warn(cmd, fmt.Sprintf("it has not been checked that the backups contain this state. If the restore fails, "+
+		"%s stays down until you run: %s", c.Name, restoreCommand(c, " --cancel")))
+	return o.confirm(cmd, c, revision)
+}
+
+// confirm says what the restore loses, and asks the user. restored is the revision of the state, or 0 if it is unknown.
+func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored int64) error {
+	now, err := o.cluster(cmd.Context(), c.Name)
+	if err != nil {
+		return err
+	}
+	if err := o.checkSurvivors(cmd, now, restored); err != nil {
 		return err
 	}
 
-	fmt.Fprintf(out, "%s loses all writes after that state, and is down until it is restored.\n", c.Name)
+	if _, archiving := now.Archive(); !archiving && now.MayServe() {
+		warn(cmd, c.Name+" has no working archive, so undoing this restore cannot return the writes between "+
+			"the last backup and the outage. To avoid that gap, stop your clients before you confirm.")
+	}
+
+	fmt.Fprintf(cmd.OutOrStdout(), "%s loses all writes after that state, and is down until it is restored.\n", c.Name)
 	question := fmt.Sprintf("Replace the data of %s in namespace %s?", c.Name, c.Namespace)
 	if !o.confirmed && !output.Confirm(cmd, question) {
 		return errors.New("answer yes, or set --yes")
@@ -292,54 +375,71 @@ func (o *restoreOptions) try(cmd *cobra.Command, c kube.Cluster, to *api.Restore
 
 // checkSurvivors protects the writes that only the members of a cluster without a quorum have. No backup can save them.
 func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, restored int64) error {
-	now, err := o.cluster(cmd.Context(), c.Name)
-	if err != nil {
-		return err
-	}
-	member, revision := now.NewestSurvivor()
-	if revision <= restored {
+	survivors := c.Survivors()
+	i := slices.IndexFunc(survivors, func(m api.MemberStatus) bool { return m.LastKnownState.Revision > restored })
+	if i < 0 {
 		return nil
 	}
 
-	newer := fmt.Sprintf("%s has the newer revision %d, which a recovery would keep (docs/guides/recovery.md)",
-		member, revision)
-	if o.state.selectsNewest() {
+	newer := fmt.Sprintf("%s has the newer revision %d, which kubectl raft recover -n %s %s would keep",
+		survivors[i].Name, survivors[i].LastKnownState.Revision, c.Namespace, c.Name)
+	if o.state.selectsNewest(c) {
 		return fmt.Errorf("%s; to give it up, set --to-revision %d", newer, restored)
 	}
 	warn(cmd, newer+"; the restore deletes it, and no backup can be taken without a quorum")
 	return nil
 }
 
-// backUp takes the backup that is the way back, if the cluster serves now.
-func (o *restoreOptions) backUp(cmd *cobra.Command, c kube.Cluster) error {
-	ctx, out := cmd.Context(), cmd.OutOrStdout()
-	now, err := o.cluster(ctx, c.Name)
+// prepareUndo takes a backup if the cluster serves now, and prints the command that undoes the restore.
+func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
+	var undo stateFlags
+	now, err := o.cluster(cmd.Context(), c.Name)
 	switch {
 	case err != nil:
 		return err
 	case now.Status.ClusterID != c.Status.ClusterID || now.Status.RestoreInPlace.InProgress():
-		return errors.New("another restore or a recovery has begun meanwhile: see kubectl raft status")
-	case now.MayServe() && o.state.selectsNewest():
+		return withStatusHint(kube.ErrOtherRestore, c)
+	case now.MayServe() && o.state.selectsNewest(c):
 		return errors.New("it serves clients again")
 	case o.skipBackup || !now.MayServe():
-		fmt.Fprintln(out, "No backup of the present state is taken.")
-		return nil
+		fmt.Fprintln(cmd.OutOrStdout(), "No backup of the present state is taken.")
+	default:
+		if undo.backup, err = backUp(cmd, now); err != nil {
+			return err
+		}
 	}
 
-	name := c.Name + "-before-restore-" + time.Now().UTC().Format("20060102150405")
-	backup, err := now.CreateBackup(ctx, kube.BackupOptions{Name: name, IgnoreSchedules: true}, time.Now())
-	if err == nil {
-		err = now.AwaitBackup(ctx, backup, progressOf(cmd, "RaftBackup "+name))
+	// Clients keep writing after the backup. The archive has these writes too, up to the moment the members stop.
+	if archive, _ := now.Archive(); archive.Branch != "" && !o.state.selectsNewest(c) {
+		undo = stateFlags{branch: archive.Branch}
 	}
-	if ctx.Err() != nil {
-		return errors.New("it was interrupted")
+	if undo != (stateFlags{}) {
+		o.undo = fmt.Sprintf("To undo this restore: %s\n", restoreCommand(c, undo.String()))
+		fmt.Fprint(cmd.OutOrStdout(), o.undo)
 	}
-	if err != nil {
-		return fmt.Errorf("%w\nTo restore without a backup as the way back, set --skip-backup", err)
-	}
-
-	o.wayBack = fmt.Sprintf("To undo this restore: kubectl raft restore -n %s %s --backup %s\n",
-		c.Namespace, c.Name, name)
-	fmt.Fprint(out, o.wayBack)
 	return nil
+}
+
+// backUp takes a backup of the present state, and returns the name of its RaftBackup.
+func backUp(cmd *cobra.Command, c kube.Cluster) (string, error) {
+	ctx := cmd.Context()
+	name := c.Name + "-before-restore-" + time.Now().UTC().Format("20060102150405")
+
+	backup, err := c.CreateBackup(ctx, kube.BackupOptions{Name: name, IgnoreSchedules: true}, time.Now())
+	if err == nil {
+		err = c.AwaitBackup(ctx, backup, progressOf(cmd, "RaftBackup "+name))
+	}
+
+	switch {
+	case ctx.Err() != nil:
+		return "", errors.New("it was interrupted")
+	case err != nil:
+		return "", fmt.Errorf("%w\nTo restore without a backup of the present state, add --skip-backup", err)
+	}
+	return name, nil
+}
+
+// restoreCommand returns a command line for the user. Each of the flags must begin with a space.
+func restoreCommand(c kube.Cluster, flags string) string {
+	return fmt.Sprintf("kubectl raft restore -n %s %s%s", c.Namespace, c.Name, flags)
 }

@@ -35,6 +35,7 @@ var (
 	docMoveCheck   = section{"guides/move.md", "Check the new cluster"}
 	docMoveCleanUp = section{"guides/move.md", "Clean up"}
 	docMoveBack    = section{"guides/move.md", "Go back"}
+	docRecover     = section{"guides/recovery.md", "Recover the cluster"}
 	docLook        = section{"guides/recovery.md", "1. Look at the disks"}
 	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
 	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
@@ -44,6 +45,7 @@ var (
 // The sections of the guide to restores.
 var (
 	docRestoreInPlace = section{"guides/restore.md", "Restore the cluster"}
+	docSkipTrial      = section{"guides/restore.md", "Restore without a trial"}
 	docUndoRestore    = section{"guides/restore.md", "Undo the restore"}
 	docRehearse       = section{"guides/restore.md", "Rehearse with a clone"}
 	docCancelRestore  = section{"guides/restore.md", "Go back to the old data"}
@@ -85,7 +87,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 // block with a kubectl command.
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
-		docRestoreInPlace, docUndoRestore, docRehearse, docCancelRestore, docRestoreByHand,
+		docRestoreInPlace, docUndoRestore, docRehearse, docCancelRestore, docRestoreByHand, docSkipTrial, docRecover,
 		docUndoWho, docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
 		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,

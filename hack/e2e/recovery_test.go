@@ -48,7 +48,11 @@ func (s *suite) recovered(t *testing.T) {
 		c.destroyOthers(t, survivor, round%3, removed)
 		c.awaitEmptyDisks(t, survivor)
 		onDisk := keysInLog(t, c.disk(t, survivor))
-		c.recoverFrom(t, survivor)
+		if round%3 == 1 {
+			c.recoverFrom(t, survivor)
+		} else {
+			c.recoverWithPlugin(t, survivor)
+		}
 		r.awaitWrites(50)
 		c.oneCluster(t, 3, c.get(t).Status.Recovery.NewClusterID)
 		result := r.end()
@@ -125,7 +129,24 @@ func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 	})
 }
 
-// recoverFrom follows docs/guides/recovery.md.
+// recoverWithPlugin first declines the plan of kubectl raft recover, and then confirms it.
+func (c cluster) recoverWithPlugin(t *testing.T, survivor int) {
+	t.Helper()
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "recover"), 1, c.pod(survivor).Name+" has the newest usable log")
+	if request := c.get(t).Spec.Recovery; request != nil {
+		t.Fatalf("a declined recovery has left its request: %+v", request)
+	}
+
+	c.say("%s", c.runDocs(t, docRecover))
+	if live := c.get(t); live.Status.VotingMembers != 3 || live.Spec.Recovery != nil {
+		t.Fatalf("the command has ended with %d voters and the request %+v",
+			live.Status.VotingMembers, live.Spec.Recovery)
+	}
+	raft.expect(t, raft.command(t.Context(), "recover", "--yes"), 1, "needs no recovery")
+}
+
+// recoverFrom follows the steps of docs/guides/recovery.md that need no plugin.
 func (c cluster) recoverFrom(t *testing.T, survivor int) {
 	t.Helper()
 	id, _, _ := strings.Cut(c.runDocs(t, docLook), "\n")

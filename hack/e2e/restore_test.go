@@ -11,6 +11,7 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/e2e/history"
 	"raftsman.dev/hack/e2e/load"
 	"raftsman.dev/node/backup/format"
 )
@@ -18,11 +19,8 @@ import (
 // maxRestoreOutage is how long a restore in place of 100 MB may interrupt the writes of a client.
 const maxRestoreOutage = time.Minute
 
-// The values in the examples of docs/guides/restore.md.
-const (
-	exampleBackup = "demo-before-restore-20261224141712"
-	exampleBranch = "5f0c9a17d2e4b863-1"
-)
+// exampleBranch is the branch in the examples of docs/guides/restore.md.
+const exampleBranch = "5f0c9a17d2e4b863-1"
 
 // restoredInPlace follows docs/guides/restore.md on a release with encrypted backups and 100 MB of data.
 func (s *suite) restoredInPlace(t *testing.T) {
@@ -75,14 +73,39 @@ func (s *suite) restoredInPlace(t *testing.T) {
 
 	// The backup has the user that was just withdrawn.
 	d.put(t, "state/later", "1")
-	wayBack := regexp.MustCompile(`--backup (\S+)`).FindStringSubmatch(out)[1]
-	d.say("%s", d.runDocs(t, docUndoRestore, exampleBackup, wayBack))
+	replaced := regexp.MustCompile(`To undo this restore: .* --branch (\S+)`).FindStringSubmatch(out)[1]
+	d.say("%s", d.runDocs(t, docUndoRestore, exampleBranch, replaced))
+	d.checkWritesBefore(t, result.History, outage)
 	d.checkState(t, "state/before", "state/mistake")
 	d.checkWrites(t, former, false)
 
 	d.undoFromCopy(t)
 	d.awaitObjects(t, strings.Replace(objects, "secret/demo-former\n", "", 1))
 	d.checkAfterGuide(t)
+}
+
+// checkWritesBefore checks that the cluster has all writes that were acknowledged before an outage.
+func (c cluster) checkWritesBefore(t *testing.T, h history.History, outage history.Gap) {
+	t.Helper()
+	keys := c.keys(t, "run-")
+
+	var acknowledged, lost int
+	for _, o := range h {
+		isKept := o.Kind == history.Put && o.Outcome == history.OK && strings.Contains(o.Key, "/own/")
+		if !isKept || o.End > outage.From {
+			continue
+		}
+
+		acknowledged++
+		if !keys[o.Key] {
+			lost++
+		}
+	}
+
+	c.say("  the undo has returned %d of %d writes", acknowledged-lost, acknowledged)
+	if lost > 0 || acknowledged == 0 {
+		t.Errorf("the undo has lost %d of %d acknowledged writes", lost, acknowledged)
+	}
 }
 
 // setUsers gives exactly these users access to the prefix shop/, with the next upgrade.
@@ -177,6 +200,8 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	c.awaitReady(t, 3)
 	c.checkState(t, "state/before")
 
+	c.restoreWithFullQuota(t)
+
 	// The last write reaches no archive, and only one member survives.
 	c.putArchived(t, "state/later")
 	s.objectStoreReplicas(t, 0)
@@ -189,6 +214,23 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	c.loseVolumes(t, api.ReasonAllMembersLost, "demo-0")
 	c.say("%s", c.runScript(t, "kubectl raft restore demo"))
 	c.checkState(t, "state/before", "state/later")
+}
+
+// restoreWithFullQuota restores a cluster whose quota has no room for the claim of a trial.
+func (c cluster) restoreWithFullQuota(t *testing.T) {
+	t.Helper()
+	c.awaitCondition(t, api.ConditionArchiving, api.ReasonChangesArchived, "")
+	at := c.secondBetween(t, "state/before", "state/mistake")
+
+	c.kubectl(t, "create", "quota", "claims", "-n", c.namespace, "--hard=persistentvolumeclaims=3")
+	defer c.kubectl(t, "delete", "quota", "claims", "-n", c.namespace)
+
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "restore", "--yes", "--to-time", at), 1,
+		`(?s)demo is unchanged: .*exceeded quota.*--to-time `+at+` --skip-trial`)
+
+	c.say("%s", c.runDocs(t, docSkipTrial, exampleTime, at))
+	c.checkState(t, "state/before")
 }
 
 // loseVolumes deletes the volumes of members, and waits until the cluster is stalled for a reason.

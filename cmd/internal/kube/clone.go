@@ -136,7 +136,8 @@ func unclaimed(all map[string]string) map[string]string {
 }
 
 // CreateClone creates a result of NewClone, and waits until it is ready. It calls progress with each new state before
-// that. If the restore fails, it deletes the clone and returns the cause. If ctx ends, the clone stays.
+// that. If the restore fails or cannot run (ErrCloneBlocked), it deletes the clone and returns the cause. If ctx ends,
+// the clone stays.
 func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progress func(string)) (Cluster, error) {
 	clone := Cluster{object, c.client}
 	if err := clone.checkNoVolumes(ctx); err != nil {
@@ -146,19 +147,47 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 		return clone, fmt.Errorf("create RaftCluster %s: %w", object.Name, err)
 	}
 
+	lastAdmitted := time.Now()
 	err := clone.await(ctx, progress, func() (done bool, _ error) {
-		return clone.is(api.ConditionReady) || clone.is(api.ConditionStalled), nil
+		if !clone.isRejected() {
+			lastAdmitted = time.Now()
+		}
+		failed := clone.is(api.ConditionStalled) || time.Since(lastAdmitted) > rejectionTolerance
+		return failed || clone.is(api.ConditionReady), nil
 	})
 	if err != nil || clone.is(api.ConditionReady) {
 		return clone, err
 	}
+	return clone, errors.Join(clone.cloneFailure(), clone.DeleteClone(ctx))
+}
 
-	// The advice in the message concerns objects that are about to be deleted.
-	cause := clone.stalledMessage()
-	if restore := clone.Status.Restore; restore != nil && restore.JobError != "" {
-		cause = "nothing was restored: " + restore.JobError
+// ErrCloneBlocked means that Kubernetes does not run a clone, for example because of a quota. The backups may be fine.
+var ErrCloneBlocked = errors.New("the clone cannot run")
+
+// rejectionTolerance is how long the API server may reject the objects of a clone. A quota needs some seconds to
+// release the objects of the previous clone.
+const rejectionTolerance = 20 * time.Second
+
+// isRejected reports whether the API server rejects an object of a new cluster. A Pod that exists but cannot be
+// scheduled does not count: an autoscaler may add a node for it within spec.progressDeadline.
+func (c Cluster) isRejected() bool {
+	reason := c.condition(api.ConditionProgressing).Reason
+	hasNoPod := c.Status.Replicas == 0 && !c.Status.Restore.InProgress()
+	return reason == api.ReasonRequestRefused || (reason == api.ReasonPodBlocked && hasNoPod)
+}
+
+// cloneFailure returns why a clone is stalled or rejected.
+func (c Cluster) cloneFailure() error {
+	progressing := c.condition(api.ConditionProgressing)
+	restore := c.Status.Restore
+	switch {
+	case restore != nil && restore.JobError != "":
+		// The advice in the condition concerns objects that are about to be deleted.
+		return errors.New("nothing was restored: " + restore.JobError)
+	case progressing.Reason == api.ReasonPodBlocked, progressing.Reason == api.ReasonRequestRefused:
+		return fmt.Errorf("%w: %s", ErrCloneBlocked, c.Status.FullMessage(progressing))
 	}
-	return clone, errors.Join(errors.New(cause), clone.DeleteClone(ctx))
+	return errors.New(c.stalledMessage())
 }
 
 // checkNoVolumes returns an error if a new cluster would adopt volumes that were kept. A clone would delete them with
@@ -221,8 +250,10 @@ func (c Cluster) is(kind string) bool {
 // the condition Progressing. The API server may be unreachable meanwhile.
 func (c Cluster) await(ctx context.Context, progress func(string), check func() (done bool, _ error)) error {
 	const interval = 500 * time.Millisecond
+	const operatorDelay = 3 * time.Second // a shorter wait for the operator is not worth a line
 
 	last := ""
+	began := time.Now()
 	return wait.PollUntilContextCancel(context.WithoutCancel(ctx), interval, true, func(context.Context) (bool, error) {
 		state, read := "waiting for the operator", &api.RaftCluster{}
 		err := c.client.Objects.Get(ctx, c.key(c.Name), read)
@@ -243,6 +274,8 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 			if now := meta.FindStatusCondition(c.Status.Conditions, api.ConditionProgressing); now != nil {
 				state = c.Status.FullMessage(*now)
 			}
+		case time.Since(began) < operatorDelay:
+			return false, nil
 		}
 
 		if state != last {

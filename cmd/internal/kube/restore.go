@@ -2,32 +2,34 @@ package kube
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Restorable returns why the operator would not begin a restore in place now; nil if it would.
+// Restorable returns why the operator would begin neither a restore in place nor a recovery now; nil if it might.
 func (c Cluster) Restorable() error {
 	switch {
 	case c.Status.RestoreInPlace.InProgress():
-		return fmt.Errorf("%s is already being restored: see kubectl raft status, or set --cancel", c.Name)
+		return fmt.Errorf("%s is already being restored: follow it with kubectl raft status -n %s %[1]s -w, "+
+			"or stop it with kubectl raft restore -n %[2]s %[1]s --cancel", c.Name, c.Namespace)
+	case c.Status.Recovery.InProgress():
+		return fmt.Errorf("%s is being recovered: follow it with kubectl raft recover -n %s %[1]s", c.Name, c.Namespace)
 	case c.Spec.Paused:
-		return fmt.Errorf("%s is paused: run kubectl raft resume %[1]s first", c.Name)
+		return c.pausedError()
 	case c.DesiredReplicas() == 0:
 		return fmt.Errorf("%s is hibernated: set its replicas first", c.Name)
-	case c.Status.ClusterID == "":
+	case !meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized):
 		return fmt.Errorf("%s is still being created: a new cluster is restored with spec.bootstrap.restore", c.Name)
 	}
 	return nil
+}
+
+func (c Cluster) pausedError() error {
+	return fmt.Errorf("%s is paused: run kubectl raft resume -n %s %[1]s first", c.Name, c.Namespace)
 }
 
 // MayServe reports whether the cluster serves clients, or the operator does not know.
@@ -35,49 +37,74 @@ func (c Cluster) MayServe() bool {
 	return !meta.IsStatusConditionFalse(c.Status.Conditions, api.ConditionAvailable)
 }
 
-// NewestSurvivor returns the member with the highest revision among those that answer while there is no quorum. The
-// name is empty if there is none.
-func (c Cluster) NewestSurvivor() (name string, revision int64) {
-	for _, m := range c.Status.Members {
-		answers := m.Role == api.RoleVoter || m.Role == api.RoleLearner
-		if answers && m.LastKnownState != nil && m.LastKnownState.Revision > revision {
-			name, revision = m.Name, m.LastKnownState.Revision
-		}
+// Archive returns the last known state of the archive, which is zero if there is none. working reports whether the
+// archive receives the writes now.
+func (c Cluster) Archive() (archive api.ArchiveStatus, working bool) {
+	if c.Status.Archive == nil || !c.Archives() {
+		return api.ArchiveStatus{}, false
 	}
-	return name, revision
+	return *c.Status.Archive, meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionArchiving)
+}
+
+// CheckRestore asks the operator whether it would perform a restore in place now. No member changes. An error is the
+// operator's refusal, or comes from the API server.
+func (c Cluster) CheckRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) error {
+	err := c.planRestore(ctx, options, progress)
+	return errors.Join(err, c.removeRestoreRequest(ctx))
 }
 
 // BeginRestore requests a restore in place of the cluster that c has read, confirms its plan, and waits until it has
 // begun. It then removes the request from the spec, as it does after a refusal: the operator no longer needs it. An
 // error is the operator's refusal, or comes from the API server.
-func (c Cluster) BeginRestore(ctx context.Context, to *api.RestoreOptions) (err error) {
-	request := api.RestoreInPlaceSpec{ClusterID: api.ID(c.Status.ClusterID), RestoreOptions: *to}
-	if err := c.setRestoreRequest(ctx, request); err != nil {
+func (c Cluster) BeginRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) (err error) {
+	defer func() { err = errors.Join(err, c.removeRestoreRequest(ctx)) }()
+
+	if err := c.planRestore(ctx, options, progress); err != nil {
 		return err
 	}
-	defer func() {
-		err = errors.Join(err, c.setRestoreRequest(context.WithoutCancel(ctx), api.RestoreInPlaceSpec{}))
-	}()
 
-	written := c.Spec.RestoreInPlace.DeepCopy() // with the defaults
-	return c.await(ctx, func(string) {}, func() (done bool, _ error) {
+	request := c.Spec.RestoreInPlace
+	request.Confirm = c.Status.RestoreInPlace.Plan
+	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
 		restore := c.Status.RestoreInPlace
 		switch {
-		case restore != nil && restore.Plan == request.Confirm && restore.Request != nil:
+		case restore == nil || restore.Plan != request.Confirm:
+			return false, ErrOtherRestore
+		case restore.Request != nil:
 			return true, nil
-		case restore == nil || restore.Request != nil ||
-			!equality.Semantic.DeepEqual(c.Spec.RestoreInPlace.RestoreOptions, written.RestoreOptions):
-			return false, errors.New("another client has changed spec.restoreInPlace: if a GitOps tool reverts it, " +
-				"suspend the tool; then check kubectl raft status, and try again")
-		case restore.Phase == api.PhaseRefused:
-			return false, fmt.Errorf("the operator refuses the restore, and nothing was changed: %s", restore.Message)
-		case request.Confirm == restore.Plan:
-			return false, nil
 		}
-
-		request.Confirm = restore.Plan
-		return false, c.setRestoreRequest(ctx, request)
+		return false, c.checkRestorePlan()
 	})
+}
+
+// ErrOtherRestore means that the cluster is no longer the one that the user has decided to restore.
+var ErrOtherRestore = errors.New("another restore or a recovery has begun meanwhile")
+
+// planRestore writes an unconfirmed request, and waits for the operator's plan.
+func (c Cluster) planRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) error {
+	request := api.RestoreInPlaceSpec{RestoreOptions: *options, ClusterID: api.ID(c.Status.ClusterID)}
+	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
+		return true, c.checkRestorePlan()
+	})
+}
+
+// checkRestorePlan returns an error unless the status has a plan that waits for its confirmation.
+func (c Cluster) checkRestorePlan() error {
+	restore := c.Status.RestoreInPlace
+	switch {
+	case restore == nil || restore.Request != nil:
+		return ErrOtherRestore
+	case restore.Phase == api.PhaseRefused:
+		return fmt.Errorf("the operator refuses the restore: %s", restore.Message)
+	}
+	return nil
+}
+
+func (c Cluster) removeRestoreRequest(ctx context.Context) error {
+	if c.Spec.RestoreInPlace.ClusterID == "" {
+		return nil
+	}
+	return c.removeRequest(ctx, restoreField, c.Spec.RestoreInPlace)
 }
 
 // CancelRestore requests that the restore in progress is canceled. It returns an error if there is none that can be.
@@ -87,40 +114,18 @@ func (c Cluster) CancelRestore(ctx context.Context) error {
 	case !restore.Cancelable():
 		return fmt.Errorf("%s has no restore that can be canceled: a finished one is undone by another restore", c.Name)
 	case c.Spec.Paused:
-		return fmt.Errorf("%s is paused: run kubectl raft resume %[1]s first", c.Name)
+		return c.pausedError()
 	}
-	return c.setRestoreRequest(ctx, api.RestoreInPlaceSpec{Cancel: restore.Plan})
+	return c.setRequest(ctx, restoreField, api.RestoreInPlaceSpec{Cancel: restore.Plan})
 }
 
-// AwaitRestore waits until the restore in progress has ended, and the cluster is ready. It calls progress with each new
+// AwaitReady waits until the operation in progress has ended, and the cluster is ready. It calls progress with each new
 // state. It returns an error if the operator needs a person.
-func (c Cluster) AwaitRestore(ctx context.Context, progress func(string)) error {
+func (c Cluster) AwaitReady(ctx context.Context, progress func(string)) error {
 	return c.await(ctx, progress, func() (done bool, _ error) {
 		if c.is(api.ConditionStalled) {
 			return false, errors.New(c.stalledMessage())
 		}
 		return c.is(api.ConditionReady), nil
 	})
-}
-
-// setRestoreRequest replaces spec.restoreInPlace, or removes it if it is zero. A merge patch would keep the fields of
-// an earlier request.
-func (c Cluster) setRestoreRequest(ctx context.Context, r api.RestoreInPlaceSpec) error {
-	const path = "/spec/restoreInPlace"
-	operations := []map[string]any{
-		{"op": "test", "path": "/metadata/uid", "value": c.UID},
-		{"op": "add", "path": path, "value": r},
-	}
-	if r.ClusterID == "" && r.Cancel == "" {
-		operations = append(operations, map[string]any{"op": "remove", "path": path})
-	}
-
-	patch, _ := json.Marshal(operations) // API types can always be encoded
-	changed := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name}}
-	err := c.client.Objects.Patch(ctx, changed, client.RawPatch(types.JSONPatchType, patch), fieldOwner)
-	if err != nil {
-		return fmt.Errorf("set spec.restoreInPlace of RaftCluster %s/%s: %w", c.Namespace, c.Name, err)
-	}
-	*c.RaftCluster = *changed
-	return nil
 }

@@ -336,8 +336,9 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		}
 	case !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters()):
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
-		s.Message = "a majority of the voters has lost its data: restore their volumes, " +
-			"or set spec.recovery to continue with one member; members: " + describeVolumes(want, seen)
+		s.Message = fmt.Sprintf("a majority of the voters has lost its data: restore their volumes, "+
+			"or continue with one member by running kubectl raft recover -n %s %s; members: %s",
+			want.Namespace, want.Name, describeVolumes(want, seen))
 	default:
 		s.Message += ": " + describeVolumes(want, seen)
 	}

@@ -136,16 +136,13 @@ func checkOthers(seen Observation, survivor Pod) string {
 	return ""
 }
 
-// checkAbandon returns how to correct spec.recovery.abandon; empty if it names all members but the survivor.
+// checkAbandon returns how to correct spec.recovery.abandon; empty if it names all members but the survivor. It may
+// also name Pods outside the membership, because the status does not always tell them apart.
 func checkAbandon(want Spec, m *Membership, survivor Pod) string {
-	var named []string
-	for _, name := range want.Recovery.Abandon {
-		named = append(named, string(name))
-	}
-	slices.SortFunc(named, want.Compare)
+	isKept := func(name string) bool { return !slices.Contains(want.Recovery.Abandon, api.ObjectName(name)) }
 
 	others := otherMembers(want, m, survivor.Name)
-	if !slices.Equal(named, others) {
+	if !isKept(survivor.Name) || slices.ContainsFunc(others, isKept) {
 		return fmt.Sprintf("the survivor alone becomes the cluster: set abandon to [%s]", strings.Join(others, ", "))
 	}
 	return ""

@@ -1,0 +1,138 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// errRecoveryRefused is the operator's refusal of one survivor.
+var errRecoveryRefused = errors.New("the operator refuses the recovery")
+
+// Survivors returns the members that answer with data while there is no quorum. The member with the newest log comes
+// first, as in an election (Raft thesis §3.6.1).
+func (c Cluster) Survivors() (survivors []api.MemberStatus) {
+	for _, m := range c.Status.Members {
+		answers := m.Role == api.RoleVoter || m.Role == api.RoleLearner
+		if answers && m.LastKnownState != nil {
+			survivors = append(survivors, m)
+		}
+	}
+
+	slices.SortStableFunc(survivors, func(a, b api.MemberStatus) int {
+		return cmp.Or(
+			cmp.Compare(b.LastKnownState.LastTerm, a.LastKnownState.LastTerm),
+			cmp.Compare(b.LastKnownState.LastIndex, a.LastKnownState.LastIndex),
+		)
+	})
+	return survivors
+}
+
+// AwaitLostQuorum waits until the operator knows whether the cluster has a quorum. It returns an error if the cluster
+// has one, or if the operator would not plan a recovery for another reason.
+func (c Cluster) AwaitLostQuorum(ctx context.Context, progress func(string)) error {
+	return c.await(ctx, progress, func() (done bool, _ error) { return !c.MayServe(), c.recoverable() })
+}
+
+func (c Cluster) recoverable() error {
+	if c.is(api.ConditionAvailable) {
+		return fmt.Errorf("%s has a quorum, and needs no recovery: see kubectl raft status -n %s %[1]s",
+			c.Name, c.Namespace)
+	}
+	return c.Restorable()
+}
+
+// PlanRecovery requests a recovery from the best survivor that the operator accepts, and returns that member. The plan
+// is then in c.Status.Recovery. No member changes before BeginRecovery. An error is the operator's refusal of the best
+// survivor, or comes from the API server. The caller must call RemoveRecoveryRequest unless the recovery begins.
+func (c Cluster) PlanRecovery(ctx context.Context, progress func(string)) (api.MemberStatus, error) {
+	// The newest log may be on a damaged or full volume, which only the operator knows.
+	var refusal error
+	for _, survivor := range c.Survivors() {
+		err := c.planRecoveryFrom(ctx, survivor.Name, progress)
+		if !errors.Is(err, errRecoveryRefused) {
+			return survivor, err
+		}
+		refusal = cmp.Or(refusal, err)
+	}
+
+	return api.MemberStatus{}, cmp.Or(refusal, fmt.Errorf("no member answers with its data\n"+
+		"If a Pod is still starting, try again. If all volumes are lost, restore the backups: "+
+		"kubectl raft restore -n %s %s", c.Namespace, c.Name))
+}
+
+func (c Cluster) planRecoveryFrom(ctx context.Context, survivor string, progress func(string)) error {
+	request := api.RecoverySpec{
+		ClusterID: api.ID(c.Status.ClusterID),
+		Survivor:  api.ObjectName(survivor),
+		Abandon:   []api.ObjectName{},
+	}
+	for _, m := range c.Status.Members {
+		// A Pod with a new volume is listed twice, with its old and its new member ID.
+		if name := api.ObjectName(m.Name); m.Name != survivor && !slices.Contains(request.Abandon, name) {
+			request.Abandon = append(request.Abandon, name)
+		}
+	}
+
+	return c.request(ctx, recoveryField, request, progress, func() (done bool, _ error) {
+		progressing := c.condition(api.ConditionProgressing)
+		if progressing.Reason == api.ReasonRecoveryRefused {
+			return false, fmt.Errorf("%w: %s", errRecoveryRefused, c.Status.FullMessage(progressing))
+		}
+
+		plan := c.Status.Recovery
+		return plan != nil && plan.Phase == api.PhasePlanned && plan.Survivor == survivor, c.recoverable()
+	})
+}
+
+// BeginRecovery confirms the plan that PlanRecovery has obtained, and waits until the operator has begun it. It returns
+// an error if the plan is no longer valid, and the errors of the API server.
+func (c Cluster) BeginRecovery(ctx context.Context, progress func(string)) error {
+	request := *c.Spec.Recovery
+	request.Confirm = c.Status.Recovery.Plan
+
+	return c.request(ctx, recoveryField, request, progress, func() (done bool, _ error) {
+		if plan := c.Status.Recovery; plan != nil && plan.Plan == request.Confirm {
+			return plan.Phase != api.PhasePlanned, nil
+		}
+		return false, cmp.Or(c.recoverable(),
+			errors.New("the state of the members has changed since the plan was made: run the command again"))
+	})
+}
+
+// AwaitRecovery waits until the recovery in progress has ended, removes its request, and waits until the survivor
+// serves clients. It returns an error if the recovery is canceled, or if the operator needs a person.
+func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error {
+	err := c.await(ctx, progress, func() (done bool, _ error) {
+		recovery := c.Status.Recovery
+		if recovery != nil && recovery.Phase == api.PhaseFailed {
+			return false, errors.New(c.stalledMessage())
+		}
+		return !recovery.InProgress(), nil
+	})
+	if err != nil {
+		return err // the request must stay, because its removal could cancel the recovery
+	}
+
+	recovery := c.Status.Recovery
+	if err := c.RemoveRecoveryRequest(ctx); err != nil {
+		return err
+	}
+	if recovery == nil || recovery.Phase != api.PhaseComplete {
+		return errors.New("the operator has canceled the recovery: a quorum has returned, " +
+			"the survivor's volume claim was deleted, or another client has changed spec.recovery")
+	}
+	return c.await(ctx, progress, func() (done bool, _ error) { return c.is(api.ConditionAvailable), nil })
+}
+
+// RemoveRecoveryRequest removes spec.recovery, even if ctx has ended. It returns the error of the API server.
+func (c Cluster) RemoveRecoveryRequest(ctx context.Context) error {
+	if c.Spec.Recovery == nil {
+		return nil
+	}
+	return c.removeRequest(ctx, recoveryField, c.Spec.Recovery)
+}

@@ -1,0 +1,161 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/cmd/internal/kube"
+	"raftsman.dev/cmd/internal/output"
+)
+
+func (p plugin) newRecoverCommand() *cobra.Command {
+	var confirmed bool
+	cmd := &cobra.Command{
+		Use:   "recover NAME",
+		Short: "Recover from a lost quorum with the data of one surviving member",
+		Long: `Recover a cluster after a majority of its members have permanently lost their volumes.
+
+The command lists the members, proposes the survivor with the newest log, reports which writes may
+be lost, and asks for confirmation. The operator then rebuilds the cluster from that survivor.
+If a recovery is already in progress, the command follows it.
+
+If the other members can still return with their volumes, wait for them instead: no write is lost.`,
+		Example: "  kubectl raft recover demo",
+		Args:    takes(1, 1),
+	}
+	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "do not ask for a confirmation")
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		if !c.Status.Recovery.InProgress() {
+			if err := beginRecovery(cmd, c, confirmed); err != nil {
+				return err
+			}
+		}
+		return followRecovery(cmd, c)
+	})
+}
+
+// beginRecovery does everything before the operator takes over.
+func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err error) {
+	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	progress := progressOf(cmd, c.Name)
+	if err := c.AwaitLostQuorum(ctx, progress); err != nil {
+		return err
+	}
+
+	fmt.Fprintf(out, "%s has no quorum.\n\n", c.Name)
+	describeMembers(out, c.Status.Members, time.Now())
+
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, c.RemoveRecoveryRequest(ctx))
+		}
+	}()
+
+	survivor, err := c.PlanRecovery(ctx, progress)
+	if err != nil {
+		return fmt.Errorf("%s is unchanged: %w", c.Name, err)
+	}
+	describeRecovery(out, c, survivor)
+
+	question := fmt.Sprintf("Recover %s in namespace %s from %s?", c.Name, c.Namespace, survivor.Name)
+	if !confirmed && !output.Confirm(cmd, question) {
+		return fmt.Errorf("%s is unchanged: answer yes, or set --yes", c.Name)
+	}
+	return c.BeginRecovery(ctx, progress)
+}
+
+// followRecovery shows the progress until the cluster has all its members again.
+func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
+	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	progress := progressOf(cmd, c.Name)
+
+	fmt.Fprintln(out, operatorContinues)
+	if err := c.AwaitRecovery(ctx, progress); err != nil {
+		return withStatusHint(err, c)
+	}
+
+	fmt.Fprintf(out, "%s serves clients again. Until the other members have joined, new writes are on one volume.\n",
+		c.Name)
+	if err := c.AwaitReady(ctx, progress); err != nil {
+		return withStatusHint(err, c)
+	}
+
+	fmt.Fprintf(out, "%s is ready, and has the new cluster ID %s.\n", c.Name, c.Status.ClusterID)
+	return nil
+}
+
+// describeMembers lists what is known about the data of each member.
+func describeMembers(w io.Writer, members []api.MemberStatus, now time.Time) {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "MEMBER\tLAST TERM\tLAST INDEX\tREVISION\tSTATE")
+
+	// A Pod with a new volume is listed twice. Its old member has the more useful figures.
+	entries := map[string]int{}
+	isEmpty := map[string]bool{}
+	for _, m := range members {
+		entries[m.Name]++
+		isEmpty[m.Name] = isEmpty[m.Name] || m.Role == api.RoleUnjoined
+	}
+
+	for _, m := range members {
+		if m.Role == api.RoleUnjoined && entries[m.Name] > 1 {
+			continue
+		}
+
+		var state string
+		switch {
+		case isEmpty[m.Name]:
+			state = "has an empty volume"
+		case m.Role == api.RoleUnknown:
+			state = "does not answer"
+		case m.Role == api.RoleVoter, m.Role == api.RoleLearner:
+			state = "has its data"
+		default:
+			state = fmt.Sprintf("cannot be used (%s)", m.Role)
+		}
+
+		figures := "-\t-\t-"
+		if last := m.LastKnownState; last != nil && last.LastTerm > 0 {
+			figures = fmt.Sprintf("%d\t%d\t%d", last.LastTerm, last.LastIndex, last.Revision)
+			if last.LastSeenTime != nil {
+				state += fmt.Sprintf("; the figures are %s old", output.Duration(now.Sub(last.LastSeenTime.Time)))
+			}
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\n", m.Name, figures, state)
+	}
+
+	fmt.Fprintln(table)
+	_ = table.Flush() // like the other output, it has nowhere to report an error
+}
+
+// describeRecovery explains the operator's plan, and compares the survivor with the archive.
+func describeRecovery(w io.Writer, c kube.Cluster, survivor api.MemberStatus) {
+	fmt.Fprintf(w, "%s has the newest usable log. The other members will join it without their old data.\n",
+		survivor.Name)
+	fmt.Fprintf(w, "Possible data loss: %s.\n", c.Status.Recovery.MayBeLost)
+
+	// Only a leader reports the archive, so the status may lack the last uploads.
+	archive, _ := c.Archive()
+	revision := survivor.LastKnownState.Revision
+	switch {
+	case !c.Archives():
+		fmt.Fprintf(w, "%s has no archive that could hold these writes.\n", c.Name)
+	case archive.Revision == 0:
+		fmt.Fprintf(w, "It is unknown whether the archive is newer. To find out: kubectl raft clone -n %s %s archived\n",
+			c.Namespace, c.Name)
+	case archive.Revision > revision:
+		fmt.Fprintf(w, "The archive is newer: it has revision %d, and %s has revision %d.\n",
+			archive.Revision, survivor.Name, revision)
+		fmt.Fprintf(w, "A restore may lose less: kubectl raft restore -n %s %s\n", c.Namespace, c.Name)
+	default:
+		fmt.Fprintf(w, "At the leader's last report, the archive had revision %d, which is not newer than %s.\n",
+			archive.Revision, survivor.Name)
+	}
+}
