@@ -112,7 +112,7 @@ func (d *deployment) checkNodes(t *testing.T) {
 	t.Helper()
 	nodes := map[string]bool{}
 	for _, m := range d.awaitReady(t, 3).Status.Members {
-		nodes[m.Node] = true
+		nodes[m.NodeName] = true
 	}
 	if len(nodes) != 3 {
 		t.Errorf("the members run on the nodes %v, want three", nodes)
