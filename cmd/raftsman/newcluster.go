@@ -30,7 +30,7 @@ Use it on the original directory only if the quorum is permanently lost and all 
 Otherwise they would continue without this member, and both clusters would accept writes.
 
 The new cluster begins at a much higher revision and is compacted there, so that no watcher or cache keeps a write
-that only the other members had.`,
+that only the other members had. For the same reason, leases get new IDs, and clients must acquire their locks again.`,
 	}
 
 	f := cmd.Flags()

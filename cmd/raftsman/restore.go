@@ -55,7 +55,7 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 	f.BoolVar(&o.request.OrEmpty, "or-empty", false,
 		"create an empty cluster if the location can be listed, and no cluster has written to it")
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
-		"do not raise the revision; only if no write has followed the restored state")
+		"keep the revision and the lease IDs; only if no write has followed the restored state")
 	f.StringVar(&o.request.Scratch, "download-dir", "",
 		"directory to which a --file of etcd is downloaded (default: --data-dir)")
 	f.Var(&o.cluster, "cluster-id",

@@ -42,7 +42,8 @@ temporary directory (TMPDIR). The member gets all keys with their revisions and 
 roles. It does not get the history: the new cluster is compacted at its first revision.
 
 That revision is higher than any of an earlier cluster. Otherwise revisions would be used twice, and watchers and
-caches would keep writes that were made after the snapshot. Use --bump-revision=0 only if no write followed it.
+caches would keep writes that were made after the snapshot. Leases get new IDs, so that no client keeps a lock that
+the snapshot lacks. --bump-revision=0 keeps the revision and the IDs: use it only if no write followed the snapshot.
 
 Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {

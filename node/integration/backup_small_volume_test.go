@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -17,8 +18,10 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -162,6 +165,51 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 				return err
 			})
 		})
+	}
+}
+
+// TestNewLeaseIDsFitOnTheVolume: a restore and a recovery rewrite every key that has a lease, although the volume has
+// no room for a second copy of these keys.
+func TestNewLeaseIDsFitOnTheVolume(t *testing.T) {
+	t.Parallel()
+	const leases = 50
+	m := startSmallMember(t, time.Second)
+	for id := range int64(leases) {
+		m.cluster.PutLeased("a", "leased", id+1)
+	}
+	m.fill(65, func(key int) *pb.RequestOp {
+		op := m.putRandom(key, 400)
+		op.GetRequestPut().Lease = int64(key%leases + 1)
+		return op
+	}, 100)
+	m.backUp()
+	want := m.cluster.LeaderState()
+
+	recovered := func(cfg *node.Config) {
+		// The survivor has less free space than the sixteenth that an import keeps in reserve.
+		free, size, err := vfs.OS().Free(cfg.DataDir)
+		nodetest.NoError(t, err)
+		ballast := filepath.Join(cfg.DataDir, "..", "ballast")
+		nodetest.WriteFile(t, ballast, make([]byte, max(free-size/20, 0)))
+		defer os.Remove(ballast)
+
+		survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}
+		nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+		cfg.Archive = archive.Config{}
+	}
+	restored := func(cfg *node.Config) {
+		nodetest.NoError(t, os.RemoveAll(cfg.DataDir))
+		req := restore.Request{Target: nodetest.RestoreTarget(*cfg)}
+		nodetest.Expect(t, nil)(restore.Run(t.Context(), m.repository.Repository, req))
+	}
+
+	for _, rewrite := range []func(*node.Config){recovered, restored} {
+		m.cluster.RestartWith("a", rewrite)
+		m.cluster.AwaitReady("a")
+		if m.cluster.LeaderState() != want || m.cluster.LeaseOf("a", "leased") == leases {
+			t.Error("the keys have changed, or the lease IDs have not")
+		}
+		m.write(m.putRandom(0, 400))
 	}
 }
 

@@ -28,7 +28,7 @@ type Survivor struct {
 	// Cluster is the ID of the new cluster; 0 draws a random one.
 	Cluster raft.ClusterID
 	// Bump says how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
-	// write that only other members had.
+	// write that only other members had, and leases get new IDs.
 	Bump Bump
 	// Warn, if not nil, receives what the new cluster may lack besides the writes of other members.
 	Warn func(text string)
@@ -105,11 +105,12 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	store, err := kv.Open(dir.Store(), smallStore())
+	volume, err := openSurvivorVolume(s.DataDir, dir.Store())
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, store.Close()) }()
+	defer func() { err = errors.Join(err, volume.close()) }()
+	store := volume.store
 
 	// A damaged store could not be sent to new members.
 	if err := store.Check(func(int) error { return nil }); err != nil {
@@ -177,7 +178,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := store.Detach(appliedAt(start), kv.Revision(raised)); err != nil {
+	if err := store.Detach(appliedAt(start), RaiseTo(raised)); err != nil {
 		return err
 	}
 

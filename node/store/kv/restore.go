@@ -343,9 +343,7 @@ type Completion struct {
 	Auth *auth.State
 	// Leases have distinct IDs, and include all that have keys. Their field Granted is ignored.
 	Leases []Lease
-	// RaiseTo raises the revision, and compacts the store there. It has no effect unless it is above the newest
-	// revision.
-	RaiseTo Revision
+	Raise  Raise
 	// Ancestors are recorded in the store's Origin.
 	Ancestors []uint64
 	// Open opens the store to clients.
@@ -384,7 +382,13 @@ func (l *Loader) Finish(c Completion) error {
 		b.auth = c.Auth
 	}
 	b.meta.openToClients = c.Open
-	b.beginCluster(c.RaiseTo, c.Ancestors)
+	if err := l.commitBatch(); err != nil {
+		return err
+	}
+
+	if err := l.beginCluster(c.Raise, c.Ancestors); err != nil {
+		return err
+	}
 	if err := l.commitBatch(); err != nil {
 		return err
 	}
@@ -392,40 +396,55 @@ func (l *Loader) Finish(c Completion) error {
 	return s.Flush()
 }
 
-// beginCluster records the origin of a new cluster. It first raises the revision and compacts the store there, unless
-// the revision is already that high.
-func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
+// beginCluster applies a Raise, and records the origin of a new cluster. The batch must be empty, and the caller must
+// commit it.
+func (l *Loader) beginCluster(raise Raise, ancestors []uint64) error {
+	b := l.b
 	inherited := b.meta.Revision
-	if raiseTo > b.meta.Revision {
-		b.meta.Revision = raiseTo
-		b.meta.Compacted = raiseTo
+	if raise.To > inherited {
+		if err := l.renumberLeases(raise.NewLeaseID); err != nil {
+			return err
+		}
+		b.meta.Revision = raise.To
+		b.meta.Compacted = raise.To
 	}
+
 	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}
+	return nil
 }
 
 // AddAncestor makes a cluster the nearest ancestor in the store's Origin, durably. It prepares Detach, and has the same
 // caller and errors.
 func (s *Store) AddAncestor(cluster uint64) error {
-	return s.changeOrigin(func(b *batch, origin Origin) {
+	return s.changeOrigin(func(b *batch, origin Origin) error {
 		origin.Ancestors = slices.Compact(slices.Insert(origin.Ancestors, 0, cluster))
 		b.origin = &origin
+		return nil
 	})
 }
 
-// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo
-// works as in a Completion. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an error
-// of the disk.
-func (s *Store) Detach(at Applied, raiseTo Revision) error {
-	return s.changeOrigin(func(b *batch, origin Origin) {
+// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. After
+// an error or a crash some leases may have new IDs, and Detach must be repeated before the store is used. Only the
+// applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt, or an error of the disk or of Options.MakeRoom.
+func (s *Store) Detach(at Applied, raise Raise) error {
+	return s.changeOrigin(func(b *batch, origin Origin) error {
+		l := Loader{b: b}
+		if err := l.finishLeaseMoves(); err != nil {
+			return err
+		}
+		if err := l.beginCluster(raise, origin.Ancestors); err != nil {
+			return err
+		}
+
 		at.StateHash = b.meta.StateHash
 		at.Membership = bytes.Clone(at.Membership)
 		b.meta.Applied = at
-		b.beginCluster(raiseTo, origin.Ancestors)
+		return nil
 	})
 }
 
 // changeOrigin commits and flushes a batch that change has filled.
-func (s *Store) changeOrigin(change func(*batch, Origin)) error {
+func (s *Store) changeOrigin(change func(*batch, Origin) error) error {
 	if err := s.checkWritable(); err != nil {
 		return err
 	}
@@ -438,7 +457,9 @@ func (s *Store) changeOrigin(change func(*batch, Origin)) error {
 	b.begin()
 	defer b.end()
 
-	change(b, origin)
+	if err := change(b, origin); err != nil {
+		return err
+	}
 	if err := s.commitBatch(b); err != nil {
 		return err
 	}

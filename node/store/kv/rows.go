@@ -34,6 +34,8 @@ func rowLease(dst []byte, id int64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefixLease), uint64(id))
 }
 
+func rowLeaseMove(id int64) []byte { return binary.BigEndian.AppendUint64([]byte("mr"), uint64(id)) }
+
 func appendLease(b []byte, l *Lease) []byte {
 	b = binary.AppendVarint(b, l.TTL)
 	b = binary.AppendVarint(b, l.RemainingTTL)

@@ -289,8 +289,8 @@ func (s *Salvager) copyOtherRows(from *lsm.Remains) error {
 	return err
 }
 
-// salvagedTTL is the time to live, in seconds, of a lease whose own is lost. Its holder has time to renew it, and its
-// keys do not stay for ever.
+// salvagedTTL is the time to live, in seconds, of a lease whose own is lost. Its keys are unlikely to expire
+// early, and do not stay for ever.
 const salvagedTTL = 3600
 
 // attachKeys derives the rows a from the keys, and replaces the leases that are lost.
