@@ -154,6 +154,8 @@ func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	case command == "new-cluster" && d.member == argument(p, "--member-id"):
 		w.groups[d.cluster].recovered = true
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
+	case strings.Contains(argument(p, "--data-dir"), admin.StandbyPrefix): // no test cancels after this point
+		*d = disk{member: fmt.Sprintf("%016x", w.rng.Uint64())}
 	case command != "restore" || d.cluster != "":
 		t.Fatalf("%q runs on the disk %+v", memberContainer(p).Args, *d)
 	}

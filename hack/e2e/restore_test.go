@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/history"
 	"raftsman.dev/hack/e2e/load"
@@ -59,6 +61,7 @@ func (s *suite) restoredInPlace(t *testing.T) {
 		t.Errorf("the outage has lasted longer than %v", maxRestoreOutage)
 	}
 
+	d.checkOpenedWithAllVoters(t)
 	d.checkState(t, "state/before")
 	if n := len(d.keys(t, fill.Prefix)); n != fill.Keys {
 		t.Errorf("%d of %d keys are restored", n, fill.Keys)
@@ -181,6 +184,8 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	c.say("%s", c.runDocs(t, docRehearse))
 	c.awaitObjects(t, objects)
 
+	c.checkCordonedRefused(t, at)
+
 	// No clone has checked this time, and the archive does not have it.
 	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, "2020-01-01T00:00:00Z")
 	c.awaitRestorePhase(t, api.PhaseFailed, "--cancel")
@@ -231,6 +236,28 @@ func (c cluster) restoreWithFullQuota(t *testing.T) {
 
 	c.say("%s", c.runDocs(t, docSkipTrial, exampleTime, at))
 	c.checkState(t, "state/before")
+}
+
+// checkCordonedRefused checks that the cluster is not stopped while the node of its first local volume is cordoned.
+func (c cluster) checkCordonedRefused(t *testing.T, at string) {
+	t.Helper()
+	node := c.get(t).Status.Members[0].NodeName
+	c.kubectl(t, "cordon", node)
+	defer c.kubectl(t, "uncordon", node)
+
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "restore", "--yes", "--to-time", at), 1, "kubectl uncordon "+node)
+	c.checkState(t, "state/before", "state/mistake")
+}
+
+// checkOpenedWithAllVoters checks that the cluster was never available with fewer than three voters.
+func (c cluster) checkOpenedWithAllVoters(t *testing.T) {
+	t.Helper()
+	for _, r := range c.seen.Of(c.namespace, c.name, 0) {
+		if meta.IsStatusConditionTrue(r.Status.Conditions, api.ConditionAvailable) && r.Status.VotingMembers < 3 {
+			t.Fatalf("cluster %s was available with %d voters", r.Status.ClusterID, r.Status.VotingMembers)
+		}
+	}
 }
 
 // loseVolumes deletes the volumes of members, and waits until the cluster is stalled for a reason.

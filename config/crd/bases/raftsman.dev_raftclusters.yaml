@@ -8798,6 +8798,10 @@ spec:
                   a leader last reported, rounded up to a multiple of 64Mi.
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                 x-kubernetes-int-or-string: true
+              deferredImage:
+                description: DeferredImage is a new image that is not rolled out until
+                  the cluster serves again after an in-place restore.
+                type: string
               details:
                 description: Details are the whole texts of the conditions' messages
                   that were shortened to 900 characters.
@@ -8838,7 +8842,7 @@ spec:
                 type: integer
               image:
                 description: Image is the last image with which all members were healthy.
-                  Backups run it.
+                  Backups and in-place restores run it.
                 type: string
               leader:
                 description: Leader is the name of the member that is the Raft leader.

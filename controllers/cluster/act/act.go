@@ -151,6 +151,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 
 	a.patchJobs(s, p)
 	s.Image = cmp.Or(p.Image, s.Image)
+	s.DeferredImage = cmp.Or(p.DeferredImage, s.DeferredImage)
 	s.Upgrade = cmp.Or(p.Upgrade, s.Upgrade)
 	s.Rollout = cmp.Or(p.Rollout, s.Rollout)
 	if p.Hibernated != nil {

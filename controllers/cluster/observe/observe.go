@@ -128,6 +128,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	o.placement(ctx, s)
 	o.Absences.record(key, s.Seen, time.Now())
 	o.blockedPods(ctx, s)
+	o.restoreObstacles(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
 	return s, nil
 }
@@ -169,6 +170,7 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		ClusterVersion:     c.Status.ClusterVersion,
 		Upgrade:            c.Status.Upgrade,
 		Image:              c.Status.Image,
+		DeferredImage:      c.Status.DeferredImage,
 		Rollout:            c.Status.Rollout,
 		HibernatedReplicas: c.Status.HibernatedReplicas,
 		Operation:          c.Status.Operation,

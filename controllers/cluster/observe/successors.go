@@ -25,7 +25,11 @@ func (o Observer) TryRecreation(ctx context.Context, s *Observation, step plan.S
 	if step.Recreates == (plan.Recreation{}) || !step.Acts() {
 		return true
 	}
-	err := o.trySuccessors(ctx, s, step.Recreates)
+	return o.tryRecreation(ctx, s, step.Recreates)
+}
+
+func (o Observer) tryRecreation(ctx context.Context, s *Observation, r plan.Recreation) bool {
+	err := o.trySuccessors(ctx, s, r)
 	if err == nil {
 		return true
 	}
@@ -33,7 +37,7 @@ func (o Observer) TryRecreation(ctx context.Context, s *Observation, step plan.S
 	if s.Seen.Refused == nil {
 		s.Seen.Refused = map[plan.Recreation]string{}
 	}
-	s.Seen.Refused[step.Recreates] = Truncate(err.Error(), maxQuote)
+	s.Seen.Refused[r] = Truncate(err.Error(), maxQuote)
 	return false
 }
 

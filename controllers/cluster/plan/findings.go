@@ -64,7 +64,9 @@ var checks = []func(*situation) finding{
 	checkQueue,
 	checkNewerMembers,
 	checkUnfinalizedUpgrade,
+	checkDeferredImage,
 	checkWayBack,
+	checkClosedAfterRestore,
 }
 
 // add makes the step report a finding.

@@ -17,7 +17,7 @@ import (
 //	Running      old                    none             stays
 //	Starting     new         old        the first        stays; the restored member is closed to clients
 //	CleaningUp   new         old        the first        is deleted
-//	Complete     new         old        the other rules open the cluster, and add the members
+//	Complete     new         old        the other rules add the members, and then open the cluster
 //	Canceling    old         new        none             stays; follows Running or Starting
 //	Canceled     old         new        the other rules start the old members
 //
@@ -27,6 +27,7 @@ import (
 //     never two clusters that accept writes.
 //   - A confirmation acts once. The plan covers the RaftCluster's UID and the abandoned clusters, and every attempt
 //     ends with another abandoned cluster.
+//   - A cluster that may serve is stopped only if nothing is known to keep it down, see checkRestart.
 //   - From Running on, the steps follow from the status alone. Of the request, only cancel is read.
 
 // RestoreInPlace is spec.restoreInPlace.
@@ -84,6 +85,10 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 			return s.Message
 		}
 	}
+
+	if why := checkRestart(want, seen); why != "" && seen.mayServe() {
+		return "the cluster is not stopped, because it could stay down: " + why
+	}
 	return ""
 }
 
@@ -92,6 +97,10 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	p, request := requestedRestore(want, seen), want.InPlace.Request
 	if p == nil || p.Phase != api.PhasePlanned || request.Confirm != p.Plan || request.Cancel == p.Plan {
 		return Step{}, false
+	}
+
+	if seen.StatefulSet.Revision == "" {
+		return Step{}, false // checkTemplate cannot tell yet whether the template has changed
 	}
 
 	p.Phase, p.Message = api.PhaseRunning, ""
@@ -104,8 +113,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	}
 
 	return Step{
-		Action:    PatchStatus{InPlace: p},
-		Recreates: newPod(want.Pod(0)),
+		Action:    PatchStatus{InPlace: p, DeferredImage: seen.unprovenImage(want)},
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
 		Message:   "beginning the confirmed restore " + p.Plan,
@@ -122,7 +130,11 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "restoring in place"}
 	switch {
 	case status.Cancelable() && want.InPlace.Request.Cancel == status.Plan:
-		return enterPhase(s, status, api.PhaseCanceling, "going back to the old data"), true
+		canceling := *status
+		canceling.Phase, canceling.Message = api.PhaseCanceling, "going back to the old data"
+		s.Action = PatchStatus{InPlace: &canceling, DeferredImage: seen.unprovenImage(want)}
+		s.Message = canceling.Message
+		return s, true
 	case status.Phase == api.PhaseCanceling:
 		return cancelRestore(seen, s), true
 	case status.Phase == api.PhaseStarting:
@@ -302,6 +314,45 @@ func checkWayBack(s *situation) finding {
 		detail: fmt.Sprintf("to go back to the old data, run kubectl raft restore -n %s %s --cancel, "+
 			"or set spec.restoreInPlace.cancel to %q", s.want.Namespace, s.want.Name, status.Plan),
 	}
+}
+
+// awaitsVoters reports whether a cluster that an in-place restore has created is still too small to be opened. With one
+// voter, an acknowledged write would be on one volume only: the archive is of no use until its first backup has ended.
+//
+// The next request replaces status.restoreInPlace, so the abandoned clusters show that there was a restore. They also
+// survive the loss of the status.
+func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
+	recovery := seen.Persisted.Recovery
+	recovered := recovery != nil && recovery.NewClusterID == seen.Persisted.ClusterID
+	restored := len(seen.Persisted.AbandonedClusters) > 0 && !recovered
+	return restored && len(m.Voters()) < int(want.Replicas)
+}
+
+// checkClosedAfterRestore says how to open a restored cluster that waits for its other members.
+func checkClosedAfterRestore(s *situation) finding {
+	leader, ok := s.seen.Leader()
+	if !ok || leader.Report.Open || !s.step.Waiting() || s.seen.Persisted.stoppedForJob() {
+		return finding{}
+	}
+
+	m, initial := leader.membership(), s.seen.Persisted.Restore
+	isNew := !s.seen.Persisted.Initialized && initial != nil && !initial.StartedEmpty
+	if !isNew && !awaitsVoters(s.want, s.seen, m) {
+		return finding{}
+	}
+
+	if s.step.Reason == api.ReasonWaitingForLearnerCatchUp && s.step.Stalled == "" {
+		return finding{detail: "the restored cluster opens afterwards"}
+	}
+
+	// Scaling in keeps the lowest ordinals, so the first missing member limits the size.
+	for n := int32(1); n < s.want.Replicas; n++ {
+		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report == nil || !keepsUp(leader, p.Report.MemberID) {
+			return finding{detail: fmt.Sprintf("the restored cluster opens once %d members have joined; "+
+				"if they cannot, open it with fewer: %s", s.want.Replicas, scaleCommand(s.want, n))}
+		}
+	}
+	return finding{}
 }
 
 // restoreInPlaceStatus returns status.restoreInPlace: the restore in progress, or else the plan for the request, or

@@ -36,7 +36,7 @@ type Job struct {
 
 // stopForJob returns the steps that stop all Pods and run a Job on a member's volume, as changes of s. It returns false
 // once that Job has succeeded or failed.
-func stopForJob(seen Observation, s Step, run RunJob) (Step, bool) {
+func stopForJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
 	j := seen.Job
 	switch {
 	case seen.StatefulSet.Replicas > 0:
@@ -50,7 +50,7 @@ func stopForJob(seen Observation, s Step, run RunJob) (Step, bool) {
 		return deleteJob(j, s), true
 	case j.Blocked != "":
 		s.Reason = api.ReasonPodBlocked
-		return s.wait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(seen, run))
+		return s.wait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(want, seen, run))
 	case !j.Succeeded && !j.Failed:
 		return s.wait("%s: %s", s.Message, j.describeUnfinished())
 	default:
@@ -60,20 +60,23 @@ func stopForJob(seen Observation, s Step, run RunJob) (Step, bool) {
 }
 
 // blockedRemedy returns what to do about a Job that Kubernetes does not run.
-func blockedRemedy(seen Observation, run RunJob) string {
+func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 	claim, _ := seen.claim(run.Member)
 	boundElsewhere := claim.Bound && strings.Contains(seen.Job.Blocked, "node affinity")
+	hasNoData := !seen.Persisted.Initialized || (claim.CreatedEmpty && claim.MemberID == "")
+	stranded := seen.describeStranded(want, claim)
 
 	switch {
 	case run.Restore == nil:
 		return "if you correct the spec, also delete the Job"
-	case seen.Persisted.InPlace.InProgress():
-		return fmt.Sprintf("if the volume of %s is lost or on the wrong node, delete the claim %s with its old data, "+
-			"and the operator creates a new one", run.Member, claim.Name)
-	case restoresFromVolume(run.Restore) && boundElsewhere:
+	case stranded != "":
+		return stranded
+	case restoresFromVolume(run.Restore) && boundElsewhere && hasNoData:
 		return fmt.Sprintf("one node must reach both the volume of the backups and the volume of %s: if they are on "+
 			"different nodes or in different zones, delete the claim %s, which holds no data yet, "+
 			"and the operator creates a new one", run.Member, claim.Name)
+	case seen.Scheduling.BackupsElsewhere:
+		return describeBackupsElsewhere(want)
 	}
 	return "the restore continues once that is corrected"
 }

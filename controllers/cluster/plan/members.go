@@ -64,8 +64,8 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 }
 
 // openToClients requests the members to serve clients, only after initialize.
-func openToClients(want Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
-	if !seen.Persisted.Initialized || leader.Report.Open {
+func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
+	if !seen.Persisted.Initialized || leader.Report.Open || awaitsVoters(want, seen, m) {
 		return Step{}, false
 	}
 	// updateAccess corrects that; until then the later rules still replace lost members

@@ -126,6 +126,8 @@ type Observation struct {
 	MissingArchiveSecret string
 	// Job runs a restore or a recovery in progress; nil if there is none.
 	Job *Job
+	// Scheduling has the obstacles to an in-place restore.
+	Scheduling Scheduling
 	// Blocking is set only if DependsOnOthers holds.
 	Blocking BlockingCluster
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
@@ -153,10 +155,11 @@ type PersistedState struct {
 	Initialized     bool
 	// Version is the last one that all members ran; empty if it is not known.
 	Version string
-	// ClusterVersion, Upgrade, Image and Rollout are these fields of the status.
+	// ClusterVersion, Upgrade, Image, DeferredImage and Rollout are these fields of the status.
 	ClusterVersion string
 	Upgrade        *api.UpgradeStatus
 	Image          string
+	DeferredImage  string
 	Rollout        *api.RolloutStatus
 	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
 	HibernatedReplicas int32

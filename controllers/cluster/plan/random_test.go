@@ -283,7 +283,7 @@ func TestRandomWorlds(t *testing.T) {
 	for _, e := range []string{
 		api.EventMemberAdded, api.EventMemberPromoted, api.EventMemberRemoved, api.EventMemberReplaced,
 		api.EventLeadershipTransferred, api.EventPodRolled, api.EventVolumeExpanded,
-		api.EventRestored, "restore Canceled", "restore on a new volume",
+		api.EventRestored, "restore Canceled", "restore on a new volume", "restore Refused",
 	} {
 		if sum.events[e] == 0 {
 			t.Errorf("no world recorded the event %s", e)
@@ -350,7 +350,7 @@ func TestEarlierFailuresOfUpgrades(t *testing.T) {
 
 // TestEarlierFailuresOfRestores is TestEarlierFailures for worlds that also need restoreFaults.
 func TestEarlierFailuresOfRestores(t *testing.T) {
-	checkSeeds(t, faults(), map[string]uint64{
+	checkSeeds(t, append(faultsWithoutRestores(), restoreFaults()...), map[string]uint64{
 		"an unfinished restore starts after the RaftCluster was applied again": 37353717,
 		"the same beside old members":                                          37383698,
 		"the restored member is restarted, and its new Pod is refused":         37437685,

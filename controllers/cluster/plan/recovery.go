@@ -298,7 +298,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	}
 
 	run := RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}
-	if s, ok := stopForJob(seen, s, run); ok {
+	if s, ok := stopForJob(want, seen, s, run); ok {
 		return s
 	}
 	if j.Failed {

@@ -193,7 +193,7 @@ func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bo
 	if unreachable {
 		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
 	}
-	if s, ok := stopForJob(seen, s, run); ok {
+	if s, ok := stopForJob(want, seen, s, run); ok {
 		return s, true
 	}
 

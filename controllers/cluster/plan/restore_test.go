@@ -182,7 +182,7 @@ func TestUnfinishedRestoreJob(t *testing.T) {
 		"tries again: no key":  {Problem: "no key"},
 		"tries again: no file": {Problem: "no file", Running: true},
 	} {
-		step, _ := stopForJob(Observation{StatefulSet: &StatefulSet{}, Job: job},
+		step, _ := stopForJob(Spec{}, Observation{StatefulSet: &StatefulSet{}, Job: job},
 			Step{Reason: api.ReasonRestoring}, RunJob{})
 		status := &api.RestoreStatus{Phase: api.PhaseRunning}
 		describeRestore(status, job, step)

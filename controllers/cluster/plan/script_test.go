@@ -57,6 +57,10 @@ import (
 //	replace disk=N                   request the replacement of the member of a disk
 //	restore-in-place [HOW]           request and confirm a restore; HOW is unconfirmed, failing or crowded
 //	cancel-restore                   cancel it
+//	restore-status                   print status.restoreInPlace
+//	cordon pod=N [network]           cordon the node of a Pod, whose volume is local by default
+//	room members=N                   the schedulable nodes take only that many members
+//	bad-image                        change the image to one that cannot be pulled
 //	clear-status                     clear the status
 //	orphan                           another client deletes the StatefulSet with --cascade=orphan
 //	recreate                         delete the RaftCluster with its volumes and recreate it at once
@@ -247,6 +251,15 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "cancel-restore":
 		w.cancelRestore(0)
+	case "restore-status":
+		return fmt.Sprintf("%s: %s", w.persisted.InPlace.Phase, w.persisted.InPlace.Message)
+	case "cordon":
+		w.claims[at].onNetwork = d.HasArg("network")
+		w.cordon(at)
+	case "room":
+		d.ScanArgs(t, "members", &w.room)
+	case "bad-image":
+		w.breakImage(0)
 	case "clear-status":
 		w.persisted = PersistedState{}
 	case "orphan":

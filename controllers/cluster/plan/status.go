@@ -32,6 +32,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	status.ClusterVersion = seen.clusterVersion()
 	status.Upgrade = upgradeStatus(want, seen, now)
 	status.Image, status.Rollout = rolloutStatus(want, seen)
+	status.DeferredImage = seen.deferredImage(want)
 
 	status.TLS = seen.TLS.Status
 	status.Signing = seen.Signing

@@ -84,10 +84,11 @@ type PatchStatus struct {
 	InPlace *api.RestoreInPlaceStatus
 	// AbandonedClusters are the IDs that a lost status had.
 	AbandonedClusters []string
-	// Image, Upgrade and Rollout replace these parts of the status.
-	Image   string
-	Upgrade *api.UpgradeStatus
-	Rollout *api.RolloutStatus
+	// Image, DeferredImage, Upgrade and Rollout replace these parts of the status.
+	Image         string
+	DeferredImage string
+	Upgrade       *api.UpgradeStatus
+	Rollout       *api.RolloutStatus
 	// UnlessBlocked permits the write only while no rollout of another cluster blocks, see queue.go.
 	UnlessBlocked bool
 }

@@ -117,14 +117,47 @@ func (o Observation) hasCustomTags() bool {
 	})
 }
 
-// Image returns the image that the members should have: the image in the spec or, while that is refused or queued, the
-// last one with which all were healthy. So everything else in the spec takes effect. The StatefulSet's image comes
-// second, because it may be an edit or a failed release.
+// Image returns the image that the members should have: the image in the spec or, while that is refused, queued or
+// deferred, the last one with which all were healthy. So everything else in the spec takes effect. The StatefulSet's
+// image comes second, because it may be an edit or a failed release.
 func (o Observation) Image(want Spec) string {
-	if UnsupportedUpgrade(want.Version, o) != "" || o.IsQueued(want) {
+	if UnsupportedUpgrade(want.Version, o) != "" || o.IsQueued(want) || o.deferredImage(want) != "" {
 		return cmp.Or(o.Persisted.Image, o.templateImage(), want.Image)
 	}
 	return want.Image
+}
+
+// unprovenImage returns the image in the spec if the members were last healthy with another one; otherwise empty.
+func (o Observation) unprovenImage(want Spec) string {
+	if o.Persisted.Image == "" || o.Persisted.Image == want.Image {
+		return ""
+	}
+	return want.Image
+}
+
+// deferredImage returns status.deferredImage. An in-place restore and its cancellation start all members at once, so
+// they defer an unproven image until the cluster serves, and a rolling update can try it on one member. A later change
+// of the image takes effect at once, because it may be the remedy for a restore that fails.
+func (o Observation) deferredImage(want Spec) string {
+	if o.Persisted.DeferredImage != want.Image {
+		return ""
+	}
+
+	leader, ok := o.Leader()
+	if ok && leader.Report.Open && !o.Persisted.InPlace.InProgress() {
+		return ""
+	}
+	return want.Image
+}
+
+// checkDeferredImage explains why a Pod that is in trouble does not have the image in the spec.
+func checkDeferredImage(s *situation) finding {
+	inTrouble := len(s.seen.Blocked) > 0 || s.step.Reason == api.ReasonPodBlocked || s.step.Stalled != ""
+	if !inTrouble || s.seen.deferredImage(s.want) == "" {
+		return finding{}
+	}
+	return finding{detail: fmt.Sprintf("image %s is used until the cluster serves, or spec.image changes again",
+		s.seen.Image(s.want))}
 }
 
 // templateImage returns the image in the StatefulSet; empty if there is none.

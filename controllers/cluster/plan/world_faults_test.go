@@ -16,7 +16,9 @@ type fault struct {
 }
 
 // faults are drawn with equal probability. Those that are listed twice are more frequent.
-func faults() []fault { return append(faultsWithoutRestores(), restoreFaults()...) }
+func faults() []fault {
+	return slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults())
+}
 
 func faultsWithoutRestores() []fault {
 	return slices.Concat(basicFaults(), healthFaults(), upgradeFaults())
@@ -245,6 +247,7 @@ func (w *world) revertVersion() {
 // heal ends all faults.
 func (w *world) heal() {
 	w.healRestore()
+	w.healIncidents()
 	w.blocking = BlockingCluster{}
 	w.want.OperatorVersion = "" // it supports every version
 	w.rejected = nil

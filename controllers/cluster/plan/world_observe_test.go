@@ -40,6 +40,7 @@ func (w *world) observe() *snapshot {
 
 	s := *at
 	s.want, s.version = w.want, w.resourceVersion
+	s.want.InPlace.Restore.Digest = w.want.Image
 	s.refusedKind = w.refusedKind
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
 	s.seen.TLS = TLS{WantedClients: api.TLSAllow, PublishedClients: api.TLSAllow} // see observeAccess for Require
@@ -96,7 +97,11 @@ func (w *world) observe() *snapshot {
 		if refused && w.pods[n] == nil && w.statefulSet != nil && n < int(w.statefulSet.Replicas) {
 			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "exceeded quota: pods=2"})
 		}
+		if p := w.pods[n]; p != nil && p.unscheduled && w.statefulSet != nil {
+			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "Unschedulable"})
+		}
 	}
+	w.observeScheduling(s)
 
 	return s
 }
@@ -111,6 +116,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		Version:     tagOf(p.minor),
 		Terminating: p.terminating,
 		Running:     p.running,
+		Unscheduled: p.unscheduled,
 		Ready:       w.ready(n),
 		CrashedAt:   p.crashedAt,
 	}

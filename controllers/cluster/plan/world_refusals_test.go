@@ -23,18 +23,25 @@ func (w *world) refuseCreation(int) bool {
 func (s *snapshot) plan(now time.Time) Step {
 	for {
 		step := Next(s.want, s.seen, now)
-		r := step.Recreates
-		refused := (r.Pod && s.refusedKind == kindPod) || (r.Claim && s.refusedKind == kindClaim) ||
-			(r.StatefulSet && s.refusedKind == kindStatefulSet)
-		if !refused || !step.Acts() || s.seen.Refused[r] != "" {
+		if !step.Acts() || s.seen.Refused[step.Recreates] != "" || s.tryRecreation(step.Recreates) {
 			return step
 		}
-
-		if s.seen.Refused == nil {
-			s.seen.Refused = map[Recreation]string{}
-		}
-		s.seen.Refused[r] = "a new " + s.refusedKind + " is refused"
 	}
+}
+
+// tryRecreation reports whether the API server accepts new objects, and records its refusal.
+func (s *snapshot) tryRecreation(r Recreation) bool {
+	refused := (r.Pod && s.refusedKind == kindPod) || (r.Claim && s.refusedKind == kindClaim) ||
+		(r.StatefulSet && s.refusedKind == kindStatefulSet)
+	if !refused {
+		return true
+	}
+
+	if s.seen.Refused == nil {
+		s.seen.Refused = map[Recreation]string{}
+	}
+	s.seen.Refused[r] = "a new " + s.refusedKind + " is refused"
+	return false
 }
 
 // checkSuccessors checks that a step destroys nothing of value whose successor was refused when it was planned.

@@ -25,7 +25,7 @@ type restoreState struct {
 // jobState is the Job of a restore.
 type jobState struct {
 	Job
-	claim, cluster string
+	claim, cluster, image string
 }
 
 // standby is the data of a member that is not in use on its volume.
@@ -205,6 +205,7 @@ func (w *world) createJob(s Step, a RunJob) {
 	w.job = &jobState{
 		Job:     Job{Name: "db-restore", UID: w.id("job"), Key: a.Key},
 		claim:   w.claims[0].uid,
+		image:   a.Image,
 		cluster: w.persisted.InPlace.NewClusterID,
 	}
 }
@@ -219,6 +220,10 @@ func (w *world) runJob() {
 	case j.Succeeded || j.Failed:
 	case c == nil || c.uid != j.claim || c.isLost() || c.isEmpty():
 		j.Blocked = "no volume"
+	case !w.canSchedule(0):
+		j.Blocked = "Unschedulable"
+	case isBroken(j.image):
+		j.Blocked = "ImagePullBackOff"
 	case w.jobsFail:
 		j.Blocked = ""
 		j.Problem = "the backup is damaged"

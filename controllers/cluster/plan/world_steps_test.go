@@ -14,6 +14,7 @@ func (w *world) operate(half bool) Step {
 	s := w.observe()
 	step := w.next(s)
 	w.tally.kinds[step.Kind()]++
+	w.checkAdvice(step)
 	if w.verbose {
 		if line := "  " + step.String(); len(w.log) == 0 || w.log[len(w.log)-1] != line {
 			w.log = append(w.log, line)
@@ -171,6 +172,7 @@ func (w *world) perform(at *snapshot, s Step) {
 		}
 	case OpenToClients:
 		if g := w.groupLedBy(a.Leader); g != nil {
+			w.checkRedundancy(at, g)
 			w.open(g)
 		}
 	}

@@ -71,6 +71,8 @@ type world struct {
 	unreachable [slots]bool
 	// blocked are Pods that Kubernetes refuses to create.
 	blocked [slots]bool
+	// room is the number of members that the schedulable nodes can take; 0 means any number.
+	room int
 	// delays adds delays: members report an old membership, and changes are committed and noticed late.
 	delays        bool
 	ids           int
@@ -123,6 +125,8 @@ type podState struct {
 	terminating   bool
 	forceDeleted  bool
 	untagged      bool
+	unscheduled   bool
+	brokenImage   bool
 	crashedAt     time.Time
 	abandoned     []string
 }
@@ -142,6 +146,8 @@ type claimState struct {
 	createdEmpty  bool
 	// nodeLostAt is when the node of the volume was powered off; zero while it runs.
 	nodeLostAt time.Time
+	// cordoned is true if that node takes no new Pods. onNetwork is true if other nodes reach the volume, too.
+	cordoned, onNetwork bool
 	// missedIterations counts the operator's observations since then in which the cluster had a quorum.
 	missedIterations int
 	// size is the requested size, capacity the size of the volume.
@@ -357,11 +363,13 @@ func (w *world) runStatefulSet() {
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] && w.refusedKind != kindPod {
 			w.pods[n] = &podState{
-				uid:       w.id("pod"),
-				revision:  w.statefulSet.Revision,
-				minor:     minorIn(w.statefulSet.Image),
-				untagged:  w.statefulSet.Version == "",
-				abandoned: w.statefulSet.AbandonedClusters,
+				uid:         w.id("pod"),
+				revision:    w.statefulSet.Revision,
+				minor:       minorIn(w.statefulSet.Image),
+				untagged:    w.statefulSet.Version == "",
+				abandoned:   w.statefulSet.AbandonedClusters,
+				unscheduled: true,
+				brokenImage: isBroken(w.statefulSet.Image),
 			}
 		}
 	}
@@ -376,6 +384,11 @@ func (w *world) runStatefulSet() {
 // runMember starts the member of a Pod. It chooses an ID if it has none.
 func (w *world) runMember(n int32) {
 	p, c := w.pods[n], w.claims[n]
+	p.unscheduled = p.unscheduled && !w.canSchedule(int(n))
+	if p.unscheduled || p.brokenImage {
+		return
+	}
+
 	if !p.running && !p.terminating && !c.isLost() && !slices.Contains(w.badRevisions, p.revision) {
 		c.chooseData(p.abandoned)
 	}

@@ -62,7 +62,8 @@ func (w *world) repairsQueuedTemplate(at *snapshot) bool {
 	faulty := func(revision string) bool {
 		return slices.Contains(w.badRevisions, revision) || revision == w.slowRevision
 	}
-	return faulty(w.statefulSet.Revision) && !faulty(w.revision) && at.seen.IsQueued(at.want)
+	waits := at.seen.IsQueued(at.want) || at.seen.deferredImage(at.want) != ""
+	return faulty(w.statefulSet.Revision) && !faulty(w.revision) && waits
 }
 
 // crash restarts a member between two observations.
@@ -98,6 +99,7 @@ func (w *world) persistVersions(at *snapshot) {
 	w.persisted.ClusterVersion = at.seen.clusterVersion()
 	w.persisted.Upgrade = upgradeStatus(at.want, at.seen, w.now)
 	w.persisted.Image, w.persisted.Rollout = rolloutStatus(at.want, at.seen)
+	w.persisted.DeferredImage = at.seen.deferredImage(at.want)
 	if !reflect.DeepEqual(before, w.persisted) {
 		w.resourceVersion++
 	}
@@ -112,6 +114,7 @@ func (w *world) persistVersions(at *snapshot) {
 // patchVersions checks and writes the decision to finalize, and the start of a rollout.
 func (w *world) patchVersions(s Step, p PatchStatus) {
 	w.persisted.Image = cmp.Or(p.Image, w.persisted.Image)
+	w.persisted.DeferredImage = cmp.Or(p.DeferredImage, w.persisted.DeferredImage)
 	w.persisted.Upgrade = cmp.Or(p.Upgrade, w.persisted.Upgrade)
 	w.persisted.Rollout = cmp.Or(p.Rollout, w.persisted.Rollout)
 	automatic := p.Upgrade != nil && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion

@@ -1,0 +1,124 @@
+//go:build integration
+
+package integration
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// patchRestore merges fields into spec.restoreInPlace.
+func (c *cluster) patchRestore(t *testing.T, fields string) {
+	t.Helper()
+	c.kubectl(t, "patch", "raft/demo", "--type=merge", "-p", "spec: {restoreInPlace: {"+fields+"}}")
+}
+
+// requestRestore requests an in-place restore without confirming it.
+func (c *cluster) requestRestore(t *testing.T, from string) {
+	t.Helper()
+	c.patchRestore(t, fmt.Sprintf("clusterID: %q, file: db, from: %s", c.get(t).Status.ClusterID, from))
+}
+
+// waitRestorePhase waits for a phase whose message contains a text, and returns the plan.
+func (c *cluster) waitRestorePhase(t *testing.T, phase api.Phase, text string) string {
+	t.Helper()
+	return c.waitFor(t, fmt.Sprintf("the restore is %s: %s", phase, text), func(r *api.RaftCluster) bool {
+		s := r.Status.RestoreInPlace
+		return s != nil && s.Phase == phase && strings.Contains(s.Message, text) &&
+			r.Status.ObservedGeneration == r.Generation
+	}).Status.RestoreInPlace.Plan
+}
+
+// bindToZone gives a claim a volume that only the nodes of one zone reach.
+func (c *cluster) bindToZone(t *testing.T, claim, zone string) {
+	t.Helper()
+	manifest := strings.NewReplacer(corev1.LabelHostname, corev1.LabelTopologyZone, deletedNode, zone)
+	volume := &corev1.PersistentVolume{}
+	if err := yaml.Unmarshal([]byte(manifest.Replace(volumeOnDeletedNode)), volume); err != nil {
+		t.Fatal(err)
+	}
+
+	volume.Name = c.namespace + "-" + claim
+	c.create(t, volume)
+	c.kubectl(t, "patch", "pvc/"+claim, "-p", "spec: {volumeName: "+volume.Name+"}")
+}
+
+// TestRestoreInPlaceCordoned checks that a restore is refused exactly while no schedulable node reaches its volumes.
+func TestRestoreInPlaceCordoned(t *testing.T) {
+	c := newCluster(t, "")
+	c.createNodes(t, "north", "south", "east", "north")
+	node := func(n int) string { return fmt.Sprintf("%s-%d", c.namespace, n) }
+	for n := range 4 {
+		c.kubectl(t, "patch", "node", node(n), "-p", "spec: {taints: null}")
+		c.kubectl(t, "patch", "node", node(n), "--subresource=status",
+			"-p", "status: {conditions: [{type: Ready, status: 'True'}]}")
+	}
+
+	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
+	c.runOperator(t, withClusterRole)
+	c.waitReady(t)
+	c.bindToZone(t, "data-demo-0", "north")
+
+	c.kubectl(t, "cordon", node(0), node(3))
+	c.requestRestore(t, bucketOne)
+	c.waitRestorePhase(t, api.PhaseRefused, "kubectl uncordon "+node(0))
+
+	// The member's own node stays cordoned, but its volume can move.
+	c.kubectl(t, "uncordon", node(3))
+	c.waitRestorePhase(t, api.PhasePlanned, "")
+
+	c.createBackupVolume(t)
+	c.bindToZone(t, "backups", "south")
+	c.requestRestore(t, "{s3: null, volume: {claimName: backups}}")
+	c.waitRestorePhase(t, api.PhaseRefused, "both the backup volume and the volume of demo-0")
+}
+
+// TestRestoreInPlaceBadImage checks that a stuck rolling update prevents a restore only while the cluster serves. Once
+// it is down, both a cancellation and a restore bring it back, and it never serves with one voter.
+func TestRestoreInPlaceBadImage(t *testing.T) {
+	c := newCluster(t, "{replicas: 3}")
+	c.runOperator(t)
+	before := c.waitReady(t).Status
+	serves := func(r *api.RaftCluster) bool {
+		return condition(r, api.ConditionAvailable).Status == metav1.ConditionTrue
+	}
+
+	c.setSpec(t, "{replicas: 3, image: 'raftsman:bad'}")
+	c.requestRestore(t, bucketOne)
+	for _, cancel := range []bool{true, false} {
+		c.waitReason(t, api.ReasonPodBlocked, "ImagePullBackOff")
+		c.waitRestorePhase(t, api.PhaseRefused, "no member is ready with image raftsman:bad")
+		if err := c.suite.world.deletePods(t.Context(), c.namespace, "demo-0", "demo-1", "demo-2"); err != nil {
+			t.Fatal(err)
+		}
+
+		plan := c.waitRestorePhase(t, api.PhasePlanned, "")
+		c.patchRestore(t, "confirm: "+plan)
+		job := c.waitJob(t, "demo-restore")
+		if image := memberContainer(job).Image; image != before.Image {
+			t.Errorf("the Job runs %s, want %s", image, before.Image)
+		}
+
+		if cancel {
+			c.patchRestore(t, "cancel: "+plan)
+		} else {
+			c.endJob(t, job, restoreResult(7))
+		}
+		if r := c.waitFor(t, "the cluster serves", serves); (r.Status.ClusterID == before.ClusterID) != cancel {
+			t.Errorf("canceled %v: %s", cancel, describe(r))
+		}
+	}
+
+	for _, r := range c.suite.seen.statusesOf(c) {
+		if serves(&r) && r.Status.VotingMembers < 3 {
+			t.Fatalf("the cluster serves without all voters: %s", describe(&r))
+		}
+	}
+}
