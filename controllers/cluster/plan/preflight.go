@@ -221,7 +221,7 @@ func checkNewPods(want Spec, seen Observation) string {
 	for _, blocked := range seen.Blocked {
 		p, exists := seen.pod(blocked.Name)
 		_, getsNewVolume := seen.Scheduling.Stranded[blocked.Name] // checkVolumes has accepted it
-		if want.isDesired(blocked.Name) && (!exists || p.Unscheduled) && !getsNewVolume {
+		if want.isDesired(blocked.Name) && (!exists || (p.Unscheduled && !getsNewVolume)) {
 			return fmt.Sprintf("Pod %s cannot run: %s; correct that%s",
 				blocked.Name, blocked.Reason, orFewer(want.Ordinal(blocked.Name)))
 		}
