@@ -23,10 +23,19 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Barrier:      m.runner.Barrier,
 		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
 		Cluster:      func() string { return local.Cluster().String() },
+		Abandoned:    m.abandonedClusters(),
 		Clock:        time.Now,
 		OpenLocation: m.cfg.OpenLocation,
 		Log:          m.cfg.Log,
 	})
+}
+
+// abandonedClusters returns the IDs that the member's backups record as abandoned.
+func (m *Member) abandonedClusters() (ids []string) {
+	for _, id := range m.cfg.AbandonedClusters {
+		ids = append(ids, id.String())
+	}
+	return ids
 }
 
 // reserveForBackup charges a backup that the member takes itself to the request memory, like any other snapshot.

@@ -77,6 +77,7 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 			Readiness:  m.readiness,
 			Certs:      m.servers.certs,
 			Logins:     m.servers.logins,
+			Abandoned:  m.abandonedClusters(),
 			Timeout:    m.cfg.RequestTimeout(),
 		},
 		Limits:         m.cfg.Limits,

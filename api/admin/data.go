@@ -24,6 +24,8 @@ type Archive struct {
 	Schedule string `json:"schedule,omitempty"`
 	// PruneProblem says why the leader's last attempt to prune has failed. Uploads and restores are not affected.
 	PruneProblem string `json:"pruneProblem,omitempty"`
+	// RestoreProblem says why a restore with default settings would not return Branch. Uploads are not affected.
+	RestoreProblem string `json:"restoreProblem,omitempty"`
 	// NeedsBackup says that the leader is taking the backup that the archive needs. If that fails, Problem says why.
 	NeedsBackup bool `json:"needsBackup,omitempty"`
 	// Problem says why the last upload or backup has failed, or that the uploads are too slow, and what to do.

@@ -151,6 +151,9 @@ const (
 	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The leader takes
 	// one.
 	ReasonBackupNeeded = "BackupNeeded"
+	// ReasonRestoreAmbiguous means that changes are archived, but that a restore must specify status.archive.branch,
+	// because the target also has backups of a cluster that this one has not replaced.
+	ReasonRestoreAmbiguous = "RestoreAmbiguous"
 	// ReasonWaitingForArchive means that no leader has reported the state of the archive yet.
 	ReasonWaitingForArchive = "WaitingForArchive"
 )

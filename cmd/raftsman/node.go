@@ -274,8 +274,8 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
 		"time between two uploads to the archive (default 5s)")
 	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil,
-		"comma-separated IDs of clusters that a recovery has replaced; a member of one moves its data aside and "+
-			"starts empty")
+		"comma-separated IDs of clusters that a recovery or a restore has replaced; a member of one moves its data "+
+			"aside and starts empty, and backups record them as replaced")
 }
 
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.

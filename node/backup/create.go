@@ -162,6 +162,7 @@ func (s *Snapshot) describeIn(m *format.Manifest) {
 	m.Position = s.Position
 	m.AuthVersion = s.AuthVersion
 	m.Ancestors = s.Ancestors
+	m.Abandoned = s.Abandoned
 	m.Inherited = s.Inherited
 	m.SnapshotBytes = s.Bytes
 	m.KeysSum = s.KeysSum

@@ -32,6 +32,8 @@ type modelCluster struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	killed  atomic.Bool
+	// abandoned is the flag --abandoned-clusters of the members.
+	abandoned []string
 
 	mu sync.Mutex
 	// log has the entries after the index at which the members have started.
@@ -88,9 +90,10 @@ func (w *world) emptyVolume() volume {
 // start starts a cluster on copies of a volume.
 func (w *world) start(v volume, members int, signingKeyFile string) *modelCluster {
 	c := &modelCluster{
-		history: &history{cluster: v.history.cluster, states: slices.Clone(v.history.states)},
-		world:   w,
-		term:    1,
+		history:   &history{cluster: v.history.cluster, states: slices.Clone(v.history.states)},
+		world:     w,
+		term:      1,
+		abandoned: slices.Clone(w.abandoned),
 	}
 	for range members {
 		c.members = append(c.members, &modelMember{cluster: c, store: w.loadVolume(v)})
@@ -142,6 +145,7 @@ func (m *modelMember) forArchiver(index int) archive.Member {
 		Barrier:      m.barrier,
 		LeaderTerm:   func() uint64 { return c.termOf(index) },
 		Cluster:      func() string { return c.cluster },
+		Abandoned:    c.abandoned,
 		Clock:        m.clock,
 		OpenLocation: func(string) (objectstore.Store, error) { return location, nil },
 		Log:          funcr.New(func(_, line string) { w.logf("%s: %s", name, line) }, funcr.Options{}),
@@ -237,5 +241,11 @@ func (c *modelCluster) shutDown(kill bool) {
 
 // source returns a member as the source of a backup.
 func (m *modelMember) source() backup.Source {
-	return backup.StoreSource{Store: m.store, Cluster: m.cluster.cluster, SortBytes: 1 << 20, Barrier: m.barrier}
+	return backup.StoreSource{
+		Store:     m.store,
+		Cluster:   m.cluster.cluster,
+		Abandoned: m.cluster.abandoned,
+		SortBytes: 1 << 20,
+		Barrier:   m.barrier,
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
@@ -41,6 +42,8 @@ const archiveInterval = 2 * time.Second
 //   - Half of the seeds have small volumes. What ran on one is restored onto an equal one.
 //   - In a third of the seeds the leaders take frequent backups, and prune them. The promised period stays restorable.
 //   - Pruning beside damaged objects takes away no state within the retention.
+//   - Two fifths of the seeds have restores in place. While the leader reports no problem, a restore with default
+//     settings returns the live cluster. The replaced branch can still be restored.
 //
 // A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that
 // wake at the same instant.
@@ -67,6 +70,7 @@ func TestModel(t *testing.T) {
 // earlierFailures are the seeds that have once found a fault.
 var earlierFailures = []uint64{
 	37,   // pruning by age beside a manifest with a wrong bit in its signature
+	333,  // an abandoned cluster uploads marks around a time of its successor
 	3435, // slow listings, and so long pauses between them, when a copy of the cluster stops
 	3786, // a copy of the cluster reaches the same version of the users with another role
 	5651, // the same after a rollback
@@ -139,6 +143,9 @@ type world struct {
 	counter int64
 	// leaseIDs are all IDs that were ever granted or restored.
 	leaseIDs []int64
+	// restoresInPlace enables that step. abandoned is status.abandonedClusterIDs of the RaftCluster.
+	restoresInPlace bool
+	abandoned       []string
 
 	faults faults
 
@@ -162,6 +169,7 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 	w.retainBytes.Store(1 << 30)
 	w.volumeBytes = volumeBytesOf(seed)
 	w.choosePolicy(seed)
+	w.restoresInPlace = seed%5 >= 3
 
 	if w.chance(4) {
 		w.writerKeys.Recipients = keys.encryption.Recipients
@@ -256,6 +264,10 @@ func (w *world) settle() { pause(2*archiveInterval + 2*time.Second) }
 func (w *world) step() {
 	dice := w.rand.IntN(100)
 	switch {
+	case dice < 3 && w.restoresInPlace:
+		w.restoreInPlace()
+	case dice < 5 && w.restoresInPlace:
+		w.checkDefaultRestore()
 	case dice < 50:
 		w.write(w.cluster)
 	case dice < 56:
@@ -383,6 +395,13 @@ func (w *world) disaster() {
 		return
 	}
 
+	w.abandoned = nil
+	w.runRestored(store, done)
+	w.settle()
+}
+
+// runRestored continues with a new cluster on a restored store.
+func (w *world) runRestored(store *kv.Store, done restore.Result) {
 	first, err := readState(store)
 	nodetest.NoError(w.t, err)
 	first.since = time.Now()
@@ -398,7 +417,6 @@ func (w *world) disaster() {
 	w.backups = nil
 	w.runCluster(w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}}))
 	w.logf("cluster %s continues", w.cluster.cluster)
-	w.settle()
 }
 
 func (w *world) stopOthers() {

@@ -49,6 +49,7 @@ type Description struct {
 	Cluster   string          `json:"cluster"`
 	Ancestors []string        `json:"ancestors,omitempty"`
 	Inherited int64           `json:"inherited,omitempty"`
+	Abandoned []string        `json:"abandoned,omitempty"`
 	KeysSum   string          `json:"keysSum"`
 }
 
@@ -158,6 +159,8 @@ type StoreSource struct {
 	Store interface{ View() *kv.View }
 	// Cluster is the ID of its cluster, and Member its name for messages.
 	Cluster, Member string
+	// Abandoned becomes format.Manifest.Abandoned.
+	Abandoned []string
 	// SortBytes is the memory for sorting the keys, and Scratch the disk space; see extsort.Resources.
 	SortBytes int
 	Scratch   *extsort.Scratch
@@ -192,6 +195,7 @@ func (s StoreSource) Open(ctx context.Context, earlier []int64) (*Snapshot, erro
 		view.Close()
 		return nil, err
 	}
+	description.Abandoned = s.Abandoned
 
 	content := produce(func(out io.Writer) error {
 		defer view.Close()

@@ -121,8 +121,8 @@ type Config struct {
 	StoreCheckInterval time.Duration
 	// Archive copies all changes to a backup repository. Its default interval is 5 s, at least 1 s.
 	Archive archive.Config
-	// AbandonedClusters are clusters that a recovery has replaced. A member of one of them moves its data aside when it
-	// starts.
+	// AbandonedClusters are clusters that a recovery or a restore has replaced. A member of one of them moves its data
+	// aside when it starts. Backups record them, so that a restore prefers this cluster.
 	AbandonedClusters []raft.ClusterID
 	// Login configures tokens and password hashes. All members need the same kind of tokens and the same keys.
 	Login login.Config

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
 )
 
 // archiveTo returns a change of settings that makes a member archive to the repository.
@@ -360,6 +362,27 @@ func TestArchiveLocationVanishes(t *testing.T) {
 	nodetest.Put(t, client, "returned", "v")
 	awaitArchived(t, cluster)
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+}
+
+// TestBackupsNameAbandonedClusters: both the leader's own backup and a client's backup replace such a cluster.
+func TestBackupsNameAbandonedClusters(t *testing.T) {
+	t.Parallel()
+	archived, manual := nodetest.NewRepository(t), nodetest.NewRepository(t)
+	old := nodetest.StartCluster(t, nil, "a")
+	archived.MustCreate(old.BackupRequest("old"))
+	oldID, err := strconv.ParseUint(manual.MustCreate(old.BackupRequest("old")).ClusterID, 16, 64)
+	nodetest.NoError(t, err)
+
+	live := nodetest.StartCluster(t, func(cfg *node.Config) {
+		archiveTo(archived)(cfg)
+		cfg.AbandonedClusters = []raft.ClusterID{raft.ClusterID(oldID)}
+	}, "a")
+	nodetest.Put(t, live.KV("a"), "k", "live")
+	awaitArchived(t, live)
+	manual.MustCreate(live.BackupRequest("live"))
+
+	archived.CheckRestore(restore.Request{}, live.LeaderState())
+	manual.CheckRestore(restore.Request{}, live.LeaderState())
 }
 
 // TestArchiveAtStop stops all members long before the next upload is due.

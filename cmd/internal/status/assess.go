@@ -468,6 +468,8 @@ func (c *Cluster) CheckArchive(leader *admin.Status) {
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "%s cannot archive changes: %s", leader.Name, a.Problem)
 	case a.NeedsBackup:
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "the archive cannot be restored until it has a backup")
+	case a.RestoreProblem != "":
+		c.Add(TopicArchive, Warning, runbookArchiveFailing, "%s", a.RestoreProblem)
 	case a.PruneProblem != "":
 		c.WarnOfPruning(a.PruneProblem)
 	}

@@ -127,6 +127,9 @@ func TestAssess(t *testing.T) {
 		{"could not delete its old part: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Archive = &admin.Archive{PruneProblem: "denied"}
 		}},
+		{"specify the branch", ExitWarning, func(_ *Cluster, l *admin.Status) {
+			l.Archive = &admin.Archive{RestoreProblem: "specify the branch"}
+		}},
 		{"a: bad key", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Problem: "bad key"} }},
 		{"a: renew it", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Expiring: "renew it"} }},
 		{"another failure would stop it", nil, func(_ *Cluster, l *admin.Status) {

@@ -100,6 +100,8 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 	case reported.NeedsBackup:
 		message = leader.Name + " is taking the backup without which the archive cannot be restored"
 		return metav1.ConditionFalse, api.ReasonBackupNeeded, message
+	case reported.RestoreProblem != "":
+		return metav1.ConditionFalse, api.ReasonRestoreAmbiguous, reported.RestoreProblem
 	case reported.Until.IsZero():
 		message = leader.Name + " does not know of a state that can be restored yet"
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, message

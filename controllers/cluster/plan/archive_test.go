@@ -38,7 +38,7 @@ func TestIdleArchive(t *testing.T) {
 	}
 }
 
-// TestArchivingCondition: it names a bootstrap that would bypass the archive.
+// TestArchivingCondition: it names a bootstrap that would bypass the archive, and an ambiguous restore.
 func TestArchivingCondition(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen
@@ -51,6 +51,11 @@ func TestArchivingCondition(t *testing.T) {
 		if message := status.Conditions[0].Message; strings.Contains(message, "spec.bootstrap") == continues {
 			t.Errorf("the spec continues its backups: %v; the message is %q", continues, message)
 		}
+	}
+
+	leader.Report.Archive.RestoreProblem = "specify the branch"
+	if is, reason, _ := archiving(seen); is != "False" || reason != api.ReasonRestoreAmbiguous {
+		t.Errorf("beside another cluster the condition is %s with the reason %s", is, reason)
 	}
 }
 

@@ -71,6 +71,8 @@ type Member struct {
 	LeaderTerm func() uint64
 	// Cluster returns the cluster ID.
 	Cluster func() string
+	// Abandoned becomes format.Manifest.Abandoned.
+	Abandoned []string
 
 	// Clock returns the time of day, which may jump. Intervals do not depend on it.
 	Clock func() time.Time

@@ -146,6 +146,7 @@ func (a *Archiver) takeBackup(ctx context.Context, repository catalog.Repository
 			Store:     &a.boundary,
 			Cluster:   m.Cluster(),
 			Member:    m.Name,
+			Abandoned: m.Abandoned,
 			SortBytes: sortBytes,
 			Scratch:   m.Scratch,
 			Barrier:   m.Barrier,

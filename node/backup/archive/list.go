@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -49,15 +50,46 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	if err := u.resume(ctx, c); err != nil {
 		return err
 	}
+	checked := u.checkDefaultRestore(ctx, c)
 
 	pause := min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
 	if u.rivals.problem != nil {
 		// The newest state cannot be chosen until the copy is known to have stopped, so that must not wait long.
 		pause = min(pause, rivalTimeout)
 	}
+	if !checked {
+		pause = minListingPause
+	}
 
 	u.nextListing = time.Now().Add(pause)
 	return nil
+}
+
+// checkDefaultRestore finds out whether a restore with default settings would choose the uploader's branch. It returns
+// false if it cannot tell. That is no error, because another cluster's directory must not stop the uploads.
+func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) (checked bool) {
+	before := u.status.RestoreProblem
+	u.status.RestoreProblem = ""
+	if u.base.missing || u.rivals.problem != nil { // the status says so, and another listing follows
+		return true
+	}
+
+	other, err := u.repository.FindConflict(ctx, c)
+	switch {
+	case err != nil:
+		u.status.RestoreProblem = fmt.Sprint("a restore may fail, because the other clusters at the archive's "+
+			"location cannot be listed: ", err)
+	case other != "":
+		u.status.RestoreProblem = fmt.Sprintf("a restore returns this cluster's data only if it specifies the branch "+
+			"%s, because the location also has cluster %s: stop that cluster if it runs, and move %s elsewhere, "+
+			"or give this cluster a location of its own", u.status.Branch, other, u.repository.URL(other))
+	}
+
+	if other != "" && u.status.RestoreProblem != before {
+		logging.Warn(u.member.Log, "the archive's location has another cluster, so a restore must specify the branch",
+			"branch", u.status.Branch, "location", u.repository.URL(other))
+	}
+	return err == nil
 }
 
 // resume places the store in the catalog, and moves the cursor to the end of what the catalog has of its history.

@@ -83,8 +83,22 @@ func (b *Branch) lastStored() time.Time {
 	return slices.MaxFunc(times, time.Time.Compare)
 }
 
-// Replaces reports whether this branch began after another one had ended.
+// Replaces reports whether this branch has taken the place of another one. A person's decision takes precedence over
+// the order of the uploads, unless each cluster was abandoned for the other.
 func (b *Branch) Replaces(other *Branch) bool {
+	if abandoned := b.hasAbandoned(other.Cluster); abandoned != other.hasAbandoned(b.Cluster) {
+		return abandoned
+	}
+	return b.follows(other)
+}
+
+// hasAbandoned reports whether a cluster was given up for the cluster of this branch.
+func (b *Branch) hasAbandoned(cluster string) bool {
+	return slices.ContainsFunc(b.Backups, func(m format.Manifest) bool { return slices.Contains(m.Abandoned, cluster) })
+}
+
+// follows reports whether this branch began after another one had ended.
+func (b *Branch) follows(other *Branch) bool {
 	backups := b.OwnBackups()
 	if len(backups) == 0 { // its first backup is still being taken
 		return b.Cluster == other.Cluster && b.Number > other.Number

@@ -30,6 +30,10 @@ type Catalog struct {
 	firstSegments map[int]format.Segment
 	// ancestors are the clusters that this one came from, the nearest first.
 	ancestors []string
+	// abandoned and predecessors combine those fields of all its manifests.
+	abandoned, predecessors []string
+	// lineage is equal for the catalogs of one lineage. See linkLineages.
+	lineage string
 	// unverified is set for a writer whose key has signed nothing here yet. It has what other keys have written.
 	unverified *Catalog
 
@@ -75,6 +79,7 @@ func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catal
 	}
 
 	inferAncestors(all)
+	linkLineages(all)
 	return all, nil
 }
 
@@ -109,6 +114,10 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierSegments
 	}
 	if len(backups) > 0 {
 		c.ancestors = backups[0].Ancestors
+	}
+	for _, m := range backups {
+		c.abandoned = union(c.abandoned, m.Abandoned)
+		c.predecessors = union(c.predecessors, m.Predecessors)
 	}
 
 	// Data is stored before its manifest, so it must be listed after it.

@@ -27,8 +27,8 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	case len(owners) == 0:
 		return "", fmt.Errorf("%s has no backup %s: see raftsman backup list", r.Store, name)
 	case len(owners) > 1:
-		return "", fmt.Errorf("clusters %s and %s both have a backup %s: %s",
-			owners[0].Cluster, owners[1].Cluster, name, chooseCluster)
+		return "", fmt.Errorf("clusters %s and %s both have a backup %s: set the cluster ID (--from-cluster)",
+			owners[0].Cluster, owners[1].Cluster, name)
 	}
 	c := owners[0]
 

@@ -17,6 +17,11 @@
 // not grown since. The newest state of a lineage is the end of the only branch that is not replaced. No clock decides
 // that. If there are several such branches, two clusters ran at the same time, and a person must choose.
 //
+// In a restore in place or a recovery, a person has already chosen. The backups of the new cluster name the old one as
+// abandoned. That puts both into one lineage, even if the data came from elsewhere. It also replaces all branches of
+// the old cluster for good, because a member that was cut off may upload its last writes much later. A point that names
+// such a branch still restores it. The leader reports any other cluster that is in the way (default.go).
+//
 // # The choice of a backup
 //
 // The backup with the highest revision is not always the right one. It may belong to an abandoned history, and the

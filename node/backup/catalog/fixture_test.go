@@ -39,12 +39,14 @@ type fixture struct {
 	t   testing.TB
 	now time.Time
 
-	version   version.Version
-	cluster   string
-	branch    int
-	ancestors []string
-	inherited int64
-	replaces  map[string]format.End
+	version      version.Version
+	cluster      string
+	branch       int
+	ancestors    []string
+	inherited    int64
+	abandoned    []string
+	predecessors []string
+	replaces     map[string]format.End
 	// divergedAt is the last revision that the history has in common with the first branch; 0 is all.
 	divergedAt int64
 }
@@ -77,6 +79,16 @@ func (f fixture) rolledBackTo(revision int64) fixture {
 // restoredAs returns the writer of a cluster that continues this one.
 func (f fixture) restoredAs(cluster string) fixture {
 	f.ancestors = append([]string{f.cluster}, f.ancestors...)
+	f.abandoned = nil
+	f.cluster = cluster
+	f.branch = 1
+	return f.replacing()
+}
+
+// abandonedFor returns the writer of a cluster that was restored in place of this one, from a snapshot file.
+func (f fixture) abandonedFor(cluster string) fixture {
+	f.abandoned = append([]string{f.cluster}, f.abandoned...)
+	f.ancestors = nil
 	f.cluster = cluster
 	f.branch = 1
 	return f.replacing()
@@ -89,10 +101,16 @@ func (f fixture) unrelated(cluster string) fixture {
 }
 
 func (f fixture) replacing() fixture {
-	m := format.Manifest{ClusterID: f.cluster, Branch: f.branch, Ancestors: f.ancestors, Started: f.now}
-	var err error
-	f.replaces, err = f.endsOfLineage(f.t.Context(), f.catalog(), m)
-	must(f.t, err)
+	m := format.Manifest{
+		ClusterID: f.cluster,
+		Branch:    f.branch,
+		Ancestors: f.ancestors,
+		Abandoned: f.abandoned,
+		Started:   f.now,
+	}
+	must(f.t, f.recordLineage(f.t.Context(), f.catalog(), &m))
+	f.replaces = m.Replaces
+	f.predecessors = m.Predecessors
 	return f
 }
 
@@ -159,20 +177,22 @@ func (f fixture) put(object string, content []byte, age time.Duration) {
 func (f fixture) add(name, schedule string, revision int64, age time.Duration) format.Manifest {
 	const data = "snapshot"
 	m := format.Manifest{
-		Version:     f.version,
-		ClusterID:   f.cluster,
-		Name:        name,
-		Schedule:    schedule,
-		Position:    format.PositionAt(kv.Revision(revision), f.historySum(revision)),
-		AuthVersion: auth.New().Version(),
-		Started:     format.Second(revision),
-		Branch:      f.branch,
-		Ancestors:   f.ancestors,
-		Inherited:   f.inherited,
-		Replaces:    f.replaces,
-		Data:        name + "-x.db.zst",
-		Bytes:       int64(len(data)),
-		SHA256:      fmt.Sprintf("%x", sha256.Sum256([]byte(data))),
+		Version:      f.version,
+		ClusterID:    f.cluster,
+		Name:         name,
+		Schedule:     schedule,
+		Position:     format.PositionAt(kv.Revision(revision), f.historySum(revision)),
+		AuthVersion:  auth.New().Version(),
+		Started:      format.Second(revision),
+		Branch:       f.branch,
+		Ancestors:    f.ancestors,
+		Inherited:    f.inherited,
+		Abandoned:    f.abandoned,
+		Predecessors: f.predecessors,
+		Replaces:     f.replaces,
+		Data:         name + "-x.db.zst",
+		Bytes:        int64(len(data)),
+		SHA256:       fmt.Sprintf("%x", sha256.Sum256([]byte(data))),
 	}
 
 	text, err := f.Keys.EncodeManifest(m)

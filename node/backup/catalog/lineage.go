@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Lineage is a cluster with all that were restored or recovered from it, directly or not. Ancestors come first.
+// Lineage is a cluster with all that were restored or recovered from it or in its place, directly or not. Earlier
+// clusters come first.
 type Lineage []*Catalog
 
 // Lineages groups the catalogs that have a branch.
@@ -16,7 +17,7 @@ func Lineages(all []*Catalog) []Lineage {
 			continue
 		}
 
-		i := slices.IndexFunc(lineages, func(l Lineage) bool { return l[0].firstCluster() == c.firstCluster() })
+		i := slices.IndexFunc(lineages, func(l Lineage) bool { return l[0].lineage == c.lineage })
 		if i < 0 {
 			lineages = append(lineages, Lineage{c})
 		} else {
@@ -25,7 +26,9 @@ func Lineages(all []*Catalog) []Lineage {
 	}
 
 	for _, l := range lineages {
-		slices.SortStableFunc(l, func(a, b *Catalog) int { return cmp.Compare(len(a.Ancestors()), len(b.Ancestors())) })
+		slices.SortStableFunc(l, func(a, b *Catalog) int {
+			return cmp.Compare(len(a.earlierClusters()), len(b.earlierClusters()))
+		})
 	}
 	return lineages
 }
@@ -42,13 +45,46 @@ func inferAncestors(all []*Catalog) {
 				c.ancestors = other.ancestors[i+1:]
 				break
 			}
-			isReplaced := func(b *Branch) bool { return replacementOf(b, other.Branches) != nil }
-			if other != c && slices.ContainsFunc(c.Branches, isReplaced) {
-				c.ancestors = []string{other.firstCluster()}
-			}
 		}
 	}
 }
+
+// linkLineages puts two catalogs into one lineage if they name a common cluster. A restore in place can join two
+// lineages: that of the abandoned cluster, and that of the restored data.
+func linkLineages(all []*Catalog) {
+	namedBy := map[string]*Catalog{}
+	for i, c := range all {
+		c.lineage = c.Cluster
+		for _, id := range c.relatives() {
+			if other := namedBy[id]; other != nil && other.lineage != c.lineage {
+				renameLineage(all[:i], other.lineage, c.lineage)
+			}
+			namedBy[id] = c
+		}
+	}
+}
+
+func renameLineage(all []*Catalog, from, to string) {
+	for _, c := range all {
+		if c.lineage == from {
+			c.lineage = to
+		}
+	}
+}
+
+// relatives returns the catalog's cluster, and all clusters that its backups name.
+func (c *Catalog) relatives() []string {
+	ids := append(c.earlierClusters(), c.Cluster)
+	for _, b := range c.Branches {
+		for _, m := range b.Backups {
+			ids = union(ids, replacedClusters(m))
+		}
+	}
+	return ids
+}
+
+// earlierClusters returns all clusters that this one has succeeded.
+func (c *Catalog) earlierClusters() []string { return union(c.ancestors, c.abandoned, c.predecessors) }
 
 func (c *Catalog) hasBackups() bool {
 	return slices.ContainsFunc(c.Branches, func(b *Branch) bool { return len(b.Backups) > 0 })
@@ -68,15 +104,17 @@ func (l Lineage) DescribeBranch(b *Branch) string {
 
 // isInLineageOf reports whether the catalog belongs to a cluster or of one of its successors. "" is any cluster.
 func (c *Catalog) isInLineageOf(cluster string) bool {
-	return cluster == "" || c.Cluster == cluster || slices.Contains(c.Ancestors(), cluster)
+	return cluster == "" || c.Cluster == cluster || slices.Contains(c.earlierClusters(), cluster)
 }
 
-// firstCluster returns the ID of the first cluster of the catalog's lineage.
-func (c *Catalog) firstCluster() string { return firstClusterOf(c.Cluster, c.Ancestors()) }
+// isAbandoned reports whether a cluster was given up for another one in the repository.
+func isAbandoned(cluster string, all []*Catalog) bool {
+	return slices.ContainsFunc(all, func(c *Catalog) bool { return slices.Contains(c.abandoned, cluster) })
+}
 
-func firstClusterOf(cluster string, ancestors []string) string {
-	if len(ancestors) == 0 {
-		return cluster
-	}
-	return ancestors[len(ancestors)-1]
+// union returns the sorted IDs of some lists, each ID once.
+func union(lists ...[]string) []string {
+	ids := slices.Concat(lists...)
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }

@@ -114,6 +114,10 @@ func (r Repository) PlaceBackup(
 	}
 	m.Branch = placement.Number
 
+	// A member is told only the last few abandoned clusters, and a stopped member none.
+	m.Abandoned = union(m.Abandoned, c.abandoned)
+	m.Predecessors = c.predecessors
+
 	var earlier []format.Manifest
 	if placement.Branch != nil {
 		earlier = placement.Branch.OwnBackups()
@@ -124,7 +128,7 @@ func (r Repository) PlaceBackup(
 	case stopped && placement.Diverged:
 		// Nothing shows that this history is the later history.
 	default:
-		m.Replaces, err = r.endsOfLineage(ctx, c, *m)
+		err = r.recordLineage(ctx, c, m)
 	}
 	return placement.Diverged, err
 }
@@ -138,13 +142,31 @@ func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	return !h.contradicts(b.End.Position) && b.Number == 1 && stoppedAt.After(b.End.Time)
 }
 
+// recordLineage sets Predecessors and Replaces in the first backup of a branch. Errors come from the store.
+func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.Manifest) error {
+	lineage, err := r.unverifiedLineage(ctx, own, *m)
+	if err != nil {
+		return err
+	}
+
+	direct := union(m.Ancestors, m.Abandoned, []string{m.ClusterID})
+	var earlier []string
+	for _, c := range lineage {
+		if slices.Contains(direct, c.Cluster) {
+			earlier = union(earlier, c.earlierClusters())
+		}
+	}
+	earlier = slices.DeleteFunc(earlier, func(id string) bool { return slices.Contains(direct, id) })
+
+	m.Predecessors = earlier[:min(len(earlier), format.MaxReplaced)]
+	m.Replaces = endsOfLineage(own, lineage, *m)
+	return nil
+}
+
 // endsOfLineage returns the ends of the branches that precede the first backup of a branch: the earlier branches of its
 // cluster, and the branches of the lineage's other clusters, unless they come from this one.
-func (r Repository) endsOfLineage(ctx context.Context, own *Catalog, m format.Manifest) (map[string]format.End, error) {
-	unverified, err := r.unverifiedEnds(ctx, own, m)
-	if err != nil {
-		return nil, err
-	}
+func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[string]format.End {
+	unverified := unverifiedEnds(lineage, m)
 
 	ends := map[string]format.End{}
 	for _, b := range own.Branches {
@@ -164,14 +186,27 @@ func (r Repository) endsOfLineage(ctx context.Context, own *Catalog, m format.Ma
 		}
 		ends[id] = end
 	}
-	return ends, nil
+	return ends
 }
 
 // unverifiedEnds is endsOfLineage for the objects that other keys may have signed.
-func (r Repository) unverifiedEnds(
-	ctx context.Context, own *Catalog, m format.Manifest,
-) (map[string]format.End, error) {
-	if len(m.Ancestors) == 0 && own.ignored() == 0 {
+func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End {
+	ends := map[string]format.End{}
+	for _, c := range lineage {
+		for _, b := range c.Branches {
+			isEarlier := !c.isInLineageOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
+			if isEarlier {
+				b.recordEnd(ends)
+			}
+		}
+	}
+	return ends
+}
+
+// unverifiedLineage lists the lineage that a new backup will be part of, whichever keys have signed its objects. It
+// returns nothing if own is all of it.
+func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m format.Manifest) ([]*Catalog, error) {
+	if len(m.EarlierClusters()) == 0 && own.ignored() == 0 {
 		return nil, nil
 	}
 	all, err := r.unverified().catalogs(ctx, RecentSegments)
@@ -179,16 +214,7 @@ func (r Repository) unverifiedEnds(
 		return nil, err
 	}
 
-	ends := map[string]format.End{}
-	for _, c := range all {
-		related := slices.Contains(m.Ancestors, c.Cluster) ||
-			c.firstCluster() == firstClusterOf(m.ClusterID, m.Ancestors)
-		for _, b := range c.Branches {
-			isEarlier := !c.isInLineageOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
-			if related && isEarlier {
-				b.recordEnd(ends)
-			}
-		}
-	}
-	return ends, nil
+	withBackup := &Catalog{Cluster: m.ClusterID, predecessors: m.EarlierClusters()}
+	linkLineages(append(slices.Clone(all), withBackup))
+	return slices.DeleteFunc(all, func(c *Catalog) bool { return c.lineage != withBackup.lineage }), nil
 }

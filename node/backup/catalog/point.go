@@ -13,7 +13,7 @@ import (
 
 // Point selects the state to restore. The zero value is the newest state of the repository's only lineage of clusters.
 type Point struct {
-	// Cluster selects the cluster with this ID, and those that were restored or recovered from it.
+	// Cluster selects the cluster with this ID, and those that were restored or recovered from it or in its place.
 	Cluster string
 	// Branch selects exactly one branch by its ID.
 	Branch string
@@ -46,11 +46,11 @@ func (e NoStateError) Unwrap() error { return e.error }
 // idleDelay is how long it may take until the archive of a cluster without writes has a time.
 const idleDelay = 90 * time.Second
 
-// How a person chooses, in both the command and the RaftCluster.
+// How a person chooses. These errors reach the users of raftsman restore, of the kubectl plugin and of the RaftCluster.
+// All of them can set a branch, but the plugin has no flag for a cluster ID or a file.
 const (
-	chooseCluster = "set the cluster ID (--from-cluster, or restore.sourceClusterID)"
-	chooseBranch  = "set the branch (--branch, or restore.branch)"
-	chooseFile    = "give no public key, and set the file (--file, or restore.file) to"
+	chooseBranch = "set the branch (--branch, or the field branch)"
+	chooseFile   = "give no public key, and set the file (raftsman restore --file, or the field file) to"
 )
 
 // choose returns the branch that has a point. It returns an error with the choices unless there is exactly one.
@@ -63,7 +63,9 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 		return r.chooseNewest(all, scope, p)
 	}
 
-	fitting := slices.DeleteFunc(slices.Clone(scope), func(b *Branch) bool { return !b.fits(p) })
+	fitting := slices.DeleteFunc(slices.Clone(scope), func(b *Branch) bool {
+		return !b.fits(p) || b.wasAbandonedAt(p, scope)
+	})
 	ofNamedCluster := slices.DeleteFunc(slices.Clone(fitting), func(b *Branch) bool { return b.Cluster != p.Cluster })
 	if len(ofNamedCluster) > 0 {
 		fitting = ofNamedCluster
@@ -87,6 +89,21 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	return fitting[0], nil
 }
 
+// wasAbandonedAt reports whether another cluster had taken the branch's place at the time of a point. Members that were
+// cut off may have recorded that time too, but only a point that names their branch means their state.
+func (b *Branch) wasAbandonedAt(p Point, scope []*Branch) bool {
+	if p.Time.IsZero() {
+		return false
+	}
+	return slices.ContainsFunc(scope, func(other *Branch) bool {
+		if !other.hasAbandoned(b.Cluster) {
+			return false
+		}
+		_, began := other.Beginning()
+		return !began.After(p.Time)
+	})
+}
+
 // whyUnusable returns the reason why no branch has a backup of a name.
 func whyUnusable(all []*Catalog, name string) error {
 	for _, c := range all {
@@ -94,7 +111,7 @@ func whyUnusable(all []*Catalog, name string) error {
 			return c.unreadable[i].err
 		}
 	}
-	return errors.New("see raftsman backup list")
+	return errors.New("check its name, and whether it was pruned")
 }
 
 // scope returns the branches that a point may mean, at least one.
@@ -111,7 +128,7 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
 	if !namesCluster && len(Lineages(all)) > 1 {
 		return nil, fmt.Errorf("%s has backups of several clusters that do not continue each other: %s: %s",
-			r.Store, chooseCluster, describe(unreplaced(everything)))
+			r.Store, chooseBranch, describe(unreplaced(everything)))
 	}
 	return scope, nil
 }
@@ -155,10 +172,14 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 // pass for the newest one.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
+		if b.hasAbandoned(c.Cluster) {
+			continue
+		}
+
 		// A backup from before the branch's end, by both clocks, belongs to a copy.
 		claims := func(m format.Manifest) bool {
 			isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
-			return slices.Contains(m.Ancestors, b.Cluster) && !isOlder
+			return slices.Contains(m.EarlierClusters(), b.Cluster) && !isOlder
 		}
 		if i := slices.IndexFunc(c.untrusted, claims); i >= 0 && !c.hasBackups() {
 			return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+

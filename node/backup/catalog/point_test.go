@@ -133,9 +133,9 @@ func TestRouteBesideAnotherCluster(t *testing.T) {
 	other.segment(2, 20, at(100, 10), at(101, 20))
 
 	f.wantRoutes(map[Point]string{
-		{}:                         "set the cluster ID",
-		{Time: format.Second(101)}: "set the cluster ID",
-		{Revision: 20}:             "set the cluster ID",
+		{}:                         "each other: set the branch",
+		{Time: format.Second(101)}: "each other: set the branch",
+		{Revision: 20}:             "each other: set the branch",
 		{Backup: "dead"}:           "c1-1: dead+0=5",
 		{Cluster: testCluster}:     "c1-1: dead+1=10",
 
@@ -151,7 +151,7 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f.unrelated(otherCluster).segment(1000, 1005)
 
 	f.wantRoutes(map[Point]string{
-		{}:                     "set the cluster ID",
+		{}:                     "each other: set the branch",
 		{Cluster: testCluster}: "has a newer archive",
 	})
 	way, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})

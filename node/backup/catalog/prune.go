@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -219,7 +218,12 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 		}
 	}
 
-	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !current.Replaces(b) })
+	// An abandoned cluster is replaced even while it runs, but it is pruned only after a whole period without uploads.
+	hasEnded := func(b *Branch) bool {
+		isLater := func(m format.Manifest) bool { return hasRunBefore(m) && m.Stored.After(b.lastStored()) }
+		return current.Replaces(b) && (current.follows(b) || slices.ContainsFunc(current.Backups, isLater))
+	}
+	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !hasEnded(b) })
 	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
 	return catalogs, slices.Insert(replaced, 0, current), nil
 }
@@ -250,16 +254,16 @@ func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
 	return now.Sub(times[0]) > period+grace
 }
 
-// replacedClusters returns the other clusters that have a branch in Replaces.
+// replacedClusters returns the other clusters that are abandoned, or have a branch in Replaces.
 func replacedClusters(m format.Manifest) []string {
 	var clusters []string
-	for _, id := range slices.Sorted(maps.Keys(m.Replaces)) {
+	for id := range m.Replaces {
 		cluster, _, _ := strings.Cut(id, "-")
 		if cluster != m.ClusterID && format.IsClusterID(cluster) {
 			clusters = append(clusters, cluster)
 		}
 	}
-	return slices.Compact(clusters)
+	return union(clusters, m.Abandoned)
 }
 
 // prunePlan says what Prune deletes.

@@ -115,16 +115,23 @@ func (way *Route) setEnd(e format.End, branch int) {
 // checkUnreadable returns an error if a backup of the lineage that cannot be read may have been stored after the end of
 // the branch. An older state must not pass for the newest one.
 func (way *Route) checkUnreadable() error {
-	newest := way.Branch.lastStored()
 	for _, c := range way.all {
-		mayBeOfLineage := len(c.Branches) == 0 || c.firstCluster() == way.catalog.firstCluster()
-		isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // unused reports it
-		if err := c.unreadableSince(newest); err != nil && mayBeOfLineage && !isUnlistedAncestor {
+		if err := way.unreadableIn(c); err != nil {
 			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to do without it, %s: %s",
 				err, chooseBranch, way.Branch)
 		}
 	}
 	return nil
+}
+
+// unreadableIn returns the error of such a backup in one catalog; nil if there is none.
+func (way *Route) unreadableIn(c *Catalog) error {
+	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == way.catalog.lineage
+	isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // unused reports it
+	if !mayBeOfLineage || isUnlistedAncestor || way.Branch.hasAbandoned(c.Cluster) {
+		return nil
+	}
+	return c.unreadableSince(way.Branch.lastStored())
 }
 
 func (way *Route) descendsFrom(cluster string) bool {
@@ -164,7 +171,7 @@ func (way *Route) findBases(p Point) error {
 // lineage returns all branches of the lineage that the route is in.
 func (way *Route) lineage() []*Branch {
 	return branchesOf(slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.firstCluster() != way.catalog.firstCluster()
+		return c.lineage != way.catalog.lineage
 	}))
 }
 
@@ -206,7 +213,7 @@ func (way *Route) CatalogsFor(p Point) []*Catalog {
 		return []*Catalog{way.catalog}
 	}
 	return slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.firstCluster() != way.catalog.firstCluster() || !c.isInLineageOf(p.Cluster)
+		return c.lineage != way.catalog.lineage || !c.isInLineageOf(p.Cluster)
 	})
 }
 

@@ -36,13 +36,13 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	}
 
 	for _, b := range way.lineage() {
-		if note := way.describeOther(b); note != "" {
+		if note := way.describeOther(b); note != "" && !way.isGivenUp(b, restored) {
 			notes = append(notes, note)
 		}
 	}
 
 	for _, c := range way.all {
-		if c.firstCluster() == way.catalog.firstCluster() {
+		if c.lineage == way.catalog.lineage {
 			notes = append(notes, c.unusable(restored)...)
 			continue
 		}
@@ -58,6 +58,25 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 		}
 	}
 	return notes
+}
+
+// isGivenUp reports whether a person has already decided to do without a branch of another cluster. Every restore in
+// place leaves such a branch. It matters again only if it got writes afterwards, and is newer than the restored state.
+func (way *Route) isGivenUp(b *Branch, restored time.Time) bool {
+	if b.Cluster == way.Branch.Cluster {
+		return false
+	}
+	if isAbandoned(b.Cluster, way.all) && !b.End.Time.After(restored) {
+		return true
+	}
+
+	givesUp := func(m format.Manifest) bool {
+		end := m.Replaces[format.BranchID(b.Cluster, b.Number)]
+		return m.ClusterID != b.Cluster && len(m.Abandoned) > 0 && end.Revision >= b.End.Revision
+	}
+	return slices.ContainsFunc(way.lineage(), func(other *Branch) bool {
+		return slices.ContainsFunc(other.Backups, givesUp)
+	})
 }
 
 // describeOther describes a branch of the lineage; "" if it is the route's, or if the route's continues all its writes.

@@ -54,6 +54,12 @@ type Manifest struct {
 	Ancestors []string `json:"ancestors,omitempty"`
 	// Inherited is the revision of the nearest ancestor from which the cluster began.
 	Inherited int64 `json:"inherited,omitempty"`
+	// Abandoned are the clusters that a person has given up for this one, in a restore in place or a recovery. Its data
+	// need not come from them. They stay replaced even if one of their members uploads later.
+	Abandoned []string `json:"abandoned,omitempty"`
+	// Predecessors are the other clusters that came before Ancestors and Abandoned. They keep the lineage connected
+	// after the backups of those clusters have been pruned.
+	Predecessors []string `json:"predecessors,omitempty"`
 	// Replaces has the ends of the lineage's other branches, by their IDs, when the first backup of this one was taken.
 	Replaces map[string]End `json:"replaces,omitempty"`
 
@@ -97,6 +103,11 @@ func (m Manifest) DataPath() string { return path.Join(m.ClusterID, DataDir, m.D
 
 // BranchID returns the ID of the backup's branch.
 func (m Manifest) BranchID() string { return BranchID(m.ClusterID, m.Branch) }
+
+// EarlierClusters returns all clusters that the backup's cluster has succeeded.
+func (m Manifest) EarlierClusters() []string {
+	return slices.Concat(m.Ancestors, m.Abandoned, m.Predecessors)
+}
 
 // Intact reports whether the listing shows the backup's snapshot with the right size.
 func (m Manifest) Intact() bool { return !m.Suspect }
@@ -191,12 +202,14 @@ func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error
 	m.Signer = s.PublicKey
 	if !k.trusts(signedManifest, fields, s.Signature) {
 		return Manifest{
-			ClusterID: cluster,
-			Name:      name,
-			Data:      m.Data,
-			Started:   m.Started,
-			Ancestors: m.Ancestors,
-			Signer:    m.Signer,
+			ClusterID:    cluster,
+			Name:         name,
+			Data:         m.Data,
+			Started:      m.Started,
+			Ancestors:    m.Ancestors,
+			Abandoned:    m.Abandoned,
+			Predecessors: m.Predecessors,
+			Signer:       m.Signer,
 		}, ErrUntrusted
 	}
 	return m, nil
@@ -207,7 +220,7 @@ func (m Manifest) valid() bool {
 	complete := m.Revision >= 1 && m.Branch >= 1 && m.SHA256 != ""
 	dataIsOwn := BackupOfData(m.Data) == m.Name && m.Data == path.Base(m.Data) // a path could lead anywhere
 	isNoClusterID := func(id string) bool { return !IsClusterID(id) }
-	return complete && dataIsOwn && !slices.ContainsFunc(m.Ancestors, isNoClusterID)
+	return complete && dataIsOwn && !slices.ContainsFunc(m.EarlierClusters(), isNoClusterID)
 }
 
 // checkManifestVersion decodes only the version, because a later release may have changed any other field.

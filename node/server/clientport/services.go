@@ -59,6 +59,7 @@ type Backend struct {
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
 	Timeout    time.Duration // of a request
+	Abandoned  []string      // see etcdapi.Services
 }
 
 // services returns the component that implements each of etcd's services.
@@ -73,6 +74,7 @@ func (b Backend) services() etcdapi.Services {
 		Auth:         b,
 		Logins:       b.Logins,
 		Scratch:      b.Disk.Space.Scratch(),
+		Abandoned:    b.Abandoned,
 		ClientScheme: b.Certs.ClientScheme,
 	}
 }

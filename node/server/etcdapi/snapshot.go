@@ -68,7 +68,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	}
 
 	stream := &snapshotStream{out: out, header: header(s.services, v.Revision()), remaining: export.Bytes()}
-	if err := stream.describe(v, export); err != nil {
+	if err := stream.describe(v, export, s.services.Abandoned); err != nil {
 		return err
 	}
 
@@ -119,7 +119,7 @@ type snapshotStream struct {
 }
 
 // describe puts the description of the snapshot into the stream's header, if a backup has requested it.
-func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export) error {
+func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export, abandoned []string) error {
 	ctx := s.out.Context()
 	var revisions []int64
 	for _, text := range metadata.ValueFromIncomingContext(ctx, backup.MetadataRevisions) {
@@ -134,6 +134,8 @@ func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export) error {
 	if err != nil {
 		return err
 	}
+	description.Abandoned = abandoned
+
 	text, err := json.Marshal(description)
 	if err != nil {
 		return err
