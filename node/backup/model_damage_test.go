@@ -55,9 +55,10 @@ func (w *world) checkScheduleBesideDamage() {
 		w.flipBit(format.ManifestPath(oldest.ClusterID, oldest.Name))
 	case w.chance(4):
 		w.damageObject()
-	case !w.faults.happened: // the other schedule's states rely on an archive without gaps
+	case !w.faults.happened: // the other schedule's states rely on segments whose damage a listing shows
 		if i := slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Schedule == "seldom" }); i >= 0 {
 			retained = backups[i:]
+			w.loseSegmentAfter(backups[i])
 		}
 	}
 
@@ -87,6 +88,15 @@ func (w *world) checkLeaderBesideDamage() {
 	}
 	pause(promisedPeriod)
 	w.requireNotPruned(promised, deletedBefore)
+}
+
+// loseSegmentAfter may leave a gap in the archive after a backup. A later backup then bridges it.
+func (w *world) loseSegmentAfter(m format.Manifest) {
+	next, _ := catalog.Chain(w.listBranch().Segments, m.Revision, m.Revision+1)
+	if len(next) > 0 && w.chance(2) {
+		w.logf("the segment after revision %d is lost", m.Revision)
+		w.bucket.change(func() { delete(w.bucket.objects, next[0].Path) })
+	}
 }
 
 // flipBit damages an object, and leaves its size and its time.

@@ -131,6 +131,10 @@ planning:
 	for { // each repetition has one intact backup less
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())
 		for _, c := range catalogs {
+			if err := r.keepBridges(ctx, plan, c); err != nil {
+				return nil, err
+			}
+
 			outdated, err := r.verifyAnchors(ctx, plan, c)
 			if err != nil {
 				return nil, err
@@ -277,7 +281,7 @@ type prunePlan struct {
 
 	// expired are the backups to delete, the newest first.
 	expired []format.Manifest
-	// substitutes are the snapshots of the backups that stay in the place of unusable ones.
+	// substitutes are the snapshots of the backups that stay in the place of unusable ones, or as bridges.
 	substitutes map[string]bool
 	// counted is the number of kept intact backups that count for the limit, and suspect the number of the other ones.
 	counted, suspect int

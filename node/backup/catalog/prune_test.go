@@ -283,3 +283,23 @@ func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
 	original.wantBackups("a b")
 	original.wantSegments(30)
 }
+
+// TestPruneKeepsABridge: the first backup after a gap stays as long as another schedule keeps the archive there.
+func TestPruneKeepsABridge(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "other", 10, 5*day)
+	f.add("b", "own", 20, 4*day)
+	f.add("c", "own", 30, 3*day)
+	f.add("d", "own", 40, 2*day)
+	f.segment(11, 20)
+	f.segment(31, 40)
+	f.segment(41, 60)
+
+	f.prune(f.add("e", "own", 50, day), 1)
+	f.wantBackups("a c e")
+	f.wantRoutes(map[Point]string{{Revision: 45}: "c+2=45"})
+
+	f.prune(f.add("f", "other", 55, 0), 1)
+	f.prune(f.add("g", "own", 60, 0), 1)
+	f.wantBackups("f g")
+}

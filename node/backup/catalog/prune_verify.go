@@ -103,13 +103,18 @@ func (r Repository) keepSubstitute(
 			return err
 		}
 		if usable {
-			p.substitutes[m.DataPath()] = true
-			p.expired = slices.DeleteFunc(p.expired, p.isSubstitute)
-			p.findOldest()
+			p.substitute(m)
 			return nil
 		}
 	}
 	return nil
+}
+
+// substitute keeps a backup, and the archive after it.
+func (p *prunePlan) substitute(m format.Manifest) {
+	p.substitutes[m.DataPath()] = true
+	p.expired = slices.DeleteFunc(p.expired, p.isSubstitute)
+	p.findOldest()
 }
 
 func (p *prunePlan) isSubstitute(m format.Manifest) bool { return p.substitutes[m.DataPath()] }
