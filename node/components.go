@@ -61,6 +61,7 @@ func (m *Member) MetricsAddress() string { return m.ports.Metrics.Addr().String(
 func (m *Member) Abort() error {
 	var err error
 	m.stopOnce.Do(func() {
+		m.hasFailed.Store(true)
 		err = m.halt(context.Background(), func() error { return m.disk.Store.Close() })
 	})
 	return err

@@ -18,6 +18,10 @@ func (w *world) restoreInPlace() {
 	w.settle()
 	old := w.cluster
 	status, healthy := w.healthyStatus()
+	for range w.rand.IntN(3) { // each leader hands over when it is told to stop
+		pause(w.between(0, archiveInterval))
+		old.elect(w.rand.IntN(len(old.members)))
+	}
 	w.write(old)
 	last := old.save()
 

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -401,5 +403,60 @@ func TestArchiveAtStop(t *testing.T) {
 		want := cluster.LeaderState()
 		cluster.StopLeaderLast()
 		r.CheckRestore(restore.Request{}, want)
+	}
+}
+
+// TestArchiveAtStopUnderLoad stops all members while clients write to each, as a restore in place does. Their signals
+// arrive at the same time, or a little apart.
+func TestArchiveAtStopUnderLoad(t *testing.T) {
+	t.Parallel()
+	for _, skew := range []time.Duration{0, 20 * time.Millisecond, 300 * time.Millisecond} {
+		t.Run(skew.String(), func(t *testing.T) {
+			nodetest.InVirtualTime(t, func(t *testing.T) { checkStopUnderLoad(t, skew) })
+		})
+	}
+}
+
+func checkStopUnderLoad(t *testing.T, skew time.Duration) {
+	r := nodetest.NewRepository(t)
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, archiveTo(r), names...)
+	awaitArchived(t, cluster)
+	leader := cluster.Leader()
+
+	var running sync.WaitGroup
+	acknowledged := make([]int64, len(names))
+	for i, name := range names {
+		client := cluster.KV(name)
+		ctx := nodetest.Context(t)
+		running.Go(func() {
+			for range time.Tick(5 * time.Millisecond) {
+				put, err := client.Put(ctx, &pb.PutRequest{Key: []byte(name)})
+				if err != nil {
+					return
+				}
+				acknowledged[i] = put.GetHeader().GetRevision()
+			}
+		})
+
+		member := cluster.Member(name)
+		delay := 100 * time.Millisecond
+		if name != leader {
+			delay += skew
+		}
+		running.Go(func() {
+			<-time.After(delay)
+			if err := member.Stop(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	running.Wait()
+
+	into := nodetest.NewMemoryLoader(t)
+	done, err := restore.Into(t.Context(), r.Repository, into, restore.Request{KeepRevision: true})
+	nodetest.NoError(t, err)
+	if slices.Min(acknowledged) == 0 || done.Revision < slices.Max(acknowledged) {
+		t.Errorf("the archive ends at revision %d, but the members have acknowledged %v", done.Revision, acknowledged)
 	}
 }

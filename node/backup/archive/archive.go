@@ -3,7 +3,7 @@
 //
 // Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
 // uploads. It reads the events from the store's history, and holds one segment in memory. A leader that stops or steps
-// down uploads once more, because it may have no successor.
+// down uploads once more, because it may have no successor. So does any other member that stops (stop.go).
 //
 // A new leader lists the repository, and continues after the last segment that is part of its own history. It begins a
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
@@ -69,6 +69,8 @@ type Member struct {
 	Barrier func(context.Context) error
 	// LeaderTerm returns the term in which the member leads, or 0.
 	LeaderTerm func() uint64
+	// Failed reports whether the member stops because of an error. Its store may be damaged then.
+	Failed func() bool
 	// Cluster returns the cluster ID.
 	Cluster func() string
 	// Abandoned becomes format.Manifest.Abandoned.
@@ -136,22 +138,26 @@ func (a *Archiver) Run(ctx context.Context) {
 	background.Go(func() { a.pruneRegularly(ctx) })
 
 	var nextLookup time.Time
+	var last *uploader
 	for wait.Sleep(ctx, leadershipInterval) == nil {
 		term := a.member.LeaderTerm()
 		switch {
 		case !a.member.Store.OpenToClients():
 		case term != 0:
-			a.lead(ctx, term)
+			last = a.lead(ctx, term)
 		case a.retention.holdsHistory() && time.Now().After(nextLookup):
 			nextLookup = a.lookUpArchived(ctx)
 		}
 	}
 
+	if err := a.uploadAtStop(ctx, last); err != nil {
+		a.member.Log.Error(err, "cannot confirm that the last changes are archived, the next leader will")
+	}
 	background.Wait() // not deferred: a panic would wait here until ctx ends
 }
 
 // lead uploads until the member's leadership in a term or ctx has ended, and then once more.
-func (a *Archiver) lead(ctx context.Context, term uint64) {
+func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
 	u := &uploader{Archiver: a, term: term}
 	for ctx.Err() == nil && u.leads() {
 		next := time.NewTimer(a.cfg.Interval)
@@ -171,6 +177,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 		a.member.Log.Error(err, "cannot archive the last changes, the next leader will", "archived", int64(u.revision))
 	}
 	u.verification.stop()
+	return u
 }
 
 // openRepository opens the repository. It reads the CA and the signing key again, so that new ones take effect.

@@ -98,6 +98,7 @@ func startSoloWith(t *testing.T, repository nodetest.Repository, cfg archive.Con
 		Reserve:      m.reserve,
 		Barrier:      m.barrier,
 		LeaderTerm:   m.term.Load,
+		Failed:       func() bool { return false },
 		Cluster:      func() string { return clusterID },
 		Clock:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
 		OpenLocation: m.openLocation,

@@ -26,6 +26,9 @@ const (
 type uploader struct {
 	*Archiver
 	term uint64
+	// ended is when the uploader has begun to finish. endedByStop says that the member had stopped serving by then.
+	ended       time.Time
+	endedByStop bool
 
 	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
@@ -141,6 +144,9 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 // finish uploads the rest of the store's changes, and waits briefly for a running backup, even if ctx has ended. The
 // changes are committed, so this needs no leadership. The next leader may upload the same revisions.
 func (u *uploader) finish(ctx context.Context) error {
+	u.ended = time.Now()
+	u.endedByStop = ctx.Err() != nil
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 
