@@ -17,6 +17,10 @@ type Archive struct {
 	// Until is the time of the newest state that can be restored; zero if there is none. RPOSeconds is its age.
 	Until      time.Time `json:"until,omitzero"`
 	RPOSeconds float64   `json:"rpoSeconds,omitempty"`
+	// RestorableTime is the latest time that a restore can specify; zero if the leader knows of none. It lags behind
+	// Until while the cluster is idle. RestorableRevision is the revision at that time, or 0 if that is unknown.
+	RestorableTime     time.Time `json:"restorableTime,omitzero"`
+	RestorableRevision int64     `json:"restorableRevision,omitempty"`
 	// ReplayBytes is the size of the changes that a restore of Revision replays on its backup, without compression; nil
 	// if the leader knows of no such backup.
 	ReplayBytes *int64 `json:"replayBytes,omitempty"`

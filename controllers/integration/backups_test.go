@@ -430,7 +430,8 @@ func TestArchive(t *testing.T) {
 	}
 	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the backup")
 
-	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
+	complete := &admin.Archive{Revision: 7, Until: time.Now(), RestorableTime: time.Now().Add(-time.Minute)}
+	r := report(complete, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
 	if a.Revision != 7 || time.Since(a.LatestRestorableTime.Time) < time.Minute ||
 		!slices.Contains(conditions(r), api.ConditionArchiving) {

@@ -119,4 +119,14 @@ func (w *world) checkDefaultRestore() {
 	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
 		w.t.Fatalf("the leader reports %+v, but a default restore returns %+v: %v", status, done, err)
 	}
+
+	if w.faults.happened {
+		return
+	}
+	w.settle()
+	status, _ = w.healthyStatus()
+	_, done, _ = w.restore(catalog.Point{Time: status.RestorableTime})
+	if status.RestorableTime.IsZero() || done.Revision != w.cluster.last().revision {
+		w.t.Fatalf("the idle leader reports %+v, but a restore to that time returns %+v", status, done)
+	}
 }

@@ -58,12 +58,15 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 	}
 
 	a.Revision = reported.Revision
-	a.LatestRestorableTime = new(statusTime(reported.Until))
+	if reported.RestorableTime.IsZero() {
+		return a
+	}
+	a.LatestRestorableTime = new(statusTime(reported.RestorableTime))
 
 	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
 	works := reported.Problem == "" && !reported.NeedsBackup && punctual
 	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision
-	a.Idle = works && unchanged && reported.Revision == leader.Revision
+	a.Idle = works && unchanged && reported.RestorableRevision == leader.Revision
 	if a.Idle && before.Idle {
 		a.LatestRestorableTime = before.LatestRestorableTime
 	}

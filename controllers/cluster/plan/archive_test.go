@@ -15,7 +15,15 @@ import (
 func TestIdleArchive(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	report := func() *admin.Status {
-		return &admin.Status{Revision: 7, Archive: &admin.Archive{Revision: 7, Until: now.Add(-5 * time.Second)}}
+		return &admin.Status{
+			Revision: 7,
+			Archive: &admin.Archive{
+				Revision:           7,
+				Until:              now.Add(-5 * time.Second),
+				RestorableTime:     now.Add(-time.Minute),
+				RestorableRevision: 7,
+			},
+		}
 	}
 	idle := archiveStatus(Spec{}, archiveStatus(Spec{}, nil, report(), now), report(), now)
 
@@ -26,13 +34,14 @@ func TestIdleArchive(t *testing.T) {
 	}
 
 	for name, change := range map[string]func(*admin.Status){
-		"a write":          func(r *admin.Status) { r.Revision++ },
-		"a failed upload":  func(r *admin.Status) { r.Archive.Problem = "access denied" },
-		"a hanging upload": func(r *admin.Status) { r.Archive.Until = now.Add(-time.Hour) },
+		"a write":           func(r *admin.Status) { r.Revision++ },
+		"an unmarked write": func(r *admin.Status) { r.Archive.RestorableRevision-- },
+		"a failed upload":   func(r *admin.Status) { r.Archive.Problem = "access denied" },
+		"a hanging upload":  func(r *admin.Status) { r.Archive.Until = now.Add(-time.Hour) },
 	} {
 		changed := report()
 		change(changed)
-		if lag, _ := archiveStatus(Spec{}, idle, changed, now).Lag(now); lag != now.Sub(changed.Archive.Until) {
+		if lag, _ := archiveStatus(Spec{}, idle, changed, now).Lag(now); lag != time.Minute {
 			t.Errorf("after %s the lag is %s", name, lag)
 		}
 	}

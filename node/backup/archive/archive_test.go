@@ -437,11 +437,14 @@ func TestIdleCluster(t *testing.T) {
 		m.term.Store(1)
 		advance(2*time.Minute + 30*time.Second)
 
-		if segments := m.segments(); len(segments) != 3 {
-			t.Errorf("%d segments, want the first one and one for each minute", len(segments))
+		if segments := m.segments(); len(segments) != 4 {
+			t.Errorf("%d segments, want the first one, one with the first mark, and one for each minute", len(segments))
 		}
-		if marks := m.marks(start); len(marks) != 120 {
-			t.Errorf("%d seconds of two minutes have a mark", len(marks))
+		if marks := m.marks(start); len(marks) != 122 {
+			t.Errorf("%d seconds of one interval and two minutes have a mark", len(marks))
+		}
+		if latest := m.archiver.Status().RestorableTime.Sub(start); latest != 122*time.Second {
+			t.Errorf("the latest restorable time is %v after the start, want that of the last uploaded mark", latest)
 		}
 	})
 }

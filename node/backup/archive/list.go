@@ -184,11 +184,14 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	// Without a backup, only an earlier state can be restored.
 	u.status.Until = time.Time{}
 	u.status.untilRecorded = time.Time{}
+	u.status.RestorableTime = time.Time{}
+	u.status.RestorableRevision = 0
 	if b == nil {
 		return
 	}
 	if ranges := b.Ranges(); len(ranges) > 0 {
 		u.status.Until = ranges[len(ranges)-1].Until.Truncate(time.Second)
+		u.status.RestorableTime = b.LastMark(ranges[len(ranges)-1])
 	}
 
 	if u.base.missing && !wasMissing && len(b.OwnBackups()) > 0 {

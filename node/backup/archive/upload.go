@@ -209,7 +209,17 @@ func (u *uploader) due(s *segment) bool {
 	last, _ := s.End()
 	hasChanges := last > u.revision || s.AuthVersion() != u.previous.AuthVersion
 	marksAreDue := len(s.marks) > 0 && (s.beforeGap || time.Since(u.uploaded) >= idleInterval)
-	return hasChanges || marksAreDue
+	return hasChanges || marksAreDue || u.lastMarkedRevision(s) > u.status.RestorableRevision
+}
+
+// lastMarkedRevision returns the revision of a segment's last mark; 0 if it has none that follows the backup. The first
+// mark after a write is uploaded at once, so that the latest restorable time of an idle cluster includes every write.
+func (u *uploader) lastMarkedRevision(s *segment) int64 {
+	n := len(s.marks)
+	if n == 0 || u.base.missing || int64(s.marks[n-1].revision) < u.base.replay.Base.Revision {
+		return 0
+	}
+	return int64(s.marks[n-1].revision)
 }
 
 // upload stores a segment, and moves the cursor to its end.
@@ -232,6 +242,10 @@ func (u *uploader) upload(ctx context.Context, s *segment) error {
 	u.uploaded = time.Now()
 	if n := len(s.marks); n > 0 {
 		u.nextMark = s.marks[n-1].number + 1
+	}
+	if revision := u.lastMarkedRevision(s); revision != 0 {
+		u.status.RestorableTime = format.Second(s.marks[len(s.marks)-1].time)
+		u.status.RestorableRevision = revision
 	}
 	return nil
 }

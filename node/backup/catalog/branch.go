@@ -234,6 +234,18 @@ func (b *Branch) Ranges() []Range {
 	return ranges
 }
 
+// LastMark returns the latest time in one of the branch's ranges that a Point can name; zero if the listing shows none.
+// Range.Until may instead be the time of a backup.
+func (b *Branch) LastMark(r Range) time.Time {
+	for _, s := range slices.Backward(b.OwnSegments()) {
+		isInRange := r.First <= s.Start.Revision && s.End.Revision <= r.Last
+		if isInRange && s.Intact() && format.Second(s.Until).After(r.From) {
+			return format.Second(s.Until)
+		}
+	}
+	return time.Time{}
+}
+
 // rangeFrom returns the range that begins with a backup.
 func rangeFrom(m format.Manifest, segments []format.Segment) Range {
 	r := Range{First: m.Revision, Last: m.Revision, From: m.Started, Until: m.Started}
