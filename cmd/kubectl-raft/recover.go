@@ -83,11 +83,11 @@ func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 
 	fmt.Fprintf(out, "%s serves clients again. Until the other members have joined, new writes are on one volume.\n",
 		c.Name)
-	if err := c.AwaitReady(ctx, progress); err != nil {
-		return withStatusHint(err, c)
+	if err := awaitMembers(cmd, c); err != nil {
+		return err
 	}
 
-	fmt.Fprintf(out, "%s is ready, and has the new cluster ID %s.\n", c.Name, c.Status.ClusterID)
+	fmt.Fprintf(out, "%s is recovered, and has the new cluster ID %s.\n", c.Name, c.Status.ClusterID)
 	return nil
 }
 
@@ -144,12 +144,13 @@ func describeRecovery(w io.Writer, c kube.Cluster, survivor api.MemberStatus) {
 	// Only a leader reports the archive, so the status may lack the last uploads.
 	archive, _ := c.Archive()
 	revision := survivor.LastKnownState.Revision
+	readArchive := fmt.Sprintf("kubectl raft clone -n %s %s archived", c.Namespace, c.Name)
+
 	switch {
 	case !c.Archives():
 		fmt.Fprintf(w, "%s has no archive that could hold these writes.\n", c.Name)
 	case archive.Revision == 0:
-		fmt.Fprintf(w, "It is unknown whether the archive is newer. To find out: kubectl raft clone -n %s %s archived\n",
-			c.Namespace, c.Name)
+		fmt.Fprintln(w, "It is unknown whether the archive is newer. To find out:", readArchive)
 	case archive.Revision > revision:
 		fmt.Fprintf(w, "The archive is newer: it has revision %d, and %s has revision %d.\n",
 			archive.Revision, survivor.Name, revision)
@@ -157,5 +158,6 @@ func describeRecovery(w io.Writer, c kube.Cluster, survivor api.MemberStatus) {
 	default:
 		fmt.Fprintf(w, "At the leader's last report, the archive had revision %d, which is not newer than %s.\n",
 			archive.Revision, survivor.Name)
+		fmt.Fprintln(w, "To check for later uploads:", readArchive)
 	}
 }

@@ -86,6 +86,18 @@ func withStatusHint(err error, c kube.Cluster) error {
 	return fmt.Errorf("%w\nFollow the cluster with: kubectl raft status -n %s %s -w", err, c.Namespace, c.Name)
 }
 
+// awaitMembers shows the progress until a restored or recovered cluster serves with all its members.
+func awaitMembers(cmd *cobra.Command, c kube.Cluster) error {
+	ready, err := c.AwaitMembers(cmd.Context(), progressOf(cmd, c.Name))
+	if err != nil {
+		return withStatusHint(err, c)
+	}
+	if !ready {
+		warn(cmd, withStatusHint(errors.New("a rolling update is still in progress"), c))
+	}
+	return nil
+}
+
 // progressOf returns a function that shows the progress of an object.
 func progressOf(cmd *cobra.Command, name string) func(string) {
 	return func(state string) { fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", name, state) }
@@ -233,8 +245,8 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	}
 
 	fmt.Fprintln(out, operatorContinues)
-	if err := c.AwaitReady(ctx, progressOf(cmd, c.Name)); err != nil {
-		return withStatusHint(err, c)
+	if err := awaitMembers(cmd, c); err != nil {
+		return err
 	}
 
 	// Another person may have canceled the restore, or the cancellation may have come too late.
@@ -244,11 +256,11 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	}
 	switch {
 	case result == nil:
-		return fmt.Errorf("%s is ready, but its status no longer says how the restore has ended", c.Name)
+		return fmt.Errorf("%s serves clients, but its status no longer says how the restore has ended", c.Name)
 	case result.Phase != want:
 		return fmt.Errorf("the restore is %s and not %s: %s", result.Phase, want, result.Message)
 	}
-	fmt.Fprintf(out, "%s is ready: %s\n%s", c.Name, result.Message, o.undo)
+	fmt.Fprintf(out, "%s serves clients again: %s\n%s", c.Name, result.Message, o.undo)
 	return nil
 }
 

@@ -763,9 +763,9 @@ spec:
                         type: string
                       keepRevision:
                         description: |-
-                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-                          state.
+                          KeepRevision continues at the restored revision, and keeps the lease IDs. By default the revision is raised, the
+                          history is compacted and leases get new IDs, so that no client keeps a later write or lock. Set it only if no
+                          write has followed the restored state.
                         type: boolean
                       publicKeys:
                         description: |-

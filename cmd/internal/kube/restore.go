@@ -43,7 +43,9 @@ func (c Cluster) Archive() (archive api.ArchiveStatus, working bool) {
 	if c.Status.Archive == nil || !c.Archives() {
 		return api.ArchiveStatus{}, false
 	}
-	return *c.Status.Archive, meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionArchiving)
+
+	reason := c.condition(api.ConditionArchiving).Reason
+	return *c.Status.Archive, reason == api.ReasonChangesArchived || reason == api.ReasonRestoreAmbiguous
 }
 
 // CheckRestore asks the operator whether it would perform a restore in place now. No member changes. An error is the
@@ -119,13 +121,18 @@ func (c Cluster) CancelRestore(ctx context.Context) error {
 	return c.setRequest(ctx, restoreField, api.RestoreInPlaceSpec{Cancel: restore.Plan})
 }
 
-// AwaitReady waits until the operation in progress has ended, and the cluster is ready. It calls progress with each new
-// state. It returns an error if the operator needs a person.
-func (c Cluster) AwaitReady(ctx context.Context, progress func(string)) error {
-	return c.await(ctx, progress, func() (done bool, _ error) {
+// AwaitMembers waits until a restore or a recovery has ended, and the cluster is ready. It also returns once the
+// cluster serves and has resumed a rolling update, which may never end. It calls progress with each new state. It
+// returns an error if the operator needs a person.
+func (c Cluster) AwaitMembers(ctx context.Context, progress func(string)) (ready bool, err error) {
+	err = c.await(ctx, progress, func() (done bool, _ error) {
 		if c.is(api.ConditionStalled) {
 			return false, errors.New(c.stalledMessage())
 		}
-		return c.is(api.ConditionReady), nil
+
+		ready = c.is(api.ConditionReady)
+		updating := c.is(api.ConditionAvailable) && c.Status.Operation.Name() == api.OperationRollingUpdate
+		return ready || updating, nil
 	})
+	return ready, err
 }
