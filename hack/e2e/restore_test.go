@@ -216,9 +216,10 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	raft := c.plugin(t)
 	raft.expect(t, raft.command(t.Context(), "restore", "--yes"), 1, `demo-0 has the newer revision \d+`)
 
+	// The bucket is back, so the survivor uploads that write when its Pod stops.
 	c.loseVolumes(t, api.ReasonAllMembersLost, "demo-0")
 	c.say("%s", c.runScript(t, "kubectl raft restore demo"))
-	c.checkState(t, "state/before", "state/later")
+	c.checkState(t, "state/before", "state/later", "state/unarchived")
 }
 
 // restoreWithFullQuota restores a cluster whose quota has no room for the claim of a trial.
