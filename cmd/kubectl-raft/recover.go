@@ -154,7 +154,7 @@ func describeRecovery(w io.Writer, c kube.Cluster, survivor api.MemberStatus) {
 	case archive.Revision > revision:
 		fmt.Fprintf(w, "The archive is newer: it has revision %d, and %s has revision %d.\n",
 			archive.Revision, survivor.Name, revision)
-		fmt.Fprintf(w, "A restore may lose less: kubectl raft restore -n %s %s\n", c.Namespace, c.Name)
+		fmt.Fprintln(w, "A restore may lose less:", restoreCommand(c, ""))
 	default:
 		fmt.Fprintf(w, "At the leader's last report, the archive had revision %d, which is not newer than %s.\n",
 			archive.Revision, survivor.Name)

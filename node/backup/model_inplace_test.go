@@ -18,7 +18,7 @@ func (w *world) restoreInPlace() {
 	w.settle()
 	old := w.cluster
 	status, healthy := w.healthyStatus()
-	for range w.rand.IntN(3) { // each leader hands over when it is told to stop
+	for range w.rand.IntN(3) { // each leader transfers its leadership when it shuts down
 		pause(w.between(0, archiveInterval))
 		old.elect(w.rand.IntN(len(old.members)))
 	}

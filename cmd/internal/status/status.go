@@ -79,7 +79,6 @@ const (
 	RoleLeader  = "leader"
 	RoleVoter   = "voter"
 	RoleLearner = "learner"
-	RoleUnknown = "unknown" // it has not answered the operator
 )
 
 // State says whether a cluster serves clients.

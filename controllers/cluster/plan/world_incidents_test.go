@@ -143,7 +143,7 @@ func (w *world) runUntil(iterations int, holds func() bool) bool {
 
 func (w *world) acceptsWrites() bool { return w.serving.openToClients && w.serving.leader != "" }
 
-// restoreDuringIncident requests a restore under faults that nobody repairs. Either the request is refused before its
+// restoreDuringIncident requests a restore under faults that are permanent. Either the request is refused before its
 // confirmation, or the cluster serves again.
 func (w *world) restoreDuringIncident(int) bool {
 	w.setRequest(api.RestoreInPlaceSpec{})
@@ -252,7 +252,7 @@ func (w *world) checkRedundancy(at *snapshot, g *group) {
 	}
 }
 
-// checkAdvice checks that a blocked Job makes nobody delete a volume whose node still runs.
+// checkAdvice checks that the message for a blocked Job does not suggest deleting a volume on a running node.
 func (w *world) checkAdvice(s Step) {
 	if w.job == nil || w.job.Blocked == "" || w.claims[0] == nil || w.claims[0].isLost() {
 		return

@@ -114,7 +114,7 @@ func (r Repository) PlaceBackup(
 	}
 	m.Branch = placement.Number
 
-	// A member is told only the last few abandoned clusters, and a stopped member none.
+	// --abandoned-clusters lists only the last few IDs, and a backup of a stopped member has none.
 	m.Abandoned = union(m.Abandoned, c.abandoned)
 	m.Predecessors = c.predecessors
 
