@@ -16,10 +16,11 @@ cases=${report%.log}.cases
 mkdir "$cases"
 trap 'rm -r "$cases"' EXIT
 
-# An interrupt ends COMMAND, but neither tee nor this script: a search that hangs has a seed too.
-trap : INT
+# An interrupt ends COMMAND, but neither tee nor this script: a search that hangs has a seed too. tee inherits the
+# ignored signal, because its option -i would take effect only after it has started.
+trap '' INT
 status=0
-RAFTSMAN_OPEN_CASES=$cases "$@" 2>&1 | tee -i "$report" || status=$?
+(trap - INT && RAFTSMAN_OPEN_CASES=$cases exec "$@") 2>&1 | tee "$report" || status=$?
 if ((status == 0)); then
   rm "$report"
   exit
