@@ -410,18 +410,37 @@ func TestArchiveAtStop(t *testing.T) {
 // arrive at the same time, or a little apart.
 func TestArchiveAtStopUnderLoad(t *testing.T) {
 	t.Parallel()
-	for _, skew := range []time.Duration{0, 20 * time.Millisecond, 300 * time.Millisecond} {
-		t.Run(skew.String(), func(t *testing.T) {
-			nodetest.InVirtualTime(t, func(t *testing.T) { checkStopUnderLoad(t, skew) })
+	for _, c := range []stopCase{
+		{members: 3},
+		{members: 3, skew: 20 * time.Millisecond},
+		{members: 3, skew: 300 * time.Millisecond},
+		{members: 3, uploadTime: 10 * time.Second},
+		{members: 1, uploadTime: 10 * time.Second},
+	} {
+		t.Run(fmt.Sprintf("%d members, skew %v, uploads take %v", c.members, c.skew, c.uploadTime), func(t *testing.T) {
+			nodetest.InVirtualTime(t, c.check)
 		})
 	}
 }
 
-func checkStopUnderLoad(t *testing.T, skew time.Duration) {
+type stopCase struct {
+	members int
+	// skew is how much later than the leader the followers are stopped.
+	skew       time.Duration
+	uploadTime time.Duration
+}
+
+func (c stopCase) check(t *testing.T) {
+	var bucket slowBucket
 	r := nodetest.NewRepository(t)
-	names := []string{"a", "b", "c"}
-	cluster := nodetest.StartCluster(t, archiveTo(r), names...)
+	names := []string{"a", "b", "c"}[:c.members]
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		archiveTo(r)(cfg)
+		cfg.OpenLocation = bucket.open
+	}, names...)
+
 	awaitArchived(t, cluster)
+	bucket.latency.Store(int64(c.uploadTime))
 	leader := cluster.Leader()
 
 	var running sync.WaitGroup
@@ -442,7 +461,7 @@ func checkStopUnderLoad(t *testing.T, skew time.Duration) {
 		member := cluster.Member(name)
 		delay := 100 * time.Millisecond
 		if name != leader {
-			delay += skew
+			delay += c.skew
 		}
 		running.Go(func() {
 			<-time.After(delay)

@@ -115,6 +115,7 @@ func (f slowFile) Sync() error {
 // slowBucket opens locations whose uploads take virtual time.
 type slowBucket struct {
 	timePerMiB atomic.Int64 // a time.Duration
+	latency    atomic.Int64 // a time.Duration, for each upload
 }
 
 func (b *slowBucket) open(location string) (objectstore.Store, error) {
@@ -128,7 +129,7 @@ type slowStore struct {
 }
 
 func (s slowStore) upload(ctx context.Context, bytes int64) error {
-	return wait.Sleep(ctx, time.Duration(s.bucket.timePerMiB.Load()>>20*bytes))
+	return wait.Sleep(ctx, time.Duration(s.bucket.latency.Load()+s.bucket.timePerMiB.Load()>>20*bytes))
 }
 
 func (s slowStore) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {

@@ -16,9 +16,9 @@ import (
 const (
 	// handoverTime is how long a member still counts as a leader after its term, because its stop may have ended it.
 	handoverTime = 15 * time.Second
-	// successorTimeout replaces finishTimeout for a leader that has not listed the location yet, which takes long for
-	// a large archive. With the drain timeout, it fits into a Pod's default grace period.
-	successorTimeout = 15 * time.Second
+	// stopTimeout bounds the upload at a stop. It is about what the default drain timeout and finishTimeout leave of a
+	// Pod's default grace period.
+	stopTimeout = 15 * time.Second
 )
 
 // uploadAtStop uploads the store's last changes after ctx has ended. last is the uploader of the member's last term, or
@@ -28,19 +28,10 @@ func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
 		return nil
 	}
 
-	hasLed := last != nil && time.Since(last.ended) < handoverTime
-	hasCursor := hasLed && last.branch != 0
-	if hasCursor && last.endedByStop {
-		return nil
-	}
-
-	timeout := finishTimeout
-	if !hasCursor && (hasLed || a.member.LeaderTerm() != 0) {
-		timeout = successorTimeout
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 
+	hasCursor := last != nil && last.branch != 0 && time.Since(last.ended) < handoverTime
 	if hasCursor && last.uploadRest(ctx) == nil {
 		return nil
 	}

@@ -26,9 +26,8 @@ const (
 type uploader struct {
 	*Archiver
 	term uint64
-	// ended is when the uploader has begun to finish. endedByStop says that the member had stopped serving by then.
-	ended       time.Time
-	endedByStop bool
+	// ended is when the uploader has begun to finish.
+	ended time.Time
 
 	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
@@ -145,7 +144,6 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 // changes are committed, so this needs no leadership. The next leader may upload the same revisions.
 func (u *uploader) finish(ctx context.Context) error {
 	u.ended = time.Now()
-	u.endedByStop = ctx.Err() != nil
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
