@@ -369,8 +369,8 @@ type RetentionSpec struct {
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
 // operation, restore, requestedRestore, restoreInPlace, recovery, abandonedClusterIDs, version, clusterVersion,
-// upgrade, image, rollout, operatorNamespace and the condition Initialized as persisted state. It computes all other
-// fields from scratch.
+// upgrade, image, deferredImage, rollout, operatorNamespace and the condition Initialized as persisted state. It
+// computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
 	// observation, and never absent: Helm and Flux would take the cluster for ready.

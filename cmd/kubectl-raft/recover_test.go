@@ -1,10 +1,12 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
@@ -64,6 +66,31 @@ func TestSurvivorIsComparedWithArchive(t *testing.T) {
 		describeRecovery(&out, c, c.Survivors()[0])
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("with revision %d in the archive, want %q in:\n%s", revision, want, &out)
+		}
+	}
+}
+
+// TestRestoreProtectsSurvivors checks that a restore discards newer writes only if the user has named an earlier state.
+func TestRestoreProtectsSurvivors(t *testing.T) {
+	for _, c := range []struct {
+		state    stateFlags
+		restored int64
+		// refusal is the end of the error; empty if the restore may go on.
+		refusal string
+	}{
+		{restored: 80},
+		{restored: 60, refusal: "--to-revision 60"},
+		{restored: 60, state: stateFlags{revision: 60}},
+		{restored: 60, state: stateFlags{branch: "b"}, refusal: "--to-revision 60 --branch b"},
+		{restored: 0, refusal: "--to-time, --to-revision or --backup"},
+	} {
+		cmd := &cobra.Command{}
+		cmd.SetErr(io.Discard)
+		o := restoreOptions{state: c.state}
+
+		err := o.checkSurvivors(cmd, withoutQuorum(time.Now()), c.restored)
+		if (err == nil) != (c.refusal == "") || (err != nil && !strings.HasSuffix(err.Error(), c.refusal)) {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }

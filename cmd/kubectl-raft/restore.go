@@ -73,10 +73,13 @@ func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOpt
 	return c.Source(cmd.Context(), r)
 }
 
+// namesState reports whether the flags select a particular state, and not the newest one of a history.
+func (o *stateFlags) namesState() bool { return o.time != "" || o.revision != 0 || o.backup != "" }
+
 // selectsNewest reports whether the flags select the newest state of the cluster's current history.
 func (o *stateFlags) selectsNewest(c kube.Cluster) bool {
 	archive, _ := c.Archive()
-	return o.time == "" && o.revision == 0 && o.backup == "" && (o.branch == "" || o.branch == archive.Branch)
+	return !o.namesState() && (o.branch == "" || o.branch == archive.Branch)
 }
 
 const operatorContinues = "The operator continues even if you interrupt this command."
@@ -395,11 +398,16 @@ func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, rest
 
 	newer := fmt.Sprintf("%s has the newer revision %d, which kubectl raft recover -n %s %s would keep",
 		survivors[i].Name, survivors[i].LastKnownState.Revision, c.Namespace, c.Name)
-	if o.state.selectsNewest(c) {
-		return fmt.Errorf("%s; to give it up, set --to-revision %d", newer, restored)
+	switch {
+	case o.state.namesState():
+		warn(cmd, newer+"; the restore deletes it, and no backup can be taken without a quorum")
+		return nil
+	case restored == 0:
+		return fmt.Errorf("%s\nTo discard it, select a state with --to-time, --to-revision or --backup", newer)
 	}
-	warn(cmd, newer+"; the restore deletes it, and no backup can be taken without a quorum")
-	return nil
+
+	named := stateFlags{revision: restored, branch: o.state.branch}
+	return fmt.Errorf("%s\nTo discard it: %s", newer, restoreCommand(c, named.String()))
 }
 
 // prepareUndo takes a backup if the cluster serves now, and prints the command that undoes the restore.

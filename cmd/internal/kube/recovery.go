@@ -50,6 +50,8 @@ func (c Cluster) recoverable() error {
 // is then in c.Status.Recovery. No member changes before BeginRecovery. An error is the operator's refusal of the best
 // survivor, or comes from the API server. The caller must call RemoveRecoveryRequest unless the recovery begins.
 func (c Cluster) PlanRecovery(ctx context.Context, progress func(string)) (api.MemberStatus, error) {
+	c.Spec.Recovery = nil // RemoveRecoveryRequest must not remove the request of another client
+
 	// The newest log may be on a damaged or full volume, which only the operator knows.
 	var refusal error
 	for _, survivor := range c.Survivors() {
@@ -126,7 +128,14 @@ func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error
 		return errors.New("the operator has canceled the recovery: a quorum has returned, " +
 			"the survivor's volume claim was deleted, or another client has changed spec.recovery")
 	}
-	return c.await(ctx, progress, func() (done bool, _ error) { return c.is(api.ConditionAvailable), nil })
+
+	return c.await(ctx, progress, func() (done bool, _ error) {
+		serves := c.is(api.ConditionAvailable)
+		if !serves && c.is(api.ConditionStalled) {
+			return false, errors.New(c.stalledMessage())
+		}
+		return serves, nil
+	})
 }
 
 // RemoveRecoveryRequest removes spec.recovery, even if ctx has ended. It returns the error of the API server.

@@ -84,6 +84,8 @@ var ErrOtherRestore = errors.New("another restore or a recovery has begun meanwh
 
 // planRestore writes an unconfirmed request, and waits for the operator's plan.
 func (c Cluster) planRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) error {
+	c.Spec.RestoreInPlace = api.RestoreInPlaceSpec{} // if the write fails, there is no request of ours to remove
+
 	request := api.RestoreInPlaceSpec{RestoreOptions: *options, ClusterID: api.ID(c.Status.ClusterID)}
 	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
 		return true, c.checkRestorePlan()

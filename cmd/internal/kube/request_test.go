@@ -1,0 +1,100 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+func ignoreProgress(string) {}
+
+// withStatus returns a cluster on an API server that gives each RaftCluster the status of the moment of a read.
+func withStatus(t *testing.T, spec api.RaftClusterSpec, status func() api.RaftClusterStatus) Cluster {
+	scheme, err := newScheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	get := func(
+		ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, _ ...client.GetOption,
+	) error {
+		err := c.Get(ctx, key, o)
+		if cluster, ok := o.(*api.RaftCluster); ok {
+			cluster.Status = status()
+		}
+		return err
+	}
+
+	cluster := &api.RaftCluster{ObjectMeta: object("demo"), Spec: spec}
+	cluster.UID = "uid"
+	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(cluster).Build()
+	return Cluster{cluster, &Client{Objects: interceptor.NewClient(objects, interceptor.Funcs{Get: get})}}
+}
+
+func statusWith(kind, reason string) api.RaftClusterStatus {
+	condition := metav1.Condition{Type: kind, Status: metav1.ConditionTrue, Reason: reason, Message: reason}
+	return api.RaftClusterStatus{Conditions: []metav1.Condition{condition}}
+}
+
+func TestFailedRecoveryKeepsAnotherRequest(t *testing.T) {
+	spec := api.RaftClusterSpec{Recovery: &api.RecoverySpec{Survivor: "demo-1"}}
+	c := withStatus(t, spec, func() api.RaftClusterStatus { return api.RaftClusterStatus{} })
+
+	if _, err := c.PlanRecovery(t.Context(), ignoreProgress); err == nil {
+		t.Fatal("a recovery was planned without a survivor")
+	}
+	if err := c.RemoveRecoveryRequest(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	var stored api.RaftCluster
+	if err := c.client.Objects.Get(t.Context(), c.key(c.Name), &stored); err != nil || stored.Spec.Recovery == nil {
+		t.Errorf("the request of another client is gone (error: %v)", err)
+	}
+}
+
+func TestSurvivorLostAfterRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		status := statusWith(api.ConditionStalled, api.ReasonAllMembersLost)
+		status.Recovery = &api.RecoveryStatus{Phase: api.PhaseComplete}
+		c := withStatus(t, api.RaftClusterSpec{}, func() api.RaftClusterStatus { return status })
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		err := c.AwaitRecovery(ctx, ignoreProgress)
+		if err == nil || !strings.Contains(err.Error(), api.ReasonAllMembersLost) {
+			t.Errorf("got %v, want the message of the operator", err)
+		}
+	})
+}
+
+// TestRejectedClone checks that a full quota ends the wait, unless it only lags behind the deletion of another clone.
+func TestRejectedClone(t *testing.T) {
+	for rejectedFor, want := range map[time.Duration]error{10 * time.Second: nil, time.Minute: ErrCloneBlocked} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			c := withStatus(t, api.RaftClusterSpec{}, func() api.RaftClusterStatus {
+				if time.Since(began) < rejectedFor {
+					return statusWith(api.ConditionProgressing, api.ReasonPodBlocked)
+				}
+				return statusWith(api.ConditionReady, "")
+			})
+
+			_, err := c.CreateClone(t.Context(), c.NewClone("copy", &api.RestoreOptions{}), ignoreProgress)
+			if !errors.Is(err, want) {
+				t.Errorf("rejected for %v: got %v, want %v", rejectedFor, err, want)
+			}
+		})
+	}
+}
