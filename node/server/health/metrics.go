@@ -44,9 +44,9 @@ func RegisterArchiveMetrics(r *metrics.Registry, status func() *admin.Archive) {
 	}
 
 	gauge("raftsman_archive_healthy",
-		"1 if the last upload has succeeded, and a backup exists on which the archive can be replayed.",
+		"1 if the last upload has succeeded, and a restore with default settings can replay the archive on a backup.",
 		func(a *admin.Archive, s metrics.Series) {
-			s.Value(metrics.BoolToFloat(a.Problem == "" && !a.NeedsBackup))
+			s.Value(metrics.BoolToFloat(a.Problem == "" && a.RestoreProblem == "" && !a.NeedsBackup))
 		})
 	gauge("raftsman_archive_revision",
 		"The newest archived revision.",

@@ -24,6 +24,7 @@ func TestArchiveMetricsFollowStatus(t *testing.T) {
 		{nil, nil},
 		{&admin.Archive{NeedsBackup: true}, map[string]float64{revision: 0, healthy: 0}},
 		{&admin.Archive{Revision: 7, Problem: "no bucket"}, map[string]float64{revision: 7, healthy: 0}},
+		{&admin.Archive{Revision: 7, RestoreProblem: "another cluster"}, map[string]float64{revision: 7, healthy: 0}},
 		{
 			&admin.Archive{Revision: 7, Until: time.Unix(1, 0), RPOSeconds: 3},
 			map[string]float64{rpo: 3, revision: 7, healthy: 1},
