@@ -232,7 +232,7 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	switch {
 	case seen.Job != nil:
 		return deleteJob(seen.Job, s)
-	case !hasClaim || claim.Terminating || (isEmpty && replicas == 1):
+	case !hasClaim || claim.Terminating || claim.Empty || (isEmpty && replicas == 1):
 		return enterPhase(s, status, api.PhaseRunning, "the restored volume was lost before it served clients")
 	case set.Replicas != replicas:
 		s.Action = ScaleStatefulSet{StatefulSet: set, Replicas: replicas}
