@@ -63,6 +63,7 @@ func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err erro
 		return fmt.Errorf("%s is unchanged: %w", c.Name, err)
 	}
 	describeRecovery(out, c, survivor)
+	fmt.Fprintln(out, "If a majority can still return with their volumes, answer no and wait: then no write is lost.")
 
 	question := fmt.Sprintf("Recover %s in namespace %s from %s?", c.Name, c.Namespace, survivor.Name)
 	if !confirmed && !output.Confirm(cmd, question) {
@@ -77,6 +78,7 @@ func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 	progress := progressOf(cmd, c.Name)
 
 	fmt.Fprintln(out, operatorContinues)
+	fmt.Fprintln(out, "All Pods now restart, so the members will not answer for a while.")
 	if err := c.AwaitRecovery(ctx, progress); err != nil {
 		return withStatusHint(err, c)
 	}
@@ -88,6 +90,10 @@ func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 	}
 
 	fmt.Fprintf(out, "%s is recovered, and has the new cluster ID %s.\n", c.Name, c.Status.ClusterID)
+	fmt.Fprintln(out, "Its revision was raised, and its leases have new IDs. Restart any kube-apiserver that uses it.")
+	if !c.Archives() {
+		fmt.Fprintln(out, "We recommend that you take a backup now: see docs/guides/backup.md")
+	}
 	return nil
 }
 

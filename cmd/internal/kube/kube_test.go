@@ -487,3 +487,21 @@ func TestForwardingToASilentNode(t *testing.T) {
 		}
 	})
 }
+
+func TestMembersAfterLostVolumes(t *testing.T) {
+	c := Cluster{RaftCluster: &api.RaftCluster{}}
+	c.Status.Members = []api.MemberStatus{
+		{Name: "demo-0", Role: api.RoleUnknown},
+		{Name: "demo-0", Role: api.RoleUnjoined},
+		{Name: "demo-1", Role: api.RoleVoter},
+		{Name: "demo-2", Role: api.RoleUnknown},
+	}
+
+	members := c.members(t.Context(), reading[[]corev1.Pod]{err: errors.New("forbidden")})
+	if len(members) != 3 {
+		t.Errorf("got %+v, want each Pod once", members)
+	}
+	if best := bestMember(members, status.RoleLeader); best != "demo-1" {
+		t.Errorf("requests go to %s, want the survivor", best)
+	}
+}

@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/node/backup/etcdclient"
 )
@@ -87,10 +88,21 @@ func (c Cluster) clientsUseTLS() bool { return c.Status.TLS.Clients != api.TLSDi
 
 // ChooseMember returns a member that answers, if possible one with a role. It returns an error if none can.
 func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) {
+	best := bestMember(c.Inspect(ctx, nil).Members, role)
+	if best == "" {
+		return "", fmt.Errorf("no member of %s answers: see kubectl raft status %[1]s", c.Name)
+	}
+	return best, nil
+}
+
+// bestMember returns the name of the member that is most likely to serve a request; empty if none answers.
+func bestMember(members []status.Member, role string) string {
 	best, bestScore := "", 0
-	for _, m := range c.Inspect(ctx, nil).Members {
+	for _, m := range members {
+		hasData := m.Role != strings.ToLower(string(api.RoleUnjoined))
+
 		score := 0
-		for _, merit := range []bool{m.Silence == "", m.Ready, m.Role == role} {
+		for _, merit := range []bool{m.Silence == "", hasData, m.Ready, m.Role == role} {
 			if !merit {
 				break
 			}
@@ -101,10 +113,7 @@ func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) 
 		}
 	}
 
-	if best == "" {
-		return "", fmt.Errorf("no member of %s answers: see kubectl raft status %[1]s", c.Name)
-	}
-	return best, nil
+	return best
 }
 
 // DialRoot returns a connection to the client port of a member, as the user root. It fails if the Secret NAME-client
