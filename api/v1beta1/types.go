@@ -426,10 +426,11 @@ type RaftClusterStatus struct {
 	// Upgrade is set from when all members run a new minor version until the upgrade is finalized.
 	// +optional
 	Upgrade *UpgradeStatus `json:"upgrade,omitempty"`
-	// Image is the last image with which all members were healthy. Backups and in-place restores run it.
+	// Image is the last image with which all members were healthy. Backups, in-place restores and recoveries run it.
 	// +optional
 	Image string `json:"image,omitempty"`
-	// DeferredImage is a new image that is not rolled out until the cluster serves again after an in-place restore.
+	// DeferredImage is a new image that is not rolled out until the cluster serves again after an in-place restore or a
+	// recovery.
 	// +optional
 	DeferredImage string `json:"deferredImage,omitempty"`
 	// Rollout is set while a cluster without spec.image changes to a new image of the operator.

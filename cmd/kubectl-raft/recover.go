@@ -52,6 +52,13 @@ func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err erro
 	fmt.Fprintf(out, "%s has no quorum.\n\n", c.Name)
 	describeMembers(out, c.Status.Members, time.Now())
 
+	// A cause such as a bad image can be fixed without a recovery.
+	for _, m := range c.Inspect(ctx, nil).Members {
+		if m.Silence != "" {
+			warn(cmd, m.Name+": "+m.Silence)
+		}
+	}
+
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.RemoveRecoveryRequest(ctx))
@@ -69,7 +76,12 @@ func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err erro
 	if !confirmed && !output.Confirm(cmd, question) {
 		return fmt.Errorf("%s is unchanged: answer yes, or set --yes", c.Name)
 	}
-	return c.BeginRecovery(ctx, progress)
+
+	if err := c.BeginRecovery(ctx, progress); err != nil {
+		return fmt.Errorf("%w\nThe cluster is not recovered yet. To continue: kubectl raft recover -n %s %s",
+			err, c.Namespace, c.Name)
+	}
+	return nil
 }
 
 // followRecovery shows the progress until the cluster has all its members again.

@@ -94,3 +94,15 @@ func TestRestoreProtectsSurvivors(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoreProtectsStoppedMembers covers Pods that cannot start, for example with a bad image, on intact volumes.
+func TestRestoreProtectsStoppedMembers(t *testing.T) {
+	c := withoutQuorum(time.Now())
+	c.Status.Members[5].LastKnownState = &api.LastKnownState{Revision: 85}
+
+	var o restoreOptions
+	err := o.checkSurvivors(&cobra.Command{}, c, 80)
+	if err == nil || !strings.Contains(err.Error(), "demo-4 does not answer, but had the newer revision 85") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -390,14 +389,15 @@ func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored in
 
 // checkSurvivors protects the writes that only the members of a cluster without a quorum have. No backup can save them.
 func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, restored int64) error {
-	survivors := c.Survivors()
-	i := slices.IndexFunc(survivors, func(m api.MemberStatus) bool { return m.LastKnownState.Revision > restored })
-	if i < 0 {
+	newer := describeNewerData(c, restored)
+	if newer == "" {
+		// The operator's last figures of a member are some seconds older than its last write.
+		if silent := c.SilentMembers(); len(silent) > 0 && !c.MayServe() {
+			warn(cmd, silent[0].Name+" does not answer; if its volume has newer writes, the restore deletes them")
+		}
 		return nil
 	}
 
-	newer := fmt.Sprintf("%s has the newer revision %d, which kubectl raft recover -n %s %s would keep",
-		survivors[i].Name, survivors[i].LastKnownState.Revision, c.Namespace, c.Name)
 	switch {
 	case o.state.namesState():
 		warn(cmd, newer+"; the restore deletes it, and no backup can be taken without a quorum")
@@ -408,6 +408,24 @@ func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, rest
 
 	named := stateFlags{revision: restored, branch: o.state.branch}
 	return fmt.Errorf("%s\nTo discard it: %s", newer, restoreCommand(c, named.String()))
+}
+
+// describeNewerData says which member is known to be ahead of a revision, and how to keep its data; empty if none is.
+func describeNewerData(c kube.Cluster, revision int64) string {
+	for _, m := range c.Survivors() {
+		if m.LastKnownState.Revision > revision {
+			return fmt.Sprintf("%s has the newer revision %d, which kubectl raft recover -n %s %s would keep",
+				m.Name, m.LastKnownState.Revision, c.Namespace, c.Name)
+		}
+	}
+
+	for _, m := range c.SilentMembers() {
+		if last := m.LastKnownState; last != nil && last.Revision > revision {
+			return fmt.Sprintf("%s does not answer, but had the newer revision %d, which you keep if you get its Pod "+
+				"running again: see kubectl raft status -n %s %s", m.Name, last.Revision, c.Namespace, c.Name)
+		}
+	}
+	return ""
 }
 
 // prepareUndo takes a backup if the cluster serves now, and prints the command that undoes the restore.

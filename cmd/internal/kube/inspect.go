@@ -236,9 +236,7 @@ func (r missingRight) Error() string { return "that needs the right to " + strin
 // members returns the members as the RaftCluster, their Pods and their nodes describe them.
 func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (members []status.Member) {
 	for _, m := range c.Status.Members {
-		// The status lists a Pod with a new volume twice, but only its new member can answer.
-		replaces := func(other api.MemberStatus) bool { return other.Name == m.Name && other.Role != api.RoleUnknown }
-		if m.Role == api.RoleUnknown && slices.ContainsFunc(c.Status.Members, replaces) {
+		if c.isReplaced(m) {
 			continue
 		}
 

@@ -32,6 +32,22 @@ func (c Cluster) Survivors() (survivors []api.MemberStatus) {
 	return survivors
 }
 
+// SilentMembers returns the members that do not answer, and whose volumes may still have their data.
+func (c Cluster) SilentMembers() (silent []api.MemberStatus) {
+	for _, m := range c.Status.Members {
+		if m.Role == api.RoleUnknown && !c.isReplaced(m) {
+			silent = append(silent, m)
+		}
+	}
+	return silent
+}
+
+// isReplaced reports whether a member's Pod now answers as another member. The status lists such a Pod twice.
+func (c Cluster) isReplaced(m api.MemberStatus) bool {
+	replaces := func(other api.MemberStatus) bool { return other.Name == m.Name && other.Role != api.RoleUnknown }
+	return m.Role == api.RoleUnknown && slices.ContainsFunc(c.Status.Members, replaces)
+}
+
 // AwaitLostQuorum waits until the operator knows whether the cluster has a quorum. It returns an error if the cluster
 // has one, or if the operator would not plan a recovery for another reason.
 func (c Cluster) AwaitLostQuorum(ctx context.Context, progress func(string)) error {
@@ -40,7 +56,8 @@ func (c Cluster) AwaitLostQuorum(ctx context.Context, progress func(string)) err
 
 func (c Cluster) recoverable() error {
 	if c.is(api.ConditionAvailable) {
-		return fmt.Errorf("%s has a quorum, and needs no recovery: see kubectl raft status -n %s %[1]s",
+		return fmt.Errorf("the operator reports that %s has a quorum, and needs no recovery\n"+
+			"If members have just failed, try again in a few seconds. See kubectl raft status -n %s %[1]s",
 			c.Name, c.Namespace)
 	}
 	return c.Restorable()
@@ -63,7 +80,7 @@ func (c Cluster) PlanRecovery(ctx context.Context, progress func(string)) (api.M
 	}
 
 	return api.MemberStatus{}, cmp.Or(refusal, fmt.Errorf("no member answers with its data\n"+
-		"If a Pod is still starting, try again. If all volumes are lost, restore the backups: "+
+		"If the Pods cannot start, fix that first. If all volumes are lost, restore the backups: "+
 		"kubectl raft restore -n %s %s", c.Namespace, c.Name))
 }
 

@@ -8799,8 +8799,9 @@ spec:
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                 x-kubernetes-int-or-string: true
               deferredImage:
-                description: DeferredImage is a new image that is not rolled out until
-                  the cluster serves again after an in-place restore.
+                description: |-
+                  DeferredImage is a new image that is not rolled out until the cluster serves again after an in-place restore or a
+                  recovery.
                 type: string
               details:
                 description: Details are the whole texts of the conditions' messages
@@ -8842,7 +8843,7 @@ spec:
                 type: integer
               image:
                 description: Image is the last image with which all members were healthy.
-                  Backups and in-place restores run it.
+                  Backups, in-place restores and recoveries run it.
                 type: string
               leader:
                 description: Leader is the name of the member that is the Raft leader.

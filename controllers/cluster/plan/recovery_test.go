@@ -388,3 +388,19 @@ func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 		}
 	}
 }
+
+// TestRecoveryRunsTheProvenImage covers a quorum that is lost while a rolling update is stuck on a bad image.
+func TestRecoveryRunsTheProvenImage(t *testing.T) {
+	c := recoveryIn(t, api.PhasePlanned)
+	c.want.Image = "bad"
+	c.seen.Persisted.Image = "proven"
+
+	patch, _ := c.next().Action.(PatchStatus)
+	c.persist(t, api.PhaseStopping)
+	c.seen.Persisted.DeferredImage = patch.DeferredImage
+	c.stop(nil)
+
+	if job, _ := c.next().Action.(RunJob); job.Image != "proven" {
+		t.Errorf("got the step %s with the image %q", c.next(), job.Image)
+	}
+}

@@ -135,9 +135,9 @@ func (o Observation) unprovenImage(want Spec) string {
 	return want.Image
 }
 
-// deferredImage returns status.deferredImage. An in-place restore and its cancellation start all members at once, so
-// they defer an unproven image until the cluster serves, and a rolling update can try it on one member. A later change
-// of the image takes effect at once, because it may be the remedy for a restore that fails.
+// deferredImage returns status.deferredImage. A recovery, an in-place restore and its cancellation start all members at
+// once, so they defer an unproven image until the cluster serves, and a rolling update can try it on one member. A
+// later change of the image takes effect at once, because it may be the remedy for a restore that fails.
 func (o Observation) deferredImage(want Spec) string {
 	if o.Persisted.DeferredImage != want.Image {
 		return ""
