@@ -322,9 +322,7 @@ func checkWayBack(s *situation) finding {
 // The next request replaces status.restoreInPlace, so the abandoned clusters show that there was a restore. They also
 // survive the loss of the status.
 func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
-	recovery := seen.Persisted.Recovery
-	recovered := recovery != nil && recovery.NewClusterID == seen.Persisted.ClusterID
-	restored := len(seen.Persisted.AbandonedClusters) > 0 && !recovered
+	restored := len(seen.Persisted.AbandonedClusters) > 0 && !seen.isRecovered()
 	return restored && len(m.Voters()) < int(want.Replicas)
 }
 

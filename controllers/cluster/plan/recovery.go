@@ -35,6 +35,11 @@ func requestsRecovery(want Spec, seen Observation) bool {
 	return !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
 }
 
+// isRecovered reports whether a recovery has created the present cluster.
+func (o Observation) isRecovered() bool {
+	return o.Persisted.Recovery != nil && o.Persisted.Recovery.NewClusterID == o.Persisted.ClusterID
+}
+
 // proposeRecovery answers spec.recovery while there is no quorum: with a refusal, with a plan, or by beginning a
 // confirmed one.
 func proposeRecovery(want Spec, seen Observation, now time.Time) Step {

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -402,5 +403,24 @@ func TestRecoveryRunsTheProvenImage(t *testing.T) {
 
 	if job, _ := c.next().Action.(RunJob); job.Image != "proven" {
 		t.Errorf("got the step %s with the image %q", c.next(), job.Image)
+	}
+}
+
+// TestRecoveryDefersImageUntilMembersJoin checks that a bad image cannot leave a recovered cluster with one member.
+func TestRecoveryDefersImageUntilMembersJoin(t *testing.T) {
+	for voters, want := range map[int32]string{1: "proven", 5: "bad"} {
+		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: voters})
+		if err := w.runUntilDone(); err != nil {
+			t.Fatal(err)
+		}
+
+		seen := w.observe().seen
+		seen.Persisted.Image = "proven"
+		seen.Persisted.DeferredImage = "bad"
+		seen.Persisted.Recovery = &api.RecoveryStatus{Phase: api.PhaseComplete, NewClusterID: seen.Persisted.ClusterID}
+
+		if got := seen.Image(Spec{Replicas: 5, Image: "bad"}); got != want {
+			t.Errorf("with %d of 5 voters, got the image %q, want %q", voters, got, want)
+		}
 	}
 }

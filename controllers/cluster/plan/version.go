@@ -144,10 +144,15 @@ func (o Observation) deferredImage(want Spec) string {
 	}
 
 	leader, ok := o.Leader()
-	if ok && leader.Report.Open && !o.Persisted.InPlace.InProgress() {
-		return ""
+	if !ok || !leader.Report.Open || o.Persisted.InPlace.InProgress() {
+		return want.Image
 	}
-	return want.Image
+
+	// A recovered cluster serves before its other members have joined, and they need a working image too.
+	if o.isRecovered() && len(leader.membership().Voters()) < int(want.Replicas) {
+		return want.Image
+	}
+	return ""
 }
 
 // checkDeferredImage explains why a Pod that is in trouble does not have the image in the spec.
