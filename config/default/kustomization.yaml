@@ -1,5 +1,10 @@
-# The operator with its CRD and roles. It names no image, so kustomize rejects it as it is. To render it with yours:
-#   make release RUN=manifest IMG=REGISTRY/REPOSITORY:TAG
+# The operator with its CRDs and roles. The image is a placeholder. Specify yours with `make deploy IMG=...`, or in an
+# overlay. Both also set the default image of the members:
+#
+#   images:
+#     - name: localhost/raftsman
+#       newName: registry.example/raftsman
+#       newTag: VERSION
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -10,14 +15,3 @@ labels:
   - pairs:
       app.kubernetes.io/part-of: raftsman
       app.kubernetes.io/managed-by: kustomize
-replacements:
-  - source:
-      kind: Deployment
-      name: raftsman-operator
-      fieldPath: spec.template.spec.containers.[name=operator].image
-    targets:
-      - select:
-          kind: Deployment
-          name: raftsman-operator
-        fieldPaths:
-          - spec.template.spec.containers.[name=operator].env.[name=RAFTSMAN_MEMBER_IMAGE].value

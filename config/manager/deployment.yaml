@@ -17,6 +17,9 @@ spec:
         app.kubernetes.io/instance: raftsman
         app.kubernetes.io/component: operator
         raftsman.dev/auxiliary: operator
+      annotations:
+        # The default image of the members: see kustomizeconfig.yaml.
+        raftsman.dev/member-image: localhost/raftsman:latest
     spec:
       serviceAccountName: raftsman-operator
       securityContext:
@@ -28,7 +31,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          # make release RUN=manifest adds the image.
+          image: localhost/raftsman:latest
           imagePullPolicy: IfNotPresent
           command: [/raftsman-operator]
           args:
@@ -38,7 +41,9 @@ spec:
             - --metrics-address=:8080
           env:
             - name: RAFTSMAN_MEMBER_IMAGE
-              value: the operator's own image, set by config/default
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.annotations['raftsman.dev/member-image']
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef:

@@ -4,3 +4,5 @@ resources:
   - namespace.yaml
   - deployment.yaml
   - service.yaml
+configurations:
+  - kustomizeconfig.yaml

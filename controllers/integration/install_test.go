@@ -26,7 +26,8 @@ import (
 	"raftsman.dev/hack/recipes"
 )
 
-// TestManifest renders the one-file install and checks every object on the API server.
+// TestManifest renders the one-file install, which is an overlay of config/default that sets `images:`, and checks
+// every object on the API server.
 func TestManifest(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "install.yaml")
@@ -108,7 +109,7 @@ func checkInstall(t *testing.T, text, image string) (kinds []string) {
 		members := ""
 		for _, e := range c.Env {
 			if e.Name == "RAFTSMAN_MEMBER_IMAGE" {
-				members = e.Value
+				members = resolveVariable(e, d.Spec.Template.Annotations)
 			}
 		}
 
@@ -119,6 +120,16 @@ func checkInstall(t *testing.T, text, image string) (kinds []string) {
 
 	slices.Sort(kinds)
 	return kinds
+}
+
+// resolveVariable returns the value that the kubelet gives to a variable in a Pod with these annotations.
+func resolveVariable(e corev1.EnvVar, annotations map[string]string) string {
+	if e.ValueFrom == nil || e.ValueFrom.FieldRef == nil {
+		return e.Value
+	}
+
+	key := strings.TrimPrefix(e.ValueFrom.FieldRef.FieldPath, "metadata.annotations['")
+	return annotations[strings.TrimSuffix(key, "']")]
 }
 
 // checkRestricted checks that the operator's Pod is admitted to a namespace with the restricted Pod Security Standard.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Renders config/default with the given image into one file: hack/scripts/manifest.sh IMAGE FILE. It sets the image in a temporary
-# copy of config.
+# overlay.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ $# -eq 2 ] || { echo "usage: hack/scripts/manifest.sh REPOSITORY:TAG FILE" >&2; exit 2; }
@@ -14,12 +14,21 @@ kubectl=$(command -v kubectl) || kubectl=$(go run -C hack/devcluster . tool kube
 top=$(mktemp -d)
 trap 'rm -rf "$top"' EXIT
 cp -r config "$top/config"
-cat >> "$top/config/default/kustomization.yaml" <<END
-patches:
-  - target: {kind: Deployment, name: raftsman-operator}
-    patch: '[{"op": "add", "path": "/spec/template/spec/containers/0/image", "value": "$image"}]'
+
+# The image is NAME:TAG, NAME@DIGEST or NAME:TAG@DIGEST. NAME can contain the port of a registry.
+IFS=@ read -r name digest <<< "$image"
+tag=
+if [[ ${name##*/} == *:* ]]; then
+  tag=${name##*:}
+  name=${name%:*}
+fi
+cat > "$top/kustomization.yaml" <<END
+resources: [config/default]
+images:
+  - {name: localhost/raftsman, newName: "$name", newTag: "$tag", digest: "$digest"}
 END
+
 mkdir -p "$(dirname "$file")"
-"$kubectl" kustomize "$top/config/default" > "$file.new"
+"$kubectl" kustomize "$top" > "$file.new"
 mv "$file.new" "$file"
 echo "wrote $file with image $image"
