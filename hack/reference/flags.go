@@ -90,9 +90,12 @@ func readCommands(binary string, args []string) ([]command, error) {
 	name := strings.Join(append([]string{filepath.Base(binary)}, args...), " ")
 	cmd := exec.Command(binary, append(slices.Clone(args), "--help")...)
 	cmd.Env = []string{} // some defaults come from the environment
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+
 	help, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s --help: %w", name, err)
+		return nil, fmt.Errorf("%s --help: %w\n%s", name, err, &stderr)
 	}
 
 	var commands []command

@@ -31,7 +31,9 @@
 // watchProgressNotifyInterval.
 //
 //  1. Flag. Add the field to Config, its default to Config.Default, its bounds to Config.Validate, and the flag to
-//     nodeOptions.register in cmd/raftsman/node.go.
+//     nodeOptions.register in cmd/raftsman/node.go. If etcd has a flag of the same name, also edit
+//     cmd/raftsman/etcdflags.go. Remove the name from etcdFlags and etcdSwitches, or the program panics with "flag
+//     redefined". Add the name to sharedFlags, so that the flag's ETCD_* variable works.
 //  2. Spec. Add the field to RaftClusterSpec in api/v1beta1/types.go, in the styles of that package's doc. Its comment
 //     is what `kubectl explain` and docs/reference/api.md show, and its markers define the validation. Each validation
 //     message says how to fix the spec. Name it in a group of hack/reference/pages/api.md.tmpl. Run `make generate`.
