@@ -1,4 +1,4 @@
-# Few linters, and no finding is tolerated. `make verify RUN=lint` runs them on all modules. hack/lint has the
+# Few linters, and no finding is tolerated. `make lint` runs them on all modules. hack/lint has the
 # rules that no linter covers.
 version: "2"
 

@@ -13,6 +13,9 @@ BIN     := $(CURDIR)/bin
 DIST    := $(CURDIR)/dist
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
+CONTAINER_TOOL ?= docker
+# The modules that the static checks cover. The other modules pin the programs of other projects.
+MODULES := . hack/devcluster hack/e2e hack/etcdtests hack/kubestorage hack/tools
 
 # Go compiles a package again for each set of settings. So the quickstart, the tests and the image all use the settings
 # of the Dockerfile: no cgo, no paths of this machine, and no debugging information, which takes an eighth of the
@@ -24,13 +27,21 @@ override export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(or $(GOFLAGS),$(shell g
 # `make verify` runs vet. Running it with the tests would analyse all dependencies again.
 GO_TEST := go test -vet=off
 
-# RUN selects a variant or some tests of the target that the user has named, and means something else to each target.
-# So it must not reach a sub-make: `make e2e RUN=release:` runs `make release`. The options of `make help` do,
-# in the environment.
+# RUN filters tests by name, like `go test -run`. The other targets reject it, rather than run for an hour unfiltered.
+filterable := test test-integration test-e2e race test-root test-clients test-clients-extra test-storage test-etcd \
+	test-guides test-monitoring test-page test-tools torture hostile mutants partial-failures
+ifeq ($(origin RUN),command line)
+ifeq ($(filter $(filterable),$(MAKECMDGOALS)),)
+$(error RUN filters tests, and does not apply to `make $(MAKECMDGOALS)`: see `make help`)
+endif
+endif
+# RUN must not reach a sub-make: `make test-e2e RUN=release:` runs `make release`. The other options reach it through
+# the environment.
 unexport RUN
 MAKEOVERRIDES :=
 # RUN inside single quotes of the shell. Names of tests may have apostrophes.
 quoted_run = $(subst ','\'',$(value RUN))
+run_flag = $(if $(value RUN),-run '$(quoted_run)')
 
 # $(search) COMMAND runs a search for bugs. After a failure it keeps the output, and says how to replay it.
 search = $(CURDIR)/hack/scripts/search.sh $(DIST)/searches/$@ $(call quote,make $@ $(given_options))
@@ -44,82 +55,77 @@ fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(shell echo $$
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
 	'^[[:space:]]*go [a-z]|\.Go\b' ./node ./controllers)))
 
-# Tests that `make test-integration` leaves to `make test-all`: those for Kubernetes 1.37, and those that need npm, micromamba
-# or root.
+# The tests of `make test-signer` need Kubernetes 1.37, and the tests of `make test-clients-extra` need npm, micromamba
+# or root. The other targets skip them.
 SIGNER_TESTS  := TestSigner|TestTwoSigners
 EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython|TestPythonWatch|TestRestarts
 EXTRA_CLIENTS := $(EXTRA_CLIENTS)|TestServerSideEncryption|TestWatchFailover
+suite = SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh
+
+# SHORT=yes reduces the two slowest packages to a sample of their subjects: controllers/integration in
+# `make test-integration`, and node/integration in `make race`.
+SHORT_OPERATOR := TestManifest|TestChartOnTheAPIServer|TestSamples|TestDocumentedExamples|TestRecipeManifests
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestRefusals|TestDefaults|TestBootstrap|TestScale|TestRoll|TestDelete
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestBackup|TestSchedule|TestRestore|TestMigration|TestAutoFinalize
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestLostDisks|TestQuorumLostAndBack|TestRecoveryOfLostDisks|TestQuota
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestAccessWithSecrets|TestClientModes|TestNetworkPolicy|TestTemplates
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestVolumeExpansion|TestDrainOfOneMember|TestStaleStepsAreRejected
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestOnlyTheRaftClusterDeletesData
+SHORT_RACE := TestGroupOfThree|TestWriteSurvivesItsLeader|TestStopTransfersLeadership|TestCatchUp|TestLeases
+SHORT_RACE := $(SHORT_RACE)|TestWatchHistory|TestLockOrder|TestAuthOnEveryMember|TestJSONStreams|TestTLS
+SHORT_RACE := $(SHORT_RACE)|TestBackupAndRestore|TestArchiveAtStop|TestLearnerAddedBeforeItsStart
+SHORT_RACE := $(SHORT_RACE)|TestUnhealthyMemberSendsClientsAway|TestDamageFoundWhileRunning
 
 # "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help
 help:
 	@awk -F ':.*## ' '/^##@ / {printf "\n%s\n", substr($$0, 5)} \
-		/^## / {options = options sprintf("%22s%s\n", "", substr($$0, 4))} \
-		/^[a-z0-9-]+:.*## / {printf "  %-17s %s\n%s", $$1, $$2, options; options = ""}' Makefile
-	@printf '\n(root) needs root on Linux. RUN=help describes the variants of verify, suite, kubestore and bench.\n'
+		/^## / {options = options sprintf("%24s%s\n", "", substr($$0, 4))} \
+		/^[a-z0-9-]+:.*## / {printf "  %-19s %s\n%s", $$1, $$2, options; options = ""}' Makefile
+	@printf '\n(root) needs root on Linux. RUN filters tests by name. SHORT=yes runs a sample of a slow suite.\n'
 
-##@ Build
+##@ Development
 
 .PHONY: build
 build: ## build the store into bin/raftsman
 	@mkdir -p bin
 	go build -ldflags "-s -w" -o bin/raftsman ./cmd/raftsman
 
-## IMG=REPOSITORY:TAG
-## RUN=etcd: the variant for kubeadm, to dist/etcd-image.tar
-.PHONY: image
-image: bin/devcluster ## write the image to dist/image.tar, without a container engine
-	@mkdir -p "$(DIST)"
-ifeq ($(RUN),)
-	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman ./cmd/raftsman-operator
-	etcdctl=$$(bin/devcluster tool etcdctl) && \
-		bin/devcluster image --dockerfile Dockerfile --tag $(IMG) --out "$(DIST)/image.tar" \
-			--binary /out/raftsman=bin/raftsman --binary /out/raftsman-operator=bin/raftsman-operator \
-			--binary /out/etcdctl="$$etcdctl"
-else ifeq ($(RUN),etcd)
-	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman
-	etcdctl=$$(bin/devcluster tool etcdctl) && \
-		bin/devcluster image --dockerfile Dockerfile --target etcd --out "$(DIST)/etcd-image.tar" \
-			--tag $(or $(GIVEN_IMG),localhost/raftsman/etcd:$(VERSION)) \
-			--binary /out/raftsman=bin/raftsman --binary /out/etcdctl="$$etcdctl"
-else
-	@echo 'unknown RUN=$(quoted_run): use RUN=etcd, or no RUN for the ordinary image' >&2; exit 2
-endif
+# Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
+# With fewer garbage collections the compiler and the linker take a sixth less time, and about 200 MiB more memory.
+## RUN=PATTERN  GOFLAGS=-count=1: ignore cached results
+.PHONY: test
+test: ## run the tests that need only Go
+	GOGC=400 $(GO_TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $(run_flag) ./...
 
-.PHONY: bin/devcluster
-bin/devcluster:
-	@mkdir -p bin
-	go build -C hack/devcluster -o ../../$@ .
+.PHONY: fmt
+fmt: ## format the Go code of all modules
+	"$$(go env GOROOT)/bin/gofmt" -s -w api charts cmd controllers hack node
 
-## IMG=REGISTRY/REPOSITORY:TAG  REPOSITORY_URL=URL  SIGNING_KEY=FILE
-## RUN=manifest: only dist/install.yaml, for IMG;  RUN=chart: only the charts
-.PHONY: release
-release: ## write the files of a release into dist/VERSION
-ifeq ($(RUN),)
-	hack/scripts/release.sh $(VERSION) "$(GIVEN_IMG)" "$(REPOSITORY_URL)" $(DIST)/$(VERSION)
-else ifeq ($(RUN),manifest)
-	hack/scripts/manifest.sh "$(GIVEN_IMG)" $(DIST)/install.yaml
-else ifeq ($(RUN),chart)
-	hack/scripts/chart.sh $(DIST)
-else
-	@echo 'unknown RUN=$(quoted_run): use RUN=manifest or RUN=chart, or no RUN for a whole release' >&2; exit 2
-endif
+.PHONY: vet
+vet: ## run go vet
+	for module in $(MODULES); do go vet -C $$module -tags integration,root ./...; done
+
+.PHONY: lint
+lint: ## run golangci-lint and actionlint
+	@hack/scripts/lint.sh $(MODULES)
+
+.PHONY: verify
+verify: ## run all static checks: lint, import rules, go.mod files, generated files
+	@hack/scripts/verify.sh $(MODULES)
+
+.PHONY: manifests
+manifests: ## regenerate the CRDs, RBAC roles and deepcopy code
+	hack/scripts/generate.sh --manifests
 
 .PHONY: generate
-generate: ## regenerate deepcopy code, CRDs, roles, dashboards and the references in docs/
+generate: ## regenerate the manifests, protobuf code, dashboards and reference pages
 	hack/scripts/generate.sh
 
 ## SERVE=1  REPOSITORY_URL=URL  DOCS_BASE=/raftsman/
 .PHONY: docs
 docs: ## check the links in docs/, and build the site into dist/docs; needs npm
 	hack/scripts/docs.sh $(if $(SERVE),--serve)
-
-.PHONY: clean
-clean: ## remove bin/ and dist/
-	@! ls $(DIST)/*/mode > /dev/null 2>&1 || { echo "dist/ has a quickstart: run make quickstart-down first" >&2; exit 1; }
-	rm -rf $(BIN) $(DIST)
-
-##@ Try
 
 ## CLUSTER=NAME  NAMESPACE=NAME  KUBERNETES=1.37
 ## KUBECONFIG=FILE IMG=REPOSITORY:TAG: use your own Kubernetes
@@ -132,102 +138,259 @@ quickstart: ## start a cluster on this machine, and write and read a key
 quickstart-down: ## remove everything that quickstart has created
 	@CLUSTER=$(CLUSTER) IMG=$(IMG) hack/scripts/quickstart-down.sh
 
-##@ Test
+.PHONY: clean
+clean: ## remove bin/ and dist/
+	@! ls $(DIST)/*/mode > /dev/null 2>&1 || { echo "dist/ has a quickstart: run make quickstart-down first" >&2; exit 1; }
+	rm -rf $(BIN) $(DIST)
 
-## RUN=lint|vulncheck|cross
-.PHONY: verify
-verify: ## run the static checks: lint, import rules, go.mod files, generated files
-	@hack/scripts/verify.sh '$(quoted_run)'
+##@ Deployment (to the current kubectl context; IMG=REPOSITORY:TAG specifies the image)
 
-# Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
-# With fewer garbage collections the compiler and the linker take a sixth less time, and about 200 MiB more memory.
-## GOFLAGS=-count=1: also repeat the tests whose results Go has cached
-.PHONY: test
-test: ## run the tests that need only Go
-	GOGC=400 $(GO_TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
+## CONTAINER_TOOL=podman
+.PHONY: docker-build
+docker-build: ## build the image of the operator and the members
+	$(CONTAINER_TOOL) build --tag $(IMG) .
 
-## KUBERNETES=1.37
+.PHONY: docker-push
+docker-push: ## push the image
+	$(CONTAINER_TOOL) push $(or $(GIVEN_IMG),$(error specify the image: make $@ IMG=REGISTRY/REPOSITORY:TAG))
+
+.PHONY: install
+install: manifests ## install the CRDs
+	@hack/scripts/deploy.sh install
+
+.PHONY: uninstall
+uninstall: ## remove the CRDs; delete your RaftClusters first
+	@hack/scripts/deploy.sh uninstall
+
+.PHONY: deploy
+deploy: manifests build-installer ## deploy the operator and the CRDs
+	@hack/scripts/deploy.sh deploy $(DIST)/install.yaml
+
+.PHONY: undeploy
+undeploy: ## remove the operator, its namespace and the CRDs
+	@hack/scripts/deploy.sh undeploy
+
+## FLAGS=--metrics-insecure
+.PHONY: run
+run: ## run the operator on this machine, which must be able to reach Pod IPs
+	@hack/scripts/deploy.sh namespace
+	go run ./cmd/raftsman-operator --namespace raftsman-system --member-image $(IMG) $(FLAGS)
+
+.PHONY: build-installer
+build-installer: ## write the operator and the CRDs to dist/install.yaml
+	hack/scripts/manifest.sh "$(IMG)" $(DIST)/install.yaml
+
+##@ Releases and dependencies
+
+## IMG=REPOSITORY:TAG
+.PHONY: image
+image: bin/devcluster ## write the image to dist/image.tar, without a container engine
+	@mkdir -p "$(DIST)"
+	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman ./cmd/raftsman-operator
+	etcdctl=$$(bin/devcluster tool etcdctl) && \
+		bin/devcluster image --dockerfile Dockerfile --tag $(IMG) --out "$(DIST)/image.tar" \
+			--binary /out/raftsman=bin/raftsman --binary /out/raftsman-operator=bin/raftsman-operator \
+			--binary /out/etcdctl="$$etcdctl"
+
+## IMG=REPOSITORY:TAG
+.PHONY: image-etcd
+image-etcd: bin/devcluster ## write the image for kubeadm to dist/etcd-image.tar
+	@mkdir -p "$(DIST)"
+	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman
+	etcdctl=$$(bin/devcluster tool etcdctl) && \
+		bin/devcluster image --dockerfile Dockerfile --target etcd --out "$(DIST)/etcd-image.tar" \
+			--tag $(or $(GIVEN_IMG),localhost/raftsman/etcd:$(VERSION)) \
+			--binary /out/raftsman=bin/raftsman --binary /out/etcdctl="$$etcdctl"
+
+.PHONY: bin/devcluster
+bin/devcluster:
+	@mkdir -p bin
+	go build -C hack/devcluster -o ../../$@ .
+
+.PHONY: build-charts
+build-charts: ## package the Helm charts into dist/
+	hack/scripts/chart.sh $(DIST)
+
+## IMG=REGISTRY/REPOSITORY:TAG  REPOSITORY_URL=URL  SIGNING_KEY=FILE
+.PHONY: release
+release: ## write the files of a release into dist/VERSION
+	hack/scripts/release.sh $(VERSION) "$(GIVEN_IMG)" "$(REPOSITORY_URL)" $(DIST)/$(VERSION)
+
+## DEP='MODULE@VERSION ...'
+.PHONY: update-dependency
+update-dependency: ## update a Go dependency in the modules that require it
+	@hack/scripts/update-dependency.sh $(DEP)
+
+.PHONY: vulncheck
+vulncheck: ## check the code that the programs call for known vulnerabilities
+	go tool -modfile=hack/tools/go.mod govulncheck ./...
+
+##@ Test suites
+
+## RUN=PATTERN  SHORT=yes  KUBERNETES=1.37
 .PHONY: test-integration
-test-integration: build bin/devcluster ## run the tests of large volumes, and with Kubernetes, Helm, etcd and S3
+test-integration: build bin/devcluster ## test with an API server, Helm, etcd, S3 and large amounts of data
 	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
-	hack/scripts/test-tagged.sh integration -timeout 30m -skip '^($(SIGNER_TESTS))$$'
-	cd hack/devcluster && $(GO_TEST) ./...
-	cd hack/e2e && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
-	$(MAKE) suite RUN=clients
-	$(MAKE) suite RUN=storage
-
-## with the options of e2e
-.PHONY: test-e2e
-test-e2e: ## run the tests that need root: full disks, Docker, systemd, a Kubernetes cluster
-	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make test-e2e" >&2; exit 1; }
-	hack/scripts/test-tagged.sh root
-	cd hack/devcluster && $(GO_TEST) -count=1 ./internal/...
-	$(MAKE) suite RUN=guides ONLY='(Containers|Systemd|Nginx|Space)'
-	$(MAKE) suite RUN=etcd ONLY=$(if $(ALL),,short)
-	$(MAKE) e2e RUN='$(quoted_run)'
-
-.PHONY: test-all
-test-all: export RAFTSMAN_ALL_SEEDS := 1
-test-all: ## run all tests in full length, with all seeds; needs root and about 3 hours
-	$(MAKE) test test-integration
-	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
-	$(MAKE) docs
-	$(MAKE) suite RUN=clients-extra
-	$(MAKE) suite RUN=page
-	$(MAKE) suite RUN=monitoring
-	$(MAKE) suite RUN=devcluster
-	$(MAKE) suite RUN=guides ONLY=Readme
-	$(MAKE) suite RUN=guides ONLY=Kubeadm
-	$(MAKE) suite RUN=signer
-	hack/upgrade/test.sh
-	$(MAKE) torture ALL=yes
-	$(MAKE) hostile FOR=30s SEED=1
-	$(MAKE) test-e2e ALL=yes
-
-# Each package gets one processor. With more, two timers of a synctest bubble can fire at once, which crashes the race
-# detector of Go 1.26 (see package nodetest). It finds races by the order of events, and needs no parallel execution.
-## ALL=yes: all of node and controllers, with their integration tests
-.PHONY: race
-race: ## run the race detector on members and the packages that start goroutines
-	CGO_ENABLED=1 $(GO_TEST) -race -cpu 1 -parallel 2 -timeout 45m \
-		$(if $(ALL),-tags integration ./node/... ./controllers/...,./node/integration $(concurrent))
+	OPERATOR_TESTS='$(if $(SHORT),$(SHORT_OPERATOR))' \
+		hack/scripts/test-tagged.sh integration '$(quoted_run)' -timeout 30m -skip '^($(SIGNER_TESTS))$$'
 
 ## RUN=PATTERN  ALL=yes  KUBERNETES=1.37;  more in hack/e2e/doc.go
-.PHONY: e2e
-e2e: ## run the short end-to-end scenarios on a development cluster (root)
+.PHONY: test-e2e
+test-e2e: ## run the short end-to-end scenarios on a development cluster (root)
 	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) \
 		RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) \
 		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) RAFTSMAN_E2E_RUN='$(quoted_run)' \
 		$(if $(ALL),KUBERNETES=$(or $(KUBERNETES),1.37)) \
 		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' .
 
-## RUN=clients|clients-extra|snapshots|monitoring|page|screenshots
-## RUN=etcd|storage|guides|devcluster|signer|upgrade|fuzz
-.PHONY: suite
-suite: ## run one further suite of tests
-	@ONLY=$(call quote,$(value ONLY)) SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' \
-		hack/scripts/suite.sh '$(quoted_run)'
+# Each package gets one processor. With more, two timers of a synctest bubble can fire at once, which crashes the race
+# detector of Go 1.26 (see package nodetest). It finds races by the order of events, and needs no parallel execution.
+race_test = CGO_ENABLED=1 $(GO_TEST) -race -cpu 1 -parallel 2 -timeout 45m
+## RUN=PATTERN  SHORT=yes
+## ALL=yes: all of node and controllers, with their integration tests
+.PHONY: race
+race: ## run the race detector on members and the packages that start goroutines
+ifneq ($(ALL),)
+	$(race_test) $(run_flag) -tags integration ./node/... ./controllers/...
+else ifneq ($(SHORT),)
+	$(race_test) $(or $(run_flag),-run '^($(SHORT_RACE))$$') ./node/integration
+	$(race_test) $(run_flag) $(concurrent)
+else
+	$(race_test) $(run_flag) ./node/integration $(concurrent)
+endif
 
-## RUN=large|migration|start|small|tenants  FOR=5m
+## RUN=PATTERN
+.PHONY: test-root
+test-root: ## test members with full disks, small volumes and other file owners (root)
+	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make $@" >&2; exit 1; }
+	hack/scripts/test-tagged.sh root '$(quoted_run)'
+
+## RUN=PATTERN  PERF=yes: also run etcdctl check perf
+.PHONY: test-clients
+test-clients: ## compare with etcd through etcdctl, the Go client and HTTP; test backups
+	@$(suite) clients '$(quoted_run)'
+
+## RUN=PATTERN
+.PHONY: test-clients-extra
+test-clients-extra: ## test Node, Python, Patroni, RabbitMQ and MinIO (root, npm, micromamba)
+	@$(suite) clients-extra '$(quoted_run)'
+
+## RUN=etcd3/TestList  SYSTEM=etcd
+.PHONY: test-storage
+test-storage: ## run Kubernetes' own storage tests against three members
+	@$(suite) storage '$(quoted_run)'
+
+## RUN=e2e/TestMember  SHORT=yes  SYSTEM=etcd  PARALLEL=4
+## RESUME=yes: skip the tests whose last result was as expected
+.PHONY: test-etcd
+test-etcd: ## run etcd's own end-to-end tests against Raftsman (root)
+	@hack/scripts/etcdtests.sh '$(or $(quoted_run),$(if $(SHORT),short))'
+
+## KEYS=1000000  SEED=N
+.PHONY: test-snapshots
+test-snapshots: ## move keys between etcd and Raftsman through snapshots
+	@$(suite) snapshots
+
+## RUN=PATTERN
+.PHONY: test-guides
+test-guides: ## run the README and the Docker, systemd and kubeadm guides (root, micromamba)
+	@$(suite) guides '$(quoted_run)'
+
+## RUN=PATTERN
+.PHONY: test-monitoring
+test-monitoring: ## test the alerts and dashboards with Prometheus (root)
+	@$(suite) monitoring '$(quoted_run)'
+
+## RUN=PATTERN
+.PHONY: test-page
+test-page: build ## test the live page in Chromium; as root, installs Chromium and npm
+	hack/scripts/page.sh test $(run_flag)
+
+.PHONY: screenshots
+screenshots: build ## update the screenshots of the live page in docs/images
+	hack/scripts/page.sh screenshots
+
+.PHONY: test-signer
+test-signer: ## test the Pod certificate signer on Kubernetes 1.37
+	@$(suite) signer
+
+.PHONY: test-upgrade
+test-upgrade: ## upgrade to a simulated next release, roll back, and finalize (root)
+	hack/upgrade/test.sh
+	$(MAKE) test-e2e RUN=upgrade:
+
+.PHONY: test-devcluster
+test-devcluster: ## test the development cluster and the quickstart (root)
+	@$(suite) devcluster
+
+## RUN=PATTERN
+.PHONY: test-tools
+test-tools: build ## run the test tools' unit tests, and replay past differences from etcd
+	cd hack/devcluster && $(GO_TEST) -count=1 $(run_flag) ./...
+	cd hack/e2e && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 $(run_flag) ./...
+
+.PHONY: test-cross
+test-cross: ## run the arm64 binary, and compile for macOS and Windows (qemu-user, curl)
+	hack/scripts/cross.sh
+
+.PHONY: test-all
+test-all: export RAFTSMAN_ALL_SEEDS := 1
+test-all: ## run the nightly tests: full length, all seeds, about 3 hours (root)
+	$(MAKE) test test-integration test-tools test-clients test-storage
+	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
+	$(MAKE) docs test-clients-extra test-page test-monitoring test-devcluster
+	$(MAKE) test-guides RUN=TestReadme
+	$(MAKE) test-guides RUN=TestKubeadm
+	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
+	$(MAKE) test-signer test-root test-etcd
+	hack/upgrade/test.sh
+	$(MAKE) torture ALL=yes
+	$(MAKE) hostile FOR=30s SEED=1
+	$(MAKE) test-e2e ALL=yes
+
+##@ Tests with Raftsman as the datastore of Kubernetes
+
+## FOR=20m  OBJECTS=10000: a single round with this many objects
 .PHONY: kubestore
-kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (root)
-	@hack/scripts/kubestore.sh '$(quoted_run)'
+kubestore: ## create, list, watch and delete objects while leaders are killed (root)
+	@hack/scripts/kubestore.sh failover
 
-##@ Search for bugs (SEED=N repeats a run; a failure leaves its report in dist/searches)
+## SYSTEM=raftsman|etcd  NODES=1000  PODS=1000 (a multiple of 20)
+## FOR=45m (10m on etcd; growth is checked from 30m)  OUT=hack/e2e/out/large
+.PHONY: kubestore-large
+kubestore-large: ## roll Deployments on simulated nodes while members fail; compare with etcd
+	@hack/scripts/kubestore.sh large
+
+.PHONY: kubestore-migration
+kubestore-migration: ## migrate an API server from etcd to Raftsman and back (root)
+	@hack/scripts/kubestore.sh migration
+
+## KUBERNETES=1.37
+.PHONY: kubestore-start
+kubestore-start: ## start an API server with 20,000 Pods and 100 CRDs on small members (root)
+	@hack/scripts/kubestore.sh start
+
+.PHONY: kubestore-small
+kubestore-small: ## run a small API server on members with 128 MiB for 11 minutes (root)
+	@hack/scripts/kubestore.sh small
+
+.PHONY: kubestore-tenants
+kubestore-tenants: ## run two API servers as tenants of one cluster, as Kamaji does
+	@hack/scripts/kubestore.sh tenants
+
+##@ Randomized tests (SEED=N repeats a run; a failure leaves its report in dist/searches)
 
 ## FOR=10m  HOURS=1
-## RUN=members FOR=20m: members and their clients, with faults and restarts
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
-ifeq ($(RUN),)
 	$(search) $(GO_TEST) ./node/sim -count=1 -run TestSim -v -timeout 0 \
 		$(if $(SEED),-sim.seed $(SEED),$(if $(HOURS),-sim.hours $(HOURS),-sim.for $(or $(FOR),2m)))
-else ifeq ($(RUN),members)
+
+## FOR=20m
+.PHONY: sim-members
+sim-members: ## simulate complete members and their clients, with faults and restarts
 	RAFTSMAN_SEED=$(SEED) $(search) $(GO_TEST) ./node/integration -count=1 -run '^TestMildFaults$$' -v -timeout 0 \
 		$(if $(SEED),,-mild.for $(or $(FOR),2m))
-else
-	@echo 'unknown RUN=$(quoted_run): use RUN=members, or no RUN for the simulator of the core' >&2; exit 2
-endif
 
 ## SEEDS=1000
 .PHONY: backup-model
@@ -246,32 +409,75 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 ## OPS=100000  FLAGS=--help;  OPS=0: only who gets access
 .PHONY: diff
 diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
-	cd hack/e2e && go build -o $(BIN)/diff ./diff
+	go build -C hack/e2e/diff -o $(BIN)/diff .
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/diff/testdata \
 		--seed $(SEED) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
 ## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
 .PHONY: torture
-torture: build ## kill real members, cut their power, and damage, hang and fill their disks (root)
-	cd hack/e2e && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 60m \
+torture: build ## kill members, cut their power, and damage, hang and fill their disks (root)
+	cd hack/e2e/torture && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 60m \
 		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		-torture.seed $(SEED) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
 .PHONY: hostile
 hostile: build ## attack small members with generated requests for 20 minutes (root)
-	cd hack/e2e && go build -o $(BIN)/hostile ./hostile
+	go build -C hack/e2e/hostile -o $(BIN)/hostile .
 	$(search) $(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) --seed $(SEED) \
 		$(if $(RUN),--verbose --only '$(quoted_run)')
 
-##@ Measure
+##@ Fuzzing and mutation testing
 
-## RUN=small|sizing|kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
+## FOR=10s: the duration of each target
+.PHONY: fuzz
+fuzz: ## run every Go fuzz target of the main module
+	hack/scripts/fuzz.sh $(FOR)
+
+## RUN=node/raft: the bugs with this text in their name or file;  FLAGS=--help
+.PHONY: mutants
+mutants: ## check that the tests detect known bugs, planted one at a time
+	KUBERNETES=1.37 go run ./hack/mutants $(if $(RUN),-only '$(quoted_run)') $(FLAGS)
+
+##@ Benchmarks (FLAGS=--help lists the flags of the first six)
+
+## SMOKE=1: 90 seconds instead of two hours
 ## VOLUME=small|standard: on simulated network volumes (root)
 .PHONY: bench
 bench: ## compare throughput, latency and CPU time with etcd
-	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)
+	@hack/scripts/bench.sh compare $(FLAGS)
+
+.PHONY: bench-small
+bench-small: ## compare the cost of a small or idle cluster with etcd
+	@hack/scripts/bench.sh small $(FLAGS)
+
+.PHONY: bench-sizing
+bench-sizing: ## measure the sizing guide's examples on simulated network volumes (root)
+	@hack/scripts/bench.sh sizing $(FLAGS)
+
+## SIZE=short|smoke  ENCRYPTED=yes: incompressible values
+.PHONY: bench-kube
+bench-kube: ## compare with etcd on the workload of a kube-apiserver, with plots
+	@hack/scripts/bench.sh kube $(FLAGS)
+
+.PHONY: bench-growth
+bench-growth: ## measure one member with up to 20 GB and 10 million keys (root)
+	@hack/scripts/bench.sh growth $(FLAGS)
+
+.PHONY: bench-capacity
+bench-capacity: ## check that responses of a third of the memory are served (root)
+	@hack/scripts/bench.sh capacity $(FLAGS)
+
+## KEYS=2000000: the larger number; the default needs 5 GB in TMPDIR
+.PHONY: bench-keys
+bench-keys: ## measure startup, backup and restore with 500,000 and 10 million keys
+	@hack/scripts/bench.sh keys $(FLAGS)
+
+## CLUSTERS=100  IDLE=10m
+.PHONY: bench-operator
+bench-operator: ## measure one operator with many RaftClusters and simulated members
+	@hack/scripts/bench.sh operator $(FLAGS)
 
 ## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200
 ## RECORD=all|missing: record the results of etcd
@@ -279,13 +485,8 @@ bench: ## compare throughput, latency and CPU time with etcd
 partial-failures: build bin/devcluster ## compare with etcd what clients notice of faults and restarts (root)
 	{ command -v ip && command -v haproxy; } > /dev/null || \
 		{ apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2 haproxy; }
-	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e && \
-		RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures \
+	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e/torture && \
+		RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 0 -run TestPartialFailures \
 		-partial -partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL)) $(if $(SEED),-torture.seed $(SEED)) \
 		$(if $(TRIALS),-partial.trials $(TRIALS)) $(if $(RECORD),-partial.record $(RECORD))
-
-## RUN=node/raft: the bugs with this text in their name or file;  FLAGS=--help
-.PHONY: mutants
-mutants: ## check that the tests detect known bugs, planted one at a time
-	KUBERNETES=1.37 go run ./hack/mutants $(if $(RUN),-only '$(quoted_run)') $(FLAGS)

@@ -23,4 +23,4 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: make verify RUN=vulncheck
+      - run: make vulncheck

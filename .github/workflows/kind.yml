@@ -34,7 +34,7 @@ jobs:
           kind create cluster --wait 5m
       - name: Build and load the image
         run: |
-          docker build --tag "$IMG" .
+          make docker-build IMG="$IMG"
           kind load docker-image "$IMG"
       - name: Install the operator, and write and read a key
         run: make quickstart KUBECONFIG="$KUBECONFIG" IMG="$IMG"

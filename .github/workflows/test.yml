@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, test, test-integration, race, verify RUN=cross, docs]
+        target: [verify, test, test-integration, test-tools, test-clients, test-storage, race, test-cross, docs]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -33,6 +33,6 @@ jobs:
           init-shell: none
       - run: echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
       - name: Install the emulator for arm64
-        if: matrix.target == 'verify RUN=cross'
+        if: matrix.target == 'test-cross'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends qemu-user
       - run: make ${{ matrix.target }}

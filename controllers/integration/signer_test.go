@@ -29,7 +29,7 @@ func asSigner(o *controllers.Options) { o.Signer = true }
 func needSigner(t *testing.T) {
 	t.Helper()
 	if shared.noSigner != "" {
-		t.Skipf("NOT RUN: %s: run `make suite RUN=signer`", shared.noSigner)
+		t.Skipf("NOT RUN: %s: run `make test-signer`", shared.noSigner)
 	}
 	shared.signerTested.Store(true)
 }

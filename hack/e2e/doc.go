@@ -1,11 +1,11 @@
 // Package e2e contains the end-to-end tests: they run Raftsman on a real Kubernetes cluster with several nodes, under a
 // recorded client load, while containers, Pods, volumes, links and the operator fail. The package has only tests. Run
-// them with `make e2e`, as root on Linux.
+// them with `make test-e2e`, as root on Linux.
 //
 // The packages below this one test and measure real processes without the operator: bench, clients, diff, hostile,
 // kubestore, monitoring, page and torture. Each has its own documentation.
 //
-// # Options of make e2e and make test-e2e
+// # Options of make test-e2e
 //
 // Without options only the short scenarios run. e2e_test.go lists all of them.
 //

@@ -140,7 +140,7 @@ func (s *suite) scenarios() []scenario {
 func TestEndToEnd(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
 		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 95 for all of them: " +
-			"`make e2e` runs them")
+			"`make test-e2e` runs them")
 	}
 
 	if err := checkPattern(os.Getenv("RAFTSMAN_E2E_RUN")); err != nil {

@@ -205,7 +205,7 @@ func (s *suite) manifest(t *testing.T) {
 	old := s.demo()
 	id := old.awaitReady(t, 3).Status.ClusterID
 	file := filepath.Join(s.dir, "install.yaml")
-	_, err := s.k.Run(t.Context(), "make", "-C", s.repo, "release", "RUN=manifest", "IMG="+s.image, "DIST="+s.dir)
+	_, err := s.k.Run(t.Context(), "make", "-C", s.repo, "build-installer", "IMG="+s.image, "DIST="+s.dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,7 +57,7 @@ func newPick(all, shard, run string, passed []string) (pick, error) {
 	return p, nil
 }
 
-// checkPattern returns an error if the RUN of `make e2e` matches no scenario. Such a run would pass after the
+// checkPattern returns an error if the RUN of `make test-e2e` matches no scenario. Such a run would pass after the
 // installation alone.
 func checkPattern(run string) error {
 	// go test replaces spaces in this way, in names and in patterns.

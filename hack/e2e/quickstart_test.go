@@ -24,10 +24,10 @@ import (
 func TestQuickstartLeavesNothing(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
 		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: " +
-			"run `make suite RUN=devcluster`")
+			"run `make test-devcluster`")
 	}
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
-		t.Fatal("this needs Linux and root: run `sudo make suite RUN=devcluster`")
+		t.Fatal("this needs Linux and root: run `sudo make test-devcluster`")
 	}
 	before := machineNow(t, nil)
 	down := func(ctx context.Context) (string, error) { return makeTarget(ctx, "quickstart-down") }

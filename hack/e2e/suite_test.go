@@ -61,7 +61,7 @@ type suite struct {
 func begin(t *testing.T) *suite {
 	t.Helper()
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
-		t.Fatal("the end-to-end tests need Linux and root for namespaces and control groups: run `sudo make e2e`")
+		t.Fatal("the end-to-end tests need Linux and root for namespaces and control groups: run `sudo make test-e2e`")
 	}
 
 	ctx := t.Context()
@@ -229,7 +229,7 @@ func (s *suite) needKubernetes(t *testing.T, least, feature string) {
 	t.Helper()
 	if !s.kubernetes.AtLeast(kubeversion.MustParse(least)) {
 		s.skipped++
-		t.Skipf("NOT RUN: %[1]s need Kubernetes %[2]s, and this is %[3]s: run `make e2e KUBERNETES=%[2]s`",
+		t.Skipf("NOT RUN: %[1]s need Kubernetes %[2]s, and this is %[3]s: run `make test-e2e KUBERNETES=%[2]s`",
 			feature, least, s.kubernetes)
 	}
 }

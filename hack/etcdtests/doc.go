@@ -1,4 +1,4 @@
-// Command etcdtests runs etcd's own tests, unmodified, against Raftsman under the name etcd: `make suite RUN=etcd`.
+// Command etcdtests runs etcd's own tests, unmodified, against Raftsman under the name etcd: `make test-etcd`.
 //
 // The tests are the packages common and e2e of the module go.etcd.io/etcd/tests/v3. They start members as processes on
 // fixed ports, so each test runs in its own namespaces (sandbox.sh), which needs root. Their server is shim.sh. It
@@ -9,7 +9,7 @@
 //
 // If a test fails, read its log in dist/etcdtests, and run the test against etcd:
 //
-//	make suite RUN=etcd ONLY=e2e/TestMemberReplace SYSTEM=etcd
+//	make test-etcd RUN=e2e/TestMemberReplace SYSTEM=etcd
 //
 // If it passes there, assume a bug in Raftsman until the log shows otherwise. Many tests have deadlines of a few
 // seconds, so use an otherwise idle machine. RESUME=yes keeps the expected results of earlier runs, and runs the rest.

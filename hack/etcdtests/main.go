@@ -130,7 +130,7 @@ func listTests(ctx context.Context) ([]string, error) {
 		program := filepath.Join(os.Getenv("SUITE_PROGRAMS"), pkg+".test")
 		names, err := exec.CommandContext(ctx, program, "-test.list=^Test").Output()
 		if err != nil {
-			return nil, fmt.Errorf("list the tests that `make suite RUN=etcd` compiles: %w", err)
+			return nil, fmt.Errorf("list the tests that `make test-etcd` compiles: %w", err)
 		}
 
 		for name := range strings.FieldsSeq(string(names)) {
@@ -147,11 +147,11 @@ func selectTests(all []string, only string) ([]string, error) {
 
 	pattern, err := regexp.Compile(only)
 	if err != nil {
-		return nil, fmt.Errorf("ONLY=%s: %w", only, err)
+		return nil, fmt.Errorf("RUN=%s: %w", only, err)
 	}
 	tests := slices.DeleteFunc(slices.Clone(all), func(test string) bool { return !pattern.MatchString(test) })
 	if len(tests) == 0 {
-		return nil, fmt.Errorf("no test matches ONLY=%s: use top-level names such as %s", only, short[0])
+		return nil, fmt.Errorf("no test matches RUN=%s: use top-level names such as %s", only, short[0])
 	}
 	return tests, nil
 }

@@ -1,4 +1,4 @@
-// Package kubestorage runs Kubernetes' own storage tests, unchanged, against three members: `make suite RUN=storage`.
+// Package kubestorage runs Kubernetes' own storage tests, unchanged, against three members: `make test-storage`.
 //
 // The tests are in the packages etcd3 and cacher of k8s.io/apiserver/pkg/storage. Each starts an empty etcd in its own
 // process, with the package go.etcd.io/etcd/server/v3/embed. This module has the path of etcd's server module, so Go
@@ -7,7 +7,7 @@
 //
 // If a test fails, run it against three members of etcd. If it passes there, the fault is probably Raftsman's:
 //
-//	make suite RUN=storage ONLY=cacher/TestLists SYSTEM=etcd
+//	make test-storage RUN=cacher/TestLists SYSTEM=etcd
 //
 // The tests are found in their source, so a newer k8s.io/apiserver in go.mod brings its new tests with it.
 // docs/concepts/testing.md lists what does not run.

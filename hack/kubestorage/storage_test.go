@@ -25,7 +25,7 @@ var skipped = regexp.MustCompile(`--- SKIP: (?:\S*/)?(\S+)`)
 func TestStorage(t *testing.T) {
 	r := &runner{dir: os.Getenv("RAFTSMAN_STORAGE_TESTS")}
 	if r.dir == "" {
-		t.Skip("run make suite RUN=storage")
+		t.Skip("run make test-storage")
 	}
 
 	for _, pkg := range packages {

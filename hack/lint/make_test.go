@@ -7,16 +7,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
 )
 
-// Limits of `make help`.
-const (
-	helpColumns = 100
-	helpTargets = 27
-)
+// helpColumns is the maximum width of `make help`.
+const helpColumns = 100
 
 // makeCommand does not pass on the flags and variables of a make that runs this test.
 func makeCommand(t *testing.T, args ...string) *exec.Cmd {
@@ -60,10 +58,6 @@ func TestMakeHelp(t *testing.T) {
 		}
 	}
 
-	if len(listed) > helpTargets {
-		t.Errorf("make has %d targets, the limit is %d: make one a variant of another", len(listed), helpTargets)
-	}
-
 	for _, target := range makeTargets(t) {
 		if !listed[target] {
 			t.Errorf("make help does not list %s: add ## and a description to its line", target)
@@ -71,26 +65,34 @@ func TestMakeHelp(t *testing.T) {
 	}
 }
 
-// TestMakeRejectsUnknownVariant: a mistyped RUN fails and names the choices, instead of running something else.
-func TestMakeRejectsUnknownVariant(t *testing.T) {
-	for target, choice := range map[string]string{
-		"bench":     "growth",
-		"kubestore": "tenants",
-		"release":   "RUN=manifest",
-		"sim":       "RUN=members",
-		"suite":     "snapshots",
-		"verify":    "vulncheck",
-	} {
-		out, err := makeCommand(t, target, "RUN=isn't one").CombinedOutput()
-		if err == nil || !strings.Contains(string(out), choice) {
-			t.Errorf("make %s with an unknown RUN: err %v, want an error that names %s:\n%s", target, err, choice, out)
+// TestRunOnlyFilters: each target either passes RUN on as a filter, or rejects it. No target silently ignores it.
+func TestRunOnlyFilters(t *testing.T) {
+	for _, target := range makeTargets(t) {
+		out, err := makeCommand(t, "--dry-run", target, "RUN=TestA|TestB$", "GOFLAGS=-trimpath").CombinedOutput()
+
+		filters := err == nil && strings.Contains(string(out), "TestA|TestB$")
+		rejects := err != nil && strings.Contains(string(out), "RUN filters tests")
+		if !filters && !rejects {
+			t.Errorf("make %s neither uses nor rejects RUN (error %v): see filterable in the Makefile", target, err)
+		}
+	}
+}
+
+// TestNightlyRunCoversCI: .ci/run only samples the slow suites, so `make test-all` must run each of its suites.
+func TestNightlyRunCoversCI(t *testing.T) {
+	recipe := regexp.MustCompile(`(?m)^test-all:.*\n(\t.*\n)+`).FindString(readRootFile(t, "Makefile"))
+	nightly := strings.Fields(recipe)
+
+	for _, m := range regexp.MustCompile(`(?m)^stage (\S+)`).FindAllStringSubmatch(readRootFile(t, ".ci/run"), -1) {
+		if m[1] != "verify" && !slices.Contains(nightly, m[1]) {
+			t.Errorf(".ci/run has the stage %s: add it to test-all in the Makefile", m[1])
 		}
 	}
 }
 
 // TestMakeKeepsRunFromSubMakes: the end-to-end tests run `make release`, which must not get their RUN.
 func TestMakeKeepsRunFromSubMakes(t *testing.T) {
-	env := runMake(t, "--eval=print-env: ; @env", "print-env", "RUN=release:", "SEED=7")
+	env := runMake(t, "--eval=print-env: ; @env", "print-env", "filterable=print-env", "RUN=release:", "SEED=7")
 	if strings.Contains(env, "RUN=") || !strings.Contains(env, "SEED=7") {
 		t.Errorf("want SEED but not RUN in the environment of a recipe:\n%s", env)
 	}
@@ -107,7 +109,7 @@ func TestFailedSearchesEndWithReplay(t *testing.T) {
 
 	for args, replay := range map[string]string{
 		"sim FOR=1m":              `sim FOR='1m'`,
-		"sim RUN=members":         `sim RUN='members'`,
+		"sim-members FOR=1m":      `sim-members FOR='1m'`,
 		"backup-model SEEDS=5":    `backup-model SEEDS='5'`,
 		"fuzz-planner":            `fuzz-planner SEED='\d+'`,
 		"diff SEED=7 OPS=9":       `diff SEED='7' OPS='9'`,

@@ -62,7 +62,7 @@ func TestMakeOptionsAreDocumented(t *testing.T) {
 
 	for _, m := range regexp.MustCompile(`\$\(([A-Z][A-Z0-9_]*)\)`).FindAllStringSubmatch(makefile, -1) {
 		name := m[1]
-		builtIn := name == "MAKE" || name == "CURDIR"
+		builtIn := name == "MAKE" || name == "CURDIR" || name == "MAKECMDGOALS"
 		fixed := regexp.MustCompile(`(?m)^` + name + ` *:=`).MatchString(makefile)
 		if !builtIn && !fixed && !regexp.MustCompile(`\b`+name+`=`).MatchString(documented) {
 			t.Errorf("the Makefile reads %s: name it in a line with ## above its target, or in the tool's doc.go", name)
@@ -102,6 +102,32 @@ func TestSelectedTestsExist(t *testing.T) {
 		for name := range strings.SplitSeq(list[1], "|") {
 			if found := declaredIn[name]; !slices.Equal(found, []string{dir}) {
 				t.Errorf("%s in the Makefile names %s, which is in %q: want it only in %s", variable, name, found, dir)
+			}
+		}
+	}
+}
+
+// TestSampledTestsExist: a renamed test must not silently drop out of the samples that .ci/run takes of slow suites.
+func TestSampledTestsExist(t *testing.T) {
+	text := readRootFile(t, "Makefile") + readRootFile(t, ".ci/run")
+	declaredIn := testFunctions(t)
+
+	for prefix, dir := range map[string]string{
+		"SHORT_OPERATOR":     "controllers/integration",
+		"SHORT_RACE":         "node/integration",
+		"stage test-root":    "node/integration",
+		"stage test-clients": "hack/e2e/clients",
+		"stage test-guides":  "hack/e2e/guides",
+	} {
+		lines := regexp.MustCompile(`(?m)^`+prefix+` .*`).FindAllString(text, -1)
+		names := regexp.MustCompile(`Test\w+`).FindAllString(strings.Join(lines, " "), -1)
+		if len(names) == 0 {
+			t.Errorf("%s selects no test in the Makefile or in .ci/run", prefix)
+		}
+
+		for _, name := range names {
+			if !slices.Contains(declaredIn[name], dir) {
+				t.Errorf("%s selects %s, which is not in %s", prefix, name, dir)
 			}
 		}
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles and runs etcd's own tests, for `make suite RUN=etcd`. hack/etcdtests/doc.go describes the suite.
+# Compiles and runs etcd's own tests, for `make test-etcd`. hack/etcdtests/doc.go describes the suite.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -35,4 +35,4 @@ go build -C hack/etcdtests -o "$SUITE_PROGRAMS/" .
 SUITE_FIXTURES=$(go -C hack/etcdtests list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures
 export SUITE_FIXTURES
 
-exec "$SUITE_PROGRAMS/etcdtests" -system "$system" -only "${ONLY:-}" ${PARALLEL:+-parallel "$PARALLEL"} ${RESUME:+-resume}
+exec "$SUITE_PROGRAMS/etcdtests" -system "$system" -only "${1:-}" ${PARALLEL:+-parallel "$PARALLEL"} ${RESUME:+-resume}

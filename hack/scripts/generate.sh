@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
 # Generates all files that depend on the Go types and their markers: deepcopy code, the CRD, the operator's roles, and the
 # chart's copies of CRD and roles; also the dashboards, the code of the .proto files, and pages of docs/reference.
-# With --check it writes nothing, and fails if a file is not up to date.
+# With --check it writes nothing, and fails if a file is not up to date. With --manifests it stops after the roles.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 check=false
+everything=true
 case "${1:-}" in
   --check) check=true ;;
+  --manifests) everything=false ;;
   '') ;;
-  *) echo "usage: hack/scripts/generate.sh [--check]" >&2; exit 2 ;;
+  *) echo "usage: hack/scripts/generate.sh [--check|--manifests]" >&2; exit 2 ;;
 esac
 
 out=$(mktemp -d)
@@ -100,12 +102,14 @@ for part in clusterRules clusterScopedRules signerRules ownRules; do
   }
 done
 
-go run -C hack/tools/dashboards . "$out/charts/raftsman/monitoring"
-go run -C hack/tools/protogen . "$out"
+if $everything; then
+  go run -C hack/tools/dashboards . "$out/charts/raftsman/monitoring"
+  go run -C hack/tools/protogen . "$out"
 
-go build -ldflags "-s -w" -o "$out/bin/" ./cmd/raftsman ./cmd/raftsman-operator
-go run ./hack/reference "$out/bin" "$out/config/crd/bases" "$out/docs/reference"
-rm -r "$out/bin"
+  go build -ldflags "-s -w" -o "$out/bin/" ./cmd/raftsman ./cmd/raftsman-operator
+  go run ./hack/reference "$out/bin" "$out/config/crd/bases" "$out/docs/reference"
+  rm -r "$out/bin"
+fi
 
 stale=0
 while IFS= read -r file; do

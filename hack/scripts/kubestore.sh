@@ -3,33 +3,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-usage() {
-  cat << 'END'
-usage: make kubestore [RUN=NAME] [OPTION=VALUE ...]
-
-  (no RUN)   create, list, watch and delete objects while leaders are killed (root)
-               FOR=5m           duration (default 20m)
-               OBJECTS=10000    one round with this number of objects
-  large      roll Deployments on simulated nodes while members fail, and compare with etcd
-               SYSTEM=etcd      only raftsman or only etcd (default: both in turn)
-               FOR=5m           duration (default 45m, on etcd 10m); growth is checked from 30m on
-               NODES=100        number of nodes (default 1000)
-               PODS=200         number of Pods, a multiple of 20 (default 1000)
-               OUT=DIRECTORY    for tables, plots, samples and logs (default hack/e2e/out/large)
-  migration  move an API server from etcd to Raftsman and back (root)
-  start      start an API server with 20,000 Pods and 100 CRDs on small members (root)
-               KUBERNETES=1.37  version of Kubernetes
-  small      run a small API server on members with 128 MiB for 11 minutes (root)
-  tenants    run two API servers as tenants of one cluster, set up as by Kamaji
-END
-}
-
 raftsman=$PWD/bin/raftsman
 build() { make --no-print-directory build; }
-run_tests() { go test -C hack/e2e ./kubestore -vet=off -count=1 -v "$@"; }
+run_tests() { go test -C hack/e2e/kubestore . -vet=off -count=1 -v "$@"; }
 
 case ${1:-} in
-  "")
+  failover)
     duration=20m
     [ -z "${OBJECTS:-}" ] || duration=0s
     # The test requires streamed ranges, which the default version of the development cluster does not use.
@@ -65,11 +44,8 @@ case ${1:-} in
     RAFTSMAN_KUBESTORE_TENANTS=$raftsman run_tests -run TestTenants
     ;;
 
-  help) usage ;;
-
   *)
-    echo "unknown RUN=$1" >&2
-    usage >&2
+    echo "unknown test ${1:-}: see make help" >&2
     exit 2
     ;;
 esac

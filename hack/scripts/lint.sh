@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs golangci-lint on all modules and actionlint on the workflows, and reports all findings before it fails.
+# Runs golangci-lint on the given modules and actionlint on the workflows, and reports all findings before it fails.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+[ $# -gt 0 ] || { echo "no modules given: run make lint" >&2; exit 2; }
 export CGO_ENABLED=0
 
 tools=$PWD/hack/tools
@@ -12,11 +13,11 @@ status=0
 # Unlike run, fmt also reads files for other platforms, and the programs of the development cluster.
 step format
 golangci_lint fmt --diff || {
-  echo "not formatted: run gofmt -s -w on these files" >&2
+  echo "not formatted: run make fmt" >&2
   status=1
 }
 
-for module in . hack/devcluster hack/e2e hack/etcdtests hack/kubestorage hack/tools; do
+for module in "$@"; do
   step "module $module"
   (cd "$module" && golangci_lint run) || status=1
 done

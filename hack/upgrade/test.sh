@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The part of `make suite RUN=upgrade` that needs no Kubernetes. The patches in this directory make a next release.
+# The part of `make test-upgrade` that needs no Kubernetes. The patches in this directory make a next release.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

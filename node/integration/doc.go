@@ -8,7 +8,7 @@
 //
 //	(none)       only Go, and a few seconds                           make test
 //	integration  a real etcd, or a large volume of data or requests   make test-integration
-//	root         root on Linux, to mount small volumes or change IDs  make test-e2e
+//	root         root on Linux, to mount small volumes or change IDs  make test-root
 //
 // A test that waits for elections or timeouts calls inVirtualTime, and then waits for nothing. Tests of sockets, of
 // several clusters, or with a load that never pauses need real time.

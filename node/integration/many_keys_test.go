@@ -26,7 +26,7 @@ import (
 
 var keyCounts = flag.String("keys", "500000", "numbers of keys for BenchmarkManyKeys, separated by commas")
 
-// BenchmarkManyKeys shows whether the costs of a member with 512 MiB grow faster than its keys. `make bench RUN=keys`
+// BenchmarkManyKeys shows whether the costs of a member with 512 MiB grow faster than its keys. `make bench-keys`
 // runs it. For each number of keys it reports:
 //
 //	ready-ms        from the start of the member until it is ready

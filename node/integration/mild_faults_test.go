@@ -55,7 +55,7 @@ var (
 // runs. `make partial-failures RUN=mild` has the faults that need real time: pauses and a shortage of CPU time.
 func TestMildFaults(t *testing.T) {
 	try := func(seed uint64) {
-		replay := fmt.Sprint("make sim RUN=members SEED=", seed)
+		replay := fmt.Sprint("make sim-members SEED=", seed)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newScenario(seed)
 			t.Logf("%v\nreplay: %s", s, replay)

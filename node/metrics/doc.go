@@ -27,5 +27,5 @@
 //
 // An alert is a rule in charts/raftsman/monitoring/alerts.yaml, a section in docs/guides/runbooks.md, and a case in
 // hack/e2e/monitoring/rules_test.go; tests demand all three. The dashboards are Go code in hack/tools/dashboards.
-// `make suite RUN=monitoring` tests alerts and dashboards with Prometheus.
+// `make test-monitoring` tests alerts and dashboards with Prometheus.
 package metrics

@@ -20,7 +20,7 @@ type Volume struct {
 func MountVolume(t testing.TB, mib int) Volume {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Fatal("only root can mount the small volumes for this test: run `sudo make test-e2e`")
+		t.Fatal("only root can mount the small volumes for this test: run `sudo make test-root`")
 	}
 
 	v := Volume{Dir: t.TempDir(), t: t}

@@ -7,7 +7,7 @@ import (
 
 // Every host begins with the previous release, and may be upgraded and rolled back at any moment, also while a command
 // that finalizes the upgrade is on its way. In a build with a single version the next one has the same rules, so only
-// the switch itself is tested. `make suite RUN=upgrade` runs the simulator in a build whose versions really differ.
+// the switch itself is tested. `make test-upgrade` runs the simulator in a build whose versions really differ.
 
 // nextVersion is the version to which hosts are upgraded.
 const nextVersion = max(version.Highest, version.First+1)

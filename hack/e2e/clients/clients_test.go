@@ -41,7 +41,7 @@ func need(t *testing.T, names ...string) programs {
 	t.Helper()
 	binary := os.Getenv(envBinary)
 	if binary == "" {
-		t.Skip("NOT RUN: this test starts members of etcd and Raftsman: run `make suite RUN=clients`")
+		t.Skip("NOT RUN: this test starts members of etcd and Raftsman: run `make test-clients`")
 	}
 	if _, err := os.Stat(binary); err != nil {
 		t.Fatalf("set %s to the binary: %v", envBinary, err)

@@ -528,7 +528,7 @@ func etcdctlAuthEnabled(s *shell) {
 // TestPerf runs `etcdctl check perf` on both systems. It checks that the report is complete and ignores the results.
 func TestPerf(t *testing.T) {
 	if !*asked.perf {
-		t.Skip("NOT RUN: this test takes more than two minutes: run `make suite RUN=clients PERF=yes`")
+		t.Skip("NOT RUN: this test takes more than two minutes: run `make test-clients PERF=yes`")
 	}
 	p := need(t, etcd, "etcdctl")
 	for _, system := range []string{etcd, raftsman} {

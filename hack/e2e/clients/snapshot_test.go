@@ -32,7 +32,7 @@ const rootPassword = "secret"
 func TestSnapshots(t *testing.T) {
 	p := need(t, etcd, "etcdctl", "etcdutl")
 	seed := cmp.Or(*asked.seed, rand.Uint64())
-	t.Logf("replay: make suite RUN=snapshots SEED=%d", seed)
+	t.Logf("replay: make test-snapshots SEED=%d", seed)
 	for i, order := range [][2]string{{raftsman, etcd}, {etcd, raftsman}} {
 		t.Run("from "+order[0], func(t *testing.T) {
 			s := newStore(t, p, order[0])

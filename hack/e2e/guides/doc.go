@@ -2,8 +2,8 @@
 // order, with real Docker, Compose, systemd, nginx and Kubernetes. The package has only tests. They need root on
 // Debian 12, and micromamba for Compose and Kubernetes:
 //
-//	make suite RUN=guides
-//	make suite RUN=guides ONLY=Systemd
+//	make test-guides
+//	make test-guides RUN=Systemd
 //
 // Each test gets a sandbox (sandbox.sh): a throwaway copy of this machine without a network, in which it installs
 // packages and starts daemons. A command must succeed, and print what the page shows below it.

@@ -9,7 +9,7 @@ dir=$1
 export KUBERNETES=1.34
 
 mkdir -p "$dir"/{bin,images}
-make image RUN=etcd IMG="$2" DIST="$dir/images"
+make image-etcd IMG="$2" DIST="$dir/images"
 install bin/raftsman "$dir/bin"
 bin/devcluster tool kubeadm kubelet kubectl | xargs -d '\n' install -t "$dir/bin"
 

@@ -36,7 +36,7 @@ type sandbox struct {
 
 func skipUnlessEnabled(t *testing.T) {
 	if os.Getenv(downloadsVariable) == "" {
-		t.Skip("NOT TESTED: run make suite RUN=guides as root")
+		t.Skip("NOT TESTED: run make test-guides as root")
 	}
 }
 

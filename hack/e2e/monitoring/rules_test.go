@@ -323,7 +323,7 @@ func binary(t *testing.T) string {
 	t.Helper()
 	path := os.Getenv(envBinary)
 	if path == "" {
-		t.Skip("NOT RUN: this test needs root and Debian's Prometheus: run `make suite RUN=monitoring`")
+		t.Skip("NOT RUN: this test needs root and Debian's Prometheus: run `make test-monitoring`")
 	}
 	return path
 }

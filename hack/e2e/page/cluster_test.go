@@ -45,7 +45,7 @@ func startCluster(t *testing.T, memberFlags ...string) *cluster {
 	t.Helper()
 	binary := os.Getenv(envBinary)
 	if binary == "" {
-		t.Skip("needs Chromium: run make suite RUN=page")
+		t.Skip("needs Chromium: run make test-page")
 	}
 
 	dir := t.TempDir()

@@ -16,7 +16,7 @@ const phone = 390
 // TestScreenshots takes pictures of a real cluster in several states. hack/scripts/page.sh copies some to the docs.
 func TestScreenshots(t *testing.T) {
 	if os.Getenv(envScreenshots) == "" {
-		t.Skip("run make suite RUN=screenshots")
+		t.Skip("run make screenshots")
 	}
 
 	c := startCluster(t)

@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Applies or deletes the manifests of config/ in the current kubectl context, for the Makefile's deployment targets.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+kubectl=$(command -v kubectl) || kubectl=$(go run -C hack/devcluster . tool kubectl)
+
+# The RaftCluster CRD is too large for the annotation of a client-side apply.
+apply() { "$kubectl" apply --server-side "$@"; }
+
+# remove DIRECTORY deletes the objects of a kustomization, unless custom resources still exist. Deleting the CRDs would
+# delete every cluster, and the operator's namespace holds the clusters' CAs.
+remove() {
+  local crds crd objects
+  crds=$("$kubectl" get --kustomize config/crd --ignore-not-found --output name)
+
+  for crd in $crds; do
+    objects=$("$kubectl" get "${crd#*/}" --all-namespaces --ignore-not-found)
+    if [ -n "$objects" ]; then
+      printf '%s\n\n' "$objects" >&2
+      echo "Nothing was removed, because these objects still exist. If you no longer need them or their data, run:" >&2
+      echo "  kubectl delete ${crd#*/} --all --all-namespaces" >&2
+      exit 1
+    fi
+  done
+
+  "$kubectl" delete --kustomize "$1" --ignore-not-found
+}
+
+case ${1:-} in
+  install) apply --kustomize config/crd ;;
+  deploy) apply --filename "$2" ;;
+  namespace) apply --filename config/manager/namespace.yaml ;;
+  uninstall) remove config/crd ;;
+  undeploy) remove config/default ;;
+  *)
+    echo "usage: hack/scripts/deploy.sh install|uninstall|deploy FILE|undeploy|namespace" >&2
+    exit 2
+    ;;
+esac

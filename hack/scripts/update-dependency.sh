@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# Updates Go dependencies in the modules that require them: hack/scripts/update-dependency.sh MODULE[@VERSION]...
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+[ $# -gt 0 ] || { echo "usage: make update-dependency DEP='MODULE@VERSION ...'" >&2; exit 2; }
+
+# Kubernetes and golangci-lint keep the dependencies of their releases. The main module sorts first, so it is updated
+# before the modules that import it.
+files=$(git ls-files go.mod '*/go.mod' ':!hack/devcluster/programs/kube' ':!hack/tools/golangci-lint')
+
+# requires MODULE[@VERSION] FILE... succeeds if one of the go.mod files requires the module.
+requires() { grep -qE "^(require)?[[:space:]]+${1%@*} v" "${@:2}"; }
+
+for dependency; do
+  requires "$dependency" $files || { echo "no module requires ${dependency%@*}: use its path from go.mod" >&2; exit 2; }
+done
+
+for file in $files; do
+  module=$(dirname "$file")
+  updates=()
+  for dependency; do
+    if requires "$dependency" "$file"; then
+      updates+=("$dependency")
+    fi
+  done
+
+  if [ ${#updates[@]} -gt 0 ]; then
+    echo "== update $module"
+    go get -C "$module" "${updates[@]}"
+  fi
+
+  # A module that imports the main module also inherits its new indirect dependencies.
+  if [ ${#updates[@]} -gt 0 ] || requires raftsman.dev "$file"; then
+    go mod tidy -C "$module"
+  fi
+done
+
+echo 'Next, run the tests in CONTRIBUTING.md, "Update a dependency".'
