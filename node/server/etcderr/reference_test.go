@@ -1,0 +1,44 @@
+package etcderr
+
+import (
+	"errors"
+	"os"
+	"regexp"
+	"testing"
+
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/store/limit"
+)
+
+// TestReferenceListsEveryError: users search for the exact text of an error, so the reference must have every message
+// of the translation table, with its code.
+func TestReferenceListsEveryError(t *testing.T) {
+	const page = "docs/reference/errors.md"
+	text, err := os.ReadFile("../../../" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	section := regexp.MustCompile("(?ms)^### `([^`]+)`$.*?gRPC code:\\*\\* `(\\w+)`")
+	row := regexp.MustCompile("(?m)^\\| `([^`]+)` \\| `(\\w+)` \\|")
+	documented := map[string]string{}
+	for _, entry := range []*regexp.Regexp{section, row} {
+		for _, match := range entry.FindAllStringSubmatch(string(text), -1) {
+			documented[match[1]] = match[2]
+		}
+	}
+
+	number := regexp.MustCompile(`\d+`)
+	for _, known := range translations {
+		want := status.Convert(known.etcd)
+		message := want.Message()
+		if errors.As(known.internal, new(limit.Error)) { // the value may depend on a setting
+			message = number.ReplaceAllString(message, "N")
+		}
+
+		if documented[message] != want.Code().String() {
+			t.Errorf("%s must list %q with the code %v", page, message, want.Code())
+		}
+	}
+}
