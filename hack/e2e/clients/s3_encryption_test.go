@@ -28,6 +28,7 @@ const encryptionPolicy = `{"Version": "2012-10-17", "Statement": [
 ]}`
 
 // TestServerSideEncryption runs a backup, the archive and a restore against MinIO, because versitygw does not encrypt.
+// It also tests the documented IAM policies, which need MinIO's temporary credentials.
 func TestServerSideEncryption(t *testing.T) {
 	p := need(t, "minio")
 	t.Parallel()
@@ -40,6 +41,7 @@ func TestServerSideEncryption(t *testing.T) {
 		{"sse-s3", func(b *backupTest) { testEncryptingServer(b, "AES256", "") }},
 		{"sse-kms", func(b *backupTest) { testEncryptingServer(b, "aws:kms", kmsKey) }},
 		{"refused", testRefusedEncryption},
+		{"backups", testDocumentedPolicies},
 	} {
 		t.Run(c.bucket, func(t *testing.T) {
 			must(t, s3.client.MakeBucket(t.Context(), c.bucket, minio.MakeBucketOptions{}))
@@ -74,11 +76,18 @@ func newMinIO(t *testing.T, p programs) *s3Server {
 	}
 	s.run()
 
-	// MinIO applies a bucket's policy only to anonymous requests, so temporary credentials carry the policy instead.
+	s.usePolicy(t, encryptionPolicy)
+	return s
+}
+
+// usePolicy gives later locations credentials that are subject to a policy. MinIO applies a bucket's policy only to
+// anonymous requests, so temporary credentials carry the policy instead.
+func (s *s3Server) usePolicy(t *testing.T, policy string) {
+	t.Helper()
 	role, err := credentials.NewSTSAssumeRole("http://"+s.address, credentials.STSAssumeRoleOptions{
 		AccessKey: accessKey,
 		SecretKey: secretKey,
-		Policy:    encryptionPolicy,
+		Policy:    policy,
 	})
 	must(t, err)
 	s.until("the server issues credentials", func(context.Context) error {
@@ -89,7 +98,6 @@ func newMinIO(t *testing.T, p programs) *s3Server {
 		s.secrets = credentialsDir(t, issued.AccessKeyID, issued.SecretAccessKey)
 		return os.WriteFile(filepath.Join(s.secrets, "AWS_SESSION_TOKEN"), []byte(issued.SessionToken), 0o600)
 	})
-	return s
 }
 
 // testEncryptingServer writes with an algorithm, and reads without the setting.
