@@ -17,7 +17,8 @@ func announce(cmd *cobra.Command, c kube.Cluster, what string) {
 	fmt.Fprintf(cmd.OutOrStdout(), "The operator %s. Follow it with: kubectl raft status -n %s %s -w\n",
 		what, c.Namespace, c.Name)
 	if c.Spec.Paused {
-		warn(cmd, fmt.Sprintf("%s is paused: nothing happens until kubectl raft resume %[1]s", c.Name))
+		warn(cmd, fmt.Sprintf("%s is paused: nothing happens until you run: kubectl raft resume -n %s %[1]s",
+			c.Name, c.Namespace))
 	}
 }
 

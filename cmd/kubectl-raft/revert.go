@@ -35,7 +35,11 @@ func (p plugin) newRevertCommand() *cobra.Command {
 		}
 		defer conn.Close()
 
-		target := revert.Cluster{Name: c.Namespace + "/" + c.Name, Conn: conn}
+		target := revert.Cluster{
+			Name: c.Namespace + "/" + c.Name,
+			Conn: conn,
+			Args: []string{"-n", c.Namespace, c.Name},
+		}
 		if !cmd.Flags().Changed("from") {
 			return o.Run(cmd, target, nil)
 		}

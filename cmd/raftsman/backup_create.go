@@ -111,6 +111,12 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 	if err := o.validate(); err != nil {
 		return admin.JobResult{}, err
 	}
+	if o.dataDir == "" {
+		if err := o.client.resolveEndpoints(cmd); err != nil {
+			return admin.JobResult{}, err
+		}
+	}
+
 	r, err := o.repository.open(cmd)
 	if err != nil {
 		return admin.JobResult{}, err

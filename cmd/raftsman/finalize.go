@@ -46,6 +46,10 @@ With authentication it needs the role root. Under the operator, use kubectl raft
 }
 
 func (o *finalizeOptions) run(cmd *cobra.Command) error {
+	if err := o.client.resolveEndpoints(cmd); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), finalizeTimeout)
 	defer cancel()
 

@@ -184,7 +184,8 @@ const defaultEndpoint = "127.0.0.1:2379"
 
 func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.endpoints, "endpoints", defaultEndpoints, "comma-separated client URLs of the members")
+	f.StringSliceVar(&c.endpoints, "endpoints", defaultEndpoints,
+		"comma-separated client URLs of the members; overrides "+endpointsVariable)
 	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
 	c.registerTLS(cmd)
 }

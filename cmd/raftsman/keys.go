@@ -86,7 +86,10 @@ func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) erro
 	cmd.Flags().Lookup("user").Usage = "user name; its password is read from " + passwordVariable
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := rejectEndpointVariables(cmd); err != nil {
+		if err := flags.resolveEndpoints(cmd); err != nil {
+			return err
+		}
+		if err := rejectEtcdctlEndpoints(cmd); err != nil {
 			return err
 		}
 
@@ -114,16 +117,6 @@ func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) erro
 		return nil
 	}
 	return cmd
-}
-
-// rejectEndpointVariables keeps a request away from the default endpoint if the user seems to mean another cluster.
-func rejectEndpointVariables(cmd *cobra.Command) error {
-	for _, name := range []string{"ETCDCTL_ENDPOINTS", "RAFTSMAN_ENDPOINTS"} {
-		if os.Getenv(name) != "" && !cmd.Flags().Changed("endpoints") {
-			return fmt.Errorf(`%s is set, but this command reads only flags: add --endpoints "$%[1]s"`, name)
-		}
-	}
-	return nil
 }
 
 // explainTimeout says why a request has had no answer.

@@ -21,6 +21,7 @@ func TestMain(m *testing.M) {
 	for _, name := range variablesWith(etcdPrefix) {
 		_ = os.Unsetenv(name)
 	}
+	_ = os.Unsetenv(endpointsVariable)
 	m.Run()
 }
 

@@ -49,6 +49,7 @@ again. If its machine fails during the cut-over, the source stays frozen until t
 	}
 
 	o.source.register(cmd, defaultEndpoint)
+	cmd.Flags().Lookup("endpoints").Usage = "comma-separated client URLs of the source cluster's members"
 	o.target.register(cmd)
 	cmd.Flags().BoolVar(&o.atOnce, "cut-over", false,
 		"cut over as soon as the copy is complete, without waiting for input")
@@ -58,6 +59,9 @@ again. If its machine fails during the cut-over, the source stays frozen until t
 }
 
 func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
+	// endpointsVariable is not applied: it may point to the new cluster, and the cut-over freezes the source.
+	o.source.warnAboutPlainText(cmd)
+
 	source, err := o.source.config()
 	if err := errors.Join(err, o.target.check()); err != nil {
 		return result, err

@@ -46,6 +46,10 @@ func newRevertCommand() *cobra.Command {
 }
 
 func (o *revertOptions) run(cmd *cobra.Command) error {
+	if err := o.client.resolveEndpoints(cmd); err != nil {
+		return err
+	}
+
 	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
 	cmd.SetContext(ctx)
@@ -65,6 +69,8 @@ func (o *revertOptions) run(cmd *cobra.Command) error {
 	o.from.cert = cmp.Or(o.from.cert, o.client.cert)
 	o.from.key = cmp.Or(o.from.key, o.client.key)
 	o.from.user = cmp.Or(o.from.user, o.client.user)
+	o.from.warnAboutPlainText(cmd)
+
 	source, err := o.from.dial()
 	if err != nil {
 		return fmt.Errorf("--from: %w", err)

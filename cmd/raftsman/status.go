@@ -40,7 +40,7 @@ raftsman local and the sample for Compose.
 	}
 
 	cmd.Flags().StringSliceVar(&o.client.endpoints, "endpoints", []string{defaultEndpoint},
-		"comma-separated URLs of the members' client ports or metrics ports")
+		"comma-separated URLs of the members' client ports or metrics ports; overrides "+endpointsVariable)
 	cmd.Flags().Lookup("endpoints").DefValue = "[]" // the command tries more, as its help describes
 	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "how long the members have to answer")
 	o.client.registerTLS(cmd)
@@ -49,7 +49,10 @@ raftsman local and the sample for Compose.
 }
 
 func (o *statusOptions) run(cmd *cobra.Command) error {
-	if err := rejectEndpointVariables(cmd); err != nil {
+	if err := o.client.resolveEndpoints(cmd); err != nil {
+		return err
+	}
+	if err := rejectEtcdctlEndpoints(cmd); err != nil {
 		return err
 	}
 

@@ -34,6 +34,10 @@ func newUsageCommand() *cobra.Command {
 }
 
 func (o *usageOptions) run(cmd *cobra.Command) error {
+	if err := o.client.resolveEndpoints(cmd); err != nil {
+		return err
+	}
+
 	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
 

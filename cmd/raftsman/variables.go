@@ -137,7 +137,7 @@ func (e environment) setTo(f *pflag.Flag, name, value string) error {
 
 // ignore records a variable for a warning, unless it is known not to be meant for a member.
 func (e environment) ignore(name, advice string) {
-	if name != passwordVariable && !serviceVariable.MatchString(name) {
+	if name != passwordVariable && name != endpointsVariable && !serviceVariable.MatchString(name) {
 		e.ignored[name] = advice
 	}
 }

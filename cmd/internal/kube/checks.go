@@ -63,7 +63,7 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 			strings.Join(c.Finalizers, ", "))
 	case c.Spec.Paused:
 		s.Add(topicSpec, status.Note, "",
-			"the operator changes and repairs nothing until: kubectl raft resume %s", c.Name)
+			"the operator changes and repairs nothing until: kubectl raft resume -n %s %s", c.Namespace, c.Name)
 	case stalled.Status == metav1.ConditionTrue:
 		c.warn(s, topicSpec, stalled)
 	case c.Status.ObservedGeneration != c.Generation:

@@ -138,7 +138,7 @@ func (c Cluster) describeRollback() string {
 	case upgrade.TargetVersion != "" && c.Annotations[api.AnnotationFinalizeUpgrade] == upgrade.TargetVersion:
 		return until + "the operator finalizes it, which has been requested and may happen at any moment"
 	case c.Spec.AutoFinalize.Delay() == 0:
-		return until + "you run kubectl raft finalize-upgrade " + c.Name
+		return until + "you run kubectl raft finalize-upgrade -n " + c.Namespace + " " + c.Name
 	case !upgrade.FinalizationTime.IsZero():
 		return until + "the operator finalizes it, which is due at " +
 			upgrade.FinalizationTime.UTC().Format(time.RFC3339)

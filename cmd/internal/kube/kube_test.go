@@ -247,7 +247,7 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		{`at any moment`, nil, func(w *world) {
 			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.upgrade().TargetVersion}
 		}},
-		{`until you run kubectl raft finalize-upgrade demo`, nil, func(w *world) {
+		{`until you run kubectl raft finalize-upgrade -n default demo`, nil, func(w *world) {
 			w.upgrade()
 			w.cluster.Spec.AutoFinalize.Enabled = new(false)
 		}},

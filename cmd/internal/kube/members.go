@@ -90,7 +90,7 @@ func (c Cluster) clientsUseTLS() bool { return c.Status.TLS.Clients != api.TLSDi
 func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) {
 	best := bestMember(c.Inspect(ctx, nil).Members, role)
 	if best == "" {
-		return "", fmt.Errorf("no member of %s answers: see kubectl raft status %[1]s", c.Name)
+		return "", fmt.Errorf("no member of %s answers: see kubectl raft status -n %s %[1]s", c.Name, c.Namespace)
 	}
 	return best, nil
 }

@@ -142,7 +142,7 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 	case !o.confirmed && !output.Confirm(cmd, "Revert "+output.Count(p.writes(), "key")+"?"):
 		return errors.New("nothing was changed: answer yes, or set --yes")
 	}
-	return p.apply(ctx)
+	return p.apply(ctx, newHints(cmd, cluster))
 }
 
 // openCopy opens the cluster of --from.

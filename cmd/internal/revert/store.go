@@ -38,6 +38,8 @@ type Cluster struct {
 	// Name stands for the cluster in messages.
 	Name string
 	Conn grpc.ClientConnInterface
+	// Args select the cluster in a suggested command line. They are empty if flags select it.
+	Args []string
 }
 
 // store is the part of a cluster below a prefix.

@@ -69,7 +69,7 @@ type writer struct {
 }
 
 // apply carries out a confirmed plan, and prints the result.
-func (p *plan) apply(ctx context.Context) error {
+func (p *plan) apply(ctx context.Context, next hints) error {
 	// The confirmation may have taken minutes. An undo should not include what other clients have written meanwhile.
 	now, err := p.target.read(ctx, &pb.RangeRequest{Key: p.target.start, CountOnly: true})
 	if err != nil {
@@ -79,7 +79,8 @@ func (p *plan) apply(ctx context.Context) error {
 	// These lines precede the first write, because a process that is killed prints nothing more.
 	before := now.GetHeader().GetRevision()
 	fmt.Fprintf(p.out, "Revision %d is the state before this revert.\n", before)
-	fmt.Fprintf(p.out, "If it is interrupted, run it again with --keep-after %d.\n", p.baseRevision)
+	fmt.Fprintf(p.out, "If the revert is interrupted, resume it with:\n  %s --keep-after %d\n",
+		next.resume, p.baseRevision)
 
 	w := writer{plan: p, skipped: p.skips()}
 	if err := w.writeAll(ctx); err != nil {
@@ -89,8 +90,8 @@ func (p *plan) apply(ctx context.Context) error {
 
 	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted.Load(), "key"), w.skipped)
 	if w.reverted.Load() > 0 {
-		fmt.Fprintf(p.out, "To undo that, and what other clients have written below the prefix during the run, "+
-			"use only the prefix and:\n  --to-revision %d --keep-after %d\n", before, w.lastRevision)
+		fmt.Fprintf(p.out, "To undo this revert, and any other writes below the prefix while it ran, use:\n"+
+			"  %s --to-revision %d --keep-after %d\n", next.undo, before, w.lastRevision)
 	}
 	if w.skipped > 0 {
 		return exitSkipped

@@ -327,8 +327,8 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Reason = api.ReasonAllMembersLost
 		s.Stalled = api.ReasonAllMembersLost
 		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, "+
-			"restore a backup with kubectl raft restore, or delete and recreate the RaftCluster; members: %s",
-			seen.Persisted.ClusterID, describeVolumes(want, seen))
+			"restore a backup with kubectl raft restore -n %s %s, or delete and recreate the RaftCluster; members: %s",
+			seen.Persisted.ClusterID, want.Namespace, want.Name, describeVolumes(want, seen))
 		if p, found := find(seen.Pods, isCorrupt); found {
 			s.Message = fmt.Sprintf("the data of %s is damaged, and no other member has any: keep the volumes, "+
 				"and restore a backup or export what is readable with raftsman backup create --salvage; members: %s",

@@ -194,7 +194,7 @@ func checkUnfinalizedUpgrade(s *situation) finding {
 		return finding{}
 	}
 
-	when := "by kubectl raft finalize-upgrade " + s.want.Name
+	when := "by kubectl raft finalize-upgrade -n " + s.want.Namespace + " " + s.want.Name
 	if !upgrade.FinalizationTime.IsZero() {
 		when = "at " + upgrade.FinalizationTime.UTC().Format(time.RFC3339)
 		if other := s.seen.Blocking.Name; other != "" {

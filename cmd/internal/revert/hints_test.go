@@ -1,0 +1,30 @@
+package revert
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+func TestHints(t *testing.T) {
+	var o Options
+	cmd := &cobra.Command{Use: "revert"}
+	for _, name := range []string{"context", "from", "namespace", "token"} {
+		cmd.Flags().String(name, "", "")
+	}
+	o.Register(cmd)
+
+	line := "-y --context prod --namespace shop --token secret --prefix it's --from copy --deleted-only --keep-after 7"
+	if err := cmd.ParseFlags(strings.Fields(line)); err != nil {
+		t.Fatal(err)
+	}
+
+	want := hints{
+		resume: `revert -n shop db --context prod --deleted-only --from copy --prefix 'it'\''s' --token TOKEN`,
+		undo:   `revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN`,
+	}
+	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

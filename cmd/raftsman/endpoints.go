@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// endpointsVariable is the environment variable that client commands use if --endpoints is not set.
+const endpointsVariable = "RAFTSMAN_ENDPOINTS"
+
+// resolveEndpoints applies endpointsVariable, and warns about endpoints that contradict the TLS flags. Afterwards a
+// value from the variable counts as if it were on the command line.
+func (c *clientFlags) resolveEndpoints(cmd *cobra.Command) error {
+	if value := os.Getenv(endpointsVariable); value != "" && !cmd.Flags().Changed("endpoints") {
+		if err := cmd.Flags().Set("endpoints", value); err != nil {
+			return fmt.Errorf("%s: %w", endpointsVariable, err)
+		}
+	}
+
+	c.warnAboutPlainText(cmd)
+	return nil
+}
+
+// warnAboutPlainText warns if TLS flags are combined with an http:// endpoint. The scheme takes precedence, so the user
+// would otherwise believe that the connection is encrypted.
+func (c *clientFlags) warnAboutPlainText(cmd *cobra.Command) {
+	if c.ca == "" && c.cert == "" && c.key == "" {
+		return
+	}
+
+	for _, endpoint := range c.endpoints {
+		if address, ok := strings.CutPrefix(endpoint, "http://"); ok {
+			cmd.PrintErrf("warning: TLS flags are set, but %s is a plain-text endpoint: use https://%s for TLS\n",
+				endpoint, address)
+		}
+	}
+}
+
+// rejectEtcdctlEndpoints keeps a request away from the default endpoint if the user seems to mean another cluster. Call
+// it after resolveEndpoints.
+func rejectEtcdctlEndpoints(cmd *cobra.Command) error {
+	if os.Getenv("ETCDCTL_ENDPOINTS") == "" || cmd.Flags().Changed("endpoints") {
+		return nil
+	}
+	return fmt.Errorf("ETCDCTL_ENDPOINTS is set, but this command does not read etcdctl's variables: "+
+		`add --endpoints "$ETCDCTL_ENDPOINTS", or set %s`, endpointsVariable)
+}

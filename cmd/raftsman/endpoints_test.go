@@ -1,0 +1,60 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/nodetest"
+)
+
+func TestEndpointsVariable(t *testing.T) {
+	endpoint := nodetest.StartCluster(t, nil, "a").Member("a").ClientAddress()
+	t.Setenv(endpointsVariable, endpoint)
+	t.Setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
+
+	for _, step := range []struct{ command, want string }{
+		{"put a one", "OK"},
+		{"status -o json", `"name": "a"`},
+		{"usage", endpoint},
+		{"finalize-upgrade", "Nothing to finalize"},
+		{"backup create --to " + t.TempDir(), "at revision 2"},
+		{"put a two", "OK"},
+		{
+			"revert -y --prefix a --to-revision 2",
+			"  raftsman revert --endpoints " + endpoint + " --prefix a --to-revision 3 --keep-after 4\n",
+		},
+	} {
+		if out, err := execute(t.Context(), "raftsman "+step.command); !strings.Contains(out, step.want) {
+			t.Fatalf("%s prints %q with the error %v, want %q", step.command, out, err, step.want)
+		}
+	}
+
+	// The flag overrides the variable.
+	t.Setenv(endpointsVariable, "127.0.0.1:1")
+	wantOutput(t, "raftsman get a --endpoints "+endpoint, "one")
+}
+
+func TestWarningAboutPlainTextEndpoint(t *testing.T) {
+	t.Setenv(endpointsVariable, "http://127.0.0.1:1")
+
+	for line, want := range map[string]bool{
+		"get a --cacert missing": true,
+		"status --cert missing":  true,
+		"usage --key missing":    true,
+		"migrate --cacert missing --endpoints http://127.0.0.1:1": true,
+		"migrate --cacert missing":                                false, // it does not read the variable
+		"get a --cacert missing --endpoints https://127.0.0.1:1":  false,
+		"get a --cacert missing --endpoints 127.0.0.1:1":          false,
+		"status": false,
+	} {
+		var stderr strings.Builder
+		root := newRootCommand()
+		root.SetErr(&stderr)
+		root.SetArgs(strings.Fields(line))
+		err := root.ExecuteContext(t.Context()) // fails at the missing file or the closed port
+
+		if got := strings.Contains(stderr.String(), "use https://127.0.0.1:1 for TLS"); got != want {
+			t.Errorf("%s prints %q with the error %v; want a warning: %v", line, &stderr, err, want)
+		}
+	}
+}
