@@ -25,9 +25,9 @@ func announce(cmd *cobra.Command, c kube.Cluster, what string) {
 func (p plugin) newRestartCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restart NAME",
-		Short: "Restart the members one at a time, the leader last",
-		Long: `Make the operator restart the members one at a time, the leader last. The command sets the
-annotation raftsman.dev/restartedAt, and does not wait.`,
+		Short: "Perform a rolling restart of the members",
+		Long: `Perform a rolling restart. The operator restarts the members one at a time, and the leader last. The
+command sets the raftsman.dev/restartedAt annotation and returns without waiting.`,
 		Args: takes(1, 1),
 	}
 
@@ -43,9 +43,9 @@ annotation raftsman.dev/restartedAt, and does not wait.`,
 func (p plugin) newPauseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause NAME",
-		Short: "Stop all changes and repairs by the operator",
-		Long: `Stop all changes and repairs by the operator. The members keep serving, and the operator still
-updates the status and renews certificates. The command sets spec.paused.`,
+		Short: "Pause reconciliation, so that the operator makes no changes or repairs",
+		Long: `Pause reconciliation by setting spec.paused, so that the operator makes no changes or repairs. The
+members keep serving clients, and the operator still updates the status and renews certificates.`,
 		Args: takes(1, 1),
 	}
 
@@ -62,8 +62,8 @@ updates the status and renews certificates. The command sets spec.paused.`,
 func (p plugin) newResumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume NAME",
-		Short: "Let the operator continue after a pause",
-		Long:  "Let the operator continue after a pause. The command sets spec.paused to false.",
+		Short: "Resume reconciliation of a paused cluster",
+		Long:  "Resume reconciliation of a paused cluster by setting spec.paused to false.",
 		Args:  takes(1, 1),
 	}
 
@@ -80,14 +80,16 @@ func (p plugin) newReplaceCommand() *cobra.Command {
 	var confirmed bool
 	cmd := &cobra.Command{
 		Use:   "replace NAME MEMBER",
-		Short: "Replace a member by a new one with an empty volume",
-		Long: `Make the operator remove a member, delete its volume and its Pod, and add a new member of the same
-name, possibly on another node. The operator waits until all other voters are healthy. The command
-sets the annotation raftsman.dev/replace-member to the member's ID, and does not wait.`,
+		Short: "Replace a member with a new member that has an empty volume",
+		Long: `Replace a member. Once all other voters are healthy, the operator removes the member, deletes its
+volume and Pod, and adds a new member with the same name, possibly on another node.
+
+The command sets the raftsman.dev/replace-member annotation to the member's ID and returns without
+waiting.`,
 		Example: "  kubectl raft replace demo demo-1",
 		Args:    takes(2, 2),
 	}
-	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "do not ask for a confirmation")
+	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "skip the confirmation prompt")
 
 	p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, args []string) error {
 		m, err := c.Replaceable(args[0])
@@ -121,13 +123,15 @@ func (p plugin) newFinalizeCommand() *cobra.Command {
 	var confirmed bool
 	cmd := &cobra.Command{
 		Use:   "finalize-upgrade NAME",
-		Short: "Finalize an upgrade now; it cannot be taken back afterwards",
-		Long: `Make the operator raise the cluster version to the release that all members run, as soon as they are
-healthy. Afterwards no earlier release can run the cluster. The command sets the annotation
-raftsman.dev/finalize-upgrade to the new cluster version, and does not wait.`,
+		Short: "Finalize an upgrade now; you cannot roll back afterwards",
+		Long: `Finalize an upgrade. As soon as all members are healthy, the operator raises the cluster version to
+the release that they run. After that, you cannot roll back to an earlier release.
+
+The command sets the raftsman.dev/finalize-upgrade annotation to the new cluster version and returns
+without waiting.`,
 		Args: takes(1, 1),
 	}
-	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "do not ask for a confirmation")
+	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "skip the confirmation prompt")
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
 		upgrade := c.Status.Upgrade
@@ -164,9 +168,10 @@ func (p plugin) newBackupCommand() *cobra.Command {
 	var o backupOptions
 	cmd := &cobra.Command{
 		Use:   "backup NAME",
-		Short: "Take a backup now",
-		Long: `Create a RaftBackup, and wait until it is complete. It has the settings of the cluster's
-RaftBackupSchedule, or else of its spec.backup. No schedule deletes this backup.`,
+		Short: "Take an on-demand backup",
+		Long: `Create a RaftBackup and wait for it to complete. The backup uses the settings of the cluster's
+RaftBackupSchedule, or spec.backup if there is no schedule. The retention policy of a schedule never
+deletes an on-demand backup.`,
 		Example: `  kubectl raft backup demo
   kubectl raft backup demo --claim backups --name before-upgrade`,
 		Args: takes(1, 1),
@@ -174,9 +179,9 @@ RaftBackupSchedule, or else of its spec.backup. No schedule deletes this backup.
 
 	f := cmd.Flags()
 	f.StringVar(&o.Name, "name", "", "name of the RaftBackup (default: NAME-TIME)")
-	f.StringVar(&o.Schedule, "schedule", "", "RaftBackupSchedule whose settings are used, if there are several")
-	f.StringVar(&o.Claim, "claim", "", "PersistentVolumeClaim to write to, instead of the cluster's target")
-	f.BoolVar(&o.Verify, "verify", false, "restore the backup into temporary storage, and compare it")
+	f.StringVar(&o.Schedule, "schedule", "", "RaftBackupSchedule to take the settings from, if the cluster has several")
+	f.StringVar(&o.Claim, "claim", "", "PersistentVolumeClaim to write to, instead of the cluster's backup target")
+	f.BoolVar(&o.Verify, "verify", false, "verify the backup with a test restore into temporary storage")
 	f.BoolVar(&o.wait, "wait", true, "wait until the backup is complete")
 	cmd.MarkFlagsMutuallyExclusive("schedule", "claim")
 	o.format.Register(cmd)

@@ -26,10 +26,11 @@ func (p plugin) newEtcdctlCommand() *cobra.Command {
 	var o etcdctlOptions
 	cmd := &cobra.Command{
 		Use:   "etcdctl [NAME] -- ARGUMENTS",
-		Short: "Run etcdctl on a cluster, as the user root",
-		Long: `Run the etcdctl of this machine with forwarded ports and the certificate of the Secret NAME-client,
-which is the user root. It returns etcdctl's exit code. Its flag --cluster does not work from
-outside Kubernetes: use --all.`,
+		Short: "Run etcdctl against a cluster as the root user",
+		Long: `Run your local etcdctl against a cluster through port forwarding. The command authenticates as the
+root user with the certificate in the NAME-client Secret, and returns etcdctl's exit code.
+
+etcdctl's --cluster flag does not work from outside Kubernetes. Use --all instead.`,
 		Example: `  kubectl raft etcdctl demo -- put greeting hello
   kubectl raft etcdctl demo -- snapshot save demo.db
   kubectl raft etcdctl demo --all -- endpoint status -w table`,

@@ -76,9 +76,9 @@ func newRootCommand(connect func(*genericclioptions.ConfigFlags) (*kube.Client, 
 	root := p.newStatusCommand()
 	root.Use = "kubectl-raft [NAME]"
 	root.Short = "Inspect and operate RaftClusters"
-	root.Long = `Inspect and operate RaftClusters. Without a command, show the status.
+	root.Long = `Inspect and operate RaftClusters. The default command is status.
 
-Commands that only read need no NAME if the namespace has one RaftCluster.`
+For read-only commands, you can omit NAME if the namespace contains only one RaftCluster.`
 	root.Example = ""
 	root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl raft"}
 	root.Version = release.Version
@@ -139,7 +139,8 @@ func hideRareFlags(root *cobra.Command) {
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		f.Hidden = f.Name != "namespace" && f.Name != "context" && f.Name != "kubeconfig"
 	})
-	root.SetUsageTemplate(root.UsageTemplate() + "\nThe other flags of `kubectl options`, such as --as, work too.\n")
+	root.SetUsageTemplate(root.UsageTemplate() + "\nThe other flags listed by `kubectl options`, such as --as, " +
+		"are also supported.\n")
 }
 
 // action is the work of a command on one cluster. args are those after the cluster's name.

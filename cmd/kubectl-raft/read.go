@@ -24,12 +24,13 @@ func (p plugin) newUICommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ui [NAME]",
 		Short: "Open the live page of a cluster in a browser",
-		Long: `Serve the live page of a cluster on 127.0.0.1 until interrupted, and open it in a browser. The page
-shows members, logs, elections and load. It shows no keys, and changes nothing.`,
+		Long: `Serve a web UI for a cluster on 127.0.0.1 and open it in a browser. The command runs until you
+interrupt it. The page shows members, logs, elections and load. It is read-only and does not display
+keys.`,
 		Args: takes(0, 1),
 	}
-	cmd.Flags().IntVar(&port, "port", 0, "port on 127.0.0.1 (default: a free one)")
-	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address of the page")
+	cmd.Flags().IntVar(&port, "port", 0, "port to listen on at 127.0.0.1 (default: any free port)")
+	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "print the URL without opening a browser")
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
 		source, err := c.PageSource(cmd.Context())
@@ -56,17 +57,17 @@ func (p plugin) newLogsCommand() *cobra.Command {
 	var format output.Format
 	cmd := &cobra.Command{
 		Use:   "logs [NAME]",
-		Short: "Print the logs of all members and of the operator, in the order of time",
-		Long: `Print the logs of all members, and the operator's lines about this cluster, in the order of time.
-With --follow, continue with new lines, also across restarts of Pods.`,
+		Short: "Print the member and operator logs in chronological order",
+		Long: `Print the logs of all members, merged in chronological order with the operator's log lines for this
+cluster. With --follow, the command streams new lines, even across Pod restarts.`,
 		Args: takes(0, 1),
 	}
 
 	f := cmd.Flags()
-	f.BoolVarP(&o.Follow, "follow", "f", false, "continue with new lines until interrupted")
-	f.DurationVar(&o.Since, "since", 0, "only lines that are newer than this, such as 10m")
-	f.Int64Var(&o.Tail, "tail", 1000, "number of lines to read from the end of each log; -1 is all")
-	f.BoolVarP(&o.Previous, "previous", "p", false, "the logs from before the last restart of each container")
+	f.BoolVarP(&o.Follow, "follow", "f", false, "stream new lines until interrupted")
+	f.DurationVar(&o.Since, "since", 0, "show only lines newer than this duration, such as 10m")
+	f.Int64Var(&o.Tail, "tail", 1000, "number of lines to read from the end of each log; -1 reads all lines")
+	f.BoolVarP(&o.Previous, "previous", "p", false, "show the logs of the previous instance of each container")
 	cmd.MarkFlagsMutuallyExclusive("follow", "previous")
 	format.Register(cmd)
 
@@ -91,14 +92,14 @@ func (p plugin) newUsageCommand() *cobra.Command {
 	var member string
 	cmd := &cobra.Command{
 		Use:   "usage [NAME]",
-		Short: "Show what fills the store: keys, bytes and history by prefix",
-		Long:  usage.Help + " It uses the Secret NAME-client.",
+		Short: "Show storage usage by key prefix",
+		Long:  usage.Help + " It authenticates with the NAME-client Secret.",
 		Example: `  kubectl raft usage demo
   kubectl raft usage demo --prefix /registry/events/ --depth 1 --top 30`,
 		Args: takes(0, 1),
 	}
 	o.Register(cmd)
-	cmd.Flags().StringVar(&member, "member", "", "member that scans its store (default: a follower)")
+	cmd.Flags().StringVar(&member, "member", "", "member on which to run the scan (default: a follower)")
 	_ = cmd.RegisterFlagCompletionFunc("member", p.completeMember) // fails only for an unknown flag
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) (err error) {
@@ -123,12 +124,11 @@ func (p plugin) newReportCommand() *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
 		Use:   "report [NAME]",
-		Short: "Write a zip file for a bug report",
-		Long: `Write a zip file with the status, the Kubernetes objects, the events, the logs and the metrics of a
-cluster.
+		Short: "Collect diagnostics in a zip file for a bug report",
+		Long: `Collect the status, Kubernetes objects, events, logs and metrics of a cluster in a zip file.
 
-It has no keys, no values and no Secrets. It has the names of nodes, users and buckets, and IP
-addresses: read it before you publish it.`,
+The file contains no keys, values or Secrets. However, it does contain IP addresses and the names of
+nodes, users and buckets, so review it before you share it.`,
 		Args: takes(0, 1),
 	}
 	cmd.Flags().StringVar(&path, "file", "", "file to create (default: raftsman-NAME-TIME.zip)")

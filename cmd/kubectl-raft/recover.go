@@ -18,7 +18,7 @@ func (p plugin) newRecoverCommand() *cobra.Command {
 	var confirmed bool
 	cmd := &cobra.Command{
 		Use:   "recover NAME",
-		Short: "Recover from a lost quorum with the data of one surviving member",
+		Short: "Recover from quorum loss using the data of one surviving member",
 		Long: `Recover a cluster after a majority of its members have permanently lost their volumes.
 
 The command lists the members, proposes the survivor with the newest log, reports which writes may
@@ -29,7 +29,7 @@ If the other members can still return with their volumes, wait for them instead:
 		Example: "  kubectl raft recover demo",
 		Args:    takes(1, 1),
 	}
-	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "do not ask for a confirmation")
+	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "skip the confirmation prompt")
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
 		if !c.Status.Recovery.InProgress() {

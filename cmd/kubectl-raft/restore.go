@@ -26,10 +26,13 @@ type stateFlags struct {
 
 func (o *stateFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.time, "to-time", "", "the state at the beginning of this second, such as 2026-12-24T14:05:00Z")
-	f.Int64Var(&o.revision, "to-revision", 0, "the state at this revision")
-	f.StringVar(&o.backup, "backup", "", "the state of this RaftBackup, or of this backup at the cluster's target")
-	f.StringVar(&o.branch, "branch", "", "the history to use; without another flag, its newest state")
+	f.StringVar(&o.time, "to-time", "",
+		"restore to this point in time (the start of the second), such as 2026-12-24T14:05:00Z")
+	f.Int64Var(&o.revision, "to-revision", 0, "restore to this revision")
+	f.StringVar(&o.backup, "backup", "",
+		"restore this RaftBackup, or the backup with this name in the cluster's backup target")
+	f.StringVar(&o.branch, "branch", "",
+		"history branch to restore from; if used alone, restores the latest state of the branch")
 	cmd.MarkFlagsMutuallyExclusive("to-time", "to-revision", "backup")
 }
 
@@ -111,17 +114,19 @@ func (p plugin) newCloneCommand() *cobra.Command {
 	var format output.Format
 	cmd := &cobra.Command{
 		Use:   "clone NAME CLONE",
-		Short: "Restore the backups of a cluster into a new cluster of one member",
-		Long: `Restore the backups of a cluster into a new cluster of one member, by default with the newest state.
-The clone has the settings of the cluster, but its own certificates and no backups. It changes
-neither the cluster nor its backups. kubectl delete raftcluster CLONE removes it with its volume.`,
+		Short: "Restore a cluster's backups into a new single-member cluster",
+		Long: `Restore a cluster's backups into a new single-member cluster. By default, the latest state is
+restored. The clone inherits the settings of the source cluster, but has its own certificates and is
+not backed up. The source cluster and its backups are not modified.
+
+To remove the clone and its volume, run: kubectl delete raftcluster CLONE`,
 		Example: `  kubectl raft clone demo demo-before --to-time 2026-12-24T14:05:00Z
   kubectl raft clone demo rehearsal --dry-run -o yaml`,
 		Args: takes(2, 2),
 	}
 	state.register(cmd)
 	format.Register(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "create nothing; with -o, print the manifest")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "do not create the clone; combine with -o to print its manifest")
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, args []string) error {
 		source, err := state.source(cmd, c)
@@ -212,13 +217,14 @@ func (p plugin) newRestoreCommand() *cobra.Command {
 	o := restoreOptions{plugin: p}
 	cmd := &cobra.Command{
 		Use:   "restore NAME",
-		Short: "Take a cluster back to an earlier state; all later writes are lost",
-		Long: `Take a cluster back to an earlier state. It keeps its name, its Service and its certificates.
+		Short: "Restore a cluster in place to an earlier state; all later writes are lost",
+		Long: `Restore a cluster in place to an earlier state. The cluster keeps its name, Service and
+certificates. If the cluster is down, the latest backed-up state is restored by default.
 
-The command first restores the state into a temporary clone, shows it, and asks for confirmation.
-It takes a backup, and prints the command that undoes the restore. Then the operator stops all
-members and replaces their data, even if you interrupt the command. A cluster that is down gets its
-newest state by default.`,
+The command first tests the restore in a temporary clone, shows the result, and asks for
+confirmation. After you confirm, it backs up the current data and prints the command that undoes the
+restore. The operator then stops all members and replaces their data. From that point, the restore
+continues even if you interrupt the command.`,
 		Example: `  kubectl raft restore demo --to-time 2026-12-24T14:05:00Z
   kubectl raft restore demo --backup before-upgrade`,
 		Args: takes(1, 1),
@@ -226,10 +232,10 @@ newest state by default.`,
 
 	o.state.register(cmd)
 	f := cmd.Flags()
-	f.BoolVarP(&o.confirmed, "yes", "y", false, "do not ask for a confirmation")
-	f.BoolVar(&o.skipTrial, "skip-trial", false, "do not try the restore in a temporary clone first")
-	f.BoolVar(&o.skipBackup, "skip-backup", false, "take no backup of the present state")
-	f.BoolVar(&o.cancel, "cancel", false, "stop the restore in progress, and start the old members again")
+	f.BoolVarP(&o.confirmed, "yes", "y", false, "skip the confirmation prompt")
+	f.BoolVar(&o.skipTrial, "skip-trial", false, "skip the trial restore in a temporary clone")
+	f.BoolVar(&o.skipBackup, "skip-backup", false, "do not back up the current data before the restore")
+	f.BoolVar(&o.cancel, "cancel", false, "cancel the restore in progress and restart the old members")
 	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
 		cmd.MarkFlagsMutuallyExclusive("cancel", name)
 	}

@@ -18,13 +18,14 @@ func (p plugin) newRevertCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revert NAME",
 		Short: revert.Summary,
-		Long:  revert.Help + " It uses the Secret NAME-client.",
+		Long:  revert.Help + " It authenticates with the NAME-client Secret.",
 		Example: `  kubectl raft revert demo --prefix /shop/
   kubectl raft revert demo --prefix /shop/ --to-revision 8811
   kubectl raft revert demo --prefix /shop/ --from demo-before --deleted-only`,
 		Args: takes(1, 1),
 	}
-	cmd.Flags().StringVar(&from, "from", "", "restored RaftCluster in this namespace that has the state to return to")
+	cmd.Flags().StringVar(&from, "from", "",
+		"restored RaftCluster in the same namespace from which to read the earlier state")
 	o.Register(cmd)
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {

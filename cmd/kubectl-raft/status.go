@@ -34,13 +34,13 @@ func (p plugin) newStatusCommand() *cobra.Command {
 	var o statusOptions
 	cmd := &cobra.Command{
 		Use:   "status [NAME]",
-		Short: "Show whether a cluster serves, how many failures it survives, and each member",
-		Long: `Show whether a cluster serves, how many failures it survives, its backups, its certificates and each
-member. Without a NAME, show one line for each cluster.
+		Short: "Show the health, failure tolerance and members of a cluster",
+		Long: `Show the health, failure tolerance, backups, certificates and members of a cluster. If you omit
+NAME, the command prints one line per cluster.
 
-The command prints what the RaftCluster says at once, and asks the members for 3 s, or for
---request-timeout. It needs neither the operator nor a quorum. With the role view, it shows what the
-RaftCluster and the Pods say.
+The command prints the RaftCluster's status immediately, and then queries the members with a timeout
+of 3 seconds (see --request-timeout). It works even if the operator is down or quorum is lost. If
+you only have the view role, it shows the status of the RaftCluster and its Pods.
 
 ` + status.ExitHelp,
 		Example: `  kubectl raft status demo
@@ -51,8 +51,8 @@ RaftCluster and the Pods say.
 		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, p, args) },
 	}
 
-	cmd.Flags().BoolVarP(&o.allNamespaces, "all-namespaces", "A", false, "list the clusters of all namespaces")
-	cmd.Flags().BoolVarP(&o.watch, "watch", "w", false, "repeat every 2 s until interrupted")
+	cmd.Flags().BoolVarP(&o.allNamespaces, "all-namespaces", "A", false, "list clusters in all namespaces")
+	cmd.Flags().BoolVarP(&o.watch, "watch", "w", false, "refresh every 2 seconds until interrupted")
 	o.format.Register(cmd)
 	return cmd
 }
@@ -149,10 +149,10 @@ func (p plugin) newCheckCommand() *cobra.Command {
 	var format output.Format
 	cmd := &cobra.Command{
 		Use:   "check [NAME]",
-		Short: "Run all checks of a cluster, and name the runbook for each problem",
-		Long: `Check quorum, members, disks, versions, placement, certificates, backups, archive and operator.
-Unlike status, also list the checks that have passed or are unknown. The runbooks are in
-docs/guides/runbooks.md.
+		Short: "Run all health checks and show the runbook for each problem",
+		Long: `Check the quorum, members, disks, versions, placement, certificates, backups, archive and operator.
+Unlike status, this command also lists checks that passed or whose result is unknown. The runbooks
+are in docs/guides/runbooks.md.
 
 ` + status.ExitHelp,
 		Args: takes(0, 1),

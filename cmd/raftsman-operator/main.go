@@ -67,40 +67,41 @@ func newRootCommand() *cobra.Command {
 func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f := cmd.Flags()
 	f.StringVar(&o.MemberImage, "member-image", os.Getenv("RAFTSMAN_MEMBER_IMAGE"),
-		"image of the members if their RaftCluster sets none (RAFTSMAN_MEMBER_IMAGE)")
+		"default member image for RaftClusters that do not specify one (RAFTSMAN_MEMBER_IMAGE)")
 	f.StringSliceVar(&o.PullSecrets, "member-image-pull-secrets", nil,
-		"comma-separated names of the Secrets for pulling the members' image if their RaftCluster sets none; they "+
-			"must exist in its namespace")
-	f.BoolVar(&o.LeaderElect, "leader-elect", false, "elect a leader, so that only one of several operators is active")
+		"comma-separated image pull Secrets for RaftClusters that do not specify any; "+
+			"the Secrets must exist in the RaftCluster's namespace")
+	f.BoolVar(&o.LeaderElect, "leader-elect", false,
+		"enable leader election, so that only one operator replica is active")
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")
 	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"),
-		"the operator's own namespace, for the Lease and the CAs of all RaftClusters (POD_NAMESPACE)")
+		"operator namespace, which holds the Lease and the CAs of all RaftClusters (POD_NAMESPACE)")
 	f.Func("common-metadata",
 		"labels and annotations of the CAs and ClusterTrustBundles, and labels of the Lease, as a `json` object",
 		func(text string) error { return json.Unmarshal([]byte(text), &o.CommonMetadata) })
-	f.StringVar(&o.HealthAddress, "health-address", ":8081", "address of /healthz and /readyz; 0 disables them")
-	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "address of /metrics; 0 disables it")
+	f.StringVar(&o.HealthAddress, "health-address", ":8081", "listen address for /healthz and /readyz; 0 disables them")
+	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "listen address for /metrics; 0 disables it")
 	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false,
-		"serve /metrics in plain text to every client, instead of over TLS to users who may get /metrics")
+		"serve /metrics without TLS or authentication; by default, clients need TLS and permission to get /metrics")
 	f.StringVar(&o.MetricsSecurity.CertDir, "metrics-cert-dir", "",
-		"directory with tls.crt and tls.key for /metrics; empty for a self-signed certificate")
-	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch; empty for all")
+		"directory containing tls.crt and tls.key for /metrics (default: a self-signed certificate)")
+	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch (default: all)")
 	f.BoolVar(&o.Signer, "signer", true,
-		"sign the certificates of Pods if Kubernetes and the operator's permissions allow it; otherwise write "+
-			"Secrets for spec.access")
-	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time")
+		"sign Pod certificates if Kubernetes supports them and the operator has permission; otherwise, "+
+			"the certificates for spec.access are written to Secrets")
+	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters to reconcile concurrently")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second,
 		"interval between status requests to the members while no operation is in progress")
 	f.BoolVar(&o.NetworkPolicies, "network-policies", false,
-		"create a NetworkPolicy for each RaftCluster; it locks out an operator that runs outside Kubernetes or on "+
-			"the host network")
+		"create a NetworkPolicy for each RaftCluster; the policy blocks an operator that runs outside Kubernetes "+
+			"or on the host network")
 	f.BoolVar(&o.PodMonitors, "pod-monitors", false,
-		"create a PodMonitor of the Prometheus operator for each RaftCluster")
+		"create a Prometheus Operator PodMonitor for each RaftCluster")
 	f.StringToStringVar(&o.Scraping.Labels, "pod-monitor-labels", nil,
-		"further labels of the PodMonitors, as KEY=VALUE")
+		"additional PodMonitor labels, as KEY=VALUE")
 	f.DurationVar(&o.Scraping.Interval, "pod-monitor-interval", 0,
-		"scrape interval of the PodMonitors; 0 for the default of the Prometheus")
-	f.Var(&o.Scraping.Relabelings, "pod-monitor-relabelings", "further relabelings of the PodMonitors, as a JSON list")
+		"PodMonitor scrape interval; 0 uses the Prometheus default")
+	f.Var(&o.Scraping.Relabelings, "pod-monitor-relabelings", "additional PodMonitor relabelings, as a JSON list")
 }
 
 func runOperator(ctx context.Context, o controllers.Options) error {

@@ -47,17 +47,18 @@ func newBackupDeleteCommand() *cobra.Command {
 	var cluster, name string
 	cmd := &cobra.Command{
 		Use:   "delete --from LOCATION --backup NAME",
-		Short: "Delete one backup, also if it is damaged",
-		Long: `Delete one backup, also if it is damaged or forged. The archive stays.
+		Short: "Delete a backup, even if it is damaged",
+		Long: `Delete a backup, even if it is damaged or forged. The archive is not deleted.
 
-It refuses to delete the last intact backup of a branch that is not replaced.`,
+You cannot delete the last intact backup of a branch unless that branch has been replaced.`,
 		Args: noArguments,
 	}
 
 	repository.register(cmd, "from")
 	repository.registerPublicKey(cmd)
 	cmd.Flags().StringVar(&name, "backup", "", "name of the backup")
-	cmd.Flags().StringVar(&cluster, "from-cluster", "", "ID of its cluster, if several have a backup of this name")
+	cmd.Flags().StringVar(&cluster, "from-cluster", "",
+		"cluster ID, required if several clusters have a backup with this name")
 	_ = cmd.MarkFlagRequired("backup") // fails only for an unknown flag
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -80,11 +81,13 @@ func newBackupKeygenCommand() *cobra.Command {
 	var private, public string
 	cmd := &cobra.Command{
 		Use:   "keygen --signing-key FILE --public-key FILE",
-		Short: "Create a pair of keys that sign and verify backups",
-		Long: `Create a pair of Ed25519 keys in PEM files. Neither file may exist.
+		Short: "Generate a key pair for signing and verifying backups",
+		Long: `Generate an Ed25519 key pair and write it to two PEM files, which must not exist yet.
 
-Give the signing key to the members and to ` + "`raftsman backup create`" + `. Keep the public key where it survives the
-cluster, and not at the location of the backups. A restore with it uses only what that cluster has written.`,
+Pass the signing key to the members and to ` + "`raftsman backup create`" + `.
+
+Store the public key separately from the backups, in a place that survives the loss of the cluster.
+When you restore with the public key, only data that this cluster has signed is used.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := writeKeyPair(private, public); err != nil {
@@ -95,8 +98,8 @@ cluster, and not at the location of the backups. A restore with it uses only wha
 		},
 	}
 
-	cmd.Flags().StringVar(&private, "signing-key", "signing.key", "file for the private key")
-	cmd.Flags().StringVar(&public, "public-key", "signing.pub", "file for the public key")
+	cmd.Flags().StringVar(&private, "signing-key", "signing.key", "output file for the private key")
+	cmd.Flags().StringVar(&public, "public-key", "signing.pub", "output file for the public key")
 	return cmd
 }
 

@@ -38,14 +38,17 @@ func newBackupCreateCommand() *cobra.Command {
 	var o createOptions
 	cmd := &cobra.Command{
 		Use:   "create --to LOCATION",
-		Short: "Back up a running cluster, or a stopped member",
-		Long: `Back up a running cluster: a compressed snapshot from a follower, and then a manifest.
+		Short: "Back up a running cluster or a stopped member",
+		Long: `Back up a running cluster. The command stores a compressed snapshot from a follower, and then writes
+a manifest.
 
-With --data-dir it backs up a stopped member instead. That needs no quorum, and changes nothing in the directory.
-If that is damaged, add --salvage: the backup then has what is readable, and the command lists what is not.
+Use --data-dir to back up a stopped member instead. This works without a quorum and does not modify
+the data directory. If the directory is damaged, add --salvage to back up the readable data and list
+what could not be read.
 
-With --schedule, --keep and --keep-for it then deletes older backups of the same schedule, also of the clusters
-that this one has replaced.`,
+To apply a retention policy, combine --schedule with --keep or --keep-for. After the backup, the
+command deletes older backups of the same schedule, including the backups of clusters that this
+cluster has replaced.`,
 	}
 
 	o.client.register(cmd, defaultEndpoint)
@@ -55,23 +58,24 @@ that this one has replaced.`,
 	f.StringVar(&o.dataDir, "data-dir", "",
 		"data directory of a stopped member, instead of --endpoints; it is copied to the temporary directory (TMPDIR)")
 	f.BoolVar(&o.salvage, "salvage", false,
-		"back up what is readable of a damaged --data-dir, under a new cluster ID, and list what is not")
-	f.StringVar(&o.request.Name, "name", "", "name of the backup (default: the time)")
+		"back up the readable data of a damaged --data-dir under a new cluster ID, and list the unreadable data")
+	f.StringVar(&o.request.Name, "name", "", "name of the backup (default: the current time)")
 	f.StringVar(&o.request.RequestID, "request-id", "",
-		"any unique text; if a backup with this name and ID exists, the command succeeds with it")
+		"unique ID that makes retries idempotent: the command succeeds if a backup with this name and ID exists")
 	f.StringArrayVar(&o.repository.keys.Recipients, "recipient", nil,
-		"public key of age to which the backup is encrypted; repeat it for several")
+		"age public key with which to encrypt the backup; can be repeated")
 	f.StringVar(&o.repository.signingKey, "signing-key", "",
 		"file with the private key that signs the backup; see raftsman backup keygen")
 	f.Int64Var(&o.bytesPerSecond, "bytes-per-second", 0, "rate limit before compression (default: none)")
 	f.BoolVar(&o.verify, "verify", false,
-		"restore the backup into the temporary directory (TMPDIR) and compare it; it counts only if that succeeds")
+		"verify the backup with a test restore into the temporary directory (TMPDIR); "+
+			"the backup is valid only if the test succeeds")
 	f.StringVar(&o.request.Schedule, "schedule", "",
-		"name of the series to which the backup belongs; backups without one are never deleted")
-	f.IntVar(&o.keep.Count, "keep", 0, "greatest number of backups of --schedule to keep")
-	f.DurationVar(&o.keep.MaxAge, "keep-for", 0, "greatest age of the backups of --schedule to keep")
+		"name of the schedule that the backup belongs to; backups without a schedule are never pruned")
+	f.IntVar(&o.keep.Count, "keep", 0, "maximum number of backups to keep for --schedule")
+	f.DurationVar(&o.keep.MaxAge, "keep-for", 0, "maximum age of the backups to keep for --schedule")
 	f.TimeVar(&o.startBefore, "start-before", time.Time{}, []string{time.RFC3339},
-		"time in RFC 3339 after which the command refuses to start")
+		"deadline in RFC 3339 format; the command fails if it is started later")
 	cmd.MarkFlagsMutuallyExclusive("salvage", "schedule")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "endpoints")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "bytes-per-second")

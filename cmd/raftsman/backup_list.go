@@ -22,7 +22,7 @@ func newBackupListCommand() *cobra.Command {
 	var checkMiB uint32
 	cmd := &cobra.Command{
 		Use:   "list --from LOCATION",
-		Short: "List the branches and backups at a location, and what is missing or damaged",
+		Short: "List the branches and backups in a location, and report missing or damaged data",
 		Long: `List the branches and backups at a location, and what is missing or damaged.
 
 A branch is one history of a cluster. A cluster begins another one if its volumes were rolled back, and so does a
@@ -35,7 +35,8 @@ reads all of them.`,
 
 	repository.register(cmd, "from")
 	repository.registerPublicKey(cmd)
-	cmd.Flags().Uint32Var(&checkMiB, "check-mib", 256, "how many MiB of the newest objects to read for their checksums")
+	cmd.Flags().Uint32Var(&checkMiB, "check-mib", 256,
+		"amount of the most recent data, in MiB, whose checksums are verified")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		r, err := repository.open(cmd)
@@ -153,12 +154,13 @@ func newBackupVerifyCommand() *cobra.Command {
 	var point catalog.Point
 	cmd := &cobra.Command{
 		Use:   "verify --from LOCATION",
-		Short: "Check all backups and the archive, and try to restore the newest state",
-		Long: `Check all backups and the archive, and restore the newest state into the temporary directory (TMPDIR).
+		Short: "Verify all backups and the archive, and test a restore of the latest state",
+		Long: `Verify all backups and the archive, and test a restore of the latest state in the temporary
+directory (TMPDIR).
 
-The command reads every object of the cluster and compares its checksum. It then restores the newest backup, compares
-all keys with the checksum that the member has computed, and replays the archive. It fails if anything is missing or
-damaged. With --backup it verifies only that backup.`,
+The command verifies the checksum of every stored object of the cluster. It then restores the latest
+backup, checks all keys against the checksum that the member computed, and replays the archive. The
+command fails if anything is missing or damaged. Use --backup to verify a single backup.`,
 	}
 	repository.register(cmd, "from")
 	repository.registerIdentity(cmd)

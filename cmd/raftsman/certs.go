@@ -16,24 +16,24 @@ import (
 func newCertsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs --dir DIR --hosts HOST,... [--from DIR]",
-		Short: "Create or renew the certificates of a cluster without Kubernetes",
-		Long: `Create a new directory with the certificates of one cluster. No file is ever overwritten.
-  member/    the TLS directory of the members at these hosts (--tls-dir)
+		Short: "Generate or renew certificates for a cluster outside Kubernetes",
+		Long: `Generate the certificates for a cluster in a new directory. Existing files are never overwritten.
+  member/    the TLS directory for the members on the given hosts (--tls-dir)
   operator/  the certificate for the admin port
-  client/    the certificate of the user root
-  ca/        two new CAs with their keys; not with --from
+  client/    the client certificate for the root user
+  ca/        two new CAs and their private keys; omitted with --from
 
-For a new host or a renewal, name the first directory with --from. Its CAs then sign, so the running cluster accepts
-the new certificates.
+To add a host or renew certificates, pass the original directory to --from. The existing CAs then
+sign the new certificates, so that the running cluster accepts them.
 
-The keys of the CAs give full access to the cluster. Keep them away from the members, and keep an encrypted copy of
-the first directory.`,
+The CA private keys grant full access to the cluster. Do not store them on the members' hosts, and
+keep an encrypted copy of the original directory.`,
 		Args: noArguments,
 	}
 
 	f := cmd.Flags()
 	dir := f.String("dir", "", "directory to create; it must not exist")
-	from := f.String("from", "", "directory of an earlier run whose CAs sign (default: create new CAs)")
+	from := f.String("from", "", "sign with the CAs in this directory from an earlier run (default: generate new CAs)")
 	cluster := f.String("cluster", "default", "name of the cluster in the certificates")
 	hosts := f.StringSlice("hosts", []string{"localhost", "127.0.0.1"},
 		"DNS names and IP addresses at which clients reach the members")

@@ -29,14 +29,15 @@ func newFinalizeCommand() *cobra.Command {
 	var o finalizeOptions
 	cmd := &cobra.Command{
 		Use:   "finalize-upgrade",
-		Short: "Raise the cluster version to the release that all members run",
-		Long: `Raise the cluster version to the release that all members run.
+		Short: "Finalize an upgrade; you cannot roll back afterwards",
+		Long: `Finalize an upgrade by raising the cluster version to the release that all members run.
 
-After an upgrade to a new minor version, the members keep the rules and formats of the previous one, so that you can go
-back. This command switches to the new ones. It cannot be undone. It changes nothing unless all members are running and
-have the new release.
+After an upgrade to a new minor version, the members keep the behavior and data formats of the
+previous version so that you can roll back. This command enables the new behavior and formats, and
+cannot be undone. It has no effect unless all members are running the new release.
 
-With authentication it needs the role root. Under the operator, use kubectl raft finalize-upgrade instead.`,
+If authentication is enabled, the command requires the root role. For a cluster that the operator
+manages, use kubectl raft finalize-upgrade instead.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}

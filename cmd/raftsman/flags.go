@@ -95,7 +95,7 @@ type peerURLFlag struct {
 // schemes have the same effect.
 func registerPeerURL(cmd *cobra.Command, address *string) {
 	cmd.Flags().Var(&peerURLFlag{address: address}, "initial-advertise-peer-urls",
-		"URL at which further members will reach this one")
+		"peer URL that this member advertises to the other members")
 }
 
 func (f *peerURLFlag) Set(text string) error {
@@ -148,7 +148,7 @@ type targetFlags struct{ newcluster.Target }
 
 func (t *targetFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&t.DataDir, "data-dir", "", "empty or missing directory for the member's data")
+	f.StringVar(&t.DataDir, "data-dir", "", "data directory for the member; must be empty or not exist")
 	f.StringVar(&t.Name, "name", "", "name of the member")
 	registerPeerURL(cmd, &t.PeerAddress)
 
@@ -186,13 +186,13 @@ func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
 	f := cmd.Flags()
 	f.StringSliceVar(&c.endpoints, "endpoints", defaultEndpoints,
 		"comma-separated client URLs of the members; overrides "+endpointsVariable)
-	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
+	f.StringVar(&c.user, "user", "", "user with the root role; the password is read from "+passwordVariable)
 	c.registerTLS(cmd)
 }
 
 func (c *clientFlags) registerTLS(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.ca, "cacert", "", "PEM file with the CAs of the members' certificates")
+	f.StringVar(&c.ca, "cacert", "", "PEM CA bundle for verifying the members' certificates")
 	f.StringVar(&c.cert, "cert", "", "PEM client certificate")
 	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
 }
@@ -236,17 +236,18 @@ type repositoryFlags struct {
 
 func (r *repositoryFlags) register(cmd *cobra.Command, name string) {
 	cmd.Flags().StringVar(&r.location, name, "",
-		"location of the backups: a directory or s3://BUCKET/PREFIX; see raftsman backup --help")
+		"backup location: a directory or s3://BUCKET/PREFIX; see raftsman backup --help")
 	_ = cmd.MarkFlagRequired(name) // fails only for an unknown flag
 }
 
 func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&r.keys.IdentityFile, "identity", "", "file with private keys of age, for encrypted backups")
+	cmd.Flags().StringVar(&r.keys.IdentityFile, "identity", "",
+		"file containing age private keys for decrypting backups")
 }
 
 func (r *repositoryFlags) registerPublicKey(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&r.publicKeys, "public-key", "",
-		"file with one or more public keys; only backups and segments that one of them verifies are used")
+		"file containing one or more public keys; only backups and segments with a matching signature are used")
 }
 
 func (r *repositoryFlags) open(cmd *cobra.Command) (catalog.Repository, error) {
@@ -268,11 +269,11 @@ func (r *repositoryFlags) open(cmd *cobra.Command) (catalog.Repository, error) {
 func registerPoint(cmd *cobra.Command, p *catalog.Point) {
 	f := cmd.Flags()
 	f.StringVar(&p.Cluster, "from-cluster", "",
-		"ID of a cluster, if the location has several; it also stands for those that were restored or "+
-			"recovered from it")
-	f.StringVar(&p.Branch, "branch", "", "ID of exactly one branch, as raftsman backup list shows it")
+		"cluster ID, if the location contains several clusters; "+
+			"includes clusters that were restored or recovered from that cluster")
+	f.StringVar(&p.Branch, "branch", "", "ID of a single branch, as shown by raftsman backup list")
 	f.StringVar(&p.Backup, "backup", "",
-		"name of a backup; alone it means the state of that backup, without the archive")
+		"name of a backup; if used alone, selects that backup without replaying the archive")
 }
 
 // bumpFlag is the flag --bump-revision.
@@ -282,7 +283,7 @@ type bumpFlag struct{ bump *newcluster.Bump }
 func registerBump(cmd *cobra.Command, bump *newcluster.Bump, whenZero string) {
 	*bump = newcluster.BumpByClock
 	cmd.Flags().Var(bumpFlag{bump}, "bump-revision",
-		"how far to raise the revision: auto is above every earlier cluster; 0 only if "+whenZero)
+		"amount to add to the revision; auto exceeds the revisions of all earlier clusters; use 0 only if "+whenZero)
 }
 
 func (f bumpFlag) Set(text string) error {

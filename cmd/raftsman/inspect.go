@@ -21,14 +21,14 @@ import (
 func newInspectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect log|store DIR",
-		Short: "Show what a stopped member has on disk, as one JSON object per line",
+		Short: "Print the on-disk state of a stopped member, as one JSON object per line",
 	}
 
 	cmd.AddCommand(&cobra.Command{
 		Use:   "log DIR",
-		Short: "Show every record of the log",
-		Long: `Show every record of the log in DIR (a data directory or its log): segment, offset, kind and
-indexes. Sections without a valid record are shown too.`,
+		Short: "Print all records in the Raft log",
+		Long: `Print the segment, offset, kind and indexes of every record in the Raft log. Sections without a
+valid record are also reported. DIR is a data directory or its log subdirectory.`,
 		Args: oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error { return inspectLog(cmd.OutOrStdout(), args[0]) },
 	})
@@ -36,7 +36,7 @@ indexes. Sections without a valid record are shown too.`,
 	cmd.AddCommand(&cobra.Command{
 		Use:   "store DIR",
 		Short: "Show the applied index and the revision of the store",
-		Long:  "Show the applied index and the revision of the store in DIR (a data directory or its store).",
+		Long:  "Show the applied index and revision of the store. DIR is a data directory or its store subdirectory.",
 		Args:  oneDirectory,
 		RunE:  func(cmd *cobra.Command, args []string) error { return inspectStore(cmd.OutOrStdout(), args[0]) },
 	})

@@ -50,7 +50,8 @@ func newGetCommand() *cobra.Command {
 
 // newDelCommand is `raftsman del`.
 func newDelCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "del KEY", Short: "Delete a key, and print the count", Args: keyArguments(1)}
+	cmd := &cobra.Command{Use: "del KEY", Short: "Delete a key and print the number of deleted keys",
+		Args: keyArguments(1)}
 	cmd.Flags().Bool("prefix", false, "delete all keys that begin with KEY")
 	return asKeyCommand(cmd, keyRequest.del)
 }
@@ -59,7 +60,7 @@ func newDelCommand() *cobra.Command {
 func newWatchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch KEY",
-		Short: "Print the changes of a key until Ctrl-C, or until the member loses its leader",
+		Short: "Watch a key until you press Ctrl-C or the member loses its leader",
 		Args:  keyArguments(1),
 	}
 	cmd.Flags().Bool("prefix", false, "watch all keys that begin with KEY")
@@ -79,7 +80,7 @@ func keyArguments(most int) cobra.PositionalArgs {
 // asKeyCommand adds the flags of the connection to a command, and makes run its action. run's context ends after the
 // time limit of one request.
 func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) error) *cobra.Command {
-	cmd.Long = cmd.Short + ".\n\nPut -- before an argument that begins with a dash. For further options, use etcdctl."
+	cmd.Long = cmd.Short + ".\n\nPut -- before an argument that begins with a dash. For more options, use etcdctl."
 
 	var flags clientFlags
 	flags.register(cmd, defaultEndpoint)

@@ -16,15 +16,16 @@ func newLocalCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "local [--members N] [--data-dir DIR] [-- FLAGS FOR EVERY MEMBER]",
 		Short: "Run a whole cluster on this machine, and show it on a live page",
-		Long: `Run all members of a cluster as child processes on loopback, until interrupted. A live page shows
-them, and has buttons that kill, freeze, start, add and remove members.
+		Long: `Run a cluster on this machine until you interrupt the command. The members run as child processes on
+the loopback interface. A live web page shows the cluster and lets you kill, freeze, start, add and
+remove members.
 
-Without --data-dir the data is temporary, and the page opens in your browser. With it, the first start creates
-the cluster, later starts resume it, and the address of the page is only printed.
+By default, the data is temporary and the page opens in your browser. With --data-dir, the first run
+creates the cluster and later runs resume it, and the URL of the page is printed instead of opened.
 
-The client, peer, metrics and admin ports of member i are base-port + 10*i + 0, 1, 2 and 3. Flags after -- are
-passed to every member.
-The peer and admin ports use TLS, with certificates in DIR/tls. The client and metrics ports use plain text.`,
+Member i uses four consecutive ports starting at base-port + 10*i: client, peer, metrics and admin.
+The peer and admin ports use TLS, with certificates in DIR/tls. The client and metrics ports use
+plain text. Flags after -- are passed to every member.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() == 0 {
 				return nil // all of them are for the members
@@ -53,10 +54,11 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 
 	f := cmd.Flags()
 	f.IntVar(&cfg.Members, "members", 3, "number of members")
-	f.StringVar(&cfg.DataDir, "data-dir", "", "directory of the members' data and logs (default: a temporary one)")
+	f.StringVar(&cfg.DataDir, "data-dir", "",
+		"directory for the members' data and logs (default: a temporary directory)")
 	f.IntVar(&cfg.BasePort, "base-port", 2379, "client port of the first member")
-	f.BoolVar(&cfg.Plain, "plain", false, "use plain text on the peer and admin ports, too")
-	f.IntVar(&cfg.PagePort, "page-port", 0, "port of the live page on 127.0.0.1 (default: a free one)")
+	f.BoolVar(&cfg.Plain, "plain", false, "disable TLS on the peer and admin ports")
+	f.IntVar(&cfg.PagePort, "page-port", 0, "port of the live page on 127.0.0.1 (default: any free port)")
 	f.BoolVar(&cfg.OpenBrowser, "open-browser", false, "open the live page (default: only without --data-dir)")
 	return cmd
 }

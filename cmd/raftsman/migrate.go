@@ -36,16 +36,21 @@ func newMigrateCommand() *cobra.Command {
 	var o migrateOptions
 	cmd := &cobra.Command{
 		Use:   "migrate --endpoints URLS --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
-		Short: "Copy a running etcd or Raftsman into a new cluster, and cut over",
-		Long: `Copy a running etcd or Raftsman into the first member of a new cluster, with its revisions, leases, users
-and roles. From etcd it also copies the history.
+		Short: "Migrate a running etcd or Raftsman cluster to a new cluster",
+		Long: `Copy a running etcd or Raftsman cluster into the first member of a new cluster, including its
+revisions, leases, users and roles. If the source is etcd, the history is also copied.
 
-The command follows the source until you type "` + cutOverWord + `". It then freezes the source with the alarm CORRUPT,
-so that it rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + `
-at once, and point the clients to it. The source keeps its data; ` + "`etcdctl alarm disarm`" + ` unfreezes it.
+The command replicates changes until you type "` + cutOverWord + `".
+It then freezes the source by raising the CORRUPT alarm, so that the source rejects all writes.
+Finally, it copies the remaining changes and exits.
 
-If the command fails, is interrupted or is killed, the source continues as before, and the command can be run
-again. If its machine fails during the cut-over, the source stays frozen until the command is run again.`,
+Start the new member with ` + "`raftsman node`" + `
+immediately, and point your clients to it. The source keeps its data, and
+` + "`etcdctl alarm disarm`" + ` unfreezes it.
+
+If the command fails, is interrupted or is killed, the source keeps working and you can run the
+command again. However, if the machine that runs the command fails during the cut-over, the source
+stays frozen until you run the command again.`,
 	}
 
 	o.source.register(cmd, defaultEndpoint)
@@ -54,7 +59,8 @@ again. If its machine fails during the cut-over, the source stays frozen until t
 	cmd.Flags().BoolVar(&o.atOnce, "cut-over", false,
 		"cut over as soon as the copy is complete, without waiting for input")
 	cmd.Flags().BoolVar(&o.acceptAuthBypass, "accept-auth-bypass", false,
-		"migrate from etcd before 3.5.36 with authentication, which anyone can disable once etcd is frozen")
+		"allow migrating from etcd older than 3.5.36 with authentication enabled, "+
+			"although anyone can disable its authentication once it is frozen")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 

@@ -19,27 +19,31 @@ func newNewClusterCommand() *cobra.Command {
 
 	cmd := &cobra.Command{
 		Use:   "new-cluster --data-dir DIR --initial-advertise-peer-urls URL",
-		Short: "Make a stopped member, with all its data, the only member of a new cluster",
-		Long: `Make the stopped member in DIR, with all its data, the only member of a new cluster.
+		Short: "Turn a stopped member into a new single-member cluster, keeping its data",
+		Long: `Turn the stopped member in DIR into a new single-member cluster, keeping all of its data.
 
-Use it on a copy of a data directory or a restored volume, to run a second cluster with the same data. The member
-gets a new ID and a new cluster ID, so it cannot interfere with the cluster that the copy comes from. Start it
-afterwards with ` + "`raftsman node`" + ` as usual, and add further members with empty data directories.
+Run this command on a copied data directory or a restored volume to create a second cluster with the
+same data. The member gets a new member ID and cluster ID, so it cannot interfere with the original
+cluster.
 
-Use it on the original directory only if the quorum is permanently lost and all other members are stopped.
-Otherwise they would continue without this member, and both clusters would accept writes.
+Then start it with ` + "`raftsman node`" + `, and add more members with empty data directories.
 
-The new cluster begins at a much higher revision and is compacted there, so that no watcher or cache keeps a write
-that only the other members had. For the same reason, leases get new IDs, and clients must acquire their locks again.`,
+Run the command on the original directory only if quorum is permanently lost and all other members
+are stopped. Otherwise you risk a split brain: the other members would continue without this member,
+and both clusters would accept writes.
+
+The new cluster starts at a much higher revision and is compacted at that revision, so that watchers
+and caches discard writes that only the other members had. For the same reason, leases get new IDs,
+and clients must reacquire their locks.`,
 	}
 
 	f := cmd.Flags()
 	f.StringVar(&s.DataDir, "data-dir", "", "data directory of the stopped member")
 	registerPeerURL(cmd, &s.PeerAddress)
 	registerBump(cmd, &s.Bump, "this member has every write")
-	f.Var(&member, "member-id", "ID that the member must have (default: any)")
+	f.Var(&member, "member-id", "expected ID of the stopped member (default: any)")
 	f.Var(&cluster, "cluster-id",
-		"ID of the new cluster (default: a random one); with it a finished command can be repeated without effect")
+		"ID of the new cluster (default: random); setting it makes the command idempotent")
 
 	return asJob(cmd, func(context.Context) (admin.JobResult, error) {
 		s.Member = member.id

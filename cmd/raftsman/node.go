@@ -77,10 +77,10 @@ func (o *nodeOptions) command() *cobra.Command {
 		Short: "Run one member",
 		Long: `Run one member of a Raftsman cluster.
 
-Without flags it is a cluster of one on loopback. For a larger cluster, give all members the same
---initial-cluster and start them in any order. Keep the command line for the member's whole life.
-An empty member beside an existing cluster waits, and logs the command that adds it.
-Under the operator (--managed) the operator does all of this.`,
+Without flags, the command runs a single-member cluster on the loopback interface. For a larger
+cluster, pass the same --initial-cluster to all members and start them in any order. Use the same
+command line for every restart. If a member has no data and the cluster already exists, the member
+waits and logs the command that adds it. With --managed, the operator handles these steps.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := o.run(cmd) // it may replace o.env
@@ -89,9 +89,10 @@ Under the operator (--managed) the operator does all of this.`,
 	}
 	cmd.Long += `
 
-Every flag can be set as a variable, such as RAFTSMAN_DATA_DIR. A flag overrides its variable.
-A variable of etcd, such as ETCD_DATA_DIR, counts as its flag. A flag of etcd that is not listed
-here gets a warning if it is not needed, and stops the start otherwise.`
+You can set every flag with an environment variable, such as RAFTSMAN_DATA_DIR. Flags take
+precedence over these variables. etcd's variables, such as ETCD_DATA_DIR, are treated like the
+corresponding flags. An etcd flag that is not listed here is ignored with a warning if Raftsman does
+not need it. Otherwise, the member fails to start.`
 	o.env = newEnvironment(cmd.Flags())
 
 	help.AddFlags(cmd, "Member", o.register)
@@ -112,14 +113,14 @@ here gets a warning if it is not needed, and stops the start otherwise.`
 func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "default",
-		"name of the member, unique in its cluster and the same at every start")
-	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store (default NAME.raftsman)")
+		"member name; must be unique in the cluster and must not change between restarts")
+	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory for the member's log and store (default NAME.raftsman)")
 	f.StringVar(&o.configFile, "config-file", "",
-		"etcd's YAML configuration file; as in etcd, all of etcd's other flags and variables are then ignored")
+		"path to an etcd YAML configuration file; as in etcd, all other etcd flags and variables are then ignored")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", process.LogLevelUsage)
 	f.BoolVar(&o.cfg.AuditWrites, "audit-writes", false,
-		"log the caller and the keys of every write, never its values (default: only deletions of several keys)")
+		"log the caller and keys of every write, but never the values (default: log only multi-key deletes)")
 }
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
@@ -131,50 +132,50 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 
 	o.listen = map[certs.Port]*urlsFlag{}
 	addURLs(certs.Client,
-		"comma-separated URLs for clients: the etcd v3 API over gRPC and HTTP, /health, /version and /metrics "+
-			"(default http://127.0.0.1:2379, or https with TLS)")
+		"comma-separated URLs to listen on for client traffic: the etcd v3 API over gRPC and HTTP, /health, "+
+			"/version and /metrics (default http://127.0.0.1:2379, or https with TLS)")
 	f.Var(&o.listenHTTP, "listen-client-http-urls",
-		"separate URLs for clients that use HTTP; --listen-client-urls then serves only gRPC (default: none)")
-	addURLs(certs.Peer, "URLs for connections from other members (default http://127.0.0.1:2380, or https with TLS)")
+		"separate URLs to listen on for HTTP clients; --listen-client-urls then serves only gRPC (default: none)")
+	addURLs(certs.Peer, "URLs to listen on for peer traffic (default http://127.0.0.1:2380, or https with TLS)")
 	addURLs(certs.Metrics,
-		"URLs of /metrics, /livez, /readyz, /health, /version and the status (default: none; 127.0.0.1:2381 with "+
-			"--managed)")
+		"URLs to listen on for /metrics, /livez, /readyz, /health, /version and the status (default: none; "+
+			"127.0.0.1:2381 with --managed)")
 	addURLs(certs.Admin,
-		"URLs of the admin endpoint for the operator and for raftsman local (default: none; 127.0.0.1:2382 with "+
-			"--managed)")
+		"URLs to listen on for admin requests from the operator and raftsman local (default: none; "+
+			"127.0.0.1:2382 with --managed)")
 
 	o.advertisePeer.address = &o.cfg.AdvertisePeer
 	f.Var(&o.advertisePeer, "initial-advertise-peer-urls",
-		"URL at which other members reach this one (default: its URL in --initial-cluster, or the URL in "+
-			"--listen-peer-urls)")
+		"peer URL to advertise to the other members (default: its URL in --initial-cluster, "+
+			"or the URL in --listen-peer-urls)")
 	f.StringVar(&o.advertise, "advertise-client-urls", "",
-		"comma-separated URLs at which clients reach this member (default: --listen-client-urls; of several, "+
-			"the first beyond loopback)")
+		"comma-separated URLs to advertise to clients (default: --listen-client-urls; if it has several URLs, "+
+			"the first non-loopback URL)")
 	f.StringVar(&o.initialCluster, "initial-cluster", "",
-		"first members of a new cluster as NAME=URL,NAME=URL with their peer URLs, the same on all; later it only "+
-			"helps to find peers (default on loopback: this member alone)")
+		"initial members and their peer URLs, as NAME=URL,NAME=URL; must be the same on all members; "+
+			"after bootstrap, used only to find peers (default on loopback: only this member)")
 	f.StringVar(&o.initialState, "initial-cluster-state", "new",
-		"new: empty members form a cluster unless they find that it exists; existing: an empty member always waits "+
-			"until it is added")
+		"new: members without data bootstrap a cluster unless it already exists; existing: "+
+			"a member without data always waits to be added")
 	f.StringVar(&o.cfg.Discover, "discover", "",
 		"name:port that resolves to the addresses of all members, such as a headless service")
 }
 
 func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")
+	f.BoolVar(&o.cfg.Managed, "managed", false, "let the operator handle bootstrap and membership changes")
 	f.BoolVar(&o.cfg.Moved, "moved", false,
-		"confirm that the data directory was moved here from another address and that no copy of it runs there; use "+
-			"it for one start")
+		"confirm that the data directory was moved from another address and that no copy is still running there; "+
+			"set this flag for one start only")
 	f.Var((*millisecondsFlag)(&o.cfg.ElectionTimeout), "election-timeout",
-		"time without contact to the leader after which a follower starts an election, such as 1000 or 1s "+
-			"(default 1000)")
+		"time without contact with the leader after which a follower starts an election, "+
+			"such as 1000 or 1s (default 1000)")
 	f.Var((*millisecondsFlag)(&o.cfg.HeartbeatInterval), "heartbeat-interval",
 		"interval between leader heartbeats (default 100)")
 	f.Uint64Var(&o.cfg.KeepEntries, "snapshot-catchup-entries", 0,
-		"number of applied entries to keep in the log for members that lag behind (default 10000)")
+		"number of applied entries to keep in the log for slow followers (default 10000)")
 	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0,
-		"rate limit for all snapshots together that this member sends to others (default: none)")
+		"combined rate limit for all snapshots that this member sends to its peers (default: none)")
 }
 
 func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
@@ -186,12 +187,12 @@ func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
 		"free space on the volume below which only root's deletions, compactions and revocations are accepted "+
 			"(default 1/16 of the volume, at most half of --low-space-bytes)")
 	f.DurationVar(&o.cfg.StoreCheckInterval, "store-check-interval", 0,
-		"pause between two checks of all checksums in the store, which read 4 MiB per second; at least 1s (default 6h)")
+		"pause between background checksum scans of the store, which read 4 MiB per second; at least 1s (default 6h)")
 	f.StringVar(&o.mode, "auto-compaction-mode", "periodic",
-		"unit of --auto-compaction-retention: periodic or revision, as in etcd")
+		"how to interpret --auto-compaction-retention: periodic or revision, as in etcd")
 	f.StringVar(&o.retention, "auto-compaction-retention", "0",
-		"history that automatic compaction keeps: 5m, 1 (hour), or a number of revisions; 0 disables it "+
-			"(default with --managed, if neither flag is set: "+managedRetention+")")
+		"amount of history that auto-compaction retains: 5m, 1 (hour), or a number of revisions; "+
+			"0 disables it (default with --managed, if neither flag is set: "+managedRetention+")")
 }
 
 func (o *nodeOptions) registerClients(cmd *cobra.Command) {
@@ -204,78 +205,82 @@ func (o *nodeOptions) registerClients(cmd *cobra.Command) {
 	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0,
 		"maximum number of operations in a transaction (default 128, as in etcd)")
 	f.IntVar(&o.cfg.Limits.TxnWork, "max-txn-work", 0,
-		"maximum work of a transaction that writes, in keys that it visits repeatedly (default 1000000)")
+		"maximum number of repeated key visits in a write transaction (default 1000000)")
 	f.IntVar(&o.cfg.Limits.Leases, "max-leases", 0,
-		"maximum number of leases, up to 2000000; a user without the role root gets about half (default 200000)")
+		"maximum number of leases, up to 2000000; a user without the root role can use about half (default 200000)")
 	f.DurationVar(&o.cfg.Keepalive.MinTime, "grpc-keepalive-min-time", 0,
-		"least time between two pings of a client; one that pings more often is disconnected (default 5s, as in etcd)")
+		"minimum interval between client pings; clients that ping more often are disconnected (default 5s, as in etcd)")
 	f.DurationVar(&o.cfg.Keepalive.Interval, "grpc-keepalive-interval", 0,
-		"time after which the member pings a silent client (default 2h, as in etcd)")
+		"idle time after which the member pings a client (default 2h, as in etcd)")
 	f.DurationVar(&o.cfg.Keepalive.Timeout, "grpc-keepalive-timeout", 0,
-		"time after which a client that has not answered a ping is disconnected (default 20s, as in etcd)")
+		"time to wait for a ping response before closing the connection (default 20s, as in etcd)")
 	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple",
-		"kind of tokens, the same on all members: simple, or "+
-			"jwt,sign-method=METHOD,priv-key=FILE with the options ,pub-key=FILE and ,ttl=5m")
+		"token type, which must be the same on all members: simple, "+
+			"or jwt,sign-method=METHOD,priv-key=FILE with the options ,pub-key=FILE and ,ttl=5m")
 	f.Uint32Var(&o.cfg.Login.TTLSeconds, "auth-token-ttl", 0,
-		"seconds without use after which a simple token expires (default 300, as in etcd)")
-	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0, "cost of new password hashes, 4 to 31 (default 10, as in etcd)")
+		"idle time in seconds after which a simple token expires (default 300, as in etcd)")
+	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0,
+		"bcrypt cost for new password hashes, 4 to 31 (default 10, as in etcd)")
 }
 
 func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.TLSDir, "tls-dir", "",
-		"directory with the certificates of all ports and the client mode, as the certs command creates it; "+
-			"reloaded when it changes")
+		"directory containing the certificates for all ports and the client mode, "+
+			"as generated by the certs command; reloaded when it changes")
 	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "",
 		"PEM certificate that enables mutual TLS between members; reloaded when the file changes")
 	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
 	f.StringVar(&o.cfg.PeerTLS.CA, "peer-trusted-ca-file", "",
-		"PEM file with the CAs that sign the certificates of members")
+		"PEM CA bundle for verifying peer certificates")
 	f.BoolVar(&o.peerCertAuth, "peer-client-cert-auth", false,
-		"require certificates from members; --peer-trusted-ca-file implies it")
+		"require client certificates from peers; implied by --peer-trusted-ca-file")
 	f.Var((*allowListFlag)(&o.cfg.PeerNames.CommonNames), "peer-cert-allowed-cn",
-		"comma-separated Common Names, one of which a member's certificate must have")
+		"comma-separated Common Names that are allowed in peer certificates")
 	f.Var((*allowListFlag)(&o.cfg.PeerNames.Hosts), "peer-cert-allowed-hostname",
-		"comma-separated hosts, for one of which a member's certificate must be valid")
+		"comma-separated host names; a peer certificate must be valid for one of them")
 	f.BoolVar(&o.cfg.AnyPeerAddress, "peer-skip-client-san-verification", false,
-		"accept a member that calls from an address for which its certificate is not valid")
+		"accept a peer even if its certificate is not valid for the address that it connects from")
 	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "",
 		"PEM certificate that enables mutual TLS on the admin port (default: --peer-cert-file)")
 	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
 		"PEM private key of --admin-cert-file (default: --peer-key-file)")
 	f.StringVar(&o.cfg.AdminTLS.CA, "admin-trusted-ca-file", "",
-		"PEM file with the CAs that sign the certificates of operators (default: --peer-trusted-ca-file)")
+		"PEM CA bundle for verifying operator certificates (default: --peer-trusted-ca-file)")
 	f.StringVar(&o.cfg.ClientTLS.Cert, "cert-file", "",
 		"PEM certificate that enables TLS on the client and metrics ports; reloaded when the file changes")
 	f.StringVar(&o.cfg.ClientTLS.Key, "key-file", "", "PEM private key of --cert-file")
 	f.StringVar(&o.cfg.ClientTLS.CA, "trusted-ca-file", "",
-		"PEM CA certificates of clients: clients must present a certificate signed by one of them")
+		"PEM CA bundle for verifying clients; every client must present a certificate signed by one of these CAs")
 	f.BoolVar(&o.cfg.ClientCertAuth, "client-cert-auth", false,
-		"take the Common Name of a client's certificate for its user; needs --trusted-ca-file; --tls-dir implies it")
+		"use the client certificate's Common Name as the user name; requires --trusted-ca-file; implied by --tls-dir")
 	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",
-		"revocation list for the certificates of clients, in DER or PEM; reloaded when the file changes")
+		"client certificate revocation list (CRL), in DER or PEM; reloaded when the file changes")
 	f.StringVar((*string)(&o.cfg.TLSMinVersion), "tls-min-version", "",
-		"lowest version of TLS on the client and metrics ports: TLS1.2 or TLS1.3 (default: TLS1.3 with --tls-dir, "+
+		"minimum TLS version on the client and metrics ports: TLS1.2 or TLS1.3 (default: TLS1.3 with --tls-dir, "+
 			"otherwise TLS1.2)")
 	f.Var((*allowListFlag)(&o.cfg.CipherSuites), "cipher-suites",
 		"comma-separated cipher suites that TLS 1.2 may use (default: all with ECDHE, and GCM or CHACHA20)")
 	f.BoolVar(&o.cfg.Insecure, "insecure", false,
-		"let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
+		"allow ports without TLS to listen on non-loopback addresses; "+
+			"anyone who can reach them has full control of the cluster")
 }
 
 func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Archive.Location, "archive", "",
-		"location to which the leader copies all changes, the same on all members; see raftsman backup --help")
+		"backup location to which the leader continuously archives changes; must be the same on all members; "+
+			"see raftsman backup --help")
 	f.StringArrayVar(&o.cfg.Archive.Recipients, "archive-recipient", nil,
-		"public key of age to which the archive is encrypted; repeat it for several")
+		"age public key with which to encrypt the archive; can be repeated")
 	f.StringVar(&o.cfg.Archive.SigningKeyFile, "archive-signing-key", "",
 		"file with the private key that signs the archive; see raftsman backup keygen")
 	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
-		"time between two uploads to the archive (default 5s)")
+		"interval between archive uploads (default 5s)")
 	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil,
-		"comma-separated IDs of clusters that a recovery or a restore has replaced; a member of one moves its data "+
-			"aside and starts empty, and backups record them as replaced")
+		"comma-separated IDs of clusters that were replaced by a recovery or restore; "+
+			"a member of such a cluster moves its data aside and starts empty, "+
+			"and backups record these clusters as replaced")
 }
 
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.

@@ -29,15 +29,16 @@ func newRestoreCommand() *cobra.Command {
 	var o restoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore --from LOCATION --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
-		Short: "Create the first member of a new cluster from a backup and the archive",
-		Long: `Create the first member of a new cluster from a backup and the archive. By default it gets the
-newest state. If a backup is damaged, it replays the archive on an older one. It restores exactly the requested state,
-or fails and says what can be restored.
+		Short: "Restore a backup or a point in time into a new cluster",
+		Long: `Create the first member of a new cluster from a backup and the archive. By default, the latest state
+is restored. If a backup is damaged, the command replays the archive on top of an older backup. It
+either restores exactly the requested state, or fails and reports which states are available.
 
-The new cluster begins at a revision far above all of the old one, and is compacted there. Otherwise revisions would be
-used twice, and watchers and caches would keep writes that were made after the restored state.
+The new cluster starts at a much higher revision than the old cluster and is compacted at that
+revision. This prevents revisions from being reused, and makes watchers and caches discard writes
+that were made after the restored state.
 
-Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,
+Start the member with ` + "`raftsman node`" + `, and add more members with empty data directories.`,
 	}
 
 	o.repository.register(cmd, "from")
@@ -46,25 +47,26 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 	o.target.register(cmd)
 	registerPoint(cmd, &o.request.Point)
 	f := cmd.Flags()
-	f.StringVar(&o.time, "time", "", "restore the state at the beginning of this second, such as 2026-12-24T14:05:00Z")
-	f.Int64Var(&o.request.Point.Revision, "revision", 0, "restore the state at this revision")
+	f.StringVar(&o.time, "time", "",
+		"restore to this point in time (the start of the second), such as 2026-12-24T14:05:00Z")
+	f.Int64Var(&o.request.Point.Revision, "revision", 0, "restore to this revision")
 	f.StringVar(&o.request.File, "file", "",
-		"restore this snapshot file at the location, of etcd or Raftsman, instead of a backup")
+		"etcd or Raftsman snapshot file in the backup location to restore instead of a backup")
 	f.BoolVar(&o.request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
 	f.BoolVar(&o.request.SkipLongKeys, "skip-long-keys", false, skipLongKeysUsage)
 	f.BoolVar(&o.request.OrEmpty, "or-empty", false,
 		"create an empty cluster if the location can be listed, and no cluster has written to it")
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
-		"keep the revision and the lease IDs; only if no write has followed the restored state")
+		"preserve the revision and lease IDs; use only if there were no writes after the restored state")
 	f.StringVar(&o.request.Scratch, "download-dir", "",
-		"directory to which a --file of etcd is downloaded (default: --data-dir)")
+		"download directory for an etcd snapshot given with --file (default: --data-dir)")
 	f.Var(&o.cluster, "cluster-id",
-		"ID of the new cluster (default: a random one); with it a finished restore can be repeated without effect")
-	f.Func("cluster-version", "cluster version of the new cluster, such as 0.2 (default: that of this release)",
+		"ID of the new cluster (default: random); setting it makes the command idempotent")
+	f.Func("cluster-version", "cluster version of the new cluster, such as 0.2 (default: the version of this release)",
 		func(text string) error { return o.target.Version.UnmarshalText([]byte(text)) })
 	f.BoolVar(&o.target.Closed, "managed", false,
-		"leave it to the operator to open the cluster to clients, and replace an earlier restore of --cluster-id "+
-			"that never ran")
+		"let the operator open the cluster to clients, and overwrite an earlier restore of --cluster-id whose "+
+			"member never ran")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 

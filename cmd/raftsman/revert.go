@@ -35,12 +35,14 @@ func newRevertCommand() *cobra.Command {
 
 	o.client.register(cmd, defaultEndpoint)
 	f := cmd.Flags()
-	f.Lookup("user").Usage = "user who may read and write the prefix; its password is read from " + passwordVariable
-	f.StringSliceVar(&o.from.endpoints, "from", nil, "client URLs of a restored copy that has the state to return to")
-	f.StringVar(&o.from.ca, "from-cacert", "", "replaces --cacert for --from")
-	f.StringVar(&o.from.cert, "from-cert", "", "replaces --cert for --from")
-	f.StringVar(&o.from.key, "from-key", "", "replaces --key for --from")
-	f.StringVar(&o.from.user, "from-user", "", "replaces --user for --from")
+	f.Lookup("user").Usage = "user with read and write access to the prefix; " +
+		"the password is read from " + passwordVariable
+	f.StringSliceVar(&o.from.endpoints, "from", nil,
+		"client URLs of a restored copy from which to read the earlier state")
+	f.StringVar(&o.from.ca, "from-cacert", "", "overrides --cacert for --from")
+	f.StringVar(&o.from.cert, "from-cert", "", "overrides --cert for --from")
+	f.StringVar(&o.from.key, "from-key", "", "overrides --key for --from")
+	f.StringVar(&o.from.user, "from-user", "", "overrides --user for --from")
 	o.revert.Register(cmd)
 	return cmd
 }

@@ -14,7 +14,7 @@ import (
 func newSnapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot import FILE",
-		Short: "Create a cluster from a snapshot of Raftsman or etcd",
+		Short: "Create a cluster from an etcd or Raftsman snapshot",
 	}
 	cmd.AddCommand(newImportCommand())
 	help.Instead(cmd, "save", "use `etcdctl snapshot save`, or `raftsman backup create`")
@@ -26,7 +26,7 @@ func newSnapshotCommand() *cobra.Command {
 const skipHashCheckUsage = "accept a file without a checksum, such as etcd's member/snap/db; " +
 	"it may lack the last writes"
 
-const skipLongKeysUsage = "leave out the keys of a snapshot file that have more than 8 KiB, and name them"
+const skipLongKeysUsage = "skip and report keys in the snapshot file that are longer than 8 KiB"
 
 func newImportCommand() *cobra.Command {
 	var target targetFlags
@@ -35,17 +35,20 @@ func newImportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
 		Short: "Create the first member of a new cluster from a snapshot",
-		Long: `Create the first member of a new cluster from a file that ` + "`etcdctl snapshot save`" + ` has written.
+		Long: `Create the first member of a new cluster from the output of ` + "`etcdctl snapshot save`" + `.
 
-The file may come from Raftsman or from etcd. If it is packed with zip, gzip or zstd, it may be unpacked into the
-temporary directory (TMPDIR). The member gets all keys with their revisions and versions, and all leases, users and
-roles. It does not get the history: the new cluster is compacted at its first revision.
+The snapshot can come from Raftsman or etcd. A file compressed with zip, gzip or zstd may be
+unpacked into the temporary directory (TMPDIR). The command imports all keys with their revisions
+and versions, and all leases, users and roles. It does not import the history: the new cluster is
+compacted at its initial revision.
 
-That revision is higher than any of an earlier cluster. Otherwise revisions would be used twice, and watchers and
-caches would keep writes that were made after the snapshot. Leases get new IDs, so that no client keeps a lock that
-the snapshot lacks. --bump-revision=0 keeps the revision and the IDs: use it only if no write followed the snapshot.
+The initial revision is higher than the revisions of any earlier cluster. This prevents revisions
+from being reused, and makes watchers and caches discard writes that were made after the snapshot.
+Leases get new IDs, so that no client keeps a lock that is missing from the snapshot. To preserve
+the revision and the lease IDs, set --bump-revision=0, but only if there were no writes after the
+snapshot.
 
-Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,
+Start the member with ` + "`raftsman node`" + `, and add more members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if err := rejectEtcdFlags(cmd, args); err != nil {
 				return err
@@ -80,7 +83,7 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 	}
 
 	target.register(cmd)
-	registerBump(cmd, &request.Bump, "no write has followed the snapshot")
+	registerBump(cmd, &request.Bump, "there were no writes after the snapshot")
 	cmd.Flags().BoolVar(&request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
 	cmd.Flags().BoolVar(&request.SkipLongKeys, "skip-long-keys", false, skipLongKeysUsage)
 	return cmd

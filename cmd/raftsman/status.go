@@ -26,13 +26,14 @@ func newStatusCommand() *cobra.Command {
 	var o statusOptions
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show whether a cluster serves, how many failures it survives, and each member",
-		Long: `Show whether a cluster serves, how many failures it survives, and each member.
+		Short: "Show the health, failure tolerance and members of a cluster",
+		Long: `Show the health, failure tolerance and members of a cluster.
 
-The command asks all members at the same time. An endpoint is a member's client port or its metrics port. Use the
-metrics port under the operator, and if authentication is enabled and you have no certificate. One endpoint is enough
-if this machine reaches the other members by the hosts of their peer URLs. The default endpoints match raftsman node,
-raftsman local and the sample for Compose.
+The command queries all members in parallel. An endpoint can be a member's client port or metrics
+port. Use the metrics port if the operator manages the cluster, or if authentication is enabled and
+you have no client certificate. One endpoint is enough if this machine can reach the other members
+at the hosts in their peer URLs. The default endpoints work with raftsman node, raftsman local and
+the Compose sample.
 
 ` + status.ExitHelp,
 		Args: noArguments,
@@ -42,7 +43,7 @@ raftsman local and the sample for Compose.
 	cmd.Flags().StringSliceVar(&o.client.endpoints, "endpoints", []string{defaultEndpoint},
 		"comma-separated URLs of the members' client ports or metrics ports; overrides "+endpointsVariable)
 	cmd.Flags().Lookup("endpoints").DefValue = "[]" // the command tries more, as its help describes
-	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "how long the members have to answer")
+	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "time to wait for the members to respond")
 	o.client.registerTLS(cmd)
 	o.format.Register(cmd)
 	return cmd

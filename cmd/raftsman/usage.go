@@ -22,7 +22,7 @@ func newUsageCommand() *cobra.Command {
 	var o usageOptions
 	cmd := &cobra.Command{
 		Use:   "usage",
-		Short: "Show what fills the store: keys, bytes and history by prefix",
+		Short: "Show storage usage by key prefix",
 		Long:  usage.Help,
 		Args:  noArguments,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },

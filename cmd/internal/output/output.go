@@ -32,7 +32,7 @@ var formats = []string{string(Text), string(JSON), string(YAML)}
 // Register adds the flag to a command.
 func (f *Format) Register(cmd *cobra.Command) {
 	*f = Text
-	cmd.Flags().VarP(f, "output", "o", "format of the output: text, json or yaml")
+	cmd.Flags().VarP(f, "output", "o", "output format: text, json or yaml")
 
 	complete := cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)
 	_ = cmd.RegisterFlagCompletionFunc("output", complete) // fails only for an unknown flag

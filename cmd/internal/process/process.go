@@ -16,7 +16,7 @@ import (
 )
 
 // LogLevelUsage is the help of the flag --log-level.
-const LogLevelUsage = "lowest level to log: debug, info, warn or error; panic and fatal mean error"
+const LogLevelUsage = "minimum log level: debug, info, warn or error; panic and fatal are treated as error"
 
 // NewLog returns a logger that writes one JSON object per line to standard error. It fails for an unknown level.
 func NewLog(level string) (logr.Logger, error) {

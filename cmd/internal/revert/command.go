@@ -15,16 +15,18 @@ import (
 
 // Summary and Help describe a command that calls Options.Run.
 const (
-	Summary = "Undo a mistake: set the keys below a prefix back to an earlier state"
-	Help    = `Set the keys below a prefix back to an earlier state, while the cluster serves. Without --to-revision or
---from, list the latest changes below the prefix; a run of single deletions is one line.
+	Summary = "Undo accidental writes or deletes under a key prefix, without downtime"
+	Help    = `Revert the keys under a prefix to an earlier state, without downtime. Without --to-revision or
+--from, the command only lists the latest changes under the prefix. A series of single-key deletes
+is shown as one line.
 
-The command prints a plan, and asks for a confirmation. It is not atomic: clients see the keys change in several
-transactions. A key that differs is skipped and named if it has a lease, had one in the earlier state, or has changed
-since the plan. The exit code is then 2, also with --dry-run.
+The command prints a plan and asks for confirmation. A revert is not atomic: clients see the keys
+change in several transactions. A key that needs reverting is skipped and reported if it has a
+lease, had a lease in the earlier state, or was modified after the plan was made. If any key is
+skipped, the exit code is 2, even with --dry-run.
 
-The old values wait in a private temporary file in TMPDIR, so a compaction after the plan does not stop the revert.
-Values are never printed.`
+The old values are buffered in a private temporary file in TMPDIR, so a compaction after the plan
+was made does not affect the revert. The command never prints values.`
 )
 
 const (
@@ -50,16 +52,16 @@ type Options struct {
 // Register adds the flags to a command, and their validation. The command must already have its own flag --from.
 func (o *Options) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.prefix, "prefix", "", "only the keys that begin with this prefix")
-	f.BoolVar(&o.allKeys, "all-keys", false, "all keys of the store, instead of --prefix")
-	f.Int64Var(&o.toRevision, "to-revision", 0, "revision to return to: the last revision before the mistake")
-	f.Int64Var(&o.keepAfter, "keep-after", 0, "keep the changes after this revision (default: the present revision)")
-	f.BoolVar(&o.deletedOnly, "deleted-only", false, "bring back deleted keys, and touch no existing key")
-	f.BoolVar(&o.dryRun, "dry-run", false, "only print the plan")
-	f.BoolVarP(&o.confirmed, "yes", "y", false, "do not ask for a confirmation")
+	f.StringVar(&o.prefix, "prefix", "", "include only keys with this prefix")
+	f.BoolVar(&o.allKeys, "all-keys", false, "include all keys in the store, instead of a --prefix")
+	f.Int64Var(&o.toRevision, "to-revision", 0, "revision to revert to, which is the last revision before the mistake")
+	f.Int64Var(&o.keepAfter, "keep-after", 0, "keep changes made after this revision (default: the current revision)")
+	f.BoolVar(&o.deletedOnly, "deleted-only", false, "only recreate deleted keys; do not modify existing keys")
+	f.BoolVar(&o.dryRun, "dry-run", false, "print the plan without changing anything")
+	f.BoolVarP(&o.confirmed, "yes", "y", false, "skip the confirmation prompt")
 	f.Int64Var(&o.since, "since-revision", 0,
-		fmt.Sprintf("list the changes from this revision on (default: the last %d revisions)", searchedRevisions))
-	f.Int64Var(&o.limit, "limit", 10, "number of latest changes to list")
+		fmt.Sprintf("list changes starting at this revision (default: the last %d revisions)", searchedRevisions))
+	f.Int64Var(&o.limit, "limit", 10, "number of recent changes to list")
 
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return o.validate(cmd) }
 }

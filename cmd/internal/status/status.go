@@ -157,8 +157,11 @@ const (
 )
 
 // ExitHelp describes the exit codes.
-const ExitHelp = `Exit codes: 0 no problem was found, 1 the status is unknown, 2 the cluster serves but needs attention,
-3 clients cannot read or write.`
+const ExitHelp = `Exit codes:
+  0  no problem was found
+  1  the status is unknown
+  2  the cluster is available but needs attention
+  3  clients cannot read or write`
 
 // Exit returns the exit code for the worst check of some clusters; nil for 0.
 func Exit(clusters ...*Cluster) error {

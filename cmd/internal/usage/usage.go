@@ -21,11 +21,13 @@ import (
 )
 
 // Help is the description of a command that calls Options.Run.
-const Help = `Show what fills the store: keys, bytes and history by prefix, the largest first.
+const Help = `Show storage usage by key prefix: the number of keys, their size and the size of their history. The
+largest prefixes are listed first.
 
-HISTORY is what a compaction would remove: replaced and deleted versions. Sizes count keys and values before
-compression. One member scans its own copy of the data, a follower if possible, with at most a quarter of one core.
-The output shows names of keys, so the command needs the role root.`
+HISTORY is the data that a compaction would remove: overwritten and deleted versions. Sizes include
+keys and values before compression. The scan runs on one member, preferably a follower, and uses at
+most a quarter of a CPU core. The command requires the root role, because the output contains key
+names.`
 
 const (
 	// maxMessageBytes has room for the largest tree, even if all its prefixes consist of escapes.
@@ -44,10 +46,11 @@ type Options struct {
 // Register adds the flags to a command, and their validation.
 func (o *Options) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.prefix, "prefix", "", "only the keys that begin with this prefix")
-	f.StringVar(&o.request.Separator, "separator", "/", "character that ends a level of a key")
-	f.IntVar(&o.request.Depth, "depth", 3, fmt.Sprintf("number of levels, at most %d", api.MaxDepth))
-	f.IntVar(&o.request.Top, "top", 10, fmt.Sprintf("number of prefixes shown below each, at most %d", api.MaxTop))
+	f.StringVar(&o.prefix, "prefix", "", "include only keys with this prefix")
+	f.StringVar(&o.request.Separator, "separator", "/", "character that separates the levels of a key")
+	f.IntVar(&o.request.Depth, "depth", 3, fmt.Sprintf("number of key levels to show, at most %d", api.MaxDepth))
+	f.IntVar(&o.request.Top, "top", 10, fmt.Sprintf("number of prefixes to show under each parent prefix, at most %d",
+		api.MaxTop))
 	o.format.Register(cmd)
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
