@@ -33,7 +33,7 @@ const (
 // RootUser is the user that may do everything.
 const RootUser = "root"
 
-// AccessEntry grants a ServiceAccount or a user access to keys. Several entries for one of them add up.
+// AccessEntry grants a ServiceAccount or a user access to keys. Multiple entries for the same subject are combined.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.serviceAccount) != has(self.user)",message="an entry of access needs either serviceAccount or user: set one, or write two entries"
 // +kubebuilder:validation:XValidation:rule="!has(self.user) || !has(self.__namespace__)",message="a user has no namespace: remove namespace, or write serviceAccount instead of user"
@@ -41,29 +41,31 @@ const RootUser = "root"
 // +kubebuilder:validation:XValidation:rule="has(self.prefixes) || (has(self.user) && self.user == 'root')",message="an entry of access needs prefixes: list the beginnings of the keys, or the empty string for all keys"
 // +kubebuilder:validation:XValidation:rule="!has(self.user) || self.user != 'root' || (!has(self.prefixes) && self.permission == 'ReadWrite')",message="the user root may do everything: remove prefixes and permission, or choose another user"
 type AccessEntry struct {
-	// ServiceAccount is the name of a ServiceAccount. Set this or user.
+	// ServiceAccount is the name of a ServiceAccount. Specify either serviceAccount or user.
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="serviceAccount must be the name of one ServiceAccount, such as shop; set its namespace in the field namespace"
 	ServiceAccount string `json:"serviceAccount,omitempty"`
-	// Namespace of the ServiceAccount. Empty means the namespace of the RaftCluster.
+	// Namespace of the ServiceAccount. Defaults to the namespace of the RaftCluster.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')",message="namespace must be the name of one namespace; omit it for the namespace of the RaftCluster"
 	Namespace string `json:"namespace,omitempty"`
-	// User is the name of a user of etcd's Auth API, and the Common Name of its certificates. The entry replaces the
-	// password and the roles of an existing user. The user root may do everything.
+	// User is the name of a user in etcd's Auth API, and the Common Name of that user's certificates. If the user
+	// already exists, this entry overwrites its password and roles. The root user has full access.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-zA-Z0-9][-_.@a-zA-Z0-9]*$') && !self.startsWith('raftsman-')",message="user must consist of letters, digits and -_.@, and must not begin with raftsman-: choose a name such as shop"
 	User string `json:"user,omitempty"`
-	// Password of the user. With a password in any entry, permissions are checked in all client modes.
+	// Password references the user's password. If any entry has a password, permissions are enforced in all client TLS
+	// modes.
 	// +optional
 	Password *PasswordSource `json:"password,omitempty"`
-	// Certificate asks for a Secret with a client certificate, which the operator writes and renews.
+	// Certificate requests a client certificate, which the operator stores in a Secret and renews.
 	// +optional
 	Certificate *CertificateSecret `json:"certificate,omitempty"`
-	// Prefixes are the beginnings of the keys. The empty prefix stands for all keys. Required, except for root.
+	// Prefixes are the key prefixes to grant access to. The empty prefix matches all keys. Required, except for the
+	// root user.
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
@@ -84,9 +86,9 @@ type SecretKey string
 
 // PasswordSource is a password in your own Secret. The operator only reads it, and applies its changes.
 type PasswordSource struct {
-	// SecretName names the Secret.
+	// SecretName is the name of the Secret.
 	SecretName ObjectName `json:"secretName"`
-	// Key holds the password, of 1 to 72 bytes.
+	// Key is the Secret key that contains the password. The password must be 1 to 72 bytes long.
 	// +optional
 	// +kubebuilder:default=password
 	Key SecretKey `json:"key,omitempty"`
@@ -96,17 +98,18 @@ type PasswordSource struct {
 //
 // +kubebuilder:validation:XValidation:rule="self.caKey != self.certificateKey && self.caKey != self.privateKeyKey && self.certificateKey != self.privateKeyKey",message="caKey, certificateKey and privateKeyKey must differ: choose three names"
 type CertificateSecret struct {
-	// SecretName names the Secret. The operator creates it, and never changes a Secret of another owner.
+	// SecretName is the name of the Secret. The operator creates it, and never modifies a Secret that has another
+	// owner.
 	SecretName ObjectName `json:"secretName"`
-	// CAKey is the key with the CAs of the server certificate.
+	// CAKey is the Secret key for the CA bundle that verifies the server certificate.
 	// +optional
 	// +kubebuilder:default="ca.crt"
 	CAKey SecretKey `json:"caKey,omitempty"`
-	// CertificateKey is the key with the certificate.
+	// CertificateKey is the Secret key for the certificate.
 	// +optional
 	// +kubebuilder:default="tls.crt"
 	CertificateKey SecretKey `json:"certificateKey,omitempty"`
-	// PrivateKeyKey is the key with the private key.
+	// PrivateKeyKey is the Secret key for the private key.
 	// +optional
 	// +kubebuilder:default="tls.key"
 	PrivateKeyKey SecretKey `json:"privateKeyKey,omitempty"`

@@ -83,7 +83,7 @@ type RaftBackup struct {
 
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the spec of a RaftBackup is immutable: create another RaftBackup"
 	Spec RaftBackupSpec `json:"spec"`
-	// Status has a default, because Helm and Flux take an object without a status for ready.
+	// Status is the observed state. It has a default, because Helm and Flux treat an object without a status as ready.
 	// +optional
 	// +kubebuilder:default={observedGeneration: 0}
 	Status RaftBackupStatus `json:"status,omitempty"`
@@ -102,45 +102,50 @@ type RaftBackupList struct {
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.verify) || !self.verify || !has(self.encryption) || has(self.encryption.identitySecretName)",message="verify needs the private key of an encrypted backup: set encryption.identitySecretName"
 type RaftBackupSpec struct {
-	// ClusterName names a RaftCluster in this namespace.
+	// ClusterName is the name of the RaftCluster to back up, in the same namespace.
 	// +kubebuilder:validation:MaxLength=45
 	// +kubebuilder:validation:Pattern=`^[a-z]([-a-z0-9]*[a-z0-9])?$`
 	ClusterName string `json:"clusterName"`
-	// Target stores the backup, in its directory NAMESPACE/CLUSTERNAME. Empty means the cluster's spec.backup.target.
+	// Target is the location in which the backup is stored, under NAMESPACE/CLUSTERNAME. Defaults to the cluster's
+	// spec.backup.target.
 	// +optional
 	Target *Location `json:"target,omitempty"`
-	// Encryption encrypts the backup. Empty means the cluster's spec.backup.encryption, also with another target.
+	// Encryption configures backup encryption. Defaults to the cluster's spec.backup.encryption, even if you specify a
+	// different target.
 	// +optional
 	Encryption *EncryptionSpec `json:"encryption,omitempty"`
-	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-	// the member's. The backup exists only if they are equal.
+	// Verify enables a test restore into temporary storage in the Job's Pod. The backup is created only if the checksum
+	// of the restored keys matches the member's checksum.
 	// +optional
 	Verify bool `json:"verify,omitempty"`
-	// VerifyStorage is that temporary storage. By default the Pod requests ephemeral storage on its node.
+	// VerifyStorage is the temporary storage for the test restore. By default, the Pod requests ephemeral storage on
+	// its node.
 	// +optional
 	VerifyStorage VerifyStorageSpec `json:"verifyStorage,omitzero"`
-	// BytesPerSecond limits the rate before compression, so that clients are not slowed down. Empty means no limit.
+	// BytesPerSecond limits backup throughput, measured before compression, so that the backup does not slow down
+	// clients. Unlimited by default.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('256Ki')) && !quantity(string(self)).isGreaterThan(quantity('1Ti'))",message="bytesPerSecond must be between 256Ki and 1Ti, for example 20Mi; omit it for no limit"
 	BytesPerSecond *resource.Quantity `json:"bytesPerSecond,omitempty"`
-	// Timeout is how long the backup may take, from the creation of the RaftBackup, before it fails.
+	// Timeout is the time after which an unfinished backup fails, measured from the creation of the RaftBackup.
 	// +optional
 	// +kubebuilder:default="12h"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10s') && duration(self) <= duration('720h')",message="timeout must be a duration between 10s and 720h"
 	Timeout Duration `json:"timeout,omitempty"`
-	// Resources of the Job's container. Empty means the resources of the cluster's jobPodTemplate; or else small
-	// requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
+	// Resources are the compute resources of the Job's container. Defaults to the resources in the cluster's
+	// jobPodTemplate. If those are also unset, the container gets small requests, and a limit for each resource that is
+	// limited for the members, so that a ResourceQuota admits the Pod.
 	// +optional
 	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
 }
 
 // VerifyStorageSpec describes the storage into which a backup is restored to verify it.
 type VerifyStorageSpec struct {
-	// Size to request. Empty means twice the cluster's status.dataSize, plus 256Mi.
+	// Size is the amount of storage to request. Defaults to twice the cluster's status.dataSize, plus 256Mi.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('1Mi'))",message="verifyStorage.size needs a unit such as Mi or Gi: write for example 8Gi"
 	Size *resource.Quantity `json:"size,omitempty"`
-	// StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Empty means
+	// StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Defaults to
 	// the node's disk.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -163,7 +168,7 @@ type RelativePath string
 //
 // +kubebuilder:validation:XValidation:rule="has(self.s3) != has(self.volume)",message="set either s3 or volume"
 type Location struct {
-	// S3 is a bucket of Amazon S3, or of another server with its API.
+	// S3 is a bucket in Amazon S3 or an S3-compatible object store.
 	// +optional
 	S3 *S3Location `json:"s3,omitempty"`
 	// Volume is a directory on a volume.
@@ -186,39 +191,40 @@ func (l *Location) DirectoryOf(namespace, name string) *Location {
 
 // S3Location is a prefix in a bucket.
 type S3Location struct {
-	// Bucket must exist.
+	// Bucket is the name of an existing bucket.
 	// +kubebuilder:validation:MaxLength=222
 	// +kubebuilder:validation:Pattern=`^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$`
 	// +kubebuilder:validation:XValidation:rule="!self.contains('/')",message="bucket is only a name: remove s3://, and write the rest of the path as prefix"
 	Bucket string `json:"bucket"`
-	// Prefix of all objects.
+	// Prefix is the key prefix for all objects in the bucket.
 	// +optional
 	Prefix RelativePath `json:"prefix,omitempty"`
-	// Endpoint is the URL of the server. Empty means Amazon S3.
+	// Endpoint is the URL of the server. Defaults to Amazon S3.
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	// +kubebuilder:validation:Pattern=`^https?://[^/@?#\s]+/?$`
 	// +kubebuilder:validation:XValidation:rule="self.startsWith('http://') || self.startsWith('https://')",message="endpoint is a URL: write for example https://minio:9000"
 	Endpoint string `json:"endpoint,omitempty"`
-	// Region of the bucket. Empty means that the server is asked.
+	// Region is the bucket's region. If unset, the region is requested from the server.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Region string `json:"region,omitempty"`
-	// PathStyle puts the bucket into the path of requests instead of the host name.
+	// PathStyle enables path-style addressing, which puts the bucket name in the URL path instead of the host name.
 	// +optional
 	PathStyle bool `json:"pathStyle,omitempty"`
-	// CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-	// Pod's own identity: the members' ServiceAccount, or the node's identity.
+	// CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+	// to the Pod's own identity: the members' ServiceAccount, or the node's identity.
 	// +optional
 	CredentialsSecretName ObjectName `json:"credentialsSecretName,omitempty"`
-	// CASecretName names a Secret whose ca.crt holds the CAs of the server. Empty means the public CAs.
+	// CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+	// the public CAs.
 	// +optional
 	CASecretName ObjectName `json:"caSecretName,omitempty"`
 	// ObjectLock protects new objects from deletion. The bucket must have Object Lock enabled.
 	// +optional
 	ObjectLock *ObjectLock `json:"objectLock,omitempty"`
-	// ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-	// need it.
+	// ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+	// required for reading.
 	// +optional
 	ServerSideEncryption *ServerSideEncryption `json:"serverSideEncryption,omitempty"`
 }
@@ -229,7 +235,7 @@ type ServerSideEncryption struct {
 	// Algorithm is AES256 for SSE-S3, or aws:kms for SSE-KMS.
 	// +kubebuilder:validation:Enum=AES256;"aws:kms"
 	Algorithm string `json:"algorithm"`
-	// KMSKeyID is the ID or ARN of the key for aws:kms. Empty means that the server chooses the key.
+	// KMSKeyID is the ID or ARN of the key for aws:kms. If unset, the server chooses the key.
 	// +optional
 	// +kubebuilder:validation:MaxLength=2048
 	// +kubebuilder:validation:Pattern=`^[!-~]+$`
@@ -248,8 +254,8 @@ type ObjectLock struct {
 
 // VolumeLocation is a directory on a volume.
 type VolumeLocation struct {
-	// ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-	// then.
+	// ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+	// because all members mount it.
 	ClaimName ObjectName `json:"claimName"`
 	// Path of the directory within the volume.
 	// +optional
@@ -261,13 +267,13 @@ type RaftBackupStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to; 0 before the first observation.
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration"`
-	// Conditions are Complete, with Reconciling until the backup ends, or with Failed and Stalled once it has failed
-	// permanently.
+	// Conditions are the backup's conditions. Complete reports success, Reconciling is set until the backup ends, and
+	// Failed and Stalled are set after a permanent failure.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
-	// Target is the target that the backup uses: its own, or that which its cluster had when it began.
+	// Target is the effective backup target: spec.target, or the cluster's target at the time the backup started.
 	// +optional
 	Target *Location `json:"target,omitempty"`
 	// ClusterID is the ID of the cluster that was backed up.
@@ -279,7 +285,7 @@ type RaftBackupStatus struct {
 	// PublicKey verifies the signature of the backup.
 	// +optional
 	PublicKey PublicKey `json:"publicKey,omitempty"`
-	// Revision is the revision of the backup. It has all writes that were acknowledged before StartTime.
+	// Revision is the revision of the backup. The backup contains all writes that were acknowledged before StartTime.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
 	// Location of the stored snapshot.
@@ -294,20 +300,20 @@ type RaftBackupStatus struct {
 	// StartTime is when the successful attempt began.
 	// +optional
 	StartTime *metav1.Time `json:"startTime,omitempty"`
-	// Duration of that attempt.
+	// Duration is how long the successful attempt took.
 	// +optional
 	Duration string `json:"duration,omitempty"`
-	// Verified is true if the backup was restored and compared.
+	// Verified is true if the backup passed a test restore.
 	// +optional
 	Verified bool `json:"verified,omitempty"`
-	// Pruning says what was deleted after this backup of a schedule, or why not.
+	// Pruning reports what the schedule's retention policy deleted after this backup, or why nothing was deleted.
 	// +optional
 	Pruning string `json:"pruning,omitempty"`
 	// Pruned are the names of the first 20 deleted backups.
 	// +optional
 	// +listType=atomic
 	Pruned []string `json:"pruned,omitempty"`
-	// Warnings are about things that did not make the backup fail.
+	// Warnings lists problems that did not cause the backup to fail.
 	// +optional
 	// +listType=atomic
 	Warnings []string `json:"warnings,omitempty"`
@@ -330,7 +336,7 @@ type RaftBackupSchedule struct {
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
 	Spec RaftBackupScheduleSpec `json:"spec"`
-	// Status has a default, because Helm and Flux take an object without a status for ready.
+	// Status is the observed state. It has a default, because Helm and Flux treat an object without a status as ready.
 	// +optional
 	// +kubebuilder:default={observedGeneration: 0}
 	Status RaftBackupScheduleStatus `json:"status,omitempty"`
@@ -348,33 +354,35 @@ type RaftBackupScheduleList struct {
 // RaftBackupScheduleSpec describes a schedule. One backup runs at a time, and any number of missed runs count as one.
 // A backup that is still Pending is replaced when the next one is due, or when this spec changes.
 type RaftBackupScheduleSpec struct {
-	// Schedule has the five fields of cron, as in a CronJob, or is a descriptor such as @daily or @every 6h.
+	// Schedule is a five-field cron expression, as in a CronJob, or a descriptor such as @daily or @every 6h.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=256
 	Schedule string `json:"schedule"`
-	// TimeZone of the schedule, such as Europe/Berlin. Empty means UTC. A time of day that occurs twice when the clocks
-	// go back runs once, and one that is skipped when they go forward runs after the change.
+	// TimeZone is the time zone of the schedule, such as Europe/Berlin. Defaults to UTC. If a daylight saving change
+	// repeats the scheduled time, the backup runs once. If the change skips that time, the backup runs after the
+	// change.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	TimeZone string `json:"timeZone,omitempty"`
-	// Suspend stops new backups.
+	// Suspend stops the schedule from creating new backups.
 	// +optional
 	Suspend bool `json:"suspend,omitempty"`
-	// Keep selects the backups that stay after each successful one. The newest always does. Empty means all.
+	// Keep is the retention policy, which is applied after each successful backup. The latest backup is always kept. If
+	// unset, all backups are kept.
 	// +optional
 	Keep KeepSpec `json:"keep,omitzero"`
-	// Backup is the spec of the RaftBackups.
+	// Backup is the spec of the RaftBackups that the schedule creates.
 	Backup RaftBackupSpec `json:"backup"`
 }
 
 // KeepSpec limits the backups of a schedule. A backup is deleted if it exceeds either limit.
 type KeepSpec struct {
-	// Count is the greatest number of backups.
+	// Count is the maximum number of backups to keep.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100000
 	Count int32 `json:"count,omitempty"`
-	// MaxAge is the greatest age of a backup, counted from the newest one.
+	// MaxAge is the maximum age of a backup, relative to the latest backup.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1h') && duration(self) <= duration('876000h')",message="keep.maxAge must be a duration between 1h and 876000h"
 	MaxAge Duration `json:"maxAge,omitempty"`
@@ -385,9 +393,9 @@ type RaftBackupScheduleStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to; 0 before the first observation.
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration"`
-	// Conditions are Ready, which is True if the schedule is valid, and BackingUp: the schedule is active, its cluster
-	// can be backed up, and its last backup has not failed and is neither blocked nor overdue. An invalid schedule is
-	// also Stalled.
+	// Conditions are the schedule's conditions. Ready is True if the schedule is valid, and Stalled is set if it is
+	// invalid. BackingUp is True if the schedule is active, the cluster can be backed up, and the last backup is not
+	// failed, blocked or overdue.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -401,19 +409,19 @@ type RaftBackupScheduleStatus struct {
 	// LastSuccessfulTime is when the newest complete backup began.
 	// +optional
 	LastSuccessfulTime *metav1.Time `json:"lastSuccessfulTime,omitempty"`
-	// LastSuccessfulBackup is the name of that backup.
+	// LastSuccessfulBackup is the name of the latest completed backup.
 	// +optional
 	LastSuccessfulBackup string `json:"lastSuccessfulBackup,omitempty"`
-	// Pruning says what was deleted after that backup, or why not.
+	// Pruning reports what was deleted after the latest completed backup, or why nothing was deleted.
 	// +optional
 	Pruning string `json:"pruning,omitempty"`
 	// FailedBackups counts the RaftBackups of this schedule that have failed, or were replaced before they ran.
 	// +optional
 	FailedBackups int64 `json:"failedBackups,omitempty"`
-	// LastFailedTime is when the newest of them was created.
+	// LastFailedTime is when the latest failed RaftBackup was created.
 	// +optional
 	LastFailedTime *metav1.Time `json:"lastFailedTime,omitempty"`
-	// LastFailedBackup is its name.
+	// LastFailedBackup is the name of the latest failed RaftBackup.
 	// +optional
 	LastFailedBackup string `json:"lastFailedBackup,omitempty"`
 }

@@ -27,40 +27,44 @@ func (k PublicKey) PEM() string {
 
 // SigningStatus describes the key that signs backups and the archive.
 type SigningStatus struct {
-	// PublicKey verifies them. Keep it outside Kubernetes, for spec.bootstrap.restore.publicKeys.
+	// PublicKey verifies the signatures of backups and the archive. Keep a copy outside Kubernetes, so that you can
+	// specify it in spec.bootstrap.restore.publicKeys.
 	// +optional
 	PublicKey PublicKey `json:"publicKey,omitempty"`
-	// Problem says why the key cannot be created, read or used.
+	// Problem explains why the key cannot be created, read or used.
 	// +optional
 	Problem string `json:"problem,omitempty"`
 }
 
 // BackupSpec says where and how a cluster's data is backed up.
 type BackupSpec struct {
-	// Target stores the backups and the archive, in its directory NAMESPACE/NAME. RaftClusters can share a target,
-	// except those with the same namespace and name in several Kubernetes clusters.
+	// Target is the location in which backups and the archive are stored, under NAMESPACE/NAME. RaftClusters can share
+	// a target, unless they have the same namespace and name in different Kubernetes clusters.
 	Target Location `json:"target"`
-	// Archive copies all changes to the target every few seconds, so that the cluster can be restored to any second or
-	// revision.
+	// Archive configures continuous archiving, which uploads all changes to the target every few seconds. It enables
+	// point-in-time recovery to any second or revision.
 	// +optional
 	// +kubebuilder:default={}
 	Archive ArchiveSpec `json:"archive,omitzero"`
-	// Encryption encrypts backups and the archive. Without it, everyone who can read the target can read all data.
+	// Encryption configures encryption of backups and the archive. If unset, anyone with read access to the target can
+	// read all data.
 	// +optional
 	Encryption *EncryptionSpec `json:"encryption,omitempty"`
-	// Signing names your own key that signs backups and the archive. Empty means a key that the operator creates in the
-	// Secret NAME-backup-signing, which is lost with the namespace.
+	// Signing specifies your own key for signing backups and the archive. If unset, the operator generates a key in the
+	// NAME-backup-signing Secret, which is lost if the namespace is deleted.
 	// +optional
 	Signing *SigningSpec `json:"signing,omitempty"`
 }
 
 // ArchiveSpec configures the archive of changes.
 type ArchiveSpec struct {
-	// Enabled false leaves only the backups that RaftBackups take. Set it for a volume that is not ReadWriteMany.
+	// Enabled turns on continuous archiving. If false, data is backed up only by RaftBackups. Set it to false if the
+	// target is a volume that is not ReadWriteMany.
 	// +optional
 	// +kubebuilder:default=true
 	Enabled *bool `json:"enabled,omitempty"`
-	// Interval is the time between two uploads, and about how much is lost with the whole cluster.
+	// Interval is the time between uploads. It is roughly the recovery point objective (RPO): the period of writes that
+	// you lose if the whole cluster is lost.
 	// +optional
 	// +kubebuilder:default="5s"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('1h')",message="backup.archive.interval must be a duration between 1s and 1h"
@@ -74,15 +78,16 @@ func (c *RaftCluster) Archives() bool {
 
 // EncryptionSpec configures encryption with age.
 type EncryptionSpec struct {
-	// Recipients are public keys of age, as age-keygen prints them. Each of their private keys can decrypt.
+	// Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
+	// can decrypt the data.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=4096
 	// +kubebuilder:validation:items:Pattern=`^age1[a-z0-9]{58,}$`
 	// +listType=atomic
 	Recipients []string `json:"recipients"`
-	// IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
-	// verification of backups read it.
+	// IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
+	// only to restore or verify a backup.
 	// +optional
 	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
 }
@@ -97,9 +102,9 @@ func (e *EncryptionSpec) Identity() ObjectName {
 
 // SigningSpec names the keys that sign and verify. A restore from the cluster's own target uses only what they verify.
 type SigningSpec struct {
-	// SecretName names a Secret whose key "signing.key" holds a private key of Ed25519 in PEM.
+	// SecretName is the name of a Secret whose key "signing.key" contains a PEM-encoded Ed25519 private key.
 	SecretName ObjectName `json:"secretName"`
-	// PreviousPublicKeys are earlier values of status.signing.publicKey, which have signed older backups.
+	// PreviousPublicKeys are earlier values of status.signing.publicKey, which are needed to verify older backups.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
@@ -112,28 +117,29 @@ type ArchiveStatus struct {
 	// cluster, for example after the volumes of all members were restored from snapshots.
 	// +optional
 	Branch string `json:"branch,omitempty"`
-	// Notice says that the current leader has begun a new branch, or has found a gap in the archive.
+	// Notice reports that the current leader has begun a new branch, or has found a gap in the archive.
 	// +optional
 	Notice string `json:"notice,omitempty"`
 	// Revision is the newest archived revision.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Idle is true while the archive works and has every write. LatestRestorableTime does not advance meanwhile.
+	// Idle is true while archiving works and all writes are archived. LatestRestorableTime does not advance while the
+	// archive is idle.
 	// +optional
 	Idle bool `json:"idle,omitempty"`
 	// LatestRestorableTime is the time of the newest state that can be restored. Its age is the recovery point,
 	// unless idle is true. It is absent while the leader knows of no such state.
 	// +optional
 	LatestRestorableTime *metav1.Time `json:"latestRestorableTime,omitempty"`
-	// ReplaySize is the size of the changes that a restore of the newest state replays on its backup, without
-	// compression and rounded up to a multiple of 1Mi. It is absent while the leader knows of no such backup.
+	// ReplaySize is the uncompressed size of the changes that must be replayed on top of a backup to restore the latest
+	// state, rounded up to a multiple of 1Mi. It is unset if the leader knows of no such backup.
 	// +optional
 	ReplaySize *resource.Quantity `json:"replaySize,omitempty"`
-	// Schedule is the schedule of the oldest scheduled backup at the target. While there is such a backup, only
-	// schedules delete old parts of the archive. Otherwise the leader does, and keeps at least the last 7 days.
+	// Schedule is the schedule that created the oldest scheduled backup in the target. As long as a scheduled backup
+	// exists, only schedules prune the archive. Otherwise, the leader prunes it and keeps at least the last 7 days.
 	// +optional
 	Schedule string `json:"schedule,omitempty"`
-	// PruneProblem says why the leader could not delete the old part of the archive. It tries again every hour.
+	// PruneProblem explains why the leader could not prune the archive. The leader retries every hour.
 	// +optional
 	PruneProblem string `json:"pruneProblem,omitempty"`
 }
@@ -154,13 +160,14 @@ func (a *ArchiveStatus) Lag(now time.Time) (lag time.Duration, known bool) {
 //
 // +kubebuilder:validation:XValidation:rule="[has(self.empty), has(self.restore), has(self.migration)].filter(isSet, isSet).size() <= 1",message="bootstrap.empty, bootstrap.restore and bootstrap.migration exclude each other: keep one"
 type BootstrapSpec struct {
-	// Empty begins without data, even if spec.backup.target has backups of this name. Write it as {}.
+	// Empty creates a cluster without data, even if spec.backup.target contains backups for this cluster name. Specify
+	// it as {}.
 	// +optional
 	Empty *EmptyBootstrap `json:"empty,omitempty"`
-	// Restore begins with the data of a backup, and fails if there is none.
+	// Restore initializes the cluster from a backup. It fails if no backup exists.
 	// +optional
 	Restore *RestoreSpec `json:"restore,omitempty"`
-	// Migration copies a running etcd or Raftsman, and takes over from it.
+	// Migration initializes the cluster by copying a running etcd or Raftsman cluster, which it then replaces.
 	// +optional
 	Migration *MigrationSpec `json:"migration,omitempty"`
 }
@@ -196,9 +203,9 @@ type RestoreSpec struct {
 	// It is needed only if the location also has other clusters.
 	// +optional
 	SourceClusterID ID `json:"sourceClusterID,omitempty"`
-	// KeepRevision continues at the restored revision, and keeps the lease IDs. By default the revision is raised, the
-	// history is compacted and leases get new IDs, so that no client keeps a later write or lock. Set it only if no
-	// write has followed the restored state.
+	// KeepRevision preserves the restored revision and the lease IDs. By default, the revision is raised, the history
+	// is compacted and leases get new IDs, so that clients discard later writes and locks. Enable it only if there were
+	// no writes after the restored state.
 	// +optional
 	KeepRevision bool `json:"keepRevision,omitempty"`
 }
@@ -211,48 +218,54 @@ type RestoreSpec struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.file) || has(self.from)",message="restore.file needs a location: set restore.from"
 // +kubebuilder:validation:XValidation:rule="has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck",message="restore.skipHashCheck applies only to restore.file: remove it"
 type RestoreOptions struct {
-	// From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-	// to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-	// own.
+	// From is the directory that contains the backups. A RaftCluster's directory is its backup target with
+	// NAMESPACE/NAME appended to the prefix or path. Defaults to the directory of the RaftBackup in backupName, or
+	// otherwise to this cluster's own directory.
 	// +optional
 	From *Location `json:"from,omitempty"`
-	// BackupName names a backup. With time or revision, the archive is replayed on it.
+	// BackupName is the name of the backup to restore. If time or revision is also set, the archive is replayed on top
+	// of this backup.
 	// +optional
 	BackupName RelativePath `json:"backupName,omitempty"`
-	// Branch selects one history. It is needed if several histories contain the state, and the status then lists them.
-	// Without backupName, time and revision, it selects the newest state of that history.
+	// Branch selects a branch of the cluster's history. It is required if several branches contain the requested state,
+	// in which case the status lists them. If backupName, time and revision are unset, the latest state of the branch
+	// is restored.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:Pattern=`^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$`
 	Branch string `json:"branch,omitempty"`
-	// PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-	// this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-	// key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
+	// PublicKeys are the status.signing.publicKey values of the source clusters. The restore uses only objects that are
+	// verified by one of these keys or by this cluster's own key. If from is unset, the restore also trusts the
+	// RaftBackup's key, the keys in spec.backup.signing, or the key in a surviving NAME-backup-signing Secret. If there
+	// is no key at all, signatures are not verified.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	PublicKeys []PublicKey `json:"publicKeys,omitempty"`
-	// Time restores the state at the beginning of this second, such as 2026-12-24T14:05:00Z. It needs an archive.
+	// Time is the target for point-in-time recovery, such as 2026-12-24T14:05:00Z. The state at the start of that
+	// second is restored. Requires an archive.
 	// +optional
 	// +kubebuilder:validation:MaxLength=25
 	// +kubebuilder:validation:Pattern=`^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$`
 	Time string `json:"time,omitempty"`
-	// Revision restores the state at this revision.
+	// Revision is the revision to restore to.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	Revision int64 `json:"revision,omitempty"`
-	// File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-	// compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
+	// File is a snapshot file in the backup location, created by etcdctl snapshot save from etcd or Raftsman. It can be
+	// compressed as .zip, .gz or .zst. Because a snapshot contains a single state, you cannot combine file with the
+	// fields that select a state.
 	// +optional
 	File RelativePath `json:"file,omitempty"`
-	// SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. It may lack the last writes.
+	// SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. Such a file may be missing the
+	// latest writes.
 	// +optional
 	SkipHashCheck bool `json:"skipHashCheck,omitempty"`
-	// IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-	// means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
+	// IdentitySecretName is the name of a Secret whose key "identity" contains age private keys, for encrypted backups.
+	// Defaults to the Secret in the RaftBackup's spec, or otherwise the Secret in spec.backup.encryption.
 	// +optional
 	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
-	// Timeout is how long the Job of the restore may take, from its creation, before it fails.
+	// Timeout is the time after which an unfinished restore Job fails, measured from the creation of the Job.
 	// +optional
 	// +kubebuilder:default="12h"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('720h')",message="restore.timeout must be a duration between 1s and 720h"
@@ -306,11 +319,11 @@ func (p Phase) AwaitsJob() bool { return p == PhaseRunning || p == PhaseFailed }
 
 // RestoreStatus is the state of a restore. The operator relies on its phase.
 type RestoreStatus struct {
-	// Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. A restore in
-	// place also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
+	// Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. An in-place
+	// restore also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
 	Phase Phase `json:"phase"`
-	// Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
-	// corrected.
+	// Message explains why the restore has failed, cannot run or was skipped. A failed restore continues once you fix
+	// the cause.
 	// +optional
 	Message string `json:"message,omitempty"`
 	// JobError is the error of the Job while the restore of a new cluster is in the phase Failed.
@@ -319,7 +332,7 @@ type RestoreStatus struct {
 	// StartedEmpty is true if the cluster's directory in spec.backup.target had no backups, so nothing was restored.
 	// +optional
 	StartedEmpty bool `json:"startedEmpty,omitempty"`
-	// Source is the snapshot with which the restore has begun.
+	// Source is the snapshot from which the restore started.
 	// +optional
 	Source string `json:"source,omitempty"`
 	// Revision is the revision of the restored state.
@@ -337,11 +350,11 @@ type RestoreStatus struct {
 	// SignaturesVerified is true if the restore has used only objects that its public keys verify.
 	// +optional
 	SignaturesVerified *bool `json:"signaturesVerified,omitempty"`
-	// Unused describes newer data at the location that the restored state does not have.
+	// Unused describes newer data in the backup location that was not restored.
 	// +optional
 	// +listType=atomic
 	Unused []string `json:"unused,omitempty"`
-	// Warnings are about things that did not make the restore fail, such as a damaged backup that it has skipped.
+	// Warnings lists problems that did not cause the restore to fail, such as a damaged backup that was skipped.
 	// +optional
 	// +listType=atomic
 	Warnings []string `json:"warnings,omitempty"`
@@ -349,8 +362,8 @@ type RestoreStatus struct {
 
 // MigrationSpec describes the source: the cluster of etcd or Raftsman that a new cluster takes over.
 type MigrationSpec struct {
-	// Endpoints are the client URLs of the source's members. Name the members themselves: a frozen etcd is not ready,
-	// so a Service may have no endpoints.
+	// Endpoints are the client URLs of the source cluster's members. List the individual members rather than a Service:
+	// a frozen etcd is not ready, so its Service may have no endpoints.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=512
@@ -358,14 +371,14 @@ type MigrationSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(e, e.startsWith('http://') || e.startsWith('https://'))",message="endpoints are URLs: write for example https://etcd-0.etcd:2379"
 	// +listType=atomic
 	Endpoints []string `json:"endpoints"`
-	// SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
-	// the source needs them. With authentication they must have the role root. A change of the Secret begins the copy
-	// again.
+	// SecretName is the name of a Secret with the credentials that the source requires: ca.crt, tls.crt and tls.key, or
+	// username and password. If authentication is enabled, the user must have the root role. Changing the Secret
+	// restarts the copy.
 	// +optional
 	SecretName ObjectName `json:"secretName,omitempty"`
 	// AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
-	// frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. Prefer to
-	// upgrade etcd. A change of this field begins the copy again.
+	// frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. We recommend
+	// upgrading etcd instead. Changing this field restarts the copy.
 	// +optional
 	AcceptAuthBypass bool `json:"acceptAuthBypass,omitempty"`
 	// CutOver ends the migration as soon as the copy is complete: the source is frozen and rejects all writes from
@@ -399,15 +412,17 @@ type MigrationStatus struct {
 
 // RecoverySpec requests a recovery from a lost quorum. The operator answers with a plan in status.recovery.
 type RecoverySpec struct {
-	// ClusterID is status.clusterID. The recovered cluster gets a new ID, so the request has no effect afterwards.
+	// ClusterID must match status.clusterID. The recovered cluster gets a new ID, so the request cannot be applied
+	// twice.
 	ClusterID ID `json:"clusterID"`
 	// Survivor is the name of the member whose data is kept.
 	Survivor ObjectName `json:"survivor"`
-	// Abandon are the names of all other members. Their data is never used again.
+	// Abandon lists the names of all other members. Their data is never used again.
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=set
 	Abandon []ObjectName `json:"abandon"`
-	// Confirm is status.recovery.plan. The operator acts only while both are equal.
+	// Confirm approves the recovery. Set it to the value of status.recovery.plan. The operator proceeds only while the
+	// two values match.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Confirm string `json:"confirm,omitempty"`
@@ -415,24 +430,25 @@ type RecoverySpec struct {
 
 // RecoveryStatus is the plan of a recovery, and its progress. The operator relies on it.
 type RecoveryStatus struct {
-	// Phase is Planned, Stopping, Running, Failed, Starting or Complete. From Running on the survivor's volume may have
-	// been changed, and the recovery can no longer be canceled.
+	// Phase is Planned, Stopping, Running, Failed, Starting or Complete. Once the phase is Running, the survivor's
+	// volume may have been changed, and the recovery can no longer be canceled.
 	Phase Phase `json:"phase"`
-	// Plan is the hash to quote in spec.recovery.confirm. It changes with the facts on which the plan is based.
+	// Plan is the hash to copy to spec.recovery.confirm. It changes when the member state on which the plan is based
+	// changes.
 	Plan string `json:"plan"`
-	// PlanTime is when the operator first saw these facts.
+	// PlanTime is when the operator first observed the state on which the plan is based.
 	PlanTime metav1.Time `json:"planTime"`
-	// Evidence has one line for each disk.
+	// Evidence describes the state of each member's volume, one line per volume.
 	// +listType=atomic
 	Evidence []string `json:"evidence"`
-	// MayBeLost says which writes the recovered cluster may lack.
+	// MayBeLost describes the writes that the recovery may lose.
 	MayBeLost string `json:"mayBeLost"`
-	// Steps are what the operator does after the confirmation.
+	// Steps are the actions that the operator performs after you confirm.
 	// +listType=atomic
 	Steps []string `json:"steps"`
 	// Survivor is the name of the member whose data is kept.
 	Survivor string `json:"survivor"`
-	// SurvivorID is its member ID in the old cluster.
+	// SurvivorID is the survivor's member ID in the old cluster.
 	SurvivorID string `json:"survivorID"`
 	// NewClusterID is the ID of the recovered cluster. It is set when the recovery begins.
 	// +optional

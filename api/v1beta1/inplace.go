@@ -6,21 +6,22 @@ package v1beta1
 // +kubebuilder:validation:XValidation:rule="has(self.clusterID) == (has(self.time) || has(self.revision) || has(self.backupName) || has(self.branch) || has(self.file))",message="restoreInPlace needs both clusterID and the state to restore: set time, revision, backupName, branch or file"
 type RestoreInPlaceSpec struct {
 	RestoreOptions `json:",inline"`
-	// ClusterID is status.clusterID. The restored cluster gets a new ID, so the request has no effect afterwards.
+	// ClusterID must match status.clusterID. The restored cluster gets a new ID, so the request cannot be applied
+	// twice.
 	// +optional
 	ClusterID ID `json:"clusterID,omitempty"`
-	// Confirm is status.restoreInPlace.plan. The restore begins when both are equal.
+	// Confirm approves the restore. Set it to the value of status.restoreInPlace.plan to start the restore.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Confirm string `json:"confirm,omitempty"`
-	// Cancel is status.restoreInPlace.plan. It stops that restore and starts the old members again, unless the restored
-	// member has already started.
+	// Cancel aborts the restore and restarts the old members. Set it to the value of status.restoreInPlace.plan. It has
+	// no effect once the restored member has started.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Cancel string `json:"cancel,omitempty"`
 }
 
-// The phases that only a restore in place has.
+// The phases that only an in-place restore has.
 const (
 	PhaseRefused    Phase = "Refused"    // the request cannot be performed
 	PhaseCleaningUp Phase = "CleaningUp" // the restored member has started, and the old volumes are deleted
@@ -28,10 +29,10 @@ const (
 	PhaseCanceled   Phase = "Canceled"   // the old members are started again
 )
 
-// RestoreInPlaceStatus is the plan of a restore in place, and its progress. The operator relies on it.
+// RestoreInPlaceStatus is the plan of an in-place restore, and its progress. The operator relies on it.
 type RestoreInPlaceStatus struct {
 	RestoreStatus `json:",inline"`
-	// Plan is the hash to quote in confirm or cancel. It is valid for one attempt on one RaftCluster.
+	// Plan is the hash to copy to confirm or cancel. It is valid for one attempt on one RaftCluster.
 	Plan string `json:"plan"`
 	// OldClusterID is the ID of the cluster that is replaced.
 	OldClusterID string `json:"oldClusterID"`

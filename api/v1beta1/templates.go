@@ -10,12 +10,12 @@ const (
 
 // Metadata is added to an object that the operator creates.
 type Metadata struct {
-	// Labels of the object.
+	// Labels are the labels to add to the object.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	// +kubebuilder:validation:XValidation:rule="self.all(key, !key.startsWith('raftsman.dev/')) && ['name', 'instance', 'component', 'managed-by', 'version'].all(name, !('app.kubernetes.io/' + name in self))",message="remove the labels raftsman.dev/* and app.kubernetes.io/name, instance, component, managed-by and version: the operator finds its objects by them"
 	Labels map[string]string `json:"labels,omitempty"`
-	// Annotations of the object.
+	// Annotations are the annotations to add to the object.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	// +kubebuilder:validation:XValidation:rule="self.all(key, !key.startsWith('raftsman.dev/'))",message="remove the annotations raftsman.dev/*: the operator keeps its state in them"
@@ -24,17 +24,17 @@ type Metadata struct {
 
 // MetadataTemplate is the template of an object of which only labels and annotations can be set.
 type MetadataTemplate struct {
-	// Metadata has further labels and annotations.
+	// Metadata contains additional labels and annotations.
 	// +optional
 	Metadata Metadata `json:"metadata,omitzero"`
 }
 
 // PodTemplate is the template of Pods that the operator completes.
 type PodTemplate struct {
-	// Metadata has further labels and annotations.
+	// Metadata contains additional labels and annotations.
 	// +optional
 	Metadata Metadata `json:"metadata,omitzero"`
-	// Spec has the fields of a Pod's spec; see kubectl explain pod.spec. Those that the operator must own are rejected.
+	// Spec is a Pod spec; see kubectl explain pod.spec. Fields that the operator must control are rejected.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.serviceAccountName) && !has(self.serviceAccount)",message="members and Jobs share one ServiceAccount: name it in spec.serviceAccountName of the RaftCluster instead"
 	// +kubebuilder:validation:XValidation:rule="!has(self.hostname) && !has(self.hostnameOverride) && !has(self.subdomain) && !(has(self.hostNetwork) && self.hostNetwork)",message="remove hostname, hostnameOverride, subdomain and hostNetwork: members find each other by the DNS names and ports of their Pods"
@@ -51,12 +51,12 @@ type PodTemplate struct {
 
 // ServiceTemplate is the template of the Service for clients, which has the name of the RaftCluster.
 type ServiceTemplate struct {
-	// Metadata has further labels and annotations, for instance those that configure a cloud's load balancer.
+	// Metadata contains additional labels and annotations, for instance those that configure a cloud's load balancer.
 	// +optional
 	Metadata Metadata `json:"metadata,omitzero"`
-	// Spec has the fields of a Service's spec; see kubectl explain service.spec. The types NodePort and LoadBalancer
-	// make the cluster reachable from outside Kubernetes: add the outside names to tls.extraHosts. ipFamilyPolicy also
-	// applies to the headless Service of the members.
+	// Spec is a Service spec; see kubectl explain service.spec. The types NodePort and LoadBalancer make the cluster
+	// reachable from outside Kubernetes, so add the external host names to tls.extraHosts. ipFamilyPolicy also applies
+	// to the headless Service of the members.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.selector) && !(has(self.publishNotReadyAddresses) && self.publishNotReadyAddresses)",message="remove selector and publishNotReadyAddresses: the Service must lead to the members that serve"
 	// +kubebuilder:validation:XValidation:rule="!has(self.ports) || self.ports.all(p, p.port == 2379 && p.protocol == 'TCP' && !has(p.targetPort) && (!has(p.name) || p.name == 'client'))",message="ports can only add nodePort and appProtocol to port 2379: for other ports, create a Service of your own that selects the label raftsman.dev/cluster"

@@ -42,7 +42,7 @@ type RaftCluster struct {
 	// +optional
 	// +kubebuilder:default={}
 	Spec RaftClusterSpec `json:"spec,omitempty"`
-	// Status has a default, because Helm and Flux take an object without a status for ready.
+	// Status is the observed state. It has a default, because Helm and Flux treat an object without a status as ready.
 	// +optional
 	// +kubebuilder:default={observedGeneration: 0}
 	Status RaftClusterStatus `json:"status,omitempty"`
@@ -69,8 +69,8 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedCASecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedCASecretName)",message="tls.sharedCASecretName is also a certificate.secretName of access: choose another name"
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an entry of access with a password"
 type RaftClusterSpec struct {
-	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
-	// kept.
+	// Replicas is the number of voting members. Set it to 0 to hibernate the cluster: all Pods stop, but the membership
+	// and volumes are kept.
 	// +optional
 	// +kubebuilder:default=3
 	// +kubebuilder:validation:Minimum=0
@@ -81,16 +81,16 @@ type RaftClusterSpec struct {
 	// +optional
 	AllowEvenReplicas bool `json:"allowEvenReplicas,omitempty"`
 
-	// Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
-	// members, one cluster after the other. If an image is set, the members keep it until it is changed here. If the
-	// image tag is a version, it must have the cluster version or the next minor version. Any other is rejected
-	// (UnsupportedUpgradePath) before any Pod is replaced.
+	// Image is the members' container image. Defaults to the operator's own image, in which case upgrading the operator
+	// also upgrades the members, one cluster at a time. If you specify an image, the members keep it until you change
+	// this field. If the image tag is a version, it must match the cluster version or the next minor version. Other
+	// versions are rejected (UnsupportedUpgradePath) before any Pod is replaced.
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	Image string `json:"image,omitempty"`
 
-	// AutoFinalize says when an upgrade to a new minor version is finalized, by default after a day. Until then the
-	// members behave like the previous version, and can go back to it.
+	// AutoFinalize configures when an upgrade to a new minor version is finalized, by default after one day. Until
+	// then, the members behave like the previous version and you can roll back.
 	// +optional
 	AutoFinalize AutoFinalizeSpec `json:"autoFinalize,omitzero"`
 
@@ -99,13 +99,14 @@ type RaftClusterSpec struct {
 	// +kubebuilder:default={}
 	Storage StorageSpec `json:"storage,omitempty"`
 
-	// Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
-	// and 128Mi. A member sizes its caches and queues from its memory limit.
+	// Resources are the compute resources of each member's container. If CPU or memory has neither a request nor a
+	// limit, its request defaults to 100m or 128Mi, respectively. A member sizes its caches and queues based on its
+	// memory limit.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.limits) || !('memory' in self.limits) || !quantity(string(self.limits['memory'])).isLessThan(quantity('96Mi'))",message="a member needs a memory limit of at least 96Mi: write for example 512Mi or 2Gi"
 	Resources corev1.ResourceRequirements `json:"resources,omitempty"`
 
-	// ElectionTimeout is the time without contact to the leader after which a member starts an election.
+	// ElectionTimeout is the time without contact with the leader after which a member starts an election.
 	// +optional
 	// +kubebuilder:default="1s"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('100ms') && duration(self) <= duration('60s')",message="electionTimeout must be between 100ms and 60s"
@@ -123,65 +124,68 @@ type RaftClusterSpec struct {
 	AutoCompaction AutoCompactionSpec `json:"autoCompaction,omitzero"`
 
 	// WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
-	// Empty means the members' default of 10m. kube-apiserver works best with 5s.
+	// Defaults to 10m. We recommend 5s for kube-apiserver.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('1h')",message="watchProgressNotifyInterval must be between 1s and 1h"
 	WatchProgressNotifyInterval Duration `json:"watchProgressNotifyInterval,omitempty"`
 
-	// RequestLimits bound the requests of clients.
+	// RequestLimits configures limits for client requests.
 	// +optional
 	RequestLimits RequestLimits `json:"requestLimits,omitzero"`
 
-	// LogLevel is the lowest level that the members log. Empty means Info. Warn and Error also turn the audit log off.
-	// A change replaces the Pods one by one.
+	// LogLevel is the members' minimum log level. Defaults to Info. Warn and Error also disable the audit log. Changing
+	// this field triggers a rolling update.
 	// +optional
 	// +kubebuilder:validation:Enum=Debug;Info;Warn;Error
 	LogLevel string `json:"logLevel,omitempty"`
 
-	// AuditWrites adds a line to the members' audit log for every put, delete and transaction that writes: with the
-	// caller and the keys, never the values. By default only deletions of several keys are logged. The lines have no
-	// rate limit, and slow down writes. A change replaces the Pods one by one.
+	// AuditWrites records every put, delete and write transaction in the members' audit log, with the caller and the
+	// keys but never the values. By default, only multi-key deletes are logged. These entries are not rate limited and
+	// slow down writes. Changing this field triggers a rolling update.
 	// +optional
 	AuditWrites bool `json:"auditWrites,omitempty"`
 
-	// DisruptionBudget protects the members when nodes are drained.
+	// DisruptionBudget configures the PodDisruptionBudget that protects the members during node drains.
 	// +optional
 	DisruptionBudget DisruptionBudgetSpec `json:"disruptionBudget,omitzero"`
 
 	// ProgressDeadline is how long an operation (scaling, rolling update, replacement and so on) may go without
-	// progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator continues to try.
+	// progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator keeps retrying
+	// after the deadline.
 	// +optional
 	// +kubebuilder:default="10m"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('24h')",message="progressDeadline must be a duration between 30s and 24h"
 	ProgressDeadline Duration `json:"progressDeadline,omitempty"`
 
-	// ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
-	// member and deletes its volume claim. That needs at least two other voters, all of them healthy. Keep a spare node
-	// for the new member. Empty means that the member waits for its node. Choose a time that a reboot or planned
-	// maintenance does not reach. Time without a quorum does not count.
+	// ReplaceAfterNodeLoss is how long a member's node must be missing or not ready before the operator replaces the
+	// member and deletes its PersistentVolumeClaim. Time without a quorum does not count. Replacement requires at least
+	// two other voters, all of them healthy. Keep a spare node for the new member, and choose a duration longer than a
+	// reboot or planned maintenance. If unset, the member waits for its node to return.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('720h')",message="replaceAfterNodeLoss must be a duration between 30s and 720h"
 	ReplaceAfterNodeLoss Duration `json:"replaceAfterNodeLoss,omitempty"`
 
-	// Paused stops all changes by the operator. It still updates the status, and renews certificates and CAs.
+	// Paused suspends reconciliation. The operator makes no changes, except that it still updates the status and renews
+	// certificates and CAs.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
 	// CommonMetadata is added to all objects that the operator creates for this cluster in its namespace. The metadata
-	// of a template takes precedence. A change replaces the Pods one by one; existing Jobs and RaftBackups keep theirs.
+	// of a template takes precedence. Changing this field triggers a rolling update; existing Jobs and RaftBackups are
+	// not updated.
 	// +optional
 	CommonMetadata Metadata `json:"commonMetadata,omitzero"`
-	// PodTemplate customizes the members' Pods. Its container named member is completed by the operator; others are
-	// sidecars. A field that is set replaces the operator's default. By default the Pods run as user 65532 (on
-	// OpenShift without IDs), meet the restricted Pod Security Standard, and prefer different nodes and zones. A
-	// topology spread constraint without a labelSelector selects the members.
+	// PodTemplate customizes the members' Pods. The operator fills in the container named member, and any other
+	// containers are sidecars. A field that you set overrides the operator's default. By default the Pods run as user
+	// 65532 (on OpenShift, no IDs are set), meet the restricted Pod Security Standard, and prefer different nodes and
+	// zones. A topology spread constraint without a labelSelector selects the members.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'member' || has(c.image))",message="a sidecar needs an image; to change the container of the member, name it member"
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the container member in spec.resources of the RaftCluster, from which the resources of Jobs follow"
 	PodTemplate PodTemplate `json:"podTemplate,omitzero"`
-	// JobPodTemplate customizes the Pods of backups, restores and recoveries. Their container is named raftsman. They
-	// inherit podTemplate without its sidecars, init containers, spread constraints and Pod affinities. A field that is
-	// set here replaces the inherited one; labels and annotations are added.
+	// JobPodTemplate customizes the Pods of backup, restore and recovery Jobs, whose container is named raftsman. These
+	// Pods inherit podTemplate, except for its sidecars, init containers, spread constraints and Pod affinities. A
+	// field that you set here overrides the inherited value, while labels and annotations are merged.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'raftsman')",message="the only container of a Job is named raftsman, because others would keep it from ending: write a sidecar as one of initContainers with restartPolicy Always"
 	JobPodTemplate PodTemplate `json:"jobPodTemplate,omitzero"`
@@ -192,8 +196,8 @@ type RaftClusterSpec struct {
 	// identity.
 	// +optional
 	ServiceAccountTemplate MetadataTemplate `json:"serviceAccountTemplate,omitzero"`
-	// ServiceAccountName names an existing ServiceAccount for members and Jobs, instead of NAME-member. The operator
-	// does not change it, and does not add its own image pull secrets to it.
+	// ServiceAccountName is the name of an existing ServiceAccount for members and Jobs, instead of NAME-member. The
+	// operator does not change it, and does not add its own image pull secrets to it.
 	// +optional
 	ServiceAccountName ObjectName `json:"serviceAccountName,omitempty"`
 
@@ -201,8 +205,8 @@ type RaftClusterSpec struct {
 	// +optional
 	TLS TLSSpec `json:"tls,omitzero"`
 	// Access grants ServiceAccounts and users access to keys. The certificate in the Secret NAME-client always has full
-	// access. Permissions are checked in the client mode Require (tls.clients), and in the other modes once an entry
-	// has a password; see the condition AccessControlled.
+	// access. Permissions are enforced if tls.clients is Require, or if any entry has a password. The AccessControlled
+	// condition reports whether they are enforced.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b, has(b.password) && has(b.user) && b.user == a.user))",message="a user has one password: set it in only one of the user's entries"
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate) && b.certificate.secretName == a.certificate.secretName))",message="two entries have the same certificate.secretName: choose a name for each"
@@ -211,26 +215,28 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Access []AccessEntry `json:"access,omitempty"`
-	// NetworkPolicy selects who may connect to the members.
+	// NetworkPolicy configures which sources may connect to the members.
 	// +optional
 	NetworkPolicy NetworkPolicySpec `json:"networkPolicy,omitzero"`
 
-	// Backup says where and how the cluster's data is backed up. The members archive their changes there, and
-	// RaftBackups and schedules use it unless they name their own target. A change replaces the Pods one by one.
+	// Backup configures where and how the cluster's data is backed up. The members archive their changes there, and
+	// RaftBackups and schedules use it unless they specify their own target. Changing this field triggers a rolling
+	// update.
 	// +optional
 	Backup *BackupSpec `json:"backup,omitempty"`
-	// Bootstrap selects the data with which a new cluster begins. By default, a cluster with spec.backup restores the
-	// newest state in its own directory of the target, and begins empty only if that directory has no backups.
-	// Bootstrap has no effect once the cluster is initialized, or if its volumes already hold data.
+	// Bootstrap specifies the initial data of a new cluster. By default, a cluster with spec.backup restores the latest
+	// state from its own directory in the backup target, and starts empty only if that directory contains no backups.
+	// This field has no effect once the cluster is initialized, or if its volumes already contain data.
 	// +optional
 	// +kubebuilder:default={}
 	Bootstrap BootstrapSpec `json:"bootstrap,omitzero"`
-	// Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
-	// Acknowledged writes may be lost. It has no effect while the cluster has a quorum.
+	// Recovery recovers from quorum loss by rebuilding the cluster from one surviving member after a majority has
+	// permanently lost its data. Acknowledged writes may be lost. This field has no effect while the cluster has a
+	// quorum.
 	// +optional
 	Recovery *RecoverySpec `json:"recovery,omitempty"`
-	// RestoreInPlace replaces the data by an earlier state, and keeps the RaftCluster, its Services and its CAs. All
-	// later writes are lost. kubectl raft restore sets it.
+	// RestoreInPlace restores the cluster to an earlier state while keeping the RaftCluster, its Services and its CAs.
+	// All later writes are lost. The kubectl raft restore command sets this field.
 	// +optional
 	RestoreInPlace RestoreInPlaceSpec `json:"restoreInPlace,omitzero"`
 }
@@ -258,8 +264,8 @@ func IsEnabled(enabled *bool) bool { return ptr.Deref(enabled, true) }
 // DisruptionBudgetSpec configures the PodDisruptionBudget, which keeps a majority of the members running. A cluster of
 // one or two members tolerates no disruption, so one of them may always be evicted.
 type DisruptionBudgetSpec struct {
-	// Enabled false makes the operator's PodDisruptionBudget select no Pod. Set it if you create your own: Kubernetes
-	// does not evict a Pod that two budgets select.
+	// Enabled controls whether the operator's PodDisruptionBudget selects the member Pods. Set it to false if you
+	// create your own budget, because Kubernetes cannot evict a Pod that two budgets select.
 	// +optional
 	// +kubebuilder:default=true
 	Enabled *bool `json:"enabled,omitempty"`
@@ -267,20 +273,20 @@ type DisruptionBudgetSpec struct {
 
 // RequestLimits bound the requests of clients. The defaults are the same as in etcd.
 type RequestLimits struct {
-	// MaxSize is the largest size of a write request. Empty means 1536Ki.
+	// MaxSize is the maximum size of a write request. Defaults to 1536Ki.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('1Ki')) && !quantity(string(self)).isGreaterThan(quantity('15Mi'))",message="requestLimits.maxSize must be a size between 1Ki and 15Mi"
 	MaxSize *resource.Quantity `json:"maxSize,omitempty"`
-	// MaxTxnOperations is the largest number of operations in a transaction. Empty means 128.
+	// MaxTxnOperations is the maximum number of operations in a transaction. Defaults to 128.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65536
 	MaxTxnOperations int32 `json:"maxTxnOperations,omitempty"`
-	// MaxTxnWork is how many keys a transaction that writes may visit repeatedly. Empty means 1000000.
+	// MaxTxnWork is the maximum number of repeated key visits in a write transaction. Defaults to 1000000.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxTxnWork int32 `json:"maxTxnWork,omitempty"`
-	// MaxLeases is the largest number of leases. A user without the role root gets about half. Empty means 200000.
+	// MaxLeases is the maximum number of leases. A user without the root role can use about half. Defaults to 200000.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=2000000
@@ -292,11 +298,11 @@ type RequestLimits struct {
 // +kubebuilder:validation:XValidation:rule="!(has(self.retention) && has(self.revisions))",message="autoCompaction.retention and autoCompaction.revisions exclude each other: remove one"
 // +kubebuilder:validation:XValidation:rule="self.enabled || !(has(self.retention) || has(self.revisions))",message="autoCompaction is not enabled: remove its retention and revisions, or enable it"
 type AutoCompactionSpec struct {
-	// Enabled false keeps all history until a client compacts.
+	// Enabled turns on automatic compaction. If false, all history is kept until a client compacts it.
 	// +optional
 	// +kubebuilder:default=true
 	Enabled *bool `json:"enabled,omitempty"`
-	// Retention is how long history is kept. Empty means 1h, unless revisions is set.
+	// Retention is how long history is kept. Defaults to 1h, unless revisions is set.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('87600h')",message="autoCompaction.retention must be a duration between 1s and 87600h"
 	Retention Duration `json:"retention,omitempty"`
@@ -311,19 +317,21 @@ type AutoCompactionSpec struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode == oldSelf.accessMode",message="storage.accessMode is immutable: keep it, or create a new cluster and copy the data"
 // +kubebuilder:validation:XValidation:rule="!has(self.maxSize) || !has(self.size) || !quantity(string(self.maxSize)).isLessThan(quantity(string(self.size)))",message="storage.maxSize must be at least storage.size: raise it, or remove it"
 type StorageSpec struct {
-	// Size is the minimum size of each volume. If the StorageClass allows expansion, a larger size expands all volumes
-	// while their Pods run. A smaller size leaves them as they are, and new members get volumes like the others.
+	// Size is the minimum size of each volume. If the StorageClass allows expansion, increasing the size expands all
+	// volumes while their Pods keep running. Decreasing it does not shrink existing volumes, and new members get
+	// volumes of the same size as the others.
 	// +optional
 	// +kubebuilder:default="1Gi"
 	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))",message="storage.size must be at least 64Mi, and needs a unit such as Mi or Gi: write for example 8Gi"
 	Size resource.Quantity `json:"size,omitempty"`
-	// MaxSize lets the volumes grow up to this size. When one of them is three quarters full, the operator expands all
-	// of them by half, rounded up to whole GiB. The StorageClass must allow expansion. Empty means that only a change
-	// of size expands them.
+	// MaxSize enables automatic volume expansion up to this size. When any volume is 75% full, the operator expands all
+	// volumes by 50%, rounded up to a whole GiB. The StorageClass must allow expansion. If unset, volumes are expanded
+	// only when you increase size.
 	// +optional
 	MaxSize *resource.Quantity `json:"maxSize,omitempty"`
-	// StorageClassName names the StorageClass. Members with a volume of another class are replaced one at a time, which
-	// needs at least three replicas. Without this field, new volumes get the default class and existing ones stay.
+	// StorageClassName is the name of the StorageClass. Members with a volume of another class are replaced one at a
+	// time, which needs at least three replicas. If unset, new volumes get the default class and existing volumes are
+	// kept.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:XValidation:rule="self != '-'",message="for volumes without a StorageClass, write an empty string instead of a dash"
@@ -334,7 +342,7 @@ type StorageSpec struct {
 	// +kubebuilder:default=ReadWriteOnce
 	// +kubebuilder:validation:Enum=ReadWriteOnce;ReadWriteOncePod
 	AccessMode corev1.PersistentVolumeAccessMode `json:"accessMode,omitempty"`
-	// ClaimTemplate customizes the PersistentVolumeClaims, also existing ones.
+	// ClaimTemplate customizes the PersistentVolumeClaims, including existing claims.
 	// +optional
 	ClaimTemplate MetadataTemplate `json:"claimTemplate,omitzero"`
 	// Retention selects what happens to volumes that are no longer used.
@@ -373,11 +381,11 @@ type RetentionSpec struct {
 // computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
-	// observation, and never absent: Helm and Flux would take the cluster for ready.
+	// observation, and is always set, because Helm and Flux would otherwise treat the cluster as ready.
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration"`
-	// OperatorNamespace is the namespace of the operator that manages this cluster. Other operators leave it alone. To
-	// move it, set the annotation raftsman.dev/operator-namespace.
+	// OperatorNamespace is the namespace of the operator that manages this cluster. Other operators ignore the cluster.
+	// To move it to another operator, set the annotation raftsman.dev/operator-namespace.
 	// +optional
 	OperatorNamespace string `json:"operatorNamespace,omitempty"`
 	// Replicas is the number of Pods.
@@ -395,35 +403,37 @@ type RaftClusterStatus struct {
 	// Learners is the number of members that receive the log but do not vote yet.
 	// +optional
 	Learners int32 `json:"learners"`
-	// FailureTolerance is the number of further voters that may fail. It is absent while it is not known.
+	// FailureTolerance is the number of additional voters that can fail without quorum loss. It is unset if unknown.
 	// +optional
 	FailureTolerance *int32 `json:"failureTolerance,omitempty"`
 	// Leader is the name of the member that is the Raft leader.
 	// +optional
 	Leader string `json:"leader,omitempty"`
-	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
-	// or a restore in place changes it.
+	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery or
+	// an in-place restore changes it.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 	// Endpoint is the URL of the cluster for clients inside Kubernetes.
 	// +optional
 	Endpoint string `json:"endpoint,omitempty"`
-	// ClientSecretName names the Secret (tls.crt, tls.key, ca.crt) with a client certificate that has full access. It
-	// is empty while the members accept no TLS from clients.
+	// ClientSecretName is the name of the Secret (tls.crt, tls.key, ca.crt) with a client certificate that has full
+	// access. It is empty while the members accept no TLS from clients.
 	// +optional
 	ClientSecretName string `json:"clientSecretName,omitempty"`
 	// HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not
 	// hibernated.
 	// +optional
 	HibernatedReplicas int32 `json:"hibernatedReplicas,omitempty"`
-	// Version that all members run. It keeps its value while they run different versions, or none answers.
+	// Version is the version that all members run. It keeps its previous value while the members run different versions
+	// or no member responds.
 	// +optional
 	Version string `json:"version,omitempty"`
-	// ClusterVersion is the minor version whose rules and formats the members use, such as 0.2. No earlier release can
-	// run the cluster. It is behind version until an upgrade is finalized.
+	// ClusterVersion is the minor version whose behavior and data formats the members use, such as 0.2. No earlier
+	// release can run the cluster. This field lags behind version until an upgrade is finalized.
 	// +optional
 	ClusterVersion string `json:"clusterVersion,omitempty"`
-	// Upgrade is set from when all members run a new minor version until the upgrade is finalized.
+	// Upgrade describes a pending upgrade. It is set once all members run a new minor version, and cleared when the
+	// upgrade is finalized.
 	// +optional
 	Upgrade *UpgradeStatus `json:"upgrade,omitempty"`
 	// Image is the last image with which all members were healthy. Backups, in-place restores and recoveries run it.
@@ -452,20 +462,20 @@ type RaftClusterStatus struct {
 	// +optional
 	// +listType=atomic
 	Members []MemberStatus `json:"members,omitempty"`
-	// Operation is the operation that the operator performs. It is written before the operation starts.
+	// Operation is the operation in progress. It is recorded before the operation starts.
 	// +optional
 	Operation *Operation `json:"operation,omitempty"`
 	// Signing describes the key that signs backups and the archive.
 	// +optional
 	Signing SigningStatus `json:"signing,omitzero"`
-	// Archive is the state of the archive of changes.
+	// Archive is the state of continuous archiving.
 	// +optional
 	Archive *ArchiveStatus `json:"archive,omitempty"`
-	// Restore is the state of the restore with which the cluster begins.
+	// Restore is the state of the restore that bootstraps the cluster.
 	// +optional
 	Restore *RestoreStatus `json:"restore,omitempty"`
-	// RequestedRestore is the state that spec.bootstrap.restore has selected for this cluster. The field may be removed
-	// after the restore, and a rollback of the spec may bring it back with this selection.
+	// RequestedRestore records which state spec.bootstrap.restore selected for this cluster. If you remove that field
+	// after the restore, a rollback of the spec may add it again with the same selection.
 	// +optional
 	RequestedRestore *RestoreSelection `json:"requestedRestore,omitempty"`
 	// Migration is the state of spec.bootstrap.migration.
@@ -477,16 +487,17 @@ type RaftClusterStatus struct {
 	// RestoreInPlace is the plan for spec.restoreInPlace, and its progress.
 	// +optional
 	RestoreInPlace *RestoreInPlaceStatus `json:"restoreInPlace,omitempty"`
-	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries and restores in place. A member
-	// of one of them moves its data aside when it starts.
+	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries and in-place restores. A member
+	// of one of these clusters moves its data aside when it starts.
 	// +optional
 	// +listType=atomic
 	AbandonedClusterIDs []string `json:"abandonedClusterIDs,omitempty"`
-	// Reason is what the operator does or waits for, followed by the problems that need a person, such as
-	// RollingUpdate,ArchiveFailing. It is QuorumHealthy if there is neither. Programs should read the conditions.
+	// Reason summarizes what the operator is doing or waiting for, followed by any problems that require manual
+	// intervention, for example RollingUpdate,ArchiveFailing. Otherwise, it is QuorumHealthy. Automation should use the
+	// conditions instead.
 	// +optional
 	Reason string `json:"reason,omitempty"`
-	// Details are the whole texts of the conditions' messages that were shortened to 900 characters.
+	// Details are the full texts of condition messages that were truncated to 900 characters.
 	// +optional
 	// +listType=atomic
 	Details []ConditionDetails `json:"details,omitempty"`
@@ -519,11 +530,12 @@ type MemberStatus struct {
 	// NodeName is the node on which the member's Pod runs.
 	// +optional
 	NodeName string `json:"nodeName,omitempty"`
-	// Zone of that node: its label topology.kubernetes.io/zone.
+	// Zone is the value of the node's topology.kubernetes.io/zone label.
 	// +optional
 	Zone string `json:"zone,omitempty"`
-	// Disk is the state of the member's disk: OK; Filling, if the free space is less than twice the limit below which
-	// the data may not grow; Low, if it is below that limit; or Full, if only the space for repairs is left.
+	// Disk is the state of the member's disk: OK, Filling, Low or Full. Low means that free space is below the
+	// threshold at which the data may no longer grow. Filling means that it is below twice that threshold. Full means
+	// that only the space reserved for repairs is left.
 	// +optional
 	Disk DiskState `json:"disk,omitempty"`
 	// LastKnownState is the last known state of the member's disk while the quorum is lost, from its newest report.
@@ -576,11 +588,11 @@ type LastKnownState struct {
 	// highest LastIndex.
 	// +optional
 	LastTerm int64 `json:"lastTerm"`
-	// LastIndex is the index of the last entry in its log.
+	// LastIndex is the index of the last entry in the member's log.
 	LastIndex int64 `json:"lastIndex"`
 	// CommitIndex is the highest index that the member knows to be committed.
 	CommitIndex int64 `json:"commitIndex"`
-	// Revision is the revision that its store has applied.
+	// Revision is the revision that the member's store has applied.
 	// +optional
 	Revision int64 `json:"revision"`
 	// LastSeenTime is when the member last answered the operator. It is not set while the member answers.

@@ -8,10 +8,11 @@ import (
 
 // AutoFinalizeSpec says when the operator finalizes an upgrade without a request.
 type AutoFinalizeSpec struct {
-	// Enabled is true by default. With false, only kubectl raft finalize-upgrade finalizes an upgrade.
+	// Enabled turns on automatic finalization, and defaults to true. If false, you must finalize upgrades with kubectl
+	// raft finalize-upgrade.
 	// +optional
 	Enabled *bool `json:"enabled,omitempty"`
-	// After is how long all members must have been healthy with the new release. Empty means 24h. The time begins again
+	// After is how long all members must have been healthy with the new release. Defaults to 24h. The timer restarts
 	// after a member has crashed, and after an interruption of more than 10 minutes.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('2160h')",message="autoFinalize.after must be a duration between 30s and 2160h"
@@ -39,10 +40,11 @@ type UpgradeStatus struct {
 	// FinalizationTime is when the operator will finalize the upgrade if the members stay healthy.
 	// +optional
 	FinalizationTime metav1.Time `json:"finalizationTime,omitzero"`
-	// Problem says why the operator does not finalize the upgrade, not even on request.
+	// Problem explains why the operator does not finalize the upgrade, not even on request.
 	// +optional
 	Problem string `json:"problem,omitempty"`
-	// Finalizing is set before the operator sends the request to the members. From then on it refuses a downgrade.
+	// Finalizing is set before the operator sends the request to the members. From then on, the operator rejects a
+	// rollback.
 	// +optional
 	Finalizing bool `json:"finalizing,omitempty"`
 }
@@ -51,8 +53,9 @@ type UpgradeStatus struct {
 type RolloutStatus struct {
 	// Image is the operator's image.
 	Image string `json:"image"`
-	// Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-	// that was unhealthy before. The others do not wait while a healthy cluster is paused, or its Pods are refused.
+	// Blocking is true if other clusters must wait until this cluster is healthy with the new image. It is false if
+	// this cluster was already unhealthy before the rollout. Other clusters do not wait while a healthy cluster is
+	// paused or its Pods are rejected.
 	// +optional
 	Blocking bool `json:"blocking,omitempty"`
 }

@@ -2,33 +2,33 @@ package v1beta1
 
 // Condition types. Reconciling and Stalled are present only when they are True.
 const (
-	ConditionReady       = "Ready"       // the spec is in effect: all members are healthy, and no step is due
+	ConditionReady       = "Ready"       // the cluster matches its spec, and all members are healthy
 	ConditionAvailable   = "Available"   // the cluster is open to clients, and a quorum has just answered a read
 	ConditionProgressing = "Progressing" // an operation is in progress
-	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should, or refuses writes
+	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should, or rejects writes
 	ConditionInitialized = "Initialized" // the cluster once had the desired number of voters; stays True from then on
 	ConditionEncrypted   = "Encrypted"   // all ports of all members require TLS
-	ConditionReconciling = "Reconciling" // the operator works towards the spec; for helm --wait, Flux and Argo CD
-	ConditionStalled     = "Stalled"     // the operator cannot continue without a person; the message says why
+	ConditionReconciling = "Reconciling" // the operator is applying the spec; used by helm --wait, Flux and Argo CD
+	ConditionStalled     = "Stalled"     // manual intervention is required; the message explains why
 )
 
 // Reasons of conditions.
 const (
-	// ReasonQuorumHealthy means that a quorum serves clients.
+	// ReasonQuorumHealthy means that the cluster has a quorum and is serving clients.
 	ReasonQuorumHealthy = "QuorumHealthy"
 	// ReasonQuorumLost means that no member can be serving clients with a majority of the voters.
 	ReasonQuorumLost = "QuorumLost"
-	// ReasonWaitingForFirstMember means that a new cluster waits for its Pods before it is bootstrapped.
+	// ReasonWaitingForFirstMember means that a new cluster is waiting for its Pods before it is bootstrapped.
 	ReasonWaitingForFirstMember = "WaitingForFirstMember"
 	// ReasonForming means that a new cluster is being bootstrapped.
 	ReasonForming = "Forming"
-	// ReasonAddingLearner means that a new member is being added, at first without a vote.
+	// ReasonAddingLearner means that a new member is being added as a learner (a non-voting member).
 	ReasonAddingLearner = "AddingLearner"
 	// ReasonWaitingForLearnerCatchUp means that a new member is still receiving the data.
 	ReasonWaitingForLearnerCatchUp = "WaitingForLearnerCatchUp"
-	// ReasonPromotingLearners means that new members that have caught up become voters.
+	// ReasonPromotingLearners means that learners that have caught up are being promoted to voters.
 	ReasonPromotingLearners = "PromotingLearners"
-	// ReasonTransferringLeadership means that leadership moves away from a member that must stop.
+	// ReasonTransferringLeadership means that leadership is being transferred away from a member that must stop.
 	ReasonTransferringLeadership = "TransferringLeadership"
 	// ReasonRemovingMember means that a member is being removed from the membership.
 	ReasonRemovingMember = "RemovingMember"
@@ -36,11 +36,11 @@ const (
 	ReasonDeletingVolume = "DeletingVolume"
 	// ReasonRollingUpdate means that the Pods are being restarted, one at a time.
 	ReasonRollingUpdate = "RollingUpdate"
-	// ReasonReplacingMember means that a member is being replaced by one with a new ID and an empty volume.
+	// ReasonReplacingMember means that a member is being replaced with a member that has a new ID and an empty volume.
 	ReasonReplacingMember = "ReplacingMember"
-	// ReasonOpeningToClients means that a new cluster has reached its size, and begins to serve clients.
+	// ReasonOpeningToClients means that a new cluster has reached its desired size and is starting to serve clients.
 	ReasonOpeningToClients = "OpeningToClients"
-	// ReasonPaused means that spec.paused stops all changes by the operator.
+	// ReasonPaused means that reconciliation is suspended because spec.paused is true.
 	ReasonPaused = "Paused"
 	// ReasonDeleting means that the RaftCluster is being deleted.
 	ReasonDeleting = "Deleting"
@@ -57,15 +57,16 @@ const (
 	// ReasonUnsupportedUpgradePath means that the members cannot change directly to the version of the image, or are
 	// newer than the operator.
 	ReasonUnsupportedUpgradePath = "UnsupportedUpgradePath"
-	// ReasonUpgradeQueued means that a healthy cluster gets the operator's new image after another cluster.
+	// ReasonUpgradeQueued means that the cluster is healthy, and is waiting for another cluster to finish upgrading to
+	// the operator's new image.
 	ReasonUpgradeQueued = "UpgradeQueued"
 	// ReasonFinalizingUpgrade means that the cluster version is being raised.
 	ReasonFinalizingUpgrade = "FinalizingUpgrade"
-	// ReasonApplyingObjects means that the operator updates Services, the PodDisruptionBudget or the StatefulSet.
+	// ReasonApplyingObjects means that the operator is updating Services, the PodDisruptionBudget or the StatefulSet.
 	ReasonApplyingObjects = "ApplyingObjects"
 	// ReasonMemberUnhealthy means that a member is down or unhealthy while the cluster serves clients.
 	ReasonMemberUnhealthy = "MemberUnhealthy"
-	// ReasonMemberUnreachable means that the operator lacks the answer of a member that may be serving clients.
+	// ReasonMemberUnreachable means that the operator gets no response from a member that may be serving clients.
 	ReasonMemberUnreachable = "MemberUnreachable"
 	// ReasonNodeNotReady means that a member is down because Kubernetes reports its node as not ready.
 	ReasonNodeNotReady = "NodeNotReady"
@@ -87,8 +88,8 @@ const (
 	ReasonTLSRequired = "TLSRequired"
 	// ReasonPlainTextAllowed means that clients may connect in plain text.
 	ReasonPlainTextAllowed = "PlainTextAllowed"
-	// ReasonUpdatingTLS means that not all members use the desired client mode yet, or that a Secret cannot be read or
-	// written.
+	// ReasonUpdatingTLS means that either some members do not use the desired client TLS mode yet, or a Secret cannot
+	// be read or written.
 	ReasonUpdatingTLS = "UpdatingTLS"
 	// ReasonLowDiskSpace means that the disk of a member is filling up or full.
 	ReasonLowDiskSpace = "LowDiskSpace"
@@ -96,7 +97,7 @@ const (
 	ReasonAlarmActive = "AlarmActive"
 )
 
-// ConditionAccessControlled is True while the members check the permissions of clients as spec.access says.
+// ConditionAccessControlled is True while the members enforce the client permissions in spec.access.
 const ConditionAccessControlled = "AccessControlled"
 
 // Reasons of ConditionAccessControlled.
@@ -108,7 +109,7 @@ const (
 	// ReasonNotEnforced means that every client that can connect has full access.
 	ReasonNotEnforced = "NotEnforced"
 	// ReasonUpdatingAccess means that the members' users and permissions are not known to match the spec yet. Other
-	// conditions have this reason while the operator updates them.
+	// conditions have this reason while the operator is updating users and permissions.
 	ReasonUpdatingAccess = "UpdatingAccess"
 )
 
@@ -118,28 +119,28 @@ const (
 	ReasonRestoring = "Restoring"
 	// ReasonRestoreFailed means that the restore has failed.
 	ReasonRestoreFailed = "RestoreFailed"
-	// ReasonBackupsUnreachable means that a new cluster waits, because its restore cannot list the backups. It is
-	// retried.
+	// ReasonBackupsUnreachable means that a new cluster cannot be restored yet, because the backups cannot be listed.
+	// The restore is retried.
 	ReasonBackupsUnreachable = "BackupsUnreachable"
-	// ReasonMigrating means that the first member copies a running etcd or Raftsman.
+	// ReasonMigrating means that the first member is copying data from a running etcd or Raftsman cluster.
 	ReasonMigrating = "Migrating"
 	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.
 	ReasonMigrationFailing = "MigrationFailing"
-	// ReasonReadyForCutOver means that the copy of the source is up to date, and waits for the cut-over.
+	// ReasonReadyForCutOver means that the copy of the source is up to date and ready for the cut-over.
 	ReasonReadyForCutOver = "ReadyForCutOver"
 	// ReasonRecoveryRefused means that spec.recovery is not safe or does not match the cluster.
 	ReasonRecoveryRefused = "RecoveryRefused"
 	// ReasonRecoveryPlanned means that status.recovery has a plan that waits for its confirmation.
 	ReasonRecoveryPlanned = "RecoveryPlanned"
-	// ReasonRecovering means that a confirmed recovery makes a new cluster from the survivor.
+	// ReasonRecovering means that a confirmed recovery is rebuilding the cluster from the surviving member.
 	ReasonRecovering = "Recovering"
 	// ReasonVolumesCopied means that the only data is on copies of another cluster's volumes. The message says how to
 	// make a new cluster from them.
 	ReasonVolumesCopied = "VolumesCopied"
 )
 
-// ConditionArchiving is True while the cluster could be restored to a moment ago. It is present only while
-// spec.backup enables the archive.
+// ConditionArchiving is True while the archive is up to date, so that point-in-time recovery to a recent state is
+// possible. This condition is present only while spec.backup enables the archive.
 const ConditionArchiving = "Archiving"
 
 // Reasons of ConditionArchiving.
@@ -148,11 +149,12 @@ const (
 	ReasonChangesArchived = "ChangesArchived"
 	// ReasonArchiveFailing means that the leader cannot upload to the archive, or not as fast as clients write.
 	ReasonArchiveFailing = "ArchiveFailing"
-	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The leader takes
-	// one.
+	// ReasonBackupNeeded means that the archive has no base backup that connects to its start or its latest gap. The
+	// leader takes this backup automatically.
 	ReasonBackupNeeded = "BackupNeeded"
-	// ReasonRestoreAmbiguous means that changes are archived, but that a restore must specify status.archive.branch,
-	// because the target also has backups of a cluster that this one has not replaced.
+	// ReasonRestoreAmbiguous means that changes are being archived, but the target also contains backups of another
+	// cluster that this cluster has not replaced. A restore must therefore specify the branch shown in
+	// status.archive.branch.
 	ReasonRestoreAmbiguous = "RestoreAmbiguous"
 	// ReasonWaitingForArchive means that no leader has reported the state of the archive yet.
 	ReasonWaitingForArchive = "WaitingForArchive"

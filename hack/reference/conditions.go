@@ -50,7 +50,8 @@ func (p *page) conditions() error {
 	}
 
 	p.paragraph("## Reasons")
-	p.paragraph("These reasons need a person, and their runbooks explain them:\n" + strings.Join(links, ",\n") + ".")
+	p.paragraph("The following reasons require manual intervention. Each links to its runbook:\n" +
+		strings.Join(links, ",\n") + ".")
 	p.table("other reason", "means that")
 	for _, w := range others {
 		p.row(code(w.value), w.meaning)
