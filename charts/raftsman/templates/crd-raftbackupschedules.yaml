@@ -76,14 +76,16 @@ spec:
               A backup that is still Pending is replaced when the next one is due, or when this spec changes.
             properties:
               backup:
-                description: Backup is the spec of the RaftBackups.
+                description: Backup is the spec of the RaftBackups that the schedule
+                  creates.
                 properties:
                   bytesPerSecond:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: BytesPerSecond limits the rate before compression,
-                      so that clients are not slowed down. Empty means no limit.
+                    description: |-
+                      BytesPerSecond limits backup throughput, measured before compression, so that the backup does not slow down
+                      clients. Unlimited by default.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -92,24 +94,27 @@ spec:
                       rule: '!quantity(string(self)).isLessThan(quantity(''256Ki''))
                         && !quantity(string(self)).isGreaterThan(quantity(''1Ti''))'
                   clusterName:
-                    description: ClusterName names a RaftCluster in this namespace.
+                    description: ClusterName is the name of the RaftCluster to back
+                      up, in the same namespace.
                     maxLength: 45
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   encryption:
-                    description: Encryption encrypts the backup. Empty means the cluster's
-                      spec.backup.encryption, also with another target.
+                    description: |-
+                      Encryption configures backup encryption. Defaults to the cluster's spec.backup.encryption, even if you specify a
+                      different target.
                     properties:
                       identitySecretName:
                         description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
-                          verification of backups read it.
+                          IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
+                          only to restore or verify a backup.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       recipients:
-                        description: Recipients are public keys of age, as age-keygen
-                          prints them. Each of their private keys can decrypt.
+                        description: |-
+                          Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
+                          can decrypt the data.
                         items:
                           maxLength: 4096
                           pattern: ^age1[a-z0-9]{58,}$
@@ -123,8 +128,9 @@ spec:
                     type: object
                   resources:
                     description: |-
-                      Resources of the Job's container. Empty means the resources of the cluster's jobPodTemplate; or else small
-                      requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
+                      Resources are the compute resources of the Job's container. Defaults to the resources in the cluster's
+                      jobPodTemplate. If those are also unset, the container gets small requests, and a limit for each resource that is
+                      limited for the members, so that a ResourceQuota admits the Pod.
                     properties:
                       claims:
                         description: |-
@@ -183,15 +189,16 @@ spec:
                         type: object
                     type: object
                   target:
-                    description: Target stores the backup, in its directory NAMESPACE/CLUSTERNAME.
-                      Empty means the cluster's spec.backup.target.
+                    description: |-
+                      Target is the location in which the backup is stored, under NAMESPACE/CLUSTERNAME. Defaults to the cluster's
+                      spec.backup.target.
                     properties:
                       s3:
-                        description: S3 is a bucket of Amazon S3, or of another server
-                          with its API.
+                        description: S3 is a bucket in Amazon S3 or an S3-compatible
+                          object store.
                         properties:
                           bucket:
-                            description: Bucket must exist.
+                            description: Bucket is the name of an existing bucket.
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
@@ -200,22 +207,22 @@ spec:
                                 the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
-                            description: CASecretName names a Secret whose ca.crt
-                              holds the CAs of the server. Empty means the public
-                              CAs.
+                            description: |-
+                              CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+                              the public CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           credentialsSecretName:
                             description: |-
-                              CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                              Pod's own identity: the members' ServiceAccount, or the node's identity.
+                              CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+                              to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           endpoint:
-                            description: Endpoint is the URL of the server. Empty
-                              means Amazon S3.
+                            description: Endpoint is the URL of the server. Defaults
+                              to Amazon S3.
                             maxLength: 512
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
@@ -253,23 +260,25 @@ spec:
                             - retention
                             type: object
                           pathStyle:
-                            description: PathStyle puts the bucket into the path of
-                              requests instead of the host name.
+                            description: PathStyle enables path-style addressing,
+                              which puts the bucket name in the URL path instead of
+                              the host name.
                             type: boolean
                           prefix:
-                            description: Prefix of all objects.
+                            description: Prefix is the key prefix for all objects
+                              in the bucket.
                             maxLength: 512
                             pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                             type: string
                           region:
-                            description: Region of the bucket. Empty means that the
-                              server is asked.
+                            description: Region is the bucket's region. If unset,
+                              the region is requested from the server.
                             maxLength: 64
                             type: string
                           serverSideEncryption:
                             description: |-
-                              ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                              need it.
+                              ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+                              required for reading.
                             properties:
                               algorithm:
                                 description: Algorithm is AES256 for SSE-S3, or aws:kms
@@ -280,8 +289,7 @@ spec:
                                 type: string
                               kmsKeyID:
                                 description: KMSKeyID is the ID or ARN of the key
-                                  for aws:kms. Empty means that the server chooses
-                                  the key.
+                                  for aws:kms. If unset, the server chooses the key.
                                 maxLength: 2048
                                 pattern: ^[!-~]+$
                                 type: string
@@ -300,8 +308,8 @@ spec:
                         properties:
                           claimName:
                             description: |-
-                              ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                              then.
+                              ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+                              because all members mount it.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -319,8 +327,8 @@ spec:
                       rule: has(self.s3) != has(self.volume)
                   timeout:
                     default: 12h
-                    description: Timeout is how long the backup may take, from the
-                      creation of the RaftBackup, before it fails.
+                    description: Timeout is the time after which an unfinished backup
+                      fails, measured from the creation of the RaftBackup.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -333,19 +341,20 @@ spec:
                       rule: '!self.contains(''d'')'
                   verify:
                     description: |-
-                      Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-                      the member's. The backup exists only if they are equal.
+                      Verify enables a test restore into temporary storage in the Job's Pod. The backup is created only if the checksum
+                      of the restored keys matches the member's checksum.
                     type: boolean
                   verifyStorage:
-                    description: VerifyStorage is that temporary storage. By default
-                      the Pod requests ephemeral storage on its node.
+                    description: |-
+                      VerifyStorage is the temporary storage for the test restore. By default, the Pod requests ephemeral storage on
+                      its node.
                     properties:
                       size:
                         anyOf:
                         - type: integer
                         - type: string
-                        description: Size to request. Empty means twice the cluster's
-                          status.dataSize, plus 256Mi.
+                        description: Size is the amount of storage to request. Defaults
+                          to twice the cluster's status.dataSize, plus 256Mi.
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -354,7 +363,7 @@ spec:
                           rule: '!quantity(string(self)).isLessThan(quantity(''1Mi''))'
                       storageClassName:
                         description: |-
-                          StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Empty means
+                          StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Defaults to
                           the node's disk.
                         maxLength: 253
                         type: string
@@ -368,11 +377,12 @@ spec:
                   rule: '!has(self.verify) || !self.verify || !has(self.encryption)
                     || has(self.encryption.identitySecretName)'
               keep:
-                description: Keep selects the backups that stay after each successful
-                  one. The newest always does. Empty means all.
+                description: |-
+                  Keep is the retention policy, which is applied after each successful backup. The latest backup is always kept. If
+                  unset, all backups are kept.
                 properties:
                   count:
-                    description: Count is the greatest number of backups.
+                    description: Count is the maximum number of backups to keep.
                     format: int32
                     maximum: 100000
                     minimum: 1
@@ -380,8 +390,8 @@ spec:
                     x-kubernetes-validations:
                     - rule: self == self
                   maxAge:
-                    description: MaxAge is the greatest age of a backup, counted from
-                      the newest one.
+                    description: MaxAge is the maximum age of a backup, relative to
+                      the latest backup.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -394,18 +404,19 @@ spec:
                       rule: '!self.contains(''d'')'
                 type: object
               schedule:
-                description: Schedule has the five fields of cron, as in a CronJob,
-                  or is a descriptor such as @daily or @every 6h.
+                description: Schedule is a five-field cron expression, as in a CronJob,
+                  or a descriptor such as @daily or @every 6h.
                 maxLength: 256
                 minLength: 1
                 type: string
               suspend:
-                description: Suspend stops new backups.
+                description: Suspend stops the schedule from creating new backups.
                 type: boolean
               timeZone:
                 description: |-
-                  TimeZone of the schedule, such as Europe/Berlin. Empty means UTC. A time of day that occurs twice when the clocks
-                  go back runs once, and one that is skipped when they go forward runs after the change.
+                  TimeZone is the time zone of the schedule, such as Europe/Berlin. Defaults to UTC. If a daylight saving change
+                  repeats the scheduled time, the backup runs once. If the change skips that time, the backup runs after the
+                  change.
                 maxLength: 64
                 type: string
             required:
@@ -415,14 +426,14 @@ spec:
           status:
             default:
               observedGeneration: 0
-            description: Status has a default, because Helm and Flux take an object
-              without a status for ready.
+            description: Status is the observed state. It has a default, because Helm
+              and Flux treat an object without a status as ready.
             properties:
               conditions:
                 description: |-
-                  Conditions are Ready, which is True if the schedule is valid, and BackingUp: the schedule is active, its cluster
-                  can be backed up, and its last backup has not failed and is neither blocked nor overdue. An invalid schedule is
-                  also Stalled.
+                  Conditions are the schedule's conditions. Ready is True if the schedule is valid, and Stalled is set if it is
+                  invalid. BackingUp is True if the schedule is active, the cluster can be backed up, and the last backup is not
+                  failed, blocked or overdue.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -488,10 +499,11 @@ spec:
                 format: int64
                 type: integer
               lastFailedBackup:
-                description: LastFailedBackup is its name.
+                description: LastFailedBackup is the name of the latest failed RaftBackup.
                 type: string
               lastFailedTime:
-                description: LastFailedTime is when the newest of them was created.
+                description: LastFailedTime is when the latest failed RaftBackup was
+                  created.
                 format: date-time
                 pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
@@ -502,7 +514,8 @@ spec:
                 pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
               lastSuccessfulBackup:
-                description: LastSuccessfulBackup is the name of that backup.
+                description: LastSuccessfulBackup is the name of the latest completed
+                  backup.
                 type: string
               lastSuccessfulTime:
                 description: LastSuccessfulTime is when the newest complete backup
@@ -521,8 +534,8 @@ spec:
                 format: int64
                 type: integer
               pruning:
-                description: Pruning says what was deleted after that backup, or why
-                  not.
+                description: Pruning reports what was deleted after the latest completed
+                  backup, or why nothing was deleted.
                 type: string
             type: object
         required:

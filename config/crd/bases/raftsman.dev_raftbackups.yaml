@@ -67,8 +67,9 @@ spec:
                 anyOf:
                 - type: integer
                 - type: string
-                description: BytesPerSecond limits the rate before compression, so
-                  that clients are not slowed down. Empty means no limit.
+                description: |-
+                  BytesPerSecond limits backup throughput, measured before compression, so that the backup does not slow down
+                  clients. Unlimited by default.
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
@@ -77,24 +78,27 @@ spec:
                   rule: '!quantity(string(self)).isLessThan(quantity(''256Ki'')) &&
                     !quantity(string(self)).isGreaterThan(quantity(''1Ti''))'
               clusterName:
-                description: ClusterName names a RaftCluster in this namespace.
+                description: ClusterName is the name of the RaftCluster to back up,
+                  in the same namespace.
                 maxLength: 45
                 pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                 type: string
               encryption:
-                description: Encryption encrypts the backup. Empty means the cluster's
-                  spec.backup.encryption, also with another target.
+                description: |-
+                  Encryption configures backup encryption. Defaults to the cluster's spec.backup.encryption, even if you specify a
+                  different target.
                 properties:
                   identitySecretName:
                     description: |-
-                      IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
-                      verification of backups read it.
+                      IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
+                      only to restore or verify a backup.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   recipients:
-                    description: Recipients are public keys of age, as age-keygen
-                      prints them. Each of their private keys can decrypt.
+                    description: |-
+                      Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
+                      can decrypt the data.
                     items:
                       maxLength: 4096
                       pattern: ^age1[a-z0-9]{58,}$
@@ -108,8 +112,9 @@ spec:
                 type: object
               resources:
                 description: |-
-                  Resources of the Job's container. Empty means the resources of the cluster's jobPodTemplate; or else small
-                  requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
+                  Resources are the compute resources of the Job's container. Defaults to the resources in the cluster's
+                  jobPodTemplate. If those are also unset, the container gets small requests, and a limit for each resource that is
+                  limited for the members, so that a ResourceQuota admits the Pod.
                 properties:
                   claims:
                     description: |-
@@ -168,15 +173,16 @@ spec:
                     type: object
                 type: object
               target:
-                description: Target stores the backup, in its directory NAMESPACE/CLUSTERNAME.
-                  Empty means the cluster's spec.backup.target.
+                description: |-
+                  Target is the location in which the backup is stored, under NAMESPACE/CLUSTERNAME. Defaults to the cluster's
+                  spec.backup.target.
                 properties:
                   s3:
-                    description: S3 is a bucket of Amazon S3, or of another server
-                      with its API.
+                    description: S3 is a bucket in Amazon S3 or an S3-compatible object
+                      store.
                     properties:
                       bucket:
-                        description: Bucket must exist.
+                        description: Bucket is the name of an existing bucket.
                         maxLength: 222
                         pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                         type: string
@@ -185,20 +191,21 @@ spec:
                             the rest of the path as prefix'
                           rule: '!self.contains(''/'')'
                       caSecretName:
-                        description: CASecretName names a Secret whose ca.crt holds
-                          the CAs of the server. Empty means the public CAs.
+                        description: |-
+                          CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+                          the public CAs.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       credentialsSecretName:
                         description: |-
-                          CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                          Pod's own identity: the members' ServiceAccount, or the node's identity.
+                          CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+                          to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       endpoint:
-                        description: Endpoint is the URL of the server. Empty means
+                        description: Endpoint is the URL of the server. Defaults to
                           Amazon S3.
                         maxLength: 512
                         pattern: ^https?://[^/@?#\s]+/?$
@@ -237,23 +244,25 @@ spec:
                         - retention
                         type: object
                       pathStyle:
-                        description: PathStyle puts the bucket into the path of requests
-                          instead of the host name.
+                        description: PathStyle enables path-style addressing, which
+                          puts the bucket name in the URL path instead of the host
+                          name.
                         type: boolean
                       prefix:
-                        description: Prefix of all objects.
+                        description: Prefix is the key prefix for all objects in the
+                          bucket.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       region:
-                        description: Region of the bucket. Empty means that the server
-                          is asked.
+                        description: Region is the bucket's region. If unset, the
+                          region is requested from the server.
                         maxLength: 64
                         type: string
                       serverSideEncryption:
                         description: |-
-                          ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                          need it.
+                          ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+                          required for reading.
                         properties:
                           algorithm:
                             description: Algorithm is AES256 for SSE-S3, or aws:kms
@@ -264,7 +273,7 @@ spec:
                             type: string
                           kmsKeyID:
                             description: KMSKeyID is the ID or ARN of the key for
-                              aws:kms. Empty means that the server chooses the key.
+                              aws:kms. If unset, the server chooses the key.
                             maxLength: 2048
                             pattern: ^[!-~]+$
                             type: string
@@ -283,8 +292,8 @@ spec:
                     properties:
                       claimName:
                         description: |-
-                          ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                          then.
+                          ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+                          because all members mount it.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -302,8 +311,8 @@ spec:
                   rule: has(self.s3) != has(self.volume)
               timeout:
                 default: 12h
-                description: Timeout is how long the backup may take, from the creation
-                  of the RaftBackup, before it fails.
+                description: Timeout is the time after which an unfinished backup
+                  fails, measured from the creation of the RaftBackup.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -315,19 +324,20 @@ spec:
                   rule: '!self.contains(''d'')'
               verify:
                 description: |-
-                  Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-                  the member's. The backup exists only if they are equal.
+                  Verify enables a test restore into temporary storage in the Job's Pod. The backup is created only if the checksum
+                  of the restored keys matches the member's checksum.
                 type: boolean
               verifyStorage:
-                description: VerifyStorage is that temporary storage. By default the
-                  Pod requests ephemeral storage on its node.
+                description: |-
+                  VerifyStorage is the temporary storage for the test restore. By default, the Pod requests ephemeral storage on
+                  its node.
                 properties:
                   size:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: Size to request. Empty means twice the cluster's
-                      status.dataSize, plus 256Mi.
+                    description: Size is the amount of storage to request. Defaults
+                      to twice the cluster's status.dataSize, plus 256Mi.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -336,7 +346,7 @@ spec:
                       rule: '!quantity(string(self)).isLessThan(quantity(''1Mi''))'
                   storageClassName:
                     description: |-
-                      StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Empty means
+                      StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Defaults to
                       the node's disk.
                     maxLength: 253
                     type: string
@@ -353,8 +363,8 @@ spec:
           status:
             default:
               observedGeneration: 0
-            description: Status has a default, because Helm and Flux take an object
-              without a status for ready.
+            description: Status is the observed state. It has a default, because Helm
+              and Flux treat an object without a status as ready.
             properties:
               branch:
                 description: Branch is the ID of the history to which the backup belongs.
@@ -364,8 +374,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions are Complete, with Reconciling until the backup ends, or with Failed and Stalled once it has failed
-                  permanently.
+                  Conditions are the backup's conditions. Complete reports success, Reconciling is set until the backup ends, and
+                  Failed and Stalled are set after a permanent failure.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -426,7 +436,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               duration:
-                description: Duration of that attempt.
+                description: Duration is how long the successful attempt took.
                 type: string
               location:
                 description: Location of the stored snapshot.
@@ -443,8 +453,8 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               pruning:
-                description: Pruning says what was deleted after this backup of a
-                  schedule, or why not.
+                description: Pruning reports what the schedule's retention policy
+                  deleted after this backup, or why nothing was deleted.
                 type: string
               publicKey:
                 description: PublicKey verifies the signature of the backup.
@@ -452,8 +462,8 @@ spec:
                 pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                 type: string
               revision:
-                description: Revision is the revision of the backup. It has all writes
-                  that were acknowledged before StartTime.
+                description: Revision is the revision of the backup. The backup contains
+                  all writes that were acknowledged before StartTime.
                 format: int64
                 type: integer
               sha256:
@@ -469,15 +479,15 @@ spec:
                 pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
               target:
-                description: 'Target is the target that the backup uses: its own,
-                  or that which its cluster had when it began.'
+                description: 'Target is the effective backup target: spec.target,
+                  or the cluster''s target at the time the backup started.'
                 properties:
                   s3:
-                    description: S3 is a bucket of Amazon S3, or of another server
-                      with its API.
+                    description: S3 is a bucket in Amazon S3 or an S3-compatible object
+                      store.
                     properties:
                       bucket:
-                        description: Bucket must exist.
+                        description: Bucket is the name of an existing bucket.
                         maxLength: 222
                         pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                         type: string
@@ -486,20 +496,21 @@ spec:
                             the rest of the path as prefix'
                           rule: '!self.contains(''/'')'
                       caSecretName:
-                        description: CASecretName names a Secret whose ca.crt holds
-                          the CAs of the server. Empty means the public CAs.
+                        description: |-
+                          CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+                          the public CAs.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       credentialsSecretName:
                         description: |-
-                          CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                          Pod's own identity: the members' ServiceAccount, or the node's identity.
+                          CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+                          to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       endpoint:
-                        description: Endpoint is the URL of the server. Empty means
+                        description: Endpoint is the URL of the server. Defaults to
                           Amazon S3.
                         maxLength: 512
                         pattern: ^https?://[^/@?#\s]+/?$
@@ -538,23 +549,25 @@ spec:
                         - retention
                         type: object
                       pathStyle:
-                        description: PathStyle puts the bucket into the path of requests
-                          instead of the host name.
+                        description: PathStyle enables path-style addressing, which
+                          puts the bucket name in the URL path instead of the host
+                          name.
                         type: boolean
                       prefix:
-                        description: Prefix of all objects.
+                        description: Prefix is the key prefix for all objects in the
+                          bucket.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       region:
-                        description: Region of the bucket. Empty means that the server
-                          is asked.
+                        description: Region is the bucket's region. If unset, the
+                          region is requested from the server.
                         maxLength: 64
                         type: string
                       serverSideEncryption:
                         description: |-
-                          ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                          need it.
+                          ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+                          required for reading.
                         properties:
                           algorithm:
                             description: Algorithm is AES256 for SSE-S3, or aws:kms
@@ -565,7 +578,7 @@ spec:
                             type: string
                           kmsKeyID:
                             description: KMSKeyID is the ID or ARN of the key for
-                              aws:kms. Empty means that the server chooses the key.
+                              aws:kms. If unset, the server chooses the key.
                             maxLength: 2048
                             pattern: ^[!-~]+$
                             type: string
@@ -584,8 +597,8 @@ spec:
                     properties:
                       claimName:
                         description: |-
-                          ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                          then.
+                          ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+                          because all members mount it.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -602,11 +615,11 @@ spec:
                 - message: set either s3 or volume
                   rule: has(self.s3) != has(self.volume)
               verified:
-                description: Verified is true if the backup was restored and compared.
+                description: Verified is true if the backup passed a test restore.
                 type: boolean
               warnings:
-                description: Warnings are about things that did not make the backup
-                  fail.
+                description: Warnings lists problems that did not cause the backup
+                  to fail.
                 items:
                   type: string
                 type: array

@@ -87,38 +87,40 @@ spec:
               access:
                 description: |-
                   Access grants ServiceAccounts and users access to keys. The certificate in the Secret NAME-client always has full
-                  access. Permissions are checked in the client mode Require (tls.clients), and in the other modes once an entry
-                  has a password; see the condition AccessControlled.
+                  access. Permissions are enforced if tls.clients is Require, or if any entry has a password. The AccessControlled
+                  condition reports whether they are enforced.
                 items:
                   description: AccessEntry grants a ServiceAccount or a user access
-                    to keys. Several entries for one of them add up.
+                    to keys. Multiple entries for the same subject are combined.
                   properties:
                     certificate:
-                      description: Certificate asks for a Secret with a client certificate,
-                        which the operator writes and renews.
+                      description: Certificate requests a client certificate, which
+                        the operator stores in a Secret and renews.
                       properties:
                         caKey:
                           default: ca.crt
-                          description: CAKey is the key with the CAs of the server
-                            certificate.
+                          description: CAKey is the Secret key for the CA bundle that
+                            verifies the server certificate.
                           maxLength: 253
                           pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
                           type: string
                         certificateKey:
                           default: tls.crt
-                          description: CertificateKey is the key with the certificate.
+                          description: CertificateKey is the Secret key for the certificate.
                           maxLength: 253
                           pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
                           type: string
                         privateKeyKey:
                           default: tls.key
-                          description: PrivateKeyKey is the key with the private key.
+                          description: PrivateKeyKey is the Secret key for the private
+                            key.
                           maxLength: 253
                           pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
                           type: string
                         secretName:
-                          description: SecretName names the Secret. The operator creates
-                            it, and never changes a Secret of another owner.
+                          description: |-
+                            SecretName is the name of the Secret. The operator creates it, and never modifies a Secret that has another
+                            owner.
                           maxLength: 253
                           pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                           type: string
@@ -131,7 +133,7 @@ spec:
                         rule: self.caKey != self.certificateKey && self.caKey != self.privateKeyKey
                           && self.certificateKey != self.privateKeyKey
                     namespace:
-                      description: Namespace of the ServiceAccount. Empty means the
+                      description: Namespace of the ServiceAccount. Defaults to the
                         namespace of the RaftCluster.
                       maxLength: 63
                       type: string
@@ -140,17 +142,19 @@ spec:
                           it for the namespace of the RaftCluster
                         rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
                     password:
-                      description: Password of the user. With a password in any entry,
-                        permissions are checked in all client modes.
+                      description: |-
+                        Password references the user's password. If any entry has a password, permissions are enforced in all client TLS
+                        modes.
                       properties:
                         key:
                           default: password
-                          description: Key holds the password, of 1 to 72 bytes.
+                          description: Key is the Secret key that contains the password.
+                            The password must be 1 to 72 bytes long.
                           maxLength: 253
                           pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
                           type: string
                         secretName:
-                          description: SecretName names the Secret.
+                          description: SecretName is the name of the Secret.
                           maxLength: 253
                           pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                           type: string
@@ -166,8 +170,9 @@ spec:
                       - ReadWrite
                       type: string
                     prefixes:
-                      description: Prefixes are the beginnings of the keys. The empty
-                        prefix stands for all keys. Required, except for root.
+                      description: |-
+                        Prefixes are the key prefixes to grant access to. The empty prefix matches all keys. Required, except for the
+                        root user.
                       items:
                         maxLength: 128
                         type: string
@@ -177,7 +182,7 @@ spec:
                       x-kubernetes-list-type: set
                     serviceAccount:
                       description: ServiceAccount is the name of a ServiceAccount.
-                        Set this or user.
+                        Specify either serviceAccount or user.
                       maxLength: 128
                       type: string
                       x-kubernetes-validations:
@@ -186,8 +191,8 @@ spec:
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                     user:
                       description: |-
-                        User is the name of a user of etcd's Auth API, and the Common Name of its certificates. The entry replaces the
-                        password and the roles of an existing user. The user root may do everything.
+                        User is the name of a user in etcd's Auth API, and the Common Name of that user's certificates. If the user
+                        already exists, this entry overwrites its password and roles. The root user has full access.
                       maxLength: 64
                       type: string
                       x-kubernetes-validations:
@@ -236,9 +241,9 @@ spec:
                 type: boolean
               auditWrites:
                 description: |-
-                  AuditWrites adds a line to the members' audit log for every put, delete and transaction that writes: with the
-                  caller and the keys, never the values. By default only deletions of several keys are logged. The lines have no
-                  rate limit, and slow down writes. A change replaces the Pods one by one.
+                  AuditWrites records every put, delete and write transaction in the members' audit log, with the caller and the
+                  keys but never the values. By default, only multi-key deletes are logged. These entries are not rate limited and
+                  slow down writes. Changing this field triggers a rolling update.
                 type: boolean
               autoCompaction:
                 description: |-
@@ -247,10 +252,11 @@ spec:
                 properties:
                   enabled:
                     default: true
-                    description: Enabled false keeps all history until a client compacts.
+                    description: Enabled turns on automatic compaction. If false,
+                      all history is kept until a client compacts it.
                     type: boolean
                   retention:
-                    description: Retention is how long history is kept. Empty means
+                    description: Retention is how long history is kept. Defaults to
                       1h, unless revisions is set.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
@@ -280,12 +286,12 @@ spec:
                   rule: self.enabled || !(has(self.retention) || has(self.revisions))
               autoFinalize:
                 description: |-
-                  AutoFinalize says when an upgrade to a new minor version is finalized, by default after a day. Until then the
-                  members behave like the previous version, and can go back to it.
+                  AutoFinalize configures when an upgrade to a new minor version is finalized, by default after one day. Until
+                  then, the members behave like the previous version and you can roll back.
                 properties:
                   after:
                     description: |-
-                      After is how long all members must have been healthy with the new release. Empty means 24h. The time begins again
+                      After is how long all members must have been healthy with the new release. Defaults to 24h. The timer restarts
                       after a member has crashed, and after an interruption of more than 10 minutes.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
@@ -299,30 +305,34 @@ spec:
                         for a day'
                       rule: '!self.contains(''d'')'
                   enabled:
-                    description: Enabled is true by default. With false, only kubectl
-                      raft finalize-upgrade finalizes an upgrade.
+                    description: |-
+                      Enabled turns on automatic finalization, and defaults to true. If false, you must finalize upgrades with kubectl
+                      raft finalize-upgrade.
                     type: boolean
                 type: object
               backup:
                 description: |-
-                  Backup says where and how the cluster's data is backed up. The members archive their changes there, and
-                  RaftBackups and schedules use it unless they name their own target. A change replaces the Pods one by one.
+                  Backup configures where and how the cluster's data is backed up. The members archive their changes there, and
+                  RaftBackups and schedules use it unless they specify their own target. Changing this field triggers a rolling
+                  update.
                 properties:
                   archive:
                     default: {}
                     description: |-
-                      Archive copies all changes to the target every few seconds, so that the cluster can be restored to any second or
-                      revision.
+                      Archive configures continuous archiving, which uploads all changes to the target every few seconds. It enables
+                      point-in-time recovery to any second or revision.
                     properties:
                       enabled:
                         default: true
-                        description: Enabled false leaves only the backups that RaftBackups
-                          take. Set it for a volume that is not ReadWriteMany.
+                        description: |-
+                          Enabled turns on continuous archiving. If false, data is backed up only by RaftBackups. Set it to false if the
+                          target is a volume that is not ReadWriteMany.
                         type: boolean
                       interval:
                         default: 5s
-                        description: Interval is the time between two uploads, and
-                          about how much is lost with the whole cluster.
+                        description: |-
+                          Interval is the time between uploads. It is roughly the recovery point objective (RPO): the period of writes that
+                          you lose if the whole cluster is lost.
                         maxLength: 32
                         pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                         type: string
@@ -336,19 +346,21 @@ spec:
                           rule: '!self.contains(''d'')'
                     type: object
                   encryption:
-                    description: Encryption encrypts backups and the archive. Without
-                      it, everyone who can read the target can read all data.
+                    description: |-
+                      Encryption configures encryption of backups and the archive. If unset, anyone with read access to the target can
+                      read all data.
                     properties:
                       identitySecretName:
                         description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
-                          verification of backups read it.
+                          IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
+                          only to restore or verify a backup.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       recipients:
-                        description: Recipients are public keys of age, as age-keygen
-                          prints them. Each of their private keys can decrypt.
+                        description: |-
+                          Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
+                          can decrypt the data.
                         items:
                           maxLength: 4096
                           pattern: ^age1[a-z0-9]{58,}$
@@ -362,12 +374,12 @@ spec:
                     type: object
                   signing:
                     description: |-
-                      Signing names your own key that signs backups and the archive. Empty means a key that the operator creates in the
-                      Secret NAME-backup-signing, which is lost with the namespace.
+                      Signing specifies your own key for signing backups and the archive. If unset, the operator generates a key in the
+                      NAME-backup-signing Secret, which is lost if the namespace is deleted.
                     properties:
                       previousPublicKeys:
                         description: PreviousPublicKeys are earlier values of status.signing.publicKey,
-                          which have signed older backups.
+                          which are needed to verify older backups.
                         items:
                           description: |-
                             PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
@@ -379,8 +391,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       secretName:
-                        description: SecretName names a Secret whose key "signing.key"
-                          holds a private key of Ed25519 in PEM.
+                        description: SecretName is the name of a Secret whose key
+                          "signing.key" contains a PEM-encoded Ed25519 private key.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -389,15 +401,15 @@ spec:
                     type: object
                   target:
                     description: |-
-                      Target stores the backups and the archive, in its directory NAMESPACE/NAME. RaftClusters can share a target,
-                      except those with the same namespace and name in several Kubernetes clusters.
+                      Target is the location in which backups and the archive are stored, under NAMESPACE/NAME. RaftClusters can share
+                      a target, unless they have the same namespace and name in different Kubernetes clusters.
                     properties:
                       s3:
-                        description: S3 is a bucket of Amazon S3, or of another server
-                          with its API.
+                        description: S3 is a bucket in Amazon S3 or an S3-compatible
+                          object store.
                         properties:
                           bucket:
-                            description: Bucket must exist.
+                            description: Bucket is the name of an existing bucket.
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
@@ -406,22 +418,22 @@ spec:
                                 the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
-                            description: CASecretName names a Secret whose ca.crt
-                              holds the CAs of the server. Empty means the public
-                              CAs.
+                            description: |-
+                              CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+                              the public CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           credentialsSecretName:
                             description: |-
-                              CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                              Pod's own identity: the members' ServiceAccount, or the node's identity.
+                              CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+                              to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           endpoint:
-                            description: Endpoint is the URL of the server. Empty
-                              means Amazon S3.
+                            description: Endpoint is the URL of the server. Defaults
+                              to Amazon S3.
                             maxLength: 512
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
@@ -459,23 +471,25 @@ spec:
                             - retention
                             type: object
                           pathStyle:
-                            description: PathStyle puts the bucket into the path of
-                              requests instead of the host name.
+                            description: PathStyle enables path-style addressing,
+                              which puts the bucket name in the URL path instead of
+                              the host name.
                             type: boolean
                           prefix:
-                            description: Prefix of all objects.
+                            description: Prefix is the key prefix for all objects
+                              in the bucket.
                             maxLength: 512
                             pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                             type: string
                           region:
-                            description: Region of the bucket. Empty means that the
-                              server is asked.
+                            description: Region is the bucket's region. If unset,
+                              the region is requested from the server.
                             maxLength: 64
                             type: string
                           serverSideEncryption:
                             description: |-
-                              ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                              need it.
+                              ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+                              required for reading.
                             properties:
                               algorithm:
                                 description: Algorithm is AES256 for SSE-S3, or aws:kms
@@ -486,8 +500,7 @@ spec:
                                 type: string
                               kmsKeyID:
                                 description: KMSKeyID is the ID or ARN of the key
-                                  for aws:kms. Empty means that the server chooses
-                                  the key.
+                                  for aws:kms. If unset, the server chooses the key.
                                 maxLength: 2048
                                 pattern: ^[!-~]+$
                                 type: string
@@ -506,8 +519,8 @@ spec:
                         properties:
                           claimName:
                             description: |-
-                              ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                              then.
+                              ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+                              because all members mount it.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -529,23 +542,24 @@ spec:
               bootstrap:
                 default: {}
                 description: |-
-                  Bootstrap selects the data with which a new cluster begins. By default, a cluster with spec.backup restores the
-                  newest state in its own directory of the target, and begins empty only if that directory has no backups.
-                  Bootstrap has no effect once the cluster is initialized, or if its volumes already hold data.
+                  Bootstrap specifies the initial data of a new cluster. By default, a cluster with spec.backup restores the latest
+                  state from its own directory in the backup target, and starts empty only if that directory contains no backups.
+                  This field has no effect once the cluster is initialized, or if its volumes already contain data.
                 properties:
                   empty:
-                    description: Empty begins without data, even if spec.backup.target
-                      has backups of this name. Write it as {}.
+                    description: |-
+                      Empty creates a cluster without data, even if spec.backup.target contains backups for this cluster name. Specify
+                      it as {}.
                     type: object
                   migration:
-                    description: Migration copies a running etcd or Raftsman, and
-                      takes over from it.
+                    description: Migration initializes the cluster by copying a running
+                      etcd or Raftsman cluster, which it then replaces.
                     properties:
                       acceptAuthBypass:
                         description: |-
                           AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
-                          frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. Prefer to
-                          upgrade etcd. A change of this field begins the copy again.
+                          frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. We recommend
+                          upgrading etcd instead. Changing this field restarts the copy.
                         type: boolean
                       cutOver:
                         description: |-
@@ -554,8 +568,8 @@ spec:
                         type: boolean
                       endpoints:
                         description: |-
-                          Endpoints are the client URLs of the source's members. Name the members themselves: a frozen etcd is not ready,
-                          so a Service may have no endpoints.
+                          Endpoints are the client URLs of the source cluster's members. List the individual members rather than a Service:
+                          a frozen etcd is not ready, so its Service may have no endpoints.
                         items:
                           maxLength: 512
                           pattern: ^https?://[^/@?#\s]+$
@@ -569,9 +583,9 @@ spec:
                           rule: self.all(e, e.startsWith('http://') || e.startsWith('https://'))
                       secretName:
                         description: |-
-                          SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
-                          the source needs them. With authentication they must have the role root. A change of the Secret begins the copy
-                          again.
+                          SecretName is the name of a Secret with the credentials that the source requires: ca.crt, tls.crt and tls.key, or
+                          username and password. If authentication is enabled, the user must have the root role. Changing the Secret
+                          restarts the copy.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -579,41 +593,44 @@ spec:
                     - endpoints
                     type: object
                   restore:
-                    description: Restore begins with the data of a backup, and fails
-                      if there is none.
+                    description: Restore initializes the cluster from a backup. It
+                      fails if no backup exists.
                     properties:
                       backupName:
-                        description: BackupName names a backup. With time or revision,
-                          the archive is replayed on it.
+                        description: |-
+                          BackupName is the name of the backup to restore. If time or revision is also set, the archive is replayed on top
+                          of this backup.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       branch:
                         description: |-
-                          Branch selects one history. It is needed if several histories contain the state, and the status then lists them.
-                          Without backupName, time and revision, it selects the newest state of that history.
+                          Branch selects a branch of the cluster's history. It is required if several branches contain the requested state,
+                          in which case the status lists them. If backupName, time and revision are unset, the latest state of the branch
+                          is restored.
                         maxLength: 64
                         pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
                         type: string
                       file:
                         description: |-
-                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
+                          File is a snapshot file in the backup location, created by etcdctl snapshot save from etcd or Raftsman. It can be
+                          compressed as .zip, .gz or .zst. Because a snapshot contains a single state, you cannot combine file with the
+                          fields that select a state.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       from:
                         description: |-
-                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-                          own.
+                          From is the directory that contains the backups. A RaftCluster's directory is its backup target with
+                          NAMESPACE/NAME appended to the prefix or path. Defaults to the directory of the RaftBackup in backupName, or
+                          otherwise to this cluster's own directory.
                         properties:
                           s3:
-                            description: S3 is a bucket of Amazon S3, or of another
-                              server with its API.
+                            description: S3 is a bucket in Amazon S3 or an S3-compatible
+                              object store.
                             properties:
                               bucket:
-                                description: Bucket must exist.
+                                description: Bucket is the name of an existing bucket.
                                 maxLength: 222
                                 pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
@@ -622,22 +639,22 @@ spec:
                                     write the rest of the path as prefix'
                                   rule: '!self.contains(''/'')'
                               caSecretName:
-                                description: CASecretName names a Secret whose ca.crt
-                                  holds the CAs of the server. Empty means the public
-                                  CAs.
+                                description: |-
+                                  CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+                                  the public CAs.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               credentialsSecretName:
                                 description: |-
-                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
+                                  CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+                                  to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               endpoint:
-                                description: Endpoint is the URL of the server. Empty
-                                  means Amazon S3.
+                                description: Endpoint is the URL of the server. Defaults
+                                  to Amazon S3.
                                 maxLength: 512
                                 pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
@@ -675,23 +692,25 @@ spec:
                                 - retention
                                 type: object
                               pathStyle:
-                                description: PathStyle puts the bucket into the path
-                                  of requests instead of the host name.
+                                description: PathStyle enables path-style addressing,
+                                  which puts the bucket name in the URL path instead
+                                  of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix of all objects.
+                                description: Prefix is the key prefix for all objects
+                                  in the bucket.
                                 maxLength: 512
                                 pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
                               region:
-                                description: Region of the bucket. Empty means that
-                                  the server is asked.
+                                description: Region is the bucket's region. If unset,
+                                  the region is requested from the server.
                                 maxLength: 64
                                 type: string
                               serverSideEncryption:
                                 description: |-
-                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                                  need it.
+                                  ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+                                  required for reading.
                                 properties:
                                   algorithm:
                                     description: Algorithm is AES256 for SSE-S3, or
@@ -702,8 +721,8 @@ spec:
                                     type: string
                                   kmsKeyID:
                                     description: KMSKeyID is the ID or ARN of the
-                                      key for aws:kms. Empty means that the server
-                                      chooses the key.
+                                      key for aws:kms. If unset, the server chooses
+                                      the key.
                                     maxLength: 2048
                                     pattern: ^[!-~]+$
                                     type: string
@@ -723,8 +742,8 @@ spec:
                             properties:
                               claimName:
                                 description: |-
-                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                                  then.
+                                  ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+                                  because all members mount it.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
@@ -742,22 +761,23 @@ spec:
                           rule: has(self.s3) != has(self.volume)
                       identitySecretName:
                         description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
+                          IdentitySecretName is the name of a Secret whose key "identity" contains age private keys, for encrypted backups.
+                          Defaults to the Secret in the RaftBackup's spec, or otherwise the Secret in spec.backup.encryption.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       keepRevision:
                         description: |-
-                          KeepRevision continues at the restored revision, and keeps the lease IDs. By default the revision is raised, the
-                          history is compacted and leases get new IDs, so that no client keeps a later write or lock. Set it only if no
-                          write has followed the restored state.
+                          KeepRevision preserves the restored revision and the lease IDs. By default, the revision is raised, the history
+                          is compacted and leases get new IDs, so that clients discard later writes and locks. Enable it only if there were
+                          no writes after the restored state.
                         type: boolean
                       publicKeys:
                         description: |-
-                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
+                          PublicKeys are the status.signing.publicKey values of the source clusters. The restore uses only objects that are
+                          verified by one of these keys or by this cluster's own key. If from is unset, the restore also trusts the
+                          RaftBackup's key, the keys in spec.backup.signing, or the key in a surviving NAME-backup-signing Secret. If there
+                          is no key at all, signatures are not verified.
                         items:
                           description: |-
                             PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
@@ -769,15 +789,16 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       revision:
-                        description: Revision restores the state at this revision.
+                        description: Revision is the revision to restore to.
                         format: int64
                         minimum: 1
                         type: integer
                         x-kubernetes-validations:
                         - rule: self == self
                       skipHashCheck:
-                        description: SkipHashCheck accepts a file without a checksum,
-                          such as etcd's member/snap/db. It may lack the last writes.
+                        description: |-
+                          SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. Such a file may be missing the
+                          latest writes.
                         type: boolean
                       sourceClusterID:
                         description: |-
@@ -787,15 +808,16 @@ spec:
                         pattern: ^[0-9a-f]{16}$
                         type: string
                       time:
-                        description: Time restores the state at the beginning of this
-                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                        description: |-
+                          Time is the target for point-in-time recovery, such as 2026-12-24T14:05:00Z. The state at the start of that
+                          second is restored. Requires an archive.
                         maxLength: 25
                         pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
                         type: string
                       timeout:
                         default: 12h
-                        description: Timeout is how long the Job of the restore may
-                          take, from its creation, before it fails.
+                        description: Timeout is the time after which an unfinished
+                          restore Job fails, measured from the creation of the Job.
                         maxLength: 32
                         pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                         type: string
@@ -835,12 +857,13 @@ spec:
               commonMetadata:
                 description: |-
                   CommonMetadata is added to all objects that the operator creates for this cluster in its namespace. The metadata
-                  of a template takes precedence. A change replaces the Pods one by one; existing Jobs and RaftBackups keep theirs.
+                  of a template takes precedence. Changing this field triggers a rolling update; existing Jobs and RaftBackups are
+                  not updated.
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations of the object.
+                    description: Annotations are the annotations to add to the object.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
@@ -850,7 +873,7 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels of the object.
+                    description: Labels are the labels to add to the object.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
@@ -862,20 +885,20 @@ spec:
                         !('app.kubernetes.io/' + name in self))
                 type: object
               disruptionBudget:
-                description: DisruptionBudget protects the members when nodes are
-                  drained.
+                description: DisruptionBudget configures the PodDisruptionBudget that
+                  protects the members during node drains.
                 properties:
                   enabled:
                     default: true
                     description: |-
-                      Enabled false makes the operator's PodDisruptionBudget select no Pod. Set it if you create your own: Kubernetes
-                      does not evict a Pod that two budgets select.
+                      Enabled controls whether the operator's PodDisruptionBudget selects the member Pods. Set it to false if you
+                      create your own budget, because Kubernetes cannot evict a Pod that two budgets select.
                     type: boolean
                 type: object
               electionTimeout:
                 default: 1s
-                description: ElectionTimeout is the time without contact to the leader
-                  after which a member starts an election.
+                description: ElectionTimeout is the time without contact with the
+                  leader after which a member starts an election.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -899,25 +922,26 @@ spec:
                   rule: '!self.contains(''d'')'
               image:
                 description: |-
-                  Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
-                  members, one cluster after the other. If an image is set, the members keep it until it is changed here. If the
-                  image tag is a version, it must have the cluster version or the next minor version. Any other is rejected
-                  (UnsupportedUpgradePath) before any Pod is replaced.
+                  Image is the members' container image. Defaults to the operator's own image, in which case upgrading the operator
+                  also upgrades the members, one cluster at a time. If you specify an image, the members keep it until you change
+                  this field. If the image tag is a version, it must match the cluster version or the next minor version. Other
+                  versions are rejected (UnsupportedUpgradePath) before any Pod is replaced.
                 maxLength: 512
                 type: string
               jobPodTemplate:
                 description: |-
-                  JobPodTemplate customizes the Pods of backups, restores and recoveries. Their container is named raftsman. They
-                  inherit podTemplate without its sidecars, init containers, spread constraints and Pod affinities. A field that is
-                  set here replaces the inherited one; labels and annotations are added.
+                  JobPodTemplate customizes the Pods of backup, restore and recovery Jobs, whose container is named raftsman. These
+                  Pods inherit podTemplate, except for its sidecars, init containers, spread constraints and Pod affinities. A
+                  field that you set here overrides the inherited value, while labels and annotations are merged.
                 properties:
                   metadata:
-                    description: Metadata has further labels and annotations.
+                    description: Metadata contains additional labels and annotations.
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
-                        description: Annotations of the object.
+                        description: Annotations are the annotations to add to the
+                          object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -927,7 +951,7 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Labels of the object.
+                        description: Labels are the labels to add to the object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -939,8 +963,8 @@ spec:
                             !('app.kubernetes.io/' + name in self))
                     type: object
                   spec:
-                    description: Spec has the fields of a Pod's spec; see kubectl
-                      explain pod.spec. Those that the operator must own are rejected.
+                    description: Spec is a Pod spec; see kubectl explain pod.spec.
+                      Fields that the operator must control are rejected.
                     properties:
                       activeDeadlineSeconds:
                         format: int64
@@ -4062,8 +4086,8 @@ spec:
                     c.name == ''raftsman'')'
               logLevel:
                 description: |-
-                  LogLevel is the lowest level that the members log. Empty means Info. Warn and Error also turn the audit log off.
-                  A change replaces the Pods one by one.
+                  LogLevel is the members' minimum log level. Defaults to Info. Warn and Error also disable the audit log. Changing
+                  this field triggers a rolling update.
                 enum:
                 - Debug
                 - Info
@@ -4071,13 +4095,15 @@ spec:
                 - Error
                 type: string
               networkPolicy:
-                description: NetworkPolicy selects who may connect to the members.
+                description: NetworkPolicy configures which sources may connect to
+                  the members.
                 properties:
                   clients:
                     description: |-
-                      Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients
-                      is Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not
-                      empty, or if another NetworkPolicy already restricts the members.
+                      Clients are the sources that may connect to the client port. If the list is empty and client certificates are
+                      required (spec.tls.clients is Require), all sources may connect. A cluster that accepts clients without a
+                      certificate gets a NetworkPolicy only if this list is not empty, or if another NetworkPolicy already restricts
+                      the members.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -4153,12 +4179,14 @@ spec:
                     x-kubernetes-list-type: atomic
                   enabled:
                     default: true
-                    description: Enabled false removes the NetworkPolicy. Set it if
-                      you write your own.
+                    description: |-
+                      Enabled controls whether the operator manages a NetworkPolicy. Set it to false to remove the policy, for example
+                      if you provide your own.
                     type: boolean
                   metrics:
-                    description: Metrics may connect to the metrics port. Empty means
-                      all if clients need a certificate, and none otherwise.
+                    description: |-
+                      Metrics are the sources that may connect to the metrics port. An empty list allows all sources if client
+                      certificates are required, and no sources otherwise.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -4234,23 +4262,25 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               paused:
-                description: Paused stops all changes by the operator. It still updates
-                  the status, and renews certificates and CAs.
+                description: |-
+                  Paused suspends reconciliation. The operator makes no changes, except that it still updates the status and renews
+                  certificates and CAs.
                 type: boolean
               podTemplate:
                 description: |-
-                  PodTemplate customizes the members' Pods. Its container named member is completed by the operator; others are
-                  sidecars. A field that is set replaces the operator's default. By default the Pods run as user 65532 (on
-                  OpenShift without IDs), meet the restricted Pod Security Standard, and prefer different nodes and zones. A
-                  topology spread constraint without a labelSelector selects the members.
+                  PodTemplate customizes the members' Pods. The operator fills in the container named member, and any other
+                  containers are sidecars. A field that you set overrides the operator's default. By default the Pods run as user
+                  65532 (on OpenShift, no IDs are set), meet the restricted Pod Security Standard, and prefer different nodes and
+                  zones. A topology spread constraint without a labelSelector selects the members.
                 properties:
                   metadata:
-                    description: Metadata has further labels and annotations.
+                    description: Metadata contains additional labels and annotations.
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
-                        description: Annotations of the object.
+                        description: Annotations are the annotations to add to the
+                          object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -4260,7 +4290,7 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Labels of the object.
+                        description: Labels are the labels to add to the object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -4272,8 +4302,8 @@ spec:
                             !('app.kubernetes.io/' + name in self))
                     type: object
                   spec:
-                    description: Spec has the fields of a Pod's spec; see kubectl
-                      explain pod.spec. Those that the operator must own are rejected.
+                    description: Spec is a Pod spec; see kubectl explain pod.spec.
+                      Fields that the operator must control are rejected.
                     properties:
                       activeDeadlineSeconds:
                         format: int64
@@ -7695,7 +7725,8 @@ spec:
                 default: 10m
                 description: |-
                   ProgressDeadline is how long an operation (scaling, rolling update, replacement and so on) may go without
-                  progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator continues to try.
+                  progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator keeps retrying
+                  after the deadline.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -7707,11 +7738,12 @@ spec:
                   rule: '!self.contains(''d'')'
               recovery:
                 description: |-
-                  Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
-                  Acknowledged writes may be lost. It has no effect while the cluster has a quorum.
+                  Recovery recovers from quorum loss by rebuilding the cluster from one surviving member after a majority has
+                  permanently lost its data. Acknowledged writes may be lost. This field has no effect while the cluster has a
+                  quorum.
                 properties:
                   abandon:
-                    description: Abandon are the names of all other members. Their
+                    description: Abandon lists the names of all other members. Their
                       data is never used again.
                     items:
                       description: ObjectName is the name of an object in the same
@@ -7723,14 +7755,16 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   clusterID:
-                    description: ClusterID is status.clusterID. The recovered cluster
-                      gets a new ID, so the request has no effect afterwards.
+                    description: |-
+                      ClusterID must match status.clusterID. The recovered cluster gets a new ID, so the request cannot be applied
+                      twice.
                     maxLength: 16
                     pattern: ^[0-9a-f]{16}$
                     type: string
                   confirm:
-                    description: Confirm is status.recovery.plan. The operator acts
-                      only while both are equal.
+                    description: |-
+                      Confirm approves the recovery. Set it to the value of status.recovery.plan. The operator proceeds only while the
+                      two values match.
                     maxLength: 64
                     type: string
                   survivor:
@@ -7746,10 +7780,10 @@ spec:
                 type: object
               replaceAfterNodeLoss:
                 description: |-
-                  ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
-                  member and deletes its volume claim. That needs at least two other voters, all of them healthy. Keep a spare node
-                  for the new member. Empty means that the member waits for its node. Choose a time that a reboot or planned
-                  maintenance does not reach. Time without a quorum does not count.
+                  ReplaceAfterNodeLoss is how long a member's node must be missing or not ready before the operator replaces the
+                  member and deletes its PersistentVolumeClaim. Time without a quorum does not count. Replacement requires at least
+                  two other voters, all of them healthy. Keep a spare node for the new member, and choose a duration longer than a
+                  reboot or planned maintenance. If unset, the member waits for its node to return.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -7763,8 +7797,8 @@ spec:
               replicas:
                 default: 3
                 description: |-
-                  Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
-                  kept.
+                  Replicas is the number of voting members. Set it to 0 to hibernate the cluster: all Pods stop, but the membership
+                  and volumes are kept.
                 format: int32
                 maximum: 15
                 minimum: 0
@@ -7772,11 +7806,11 @@ spec:
                 x-kubernetes-validations:
                 - rule: self == self
               requestLimits:
-                description: RequestLimits bound the requests of clients.
+                description: RequestLimits configures limits for client requests.
                 properties:
                   maxLeases:
-                    description: MaxLeases is the largest number of leases. A user
-                      without the role root gets about half. Empty means 200000.
+                    description: MaxLeases is the maximum number of leases. A user
+                      without the root role can use about half. Defaults to 200000.
                     format: int32
                     maximum: 2000000
                     minimum: 1
@@ -7787,8 +7821,8 @@ spec:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: MaxSize is the largest size of a write request. Empty
-                      means 1536Ki.
+                    description: MaxSize is the maximum size of a write request. Defaults
+                      to 1536Ki.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -7797,8 +7831,8 @@ spec:
                       rule: '!quantity(string(self)).isLessThan(quantity(''1Ki''))
                         && !quantity(string(self)).isGreaterThan(quantity(''15Mi''))'
                   maxTxnOperations:
-                    description: MaxTxnOperations is the largest number of operations
-                      in a transaction. Empty means 128.
+                    description: MaxTxnOperations is the maximum number of operations
+                      in a transaction. Defaults to 128.
                     format: int32
                     maximum: 65536
                     minimum: 1
@@ -7806,8 +7840,8 @@ spec:
                     x-kubernetes-validations:
                     - rule: self == self
                   maxTxnWork:
-                    description: MaxTxnWork is how many keys a transaction that writes
-                      may visit repeatedly. Empty means 1000000.
+                    description: MaxTxnWork is the maximum number of repeated key
+                      visits in a write transaction. Defaults to 1000000.
                     format: int32
                     maximum: 2147483647
                     minimum: 1
@@ -7817,8 +7851,9 @@ spec:
                 type: object
               resources:
                 description: |-
-                  Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
-                  and 128Mi. A member sizes its caches and queues from its memory limit.
+                  Resources are the compute resources of each member's container. If CPU or memory has neither a request nor a
+                  limit, its request defaults to 100m or 128Mi, respectively. A member sizes its caches and queues based on its
+                  memory limit.
                 properties:
                   claims:
                     description: |-
@@ -7882,58 +7917,62 @@ spec:
                   rule: '!has(self.limits) || !(''memory'' in self.limits) || !quantity(string(self.limits[''memory''])).isLessThan(quantity(''96Mi''))'
               restoreInPlace:
                 description: |-
-                  RestoreInPlace replaces the data by an earlier state, and keeps the RaftCluster, its Services and its CAs. All
-                  later writes are lost. kubectl raft restore sets it.
+                  RestoreInPlace restores the cluster to an earlier state while keeping the RaftCluster, its Services and its CAs.
+                  All later writes are lost. The kubectl raft restore command sets this field.
                 properties:
                   backupName:
-                    description: BackupName names a backup. With time or revision,
-                      the archive is replayed on it.
+                    description: |-
+                      BackupName is the name of the backup to restore. If time or revision is also set, the archive is replayed on top
+                      of this backup.
                     maxLength: 512
                     pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                     type: string
                   branch:
                     description: |-
-                      Branch selects one history. It is needed if several histories contain the state, and the status then lists them.
-                      Without backupName, time and revision, it selects the newest state of that history.
+                      Branch selects a branch of the cluster's history. It is required if several branches contain the requested state,
+                      in which case the status lists them. If backupName, time and revision are unset, the latest state of the branch
+                      is restored.
                     maxLength: 64
                     pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
                     type: string
                   cancel:
                     description: |-
-                      Cancel is status.restoreInPlace.plan. It stops that restore and starts the old members again, unless the restored
-                      member has already started.
+                      Cancel aborts the restore and restarts the old members. Set it to the value of status.restoreInPlace.plan. It has
+                      no effect once the restored member has started.
                     maxLength: 64
                     type: string
                   clusterID:
-                    description: ClusterID is status.clusterID. The restored cluster
-                      gets a new ID, so the request has no effect afterwards.
+                    description: |-
+                      ClusterID must match status.clusterID. The restored cluster gets a new ID, so the request cannot be applied
+                      twice.
                     maxLength: 16
                     pattern: ^[0-9a-f]{16}$
                     type: string
                   confirm:
-                    description: Confirm is status.restoreInPlace.plan. The restore
-                      begins when both are equal.
+                    description: Confirm approves the restore. Set it to the value
+                      of status.restoreInPlace.plan to start the restore.
                     maxLength: 64
                     type: string
                   file:
                     description: |-
-                      File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                      compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
+                      File is a snapshot file in the backup location, created by etcdctl snapshot save from etcd or Raftsman. It can be
+                      compressed as .zip, .gz or .zst. Because a snapshot contains a single state, you cannot combine file with the
+                      fields that select a state.
                     maxLength: 512
                     pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                     type: string
                   from:
                     description: |-
-                      From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-                      to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-                      own.
+                      From is the directory that contains the backups. A RaftCluster's directory is its backup target with
+                      NAMESPACE/NAME appended to the prefix or path. Defaults to the directory of the RaftBackup in backupName, or
+                      otherwise to this cluster's own directory.
                     properties:
                       s3:
-                        description: S3 is a bucket of Amazon S3, or of another server
-                          with its API.
+                        description: S3 is a bucket in Amazon S3 or an S3-compatible
+                          object store.
                         properties:
                           bucket:
-                            description: Bucket must exist.
+                            description: Bucket is the name of an existing bucket.
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
@@ -7942,22 +7981,22 @@ spec:
                                 the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
-                            description: CASecretName names a Secret whose ca.crt
-                              holds the CAs of the server. Empty means the public
-                              CAs.
+                            description: |-
+                              CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
+                              the public CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           credentialsSecretName:
                             description: |-
-                              CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                              Pod's own identity: the members' ServiceAccount, or the node's identity.
+                              CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
+                              to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           endpoint:
-                            description: Endpoint is the URL of the server. Empty
-                              means Amazon S3.
+                            description: Endpoint is the URL of the server. Defaults
+                              to Amazon S3.
                             maxLength: 512
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
@@ -7995,23 +8034,25 @@ spec:
                             - retention
                             type: object
                           pathStyle:
-                            description: PathStyle puts the bucket into the path of
-                              requests instead of the host name.
+                            description: PathStyle enables path-style addressing,
+                              which puts the bucket name in the URL path instead of
+                              the host name.
                             type: boolean
                           prefix:
-                            description: Prefix of all objects.
+                            description: Prefix is the key prefix for all objects
+                              in the bucket.
                             maxLength: 512
                             pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                             type: string
                           region:
-                            description: Region of the bucket. Empty means that the
-                              server is asked.
+                            description: Region is the bucket's region. If unset,
+                              the region is requested from the server.
                             maxLength: 64
                             type: string
                           serverSideEncryption:
                             description: |-
-                              ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                              need it.
+                              ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
+                              required for reading.
                             properties:
                               algorithm:
                                 description: Algorithm is AES256 for SSE-S3, or aws:kms
@@ -8022,8 +8063,7 @@ spec:
                                 type: string
                               kmsKeyID:
                                 description: KMSKeyID is the ID or ARN of the key
-                                  for aws:kms. Empty means that the server chooses
-                                  the key.
+                                  for aws:kms. If unset, the server chooses the key.
                                 maxLength: 2048
                                 pattern: ^[!-~]+$
                                 type: string
@@ -8042,8 +8082,8 @@ spec:
                         properties:
                           claimName:
                             description: |-
-                              ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                              then.
+                              ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
+                              because all members mount it.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -8061,16 +8101,17 @@ spec:
                       rule: has(self.s3) != has(self.volume)
                   identitySecretName:
                     description: |-
-                      IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                      means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
+                      IdentitySecretName is the name of a Secret whose key "identity" contains age private keys, for encrypted backups.
+                      Defaults to the Secret in the RaftBackup's spec, or otherwise the Secret in spec.backup.encryption.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   publicKeys:
                     description: |-
-                      PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                      this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-                      key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
+                      PublicKeys are the status.signing.publicKey values of the source clusters. The restore uses only objects that are
+                      verified by one of these keys or by this cluster's own key. If from is unset, the restore also trusts the
+                      RaftBackup's key, the keys in spec.backup.signing, or the key in a surviving NAME-backup-signing Secret. If there
+                      is no key at all, signatures are not verified.
                     items:
                       description: |-
                         PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
@@ -8082,26 +8123,28 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   revision:
-                    description: Revision restores the state at this revision.
+                    description: Revision is the revision to restore to.
                     format: int64
                     minimum: 1
                     type: integer
                     x-kubernetes-validations:
                     - rule: self == self
                   skipHashCheck:
-                    description: SkipHashCheck accepts a file without a checksum,
-                      such as etcd's member/snap/db. It may lack the last writes.
+                    description: |-
+                      SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. Such a file may be missing the
+                      latest writes.
                     type: boolean
                   time:
-                    description: Time restores the state at the beginning of this
-                      second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                    description: |-
+                      Time is the target for point-in-time recovery, such as 2026-12-24T14:05:00Z. The state at the start of that
+                      second is restored. Requires an archive.
                     maxLength: 25
                     pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
                     type: string
                   timeout:
                     default: 12h
-                    description: Timeout is how long the Job of the restore may take,
-                      from its creation, before it fails.
+                    description: Timeout is the time after which an unfinished restore
+                      Job fails, measured from the creation of the Job.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -8135,8 +8178,8 @@ spec:
                   rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
               serviceAccountName:
                 description: |-
-                  ServiceAccountName names an existing ServiceAccount for members and Jobs, instead of NAME-member. The operator
-                  does not change it, and does not add its own image pull secrets to it.
+                  ServiceAccountName is the name of an existing ServiceAccount for members and Jobs, instead of NAME-member. The
+                  operator does not change it, and does not add its own image pull secrets to it.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                 type: string
@@ -8146,12 +8189,13 @@ spec:
                   identity.
                 properties:
                   metadata:
-                    description: Metadata has further labels and annotations.
+                    description: Metadata contains additional labels and annotations.
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
-                        description: Annotations of the object.
+                        description: Annotations are the annotations to add to the
+                          object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -8161,7 +8205,7 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Labels of the object.
+                        description: Labels are the labels to add to the object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -8177,13 +8221,14 @@ spec:
                 description: ServiceTemplate customizes the Service for clients.
                 properties:
                   metadata:
-                    description: Metadata has further labels and annotations, for
-                      instance those that configure a cloud's load balancer.
+                    description: Metadata contains additional labels and annotations,
+                      for instance those that configure a cloud's load balancer.
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
-                        description: Annotations of the object.
+                        description: Annotations are the annotations to add to the
+                          object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -8193,7 +8238,7 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Labels of the object.
+                        description: Labels are the labels to add to the object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -8206,9 +8251,9 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      Spec has the fields of a Service's spec; see kubectl explain service.spec. The types NodePort and LoadBalancer
-                      make the cluster reachable from outside Kubernetes: add the outside names to tls.extraHosts. ipFamilyPolicy also
-                      applies to the headless Service of the members.
+                      Spec is a Service spec; see kubectl explain service.spec. The types NodePort and LoadBalancer make the cluster
+                      reachable from outside Kubernetes, so add the external host names to tls.extraHosts. ipFamilyPolicy also applies
+                      to the headless Service of the members.
                     properties:
                       allocateLoadBalancerNodePorts:
                         type: boolean
@@ -8360,15 +8405,16 @@ spec:
                     type: string
                   claimTemplate:
                     description: ClaimTemplate customizes the PersistentVolumeClaims,
-                      also existing ones.
+                      including existing claims.
                     properties:
                       metadata:
-                        description: Metadata has further labels and annotations.
+                        description: Metadata contains additional labels and annotations.
                         properties:
                           annotations:
                             additionalProperties:
                               type: string
-                            description: Annotations of the object.
+                            description: Annotations are the annotations to add to
+                              the object.
                             maxProperties: 64
                             type: object
                             x-kubernetes-validations:
@@ -8378,7 +8424,7 @@ spec:
                           labels:
                             additionalProperties:
                               type: string
-                            description: Labels of the object.
+                            description: Labels are the labels to add to the object.
                             maxProperties: 64
                             type: object
                             x-kubernetes-validations:
@@ -8396,9 +8442,9 @@ spec:
                     - type: integer
                     - type: string
                     description: |-
-                      MaxSize lets the volumes grow up to this size. When one of them is three quarters full, the operator expands all
-                      of them by half, rounded up to whole GiB. The StorageClass must allow expansion. Empty means that only a change
-                      of size expands them.
+                      MaxSize enables automatic volume expansion up to this size. When any volume is 75% full, the operator expands all
+                      volumes by 50%, rounded up to a whole GiB. The StorageClass must allow expansion. If unset, volumes are expanded
+                      only when you increase size.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                   retention:
@@ -8429,8 +8475,9 @@ spec:
                     - type: string
                     default: 1Gi
                     description: |-
-                      Size is the minimum size of each volume. If the StorageClass allows expansion, a larger size expands all volumes
-                      while their Pods run. A smaller size leaves them as they are, and new members get volumes like the others.
+                      Size is the minimum size of each volume. If the StorageClass allows expansion, increasing the size expands all
+                      volumes while their Pods keep running. Decreasing it does not shrink existing volumes, and new members get
+                      volumes of the same size as the others.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -8439,8 +8486,9 @@ spec:
                       rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))
                   storageClassName:
                     description: |-
-                      StorageClassName names the StorageClass. Members with a volume of another class are replaced one at a time, which
-                      needs at least three replicas. Without this field, new volumes get the default class and existing ones stay.
+                      StorageClassName is the name of the StorageClass. Members with a volume of another class are replaced one at a
+                      time, which needs at least three replicas. If unset, new volumes get the default class and existing volumes are
+                      kept.
                     maxLength: 253
                     type: string
                     x-kubernetes-validations:
@@ -8462,8 +8510,8 @@ spec:
                 properties:
                   caLifetime:
                     description: |-
-                      CALifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
-                      87600h (ten years). A change replaces the CAs.
+                      CALifetime is how long a CA is valid. CA rotation starts after two thirds of this time. Defaults to 87600h (ten
+                      years). Changing this field rotates the CAs.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -8476,7 +8524,7 @@ spec:
                       rule: '!self.contains(''d'')'
                   certificateLifetime:
                     description: |-
-                      CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
+                      CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Defaults to
                       2160h (90 days).
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
@@ -8490,17 +8538,17 @@ spec:
                       rule: '!self.contains(''d'')'
                   clientCASecretName:
                     description: |-
-                      ClientCASecretName names your own Secret whose ca.crt holds further CAs of client certificates. They can sign a
-                      certificate for any user, including root.
+                      ClientCASecretName is the name of your own Secret whose ca.crt contains additional client CAs. These CAs can
+                      issue a certificate for any user, including root.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   clients:
                     description: |-
-                      Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
-                      text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
-                      can connect has full access, unless an entry of spec.access has a password. Empty means Require. Members and the
-                      operator always use TLS.
+                      Clients is the TLS mode of the client port. Require, the default, accepts only mutual TLS (mTLS). Allow accepts
+                      both TLS and plain text, and status.tls lists the plain-text clients. Disable accepts only plain text. With Allow
+                      and Disable, any client that can connect has full access, unless an entry in spec.access has a password. Members
+                      and the operator always use TLS.
                     enum:
                     - Require
                     - Allow
@@ -8508,8 +8556,8 @@ spec:
                     type: string
                   extraHosts:
                     description: |-
-                      ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as the address of a
-                      load balancer.
+                      ExtraHosts are the additional DNS names and IP addresses at which clients reach the cluster, such as the address
+                      of a load balancer.
                     items:
                       maxLength: 253
                       pattern: ^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$
@@ -8519,40 +8567,41 @@ spec:
                     x-kubernetes-list-type: set
                   memberSecretName:
                     description: |-
-                      MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin
-                      ports. It needs the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the
-                      operator.
+                      MemberSecretName is the name of your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and
+                      admin ports. The certificate must have the URI SAN spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Defaults
+                      to a certificate issued by the operator.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   minVersion:
                     description: |-
-                      MinVersion is the lowest version of TLS on the client and metrics ports. Empty means TLS1.3. A change replaces
-                      the Pods one by one.
+                      MinVersion is the minimum TLS version on the client and metrics ports. Defaults to TLS1.3. Changing this field
+                      triggers a rolling update.
                     enum:
                     - TLS1.2
                     - TLS1.3
                     type: string
                   revocationListSecretName:
                     description: |-
-                      RevocationListSecretName names your own Secret whose ca.crl lists revoked client certificates, in DER or PEM.
-                      The operator replaces those that it has issued into Secrets.
+                      RevocationListSecretName is the name of your own Secret whose ca.crl lists revoked client certificates, in DER or
+                      PEM. The operator reissues revoked certificates in the Secrets that it manages.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   serverSecretName:
                     description: |-
-                      ServerSecretName names your own Secret (tls.crt, tls.key, optionally ca.crt) with the certificate of the client
-                      and metrics ports. For names that it lacks, and if this field is empty, the members present one from the
-                      operator.
+                      ServerSecretName is the name of your own Secret (tls.crt, tls.key, optionally ca.crt) with the certificate of the
+                      client and metrics ports. If this field is unset, or a client requests a host name that the certificate does not
+                      cover, the members present a certificate issued by the operator.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   sharedCASecretName:
                     description: |-
-                      SharedCASecretName names a Secret that the operator writes for a program that issues client certificates
-                      itself, such as Kamaji. ca.crt begins with a further CA of clients, ca.key is its key, and tls.crt and tls.key
-                      belong to the user root. Removing the field revokes all certificates of that CA.
+                      SharedCASecretName is the name of a Secret that the operator writes for a program that issues client certificates
+                      itself, such as Kamaji. The first certificate in ca.crt is an additional client CA, ca.key is that CA's private
+                      key, and tls.crt and tls.key belong to the root user. Removing the field revokes all certificates issued by that
+                      CA.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
@@ -8562,9 +8611,9 @@ spec:
                       rule: '!self.contains(''-client.'')'
                   trustDelay:
                     description: |-
-                      TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new CA.
-                      For the CA of serverSecretName, empty means 2m, or 7m if spec.access names a ServiceAccount. For the operator's
-                      CA it means a third of certificateLifetime, but at least as much.
+                      TrustDelay is how long clients have to load a new ca.crt before the members present a server certificate from the
+                      new CA. For the CA in serverSecretName, the default is 2m, or 7m if spec.access lists a ServiceAccount. For the
+                      operator's CA, the default is a third of certificateLifetime, but no less than those values.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -8591,7 +8640,7 @@ spec:
               watchProgressNotifyInterval:
                 description: |-
                   WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
-                  Empty means the members' default of 10m. kube-apiserver works best with 5s.
+                  Defaults to 10m. We recommend 5s for kube-apiserver.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -8656,19 +8705,19 @@ spec:
           status:
             default:
               observedGeneration: 0
-            description: Status has a default, because Helm and Flux take an object
-              without a status for ready.
+            description: Status is the observed state. It has a default, because Helm
+              and Flux treat an object without a status as ready.
             properties:
               abandonedClusterIDs:
                 description: |-
-                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries and restores in place. A member
-                  of one of them moves its data aside when it starts.
+                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries and in-place restores. A member
+                  of one of these clusters moves its data aside when it starts.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               archive:
-                description: Archive is the state of the archive of changes.
+                description: Archive is the state of continuous archiving.
                 properties:
                   branch:
                     description: |-
@@ -8676,8 +8725,9 @@ spec:
                       cluster, for example after the volumes of all members were restored from snapshots.
                     type: string
                   idle:
-                    description: Idle is true while the archive works and has every
-                      write. LatestRestorableTime does not advance meanwhile.
+                    description: |-
+                      Idle is true while archiving works and all writes are archived. LatestRestorableTime does not advance while the
+                      archive is idle.
                     type: boolean
                   latestRestorableTime:
                     description: |-
@@ -8687,20 +8737,20 @@ spec:
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   notice:
-                    description: Notice says that the current leader has begun a new
-                      branch, or has found a gap in the archive.
+                    description: Notice reports that the current leader has begun
+                      a new branch, or has found a gap in the archive.
                     type: string
                   pruneProblem:
-                    description: PruneProblem says why the leader could not delete
-                      the old part of the archive. It tries again every hour.
+                    description: PruneProblem explains why the leader could not prune
+                      the archive. The leader retries every hour.
                     type: string
                   replaySize:
                     anyOf:
                     - type: integer
                     - type: string
                     description: |-
-                      ReplaySize is the size of the changes that a restore of the newest state replays on its backup, without
-                      compression and rounded up to a multiple of 1Mi. It is absent while the leader knows of no such backup.
+                      ReplaySize is the uncompressed size of the changes that must be replayed on top of a backup to restore the latest
+                      state, rounded up to a multiple of 1Mi. It is unset if the leader knows of no such backup.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                   revision:
@@ -8709,24 +8759,24 @@ spec:
                     type: integer
                   schedule:
                     description: |-
-                      Schedule is the schedule of the oldest scheduled backup at the target. While there is such a backup, only
-                      schedules delete old parts of the archive. Otherwise the leader does, and keeps at least the last 7 days.
+                      Schedule is the schedule that created the oldest scheduled backup in the target. As long as a scheduled backup
+                      exists, only schedules prune the archive. Otherwise, the leader prunes it and keeps at least the last 7 days.
                     type: string
                 type: object
               clientSecretName:
                 description: |-
-                  ClientSecretName names the Secret (tls.crt, tls.key, ca.crt) with a client certificate that has full access. It
-                  is empty while the members accept no TLS from clients.
+                  ClientSecretName is the name of the Secret (tls.crt, tls.key, ca.crt) with a client certificate that has full
+                  access. It is empty while the members accept no TLS from clients.
                 type: string
               clusterID:
                 description: |-
-                  ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
-                  or a restore in place changes it.
+                  ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery or
+                  an in-place restore changes it.
                 type: string
               clusterVersion:
                 description: |-
-                  ClusterVersion is the minor version whose rules and formats the members use, such as 0.2. No earlier release can
-                  run the cluster. It is behind version until an upgrade is finalized.
+                  ClusterVersion is the minor version whose behavior and data formats the members use, such as 0.2. No earlier
+                  release can run the cluster. This field lags behind version until an upgrade is finalized.
                 type: string
               conditions:
                 description: Conditions of the cluster. Package v1beta1 defines all
@@ -8804,8 +8854,8 @@ spec:
                   recovery.
                 type: string
               details:
-                description: Details are the whole texts of the conditions' messages
-                  that were shortened to 900 characters.
+                description: Details are the full texts of condition messages that
+                  were truncated to 900 characters.
                 items:
                   description: ConditionDetails is the complete text of a message
                     that was too long for its conditions.
@@ -8831,8 +8881,8 @@ spec:
                   Kubernetes.
                 type: string
               failureTolerance:
-                description: FailureTolerance is the number of further voters that
-                  may fail. It is absent while it is not known.
+                description: FailureTolerance is the number of additional voters that
+                  can fail without quorum loss. It is unset if unknown.
                 format: int32
                 type: integer
               hibernatedReplicas:
@@ -8861,8 +8911,9 @@ spec:
                   properties:
                     disk:
                       description: |-
-                        Disk is the state of the member's disk: OK; Filling, if the free space is less than twice the limit below which
-                        the data may not grow; Low, if it is below that limit; or Full, if only the space for repairs is left.
+                        Disk is the state of the member's disk: OK, Filling, Low or Full. Low means that free space is below the
+                        threshold at which the data may no longer grow. Filling means that it is below twice that threshold. Full means
+                        that only the space reserved for repairs is left.
                       type: string
                     id:
                       description: ID is the member ID, 16 hex digits.
@@ -8888,7 +8939,7 @@ spec:
                           type: integer
                         lastIndex:
                           description: LastIndex is the index of the last entry in
-                            its log.
+                            the member's log.
                           format: int64
                           type: integer
                         lastSeenTime:
@@ -8904,8 +8955,8 @@ spec:
                           format: int64
                           type: integer
                         revision:
-                          description: Revision is the revision that its store has
-                            applied.
+                          description: Revision is the revision that the member's
+                            store has applied.
                           format: int64
                           type: integer
                         term:
@@ -8938,7 +8989,8 @@ spec:
                       description: Version that the member runs.
                       type: string
                     zone:
-                      description: 'Zone of that node: its label topology.kubernetes.io/zone.'
+                      description: Zone is the value of the node's topology.kubernetes.io/zone
+                        label.
                       type: string
                   required:
                   - name
@@ -8984,12 +9036,12 @@ spec:
               observedGeneration:
                 description: |-
                   ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
-                  observation, and never absent: Helm and Flux would take the cluster for ready.
+                  observation, and is always set, because Helm and Flux would otherwise treat the cluster as ready.
                 format: int64
                 type: integer
               operation:
-                description: Operation is the operation that the operator performs.
-                  It is written before the operation starts.
+                description: Operation is the operation in progress. It is recorded
+                  before the operation starts.
                 properties:
                   lastProgressTime:
                     description: |-
@@ -9019,8 +9071,8 @@ spec:
                 type: object
               operatorNamespace:
                 description: |-
-                  OperatorNamespace is the namespace of the operator that manages this cluster. Other operators leave it alone. To
-                  move it, set the annotation raftsman.dev/operator-namespace.
+                  OperatorNamespace is the namespace of the operator that manages this cluster. Other operators ignore the cluster.
+                  To move it to another operator, set the annotation raftsman.dev/operator-namespace.
                 type: string
               readyReplicas:
                 description: ReadyReplicas is the number of members that serve clients.
@@ -9028,21 +9080,23 @@ spec:
                 type: integer
               reason:
                 description: |-
-                  Reason is what the operator does or waits for, followed by the problems that need a person, such as
-                  RollingUpdate,ArchiveFailing. It is QuorumHealthy if there is neither. Programs should read the conditions.
+                  Reason summarizes what the operator is doing or waiting for, followed by any problems that require manual
+                  intervention, for example RollingUpdate,ArchiveFailing. Otherwise, it is QuorumHealthy. Automation should use the
+                  conditions instead.
                 type: string
               recovery:
                 description: Recovery is the plan for spec.recovery, and its progress.
                 properties:
                   evidence:
-                    description: Evidence has one line for each disk.
+                    description: Evidence describes the state of each member's volume,
+                      one line per volume.
                     items:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
                   mayBeLost:
-                    description: MayBeLost says which writes the recovered cluster
-                      may lack.
+                    description: MayBeLost describes the writes that the recovery
+                      may lose.
                     type: string
                   newClusterID:
                     description: NewClusterID is the ID of the recovered cluster.
@@ -9050,20 +9104,23 @@ spec:
                     type: string
                   phase:
                     description: |-
-                      Phase is Planned, Stopping, Running, Failed, Starting or Complete. From Running on the survivor's volume may have
-                      been changed, and the recovery can no longer be canceled.
+                      Phase is Planned, Stopping, Running, Failed, Starting or Complete. Once the phase is Running, the survivor's
+                      volume may have been changed, and the recovery can no longer be canceled.
                     type: string
                   plan:
-                    description: Plan is the hash to quote in spec.recovery.confirm.
-                      It changes with the facts on which the plan is based.
+                    description: |-
+                      Plan is the hash to copy to spec.recovery.confirm. It changes when the member state on which the plan is based
+                      changes.
                     type: string
                   planTime:
-                    description: PlanTime is when the operator first saw these facts.
+                    description: PlanTime is when the operator first observed the
+                      state on which the plan is based.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   steps:
-                    description: Steps are what the operator does after the confirmation.
+                    description: Steps are the actions that the operator performs
+                      after you confirm.
                     items:
                       type: string
                     type: array
@@ -9073,7 +9130,8 @@ spec:
                       kept.
                     type: string
                   survivorID:
-                    description: SurvivorID is its member ID in the old cluster.
+                    description: SurvivorID is the survivor's member ID in the old
+                      cluster.
                     type: string
                 required:
                 - evidence
@@ -9091,8 +9149,8 @@ spec:
                 type: integer
               requestedRestore:
                 description: |-
-                  RequestedRestore is the state that spec.bootstrap.restore has selected for this cluster. The field may be removed
-                  after the restore, and a rollback of the spec may bring it back with this selection.
+                  RequestedRestore records which state spec.bootstrap.restore selected for this cluster. If you remove that field
+                  after the restore, a rollback of the spec may add it again with the same selection.
                 properties:
                   backupName:
                     description: BackupName is copied from spec.bootstrap.restore.
@@ -9114,8 +9172,8 @@ spec:
                     type: string
                 type: object
               restore:
-                description: Restore is the state of the restore with which the cluster
-                  begins.
+                description: Restore is the state of the restore that bootstraps the
+                  cluster.
                 properties:
                   branch:
                     description: Branch is the ID of the history to which the restored
@@ -9127,8 +9185,8 @@ spec:
                     type: string
                   message:
                     description: |-
-                      Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
-                      corrected.
+                      Message explains why the restore has failed, cannot run or was skipped. A failed restore continues once you fix
+                      the cause.
                     type: string
                   newRevision:
                     description: NewRevision is the first revision of this cluster.
@@ -9136,8 +9194,8 @@ spec:
                     type: integer
                   phase:
                     description: |-
-                      Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. A restore in
-                      place also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
+                      Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. An in-place
+                      restore also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
                     type: string
                   revision:
                     description: Revision is the revision of the restored state.
@@ -9148,8 +9206,7 @@ spec:
                       only objects that its public keys verify.
                     type: boolean
                   source:
-                    description: Source is the snapshot with which the restore has
-                      begun.
+                    description: Source is the snapshot from which the restore started.
                     type: string
                   startedEmpty:
                     description: StartedEmpty is true if the cluster's directory in
@@ -9162,15 +9219,15 @@ spec:
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   unused:
-                    description: Unused describes newer data at the location that
-                      the restored state does not have.
+                    description: Unused describes newer data in the backup location
+                      that was not restored.
                     items:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
                   warnings:
-                    description: Warnings are about things that did not make the restore
-                      fail, such as a damaged backup that it has skipped.
+                    description: Warnings lists problems that did not cause the restore
+                      to fail, such as a damaged backup that was skipped.
                     items:
                       type: string
                     type: array
@@ -9192,8 +9249,8 @@ spec:
                     type: string
                   message:
                     description: |-
-                      Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
-                      corrected.
+                      Message explains why the restore has failed, cannot run or was skipped. A failed restore continues once you fix
+                      the cause.
                     type: string
                   newClusterID:
                     description: NewClusterID is the ID of the restored cluster.
@@ -9212,11 +9269,11 @@ spec:
                     type: integer
                   phase:
                     description: |-
-                      Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. A restore in
-                      place also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
+                      Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. An in-place
+                      restore also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
                     type: string
                   plan:
-                    description: Plan is the hash to quote in confirm or cancel. It
+                    description: Plan is the hash to copy to confirm or cancel. It
                       is valid for one attempt on one RaftCluster.
                     type: string
                   request:
@@ -9310,8 +9367,7 @@ spec:
                       only objects that its public keys verify.
                     type: boolean
                   source:
-                    description: Source is the snapshot with which the restore has
-                      begun.
+                    description: Source is the snapshot from which the restore started.
                     type: string
                   startedEmpty:
                     description: StartedEmpty is true if the cluster's directory in
@@ -9324,15 +9380,15 @@ spec:
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   unused:
-                    description: Unused describes newer data at the location that
-                      the restored state does not have.
+                    description: Unused describes newer data in the backup location
+                      that was not restored.
                     items:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
                   warnings:
-                    description: Warnings are about things that did not make the restore
-                      fail, such as a damaged backup that it has skipped.
+                    description: Warnings lists problems that did not cause the restore
+                      to fail, such as a damaged backup that was skipped.
                     items:
                       type: string
                     type: array
@@ -9349,8 +9405,9 @@ spec:
                 properties:
                   blocking:
                     description: |-
-                      Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-                      that was unhealthy before. The others do not wait while a healthy cluster is paused, or its Pods are refused.
+                      Blocking is true if other clusters must wait until this cluster is healthy with the new image. It is false if
+                      this cluster was already unhealthy before the rollout. Other clusters do not wait while a healthy cluster is
+                      paused or its Pods are rejected.
                     type: boolean
                   image:
                     description: Image is the operator's image.
@@ -9367,12 +9424,13 @@ spec:
                   archive.
                 properties:
                   problem:
-                    description: Problem says why the key cannot be created, read
+                    description: Problem explains why the key cannot be created, read
                       or used.
                     type: string
                   publicKey:
-                    description: PublicKey verifies them. Keep it outside Kubernetes,
-                      for spec.bootstrap.restore.publicKeys.
+                    description: |-
+                      PublicKey verifies the signatures of backups and the archive. Keep a copy outside Kubernetes, so that you can
+                      specify it in spec.bootstrap.restore.publicKeys.
                     maxLength: 60
                     pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                     type: string
@@ -9381,14 +9439,15 @@ spec:
                 description: TLS is the state of encryption and certificates.
                 properties:
                   caExpirationTime:
-                    description: CAExpirationTime is when the first of the two CAs
-                      with which the operator signs expires.
+                    description: CAExpirationTime is the earliest expiration time
+                      of the operator's two signing CAs.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   certificateExpirationTime:
-                    description: CertificateExpirationTime is when the first certificate
-                      in the cluster's Secrets, or in use by a member, expires.
+                    description: |-
+                      CertificateExpirationTime is the earliest expiration time of any certificate that is in the cluster's Secrets or
+                      in use by a member.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
@@ -9401,7 +9460,7 @@ spec:
                     - Disable
                     type: string
                   message:
-                    description: Message says what the rotation waits for.
+                    description: Message describes what the rotation is waiting for.
                     type: string
                   plainTextClients:
                     description: PlainTextClients are the IP addresses of clients
@@ -9411,11 +9470,11 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   problem:
-                    description: Problem names Secrets that cannot be used or written,
+                    description: Problem reports Secrets that cannot be used or written,
                       and certificates whose renewal is overdue.
                     type: string
                   rotation:
-                    description: 'Rotation is the current step while CAs change: Trusting,
+                    description: 'Rotation is the current step of a CA rotation: Trusting,
                       Issuing or Retiring.'
                     type: string
                   rotationRequest:
@@ -9429,8 +9488,9 @@ spec:
                 format: int32
                 type: integer
               upgrade:
-                description: Upgrade is set from when all members run a new minor
-                  version until the upgrade is finalized.
+                description: |-
+                  Upgrade describes a pending upgrade. It is set once all members run a new minor version, and cleared when the
+                  upgrade is finalized.
                 properties:
                   finalizationTime:
                     description: FinalizationTime is when the operator will finalize
@@ -9439,8 +9499,9 @@ spec:
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   finalizing:
-                    description: Finalizing is set before the operator sends the request
-                      to the members. From then on it refuses a downgrade.
+                    description: |-
+                      Finalizing is set before the operator sends the request to the members. From then on, the operator rejects a
+                      rollback.
                     type: boolean
                   healthyStartTime:
                     description: HealthyStartTime is the time from which spec.autoFinalize.after
@@ -9455,8 +9516,8 @@ spec:
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   problem:
-                    description: Problem says why the operator does not finalize the
-                      upgrade, not even on request.
+                    description: Problem explains why the operator does not finalize
+                      the upgrade, not even on request.
                     type: string
                   targetVersion:
                     description: TargetVersion is the cluster version after the finalization,
@@ -9466,8 +9527,9 @@ spec:
                 - targetVersion
                 type: object
               version:
-                description: Version that all members run. It keeps its value while
-                  they run different versions, or none answers.
+                description: |-
+                  Version is the version that all members run. It keeps its previous value while the members run different versions
+                  or no member responds.
                 type: string
               volumeSize:
                 anyOf:
