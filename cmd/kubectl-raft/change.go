@@ -100,7 +100,7 @@ waiting.`,
 		question := fmt.Sprintf("Replace %s (member %s) in namespace %s, and delete its volume?",
 			m.Name, m.ID, c.Namespace)
 		if !confirmed && !output.Confirm(cmd, question) {
-			return errors.New("nothing was changed: answer yes, or set --yes")
+			return errors.New("nothing was changed: canceled at the confirmation prompt (--yes skips the prompt)")
 		}
 
 		if err := c.Replace(cmd.Context(), m); err != nil {
@@ -143,10 +143,11 @@ without waiting.`,
 			return fmt.Errorf("cannot finalize the upgrade of %s, because %s", c.Name, upgrade.Problem)
 		}
 
-		question := fmt.Sprintf("Finalize the upgrade of %s in namespace %s to %s, with no way back to %s?",
+		question := fmt.Sprintf("Finalize the upgrade of %s in namespace %s to %s? You cannot roll back to "+
+			"%s afterwards.",
 			c.Name, c.Namespace, upgrade.TargetVersion, c.Status.ClusterVersion)
 		if !confirmed && !output.Confirm(cmd, question) {
-			return errors.New("nothing was changed: answer yes, or set --yes")
+			return errors.New("nothing was changed: canceled at the confirmation prompt (--yes skips the prompt)")
 		}
 
 		if err := c.FinalizeUpgrade(cmd.Context(), upgrade.TargetVersion); err != nil {

@@ -74,7 +74,7 @@ func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err erro
 
 	question := fmt.Sprintf("Recover %s in namespace %s from %s?", c.Name, c.Namespace, survivor.Name)
 	if !confirmed && !output.Confirm(cmd, question) {
-		return fmt.Errorf("%s is unchanged: answer yes, or set --yes", c.Name)
+		return fmt.Errorf("%s is unchanged: canceled at the confirmation prompt (--yes skips the prompt)", c.Name)
 	}
 
 	if err := c.BeginRecovery(ctx, progress); err != nil {

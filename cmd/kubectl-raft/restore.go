@@ -67,8 +67,8 @@ func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOpt
 	if o.time != "" {
 		at, err := time.Parse(time.RFC3339, o.time)
 		if err != nil {
-			return nil, fmt.Errorf("--to-time is %q: write it with its time zone, "+
-				"as 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00", o.time)
+			return nil, fmt.Errorf("--to-time is %q: include a time zone, as in 2026-12-24T14:05:00Z or "+
+				"2026-12-24T15:05:00+01:00", o.time)
 		}
 		r.Time = at.UTC().Format(time.RFC3339) // the second in which it lies
 	}
@@ -264,7 +264,7 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	}
 	switch {
 	case result == nil:
-		return fmt.Errorf("%s serves clients, but its status no longer says how the restore has ended", c.Name)
+		return fmt.Errorf("%s serves clients, but its status no longer reports the result of the restore", c.Name)
 	case result.Phase != want:
 		return fmt.Errorf("the restore is %s and not %s: %s", result.Phase, want, result.Message)
 	}
@@ -328,7 +328,8 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 
 	switch {
 	case apierrors.IsAlreadyExists(err):
-		return fmt.Errorf("%w: another restore waits for its confirmation; if it was killed, delete that cluster", err)
+		return fmt.Errorf("%w: another restore is waiting for confirmation; if that command was killed, "+
+			"delete that cluster", err)
 	case errors.Is(err, kube.ErrCloneBlocked), apierrors.IsForbidden(err):
 		return fmt.Errorf("%w\nThe restore itself needs no additional volume. To restore without a trial: %s",
 			err, restoreCommand(c, o.state.String()+" --skip-trial"))
@@ -388,7 +389,7 @@ func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored in
 	fmt.Fprintf(cmd.OutOrStdout(), "%s loses all writes after that state, and is down until it is restored.\n", c.Name)
 	question := fmt.Sprintf("Replace the data of %s in namespace %s?", c.Name, c.Namespace)
 	if !o.confirmed && !output.Confirm(cmd, question) {
-		return errors.New("answer yes, or set --yes")
+		return errors.New("canceled at the confirmation prompt (--yes skips the prompt)")
 	}
 	return nil
 }
@@ -446,7 +447,7 @@ func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
 	case now.MayServe() && o.state.selectsNewest(c):
 		return errors.New("it serves clients again")
 	case o.skipBackup || !now.MayServe():
-		fmt.Fprintln(cmd.OutOrStdout(), "No backup of the present state is taken.")
+		fmt.Fprintln(cmd.OutOrStdout(), "The current data is not backed up before this restore.")
 	default:
 		if undo.backup, err = backUp(cmd, now); err != nil {
 			return err
@@ -478,7 +479,7 @@ func backUp(cmd *cobra.Command, c kube.Cluster) (string, error) {
 	case ctx.Err() != nil:
 		return "", errors.New("it was interrupted")
 	case err != nil:
-		return "", fmt.Errorf("%w\nTo restore without a backup of the present state, add --skip-backup", err)
+		return "", fmt.Errorf("%w\nTo restore without a backup of the current data, add --skip-backup", err)
 	}
 	return name, nil
 }

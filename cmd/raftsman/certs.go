@@ -48,7 +48,7 @@ keep an encrypted copy of the original directory.`,
 		case !f.Changed("from"):
 			err = certs.Create(*dir, *cluster, *hosts, now, *lifetime)
 		case *from == "": // an unset variable in a script must not create new CAs
-			err = errors.New("--from is empty: name the directory in which `raftsman certs` has created the CAs")
+			err = errors.New("--from is empty: specify the directory in which `raftsman certs` has created the CAs")
 		case f.Changed("cluster"):
 			err = errors.New("--from keeps the name of the cluster: remove --cluster")
 		case !f.Changed("hosts"): // a renewal for localhost alone would lock the clients out

@@ -104,7 +104,7 @@ func (f *peerURLFlag) Set(text string) error {
 		return err
 	}
 	if len(urls) > 1 {
-		return errors.New("a member has one peer address: name only the URL that all other members reach")
+		return errors.New("a member has one peer address: specify only the URL that all other members reach")
 	}
 
 	*f.address = urls[0].Address
@@ -253,7 +253,7 @@ func (r *repositoryFlags) registerPublicKey(cmd *cobra.Command) {
 func (r *repositoryFlags) open(cmd *cobra.Command) (catalog.Repository, error) {
 	if r.keys.IdentityFile != "" {
 		if _, err := os.Stat(r.keys.IdentityFile); err != nil {
-			return catalog.Repository{}, fmt.Errorf("--identity must name a file with private keys of age: %w", err)
+			return catalog.Repository{}, fmt.Errorf("--identity must be a file that contains age private keys: %w", err)
 		}
 	}
 

@@ -463,7 +463,8 @@ func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
 		case port == certs.Client && o.cfg.TLSDir != "":
 			return fmt.Errorf("--%s is given with --tls-dir: remove it, because the file client-mode decides", flag)
 		case required && !hasCA:
-			return fmt.Errorf("--%s needs %s: name the CA that signs the certificates", flag, port.Flag(certs.CAFile))
+			return fmt.Errorf("--%s needs %s: specify the CA that signs the certificates",
+				flag, port.Flag(certs.CAFile))
 		}
 		return nil
 	}

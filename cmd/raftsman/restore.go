@@ -74,7 +74,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	if o.time != "" {
 		if o.request.Point.Time, err = time.Parse(time.RFC3339, o.time); err != nil {
 			return result, fmt.Errorf(
-				"--time is %q: write it with its time zone, as 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00",
+				"--time is %q: include a time zone, as in 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00",
 				o.time)
 		}
 	}

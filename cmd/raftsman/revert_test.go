@@ -208,7 +208,7 @@ func revertPlanAndUndo(s revertStore) {
     "p/c"
 A revert is not atomic`)
 	for _, s.input = range []string{"", "\n", "no\n"} {
-		s.requireRevert(flags, 1, "nothing was changed: answer yes, or set --yes")
+		s.requireRevert(flags, 1, "nothing was changed: canceled at the confirmation prompt")
 	}
 	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad+1), 1, "is in the future")
 	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad), 0, "nothing to revert")
@@ -457,7 +457,7 @@ func TestRevertFlags(t *testing.T) {
 		"--prefix p --to-revision 0":                "at least 1",
 		"--prefix p --to-revision -1":               "at least 1",
 		"--prefix p --yes":                          "set --to-revision or --from",
-		"--prefix p --to-revision 5 --from a:1":     "leave out --to-revision",
+		"--prefix p --to-revision 5 --from a:1":     "remove --to-revision",
 		"--prefix p --to-revision 5 --keep-after 5": "must be above",
 		"--prefix p --to-revision 5 --limit 1":      "only to the list",
 		"--prefix p --from=":                        "must not be empty",

@@ -63,7 +63,7 @@ func TestStatusWhileMembersFail(t *testing.T) {
 
 func TestStatusWithoutAnswer(t *testing.T) {
 	_, err := statusScreen(t, "http://"+nodetest.FreeAddress(t))
-	if err == nil || !strings.Contains(err.Error(), "connection refused: its process does not run") {
+	if err == nil || !strings.Contains(err.Error(), "connection refused: the member is not running") {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -113,7 +113,7 @@ func (e environment) applyEtcd(name string) error {
 	f := flagOf(e.flags, name)
 	switch {
 	case f == nil:
-		e.ignore(name, "it is no setting of etcd; Raftsman's own settings begin with "+variablePrefix)
+		e.ignore(name, "this is not an etcd setting; Raftsman's own settings begin with "+variablePrefix)
 		return e.rejectScriptVariable(name)
 	case e.file != "":
 		e.overrideByFile(f, name)

@@ -44,7 +44,7 @@ func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 		return nil, fmt.Errorf("timeZone %q is unknown: use a name such as Europe/Berlin", spec.TimeZone)
 	}
 	if strings.Contains(spec.Schedule, "TZ=") {
-		return nil, fmt.Errorf("schedule %q names a time zone: set timeZone instead", spec.Schedule)
+		return nil, fmt.Errorf("schedule %q includes a time zone: set timeZone instead", spec.Schedule)
 	}
 
 	schedule, err := cron.ParseStandard(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))

@@ -115,7 +115,7 @@ func readiness(backingUp metav1.Condition) metav1.Condition {
 	case api.ScheduleReasonSuspended:
 		ready.Status = metav1.ConditionTrue
 	default:
-		ready = scheduled("the schedule is in effect; the condition BackingUp says whether its backups succeed")
+		ready = scheduled("the schedule is in effect; the BackingUp condition reports whether its backups succeed")
 	}
 
 	ready.Type = api.ConditionReady

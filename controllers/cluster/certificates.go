@@ -54,7 +54,7 @@ func (r *Reconciler) recordTLSChanges(c *api.RaftCluster, before api.TLSStatus) 
 	now := c.Status.TLS
 	if now.Rotation != before.Rotation {
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventCARotation, syncAction, "%s",
-			observe.Truncate(cmp.Or(now.Message, "the change of CAs is complete"), maxNote))
+			observe.Truncate(cmp.Or(now.Message, "the CA rotation is complete"), maxNote))
 	}
 	if now.Problem != before.Problem && now.Problem != "" {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventCertificateProblem, syncAction, "%s",

@@ -428,7 +428,7 @@ func TestArchive(t *testing.T) {
 	if table := c.kubectl(t, "get", "raft"); !strings.Contains(table, api.ReasonArchiveFailing) {
 		t.Errorf("kubectl get does not show the failure:\n%s", table)
 	}
-	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the backup")
+	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the base backup")
 
 	complete := &admin.Archive{Revision: 7, Until: time.Now(), RestorableTime: time.Now().Add(-time.Minute)}
 	r := report(complete, api.ReasonChangesArchived, "")

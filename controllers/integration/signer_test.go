@@ -178,7 +178,7 @@ func TestSigner(t *testing.T) {
 	}
 
 	c.requestCertificate(t, "no-cluster", "another-bundle", nil)
-	c.waitAnswer(t, "no-cluster", "Denied", "names no RaftCluster")
+	c.waitAnswer(t, "no-cluster", "Denied", "does not specify a RaftCluster")
 	c.requestCertificate(t, "annotated", c.bundleName(), map[string]string{"raftsman.dev/user": "root"})
 	c.waitAnswer(t, "annotated", "Denied", "raftsman.dev/user is unknown")
 

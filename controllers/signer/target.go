@@ -37,8 +37,8 @@ func projectedCluster(volumes []corev1.Volume) (types.NamespacedName, error) {
 		}
 		clusters := bundleClusters(v.Projected.Sources)
 		if len(clusters) == 0 {
-			return types.NamespacedName{}, fmt.Errorf("volume %s names no RaftCluster: add the clusterTrustBundle "+
-				"%sNAMESPACE.NAME to it, or the user annotation %s to its podCertificate",
+			return types.NamespacedName{}, fmt.Errorf("volume %s does not specify a RaftCluster: "+
+				"add the clusterTrustBundle %sNAMESPACE.NAME to it, or the user annotation %s to its podCertificate",
 				v.Name, api.TrustBundlePrefix, api.AnnotationCluster)
 		}
 		found = append(found, clusters...)

@@ -134,7 +134,7 @@ func (s *suite) pluginStatus(t *testing.T) {
 
 	p.status(t, nil, 0, `^demo +Available; survives 1 failure`, `^certificates +the first one expires in`,
 		`^demo-\d +leader +yes +\d+ +\d+ +- +\d+ % free +\S+ +node-\d`, `^demo-\d +voter +yes +\d+ +\d+ +\d+ `)
-	p.status(t, viewer, 0, `^demo-\d +leader +yes +- `, `needs the right to get the Secret demo-metrics`)
+	p.status(t, viewer, 0, `^demo-\d +leader +yes +- `, `requires permission to get the Secret demo-metrics`)
 
 	s.kubectl(t, "label", "node", nodeName(0), nodeName(1), corev1.LabelTopologyZone+"=north")
 	s.kubectl(t, "label", "node", nodeName(2), corev1.LabelTopologyZone+"=south")
@@ -179,7 +179,7 @@ func (s *suite) pluginStatus(t *testing.T) {
 	for i := range 3 {
 		c.awaitNotReady(t, c.pod(i).Name)
 	}
-	p.status(t, viewer, 3, `^failed +Unavailable: 0 of 3 members are ready`, `the RaftCluster still says Available`)
+	p.status(t, viewer, 3, `^failed +Unavailable: 0 of 3 members are ready`, `RaftCluster still reports Available`)
 
 	if err := s.dev.Signal(t.Context(), survivor, "CONT"); err != nil {
 		s.say("  %s was restarted in the meantime: %v", survivor.Name, err) // because its liveness probe failed

@@ -50,7 +50,7 @@ func (c Cluster) Replaceable(nameOrID string) (api.MemberStatus, error) {
 
 	switch {
 	case len(found) == 0:
-		return api.MemberStatus{}, fmt.Errorf("%s has no member %s: name one of [%s]",
+		return api.MemberStatus{}, fmt.Errorf("%s has no member %s: specify one of [%s]",
 			c.Name, nameOrID, strings.Join(names, ", "))
 	case len(found) > 1:
 		return found[0], fmt.Errorf("%s has two member IDs, so it is already being replaced: wait for that", nameOrID)
@@ -153,7 +153,7 @@ func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.Raft
 	case c.Spec.Backup != nil:
 		return spec, nil
 	}
-	return spec, fmt.Errorf("%s has no target for backups: set --claim, or spec.backup (docs/guides/backup.md)", c.Name)
+	return spec, fmt.Errorf("%s has no backup target: set --claim, or spec.backup (docs/guides/backup.md)", c.Name)
 }
 
 // AwaitBackup updates a RaftBackup until it is complete, and calls progress with each new state before that. It returns

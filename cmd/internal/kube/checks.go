@@ -67,9 +67,9 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	case stalled.Status == metav1.ConditionTrue:
 		c.warn(s, topicSpec, stalled)
 	case c.Status.ObservedGeneration != c.Generation:
-		s.Add(topicSpec, status.Note, "", "the operator has not seen the last change of the spec yet")
+		s.Add(topicSpec, status.Note, "", "the operator has not observed the latest spec change yet")
 	case ready.Status == metav1.ConditionTrue:
-		passOnRecord(s, topicSpec, "the cluster is as its spec says")
+		passOnRecord(s, topicSpec, "the cluster is in the desired state")
 	case slices.Contains(api.Runbooks(), ready.Reason) && !slices.Contains(aboutMembers, ready.Reason):
 		c.warn(s, topicSpec, ready)
 	}
@@ -119,7 +119,7 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBac
 	switch {
 	case recorded.Schedule == "": // the leader prunes
 	case schedules.err != nil:
-		s.Add(topic, status.Undetermined, "", "it is not known whether a schedule deletes its old parts")
+		s.Add(topic, status.Undetermined, "", "it is unknown whether a schedule prunes the archive")
 	case !slices.ContainsFunc(schedules.value, c.prunesArchive):
 		s.Add(topic, status.Warning, "", "the archive grows without limit, because it has backups of schedule %s, "+
 			"but no active RaftBackupSchedule with spec.keep uses its target: see docs/concepts/backups.md",
@@ -197,8 +197,9 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 
 	owner := c.Status.OperatorNamespace
 	if requested := c.Annotations[api.AnnotationOperatorNamespace]; requested != "" && requested != owner {
-		s.Add(topicOperator, status.Warning, "", "no operator in namespace %s has taken the cluster: "+
-			"check the annotation %s, and the events of the RaftCluster", requested, api.AnnotationOperatorNamespace)
+		s.Add(topicOperator, status.Warning, "",
+			"no operator in namespace %s manages the cluster: check the annotation %s, "+
+				"and the events of the RaftCluster", requested, api.AnnotationOperatorNamespace)
 	}
 
 	where := ""
@@ -213,7 +214,7 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 			where)
 	case recorded != actual && actual != status.Unknown && !admitsUnknown:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
-			"the RaftCluster still says %s: if this does not change within a minute, check the operator", recorded)
+			"the RaftCluster still reports %s: if this does not change within a minute, check the operator", recorded)
 	case runs:
 		s.Pass(topicOperator, "its Pod is ready%s", where)
 	default:
@@ -255,7 +256,7 @@ func (c Cluster) describeBackups(
 
 	parts := []string{"none is complete", "none is scheduled"}
 	if s.Archive != "" { // it can be restored, so it begins with a backup
-		parts[0] = "the archive has its own; no RaftBackup is complete"
+		parts[0] = "the archive has its own base backup; no RaftBackup is complete"
 	}
 	if last != "" {
 		parts[0] = fmt.Sprintf("the newest is %s old (%s)", output.Duration(now.Sub(s.LastBackupTime)), last)

@@ -49,7 +49,7 @@ func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.Restore
 		return nil, fmt.Errorf("%s has no spec.backup: set --backup to one of its RaftBackups", c.Name)
 	case own.Encryption != nil && r.IdentitySecretName == "":
 		return nil, fmt.Errorf("the backups of %s are encrypted: store a private key in a Secret, "+
-			"and name it in spec.backup.encryption.identitySecretName", c.Name)
+			"and specify it in spec.backup.encryption.identitySecretName", c.Name)
 	case c.Status.Signing.PublicKey == "":
 		return nil, fmt.Errorf("%s has no signing key that would verify its backups: see status.signing", c.Name)
 	}

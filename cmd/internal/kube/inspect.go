@@ -81,7 +81,7 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	c.checkRestore(s)
 	c.checkOperator(s, operators())
 	if err := members().err; err != nil {
-		s.Add(topicAccess, accessResult(err), "", "the members were not asked: %v", err)
+		s.Add(topicAccess, accessResult(err), "", "the members were not queried: %v", err)
 	}
 	return s
 }
@@ -127,14 +127,14 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 
 // describeRollback says until when an upgrade that is not finalized can be taken back.
 func (c Cluster) describeRollback() string {
-	const until = "the members can go back until "
+	const until = "you can roll back until "
 	upgrade := cmp.Or(c.Status.Upgrade, &api.UpgradeStatus{})
 
 	switch {
 	case upgrade.Finalizing:
-		return "the members can no longer go back, because the operator is finalizing it"
+		return "you can no longer roll back, because the operator is finalizing it"
 	case upgrade.Problem != "":
-		return "the members can still go back, because " + upgrade.Problem
+		return "you can still roll back, because " + upgrade.Problem
 	case upgrade.TargetVersion != "" && c.Annotations[api.AnnotationFinalizeUpgrade] == upgrade.TargetVersion:
 		return until + "the operator finalizes it, which has been requested and may happen at any moment"
 	case c.Spec.AutoFinalize.Delay() == 0:
@@ -231,7 +231,7 @@ func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Po
 // missingRight is an error that names what the user may not do.
 type missingRight string
 
-func (r missingRight) Error() string { return "that needs the right to " + string(r) }
+func (r missingRight) Error() string { return "this requires permission to " + string(r) }
 
 // members returns the members as the RaftCluster, their Pods and their nodes describe them.
 func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (members []status.Member) {
@@ -345,7 +345,7 @@ func whyNotRunning(pod *corev1.Pod) string {
 		case state.Running != nil:
 			return ""
 		case state.Waiting != nil:
-			return "its container does not run: " + state.Waiting.Reason
+			return "its container is not running: " + state.Waiting.Reason
 		case state.Terminated != nil:
 			return fmt.Sprintf("its container has stopped with exit code %d", state.Terminated.ExitCode)
 		}

@@ -167,7 +167,7 @@ func (c *Client) only(ctx context.Context) (Cluster, error) {
 	for _, cluster := range clusters {
 		names = append(names, cluster.Name)
 	}
-	return Cluster{}, fmt.Errorf("namespace %s has several RaftClusters: name one of %s",
+	return Cluster{}, fmt.Errorf("namespace %s has several RaftClusters: specify one of %s",
 		c.Namespace, strings.Join(names, ", "))
 }
 

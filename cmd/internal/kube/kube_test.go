@@ -222,14 +222,14 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		exit   error
 		change func(*world)
 	}{
-		{`note +the members were not asked: .* get the Secret demo-metrics`, nil, func(*world) {}},
+		{`note +the members were not queried: .* get the Secret demo-metrics`, nil, func(*world) {}},
 		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
 			status.ExitWarning, func(w *world) { w.loseNode(1) }},
 		{`unknown +Unknown: 1 of 3 members are ready`, status.ExitUnknown, func(w *world) {
 			w.loseNode(1)
 			w.loseNode(2)
 		}},
-		{`(?s)Unavailable: 0 of 3 members are ready.*still says Available`, status.ExitFailed, func(w *world) {
+		{`(?s)Unavailable: 0 of 3 members are ready.*still reports Available`, status.ExitFailed, func(w *world) {
 			w.loseNode(0)
 			w.loseNode(1)
 			w.loseNode(2)
@@ -238,12 +238,12 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Status.Conditions[0].Status = metav1.ConditionFalse
 			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
 		}},
-		{`go back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *world) {
+		{`roll back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *world) {
 			w.upgrade().FinalizationTime = metav1.Unix(24*3600, 0)
 		}},
 		{`no time is known yet`, nil, func(w *world) { w.upgrade() }},
-		{`still go back, because it is too new`, nil, func(w *world) { w.upgrade().Problem = "it is too new" }},
-		{`can no longer go back`, nil, func(w *world) { w.upgrade().Finalizing = true }},
+		{`still roll back, because it is too new`, nil, func(w *world) { w.upgrade().Problem = "it is too new" }},
+		{`can no longer roll back`, nil, func(w *world) { w.upgrade().Finalizing = true }},
 		{`at any moment`, nil, func(w *world) {
 			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.upgrade().TargetVersion}
 		}},
@@ -252,11 +252,11 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Spec.AutoFinalize.Enabled = new(false)
 		}},
 		{`Available`, nil, func(w *world) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
-		{`could not delete its old part: denied`, status.ExitWarning, func(w *world) {
+		{`could not prune the archive: denied`, status.ExitWarning, func(w *world) {
 			w.cluster.Spec.Backup = &api.BackupSpec{}
 			w.cluster.Status.Archive = &api.ArchiveStatus{PruneProblem: "denied"}
 		}},
-		{`the archive has its own; no RaftBackup is complete`, nil, func(w *world) { w.addPrunedArchive() }},
+		{`has its own base backup; no RaftBackup is complete`, nil, func(w *world) { w.addPrunedArchive() }},
 		{`revision 7\n`, nil, func(w *world) { w.addPrunedArchive() }},
 		{`revision 7; a restore replays up to 3.0 MiB`, nil, func(w *world) {
 			w.addPrunedArchive()

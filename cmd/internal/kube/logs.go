@@ -64,7 +64,7 @@ func (c Cluster) Logs(ctx context.Context, o LogOptions, emit func(LogLine), onE
 	}
 	operators, err := c.client.operatorPods(ctx)
 	if err != nil {
-		onError(fmt.Errorf("the operator's log is left out: %w", err))
+		onError(fmt.Errorf("the operator's log is omitted: %w", err))
 	}
 
 	sources := map[client.ObjectKey]*logSource{}

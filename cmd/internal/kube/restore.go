@@ -116,7 +116,8 @@ func (c Cluster) CancelRestore(ctx context.Context) error {
 	restore := c.Status.RestoreInPlace
 	switch {
 	case !restore.Cancelable():
-		return fmt.Errorf("%s has no restore that can be canceled: a finished one is undone by another restore", c.Name)
+		return fmt.Errorf("%s has no restore that can be canceled: to undo a completed restore, run another restore",
+			c.Name)
 	case c.Spec.Paused:
 		return c.pausedError()
 	}

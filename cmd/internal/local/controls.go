@@ -31,7 +31,7 @@ func (g *group) describeCluster(context.Context) (page.Cluster, error) {
 
 		switch {
 		case m.exit != "":
-			described.Problem = fmt.Sprintf("ended by itself (%s): see %s", m.exit, m.Log)
+			described.Problem = fmt.Sprintf("exited unexpectedly (%s): see %s", m.exit, m.Log)
 		case m.state != page.ProcessStopped:
 			described.Node = fmt.Sprint("PID ", m.process.Pid)
 		}

@@ -67,7 +67,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 	if cfg.DataDir == "" {
 		if cfg.DataDir, err = os.MkdirTemp("", "raftsman-local-"); err != nil {
-			return fmt.Errorf("create a temporary directory: %w: name one with --data-dir", err)
+			return fmt.Errorf("create a temporary directory: %w: specify one with --data-dir", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
 		fmt.Fprintln(cfg.Out, "the data is deleted when you press Ctrl-C: use --data-dir to keep it")

@@ -201,8 +201,8 @@ func (a *audit) checkScreen(s *status.Cluster) {
 	a.check("passwords", says("their passwords"), a.moment.HasPasswords)
 	a.check("no operator runs", says("no Pod of the operator"), a.staleStatus)
 
-	isOldQuotation := a.staleStatus && says("as its spec says (according to the operator)")
-	a.check("as its spec says", says("as its spec says") && !isOldQuotation,
+	isOldQuotation := a.staleStatus && says("in the desired state (according to the operator)")
+	a.check("in the desired state", says("in the desired state") && !isOldQuotation,
 		meta.IsStatusConditionTrue(a.moment.Status.Conditions, api.ConditionReady))
 }
 

@@ -79,11 +79,11 @@ func (o *Options) validate(cmd *cobra.Command) error {
 	case o.allKeys == (o.prefix != ""): // an unset variable in a script must not select the whole store
 		return errors.New("set either a --prefix that is not empty, or --all-keys")
 	case o.toRevision > 0 && f.Changed("from"):
-		return errors.New("--from uses the present state of that cluster: leave out --to-revision")
+		return errors.New("--from uses the current state of that cluster: remove --to-revision")
 	case !reverts && (o.confirmed || o.deletedOnly || o.keepAfter > 0):
-		return errors.New("the state to return to is missing: set --to-revision or --from")
+		return errors.New("the state to revert to is missing: set --to-revision or --from")
 	case reverts && (f.Changed("since-revision") || f.Changed("limit")):
-		return errors.New("--since-revision and --limit apply only to the list of changes: leave them out")
+		return errors.New("--since-revision and --limit apply only to the list of changes: remove them")
 	case o.keepAfter > 0 && o.keepAfter <= o.toRevision:
 		return errors.New("--keep-after must be above --to-revision: the changes between them are undone")
 	}
@@ -142,7 +142,7 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 	case o.dryRun:
 		return nil
 	case !o.confirmed && !output.Confirm(cmd, "Revert "+output.Count(p.writes(), "key")+"?"):
-		return errors.New("nothing was changed: answer yes, or set --yes")
+		return errors.New("nothing was changed: canceled at the confirmation prompt (--yes skips the prompt)")
 	}
 	return p.apply(ctx, newHints(cmd, cluster))
 }

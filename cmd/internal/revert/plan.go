@@ -61,7 +61,7 @@ type plan struct {
 func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
 	return func(yield func(row, error) bool) {
 		old := p.source.cursor(p.oldRevision,
-			"restore that state as a second cluster (kubectl raft clone), and name it with --from; "+
+			"restore that state as a second cluster (kubectl raft clone), and pass it to --from; "+
 				"see docs/guides/undo.md")
 		base := p.target.cursor(p.baseRevision,
 			"make a new plan without --keep-after; it also undoes the later writes, unless you set --deleted-only")
@@ -212,8 +212,8 @@ func (p *plan) print() {
 		createKey:   "  create %s\n",
 		changeKey:   "  change %s\n",
 		deleteKey:   "  delete %s\n",
-		skipChanged: "  skip %s with a later change, named above\n",
-		skipLeased:  "  skip %s with a lease, named above\n",
+		skipChanged: "  skip %s with a later change, listed above\n",
+		skipLeased:  "  skip %s with a lease, listed above\n",
 	}
 	for a := range noAction {
 		if a > deleteKey && p.counts[a] == 0 {

@@ -91,7 +91,7 @@ func (s *store) read(ctx context.Context, request *pb.RangeRequest) (*pb.RangeRe
 		return s.kv.Range(ctx, request, grpc.MaxCallRecvMsgSize(maxBytes))
 	})
 	if err == nil && r.GetHeader().GetClusterId() != s.clusterID {
-		return nil, errors.New("two different clusters have answered: name only the members of one cluster")
+		return nil, errors.New("two different clusters have answered: specify only the members of one cluster")
 	}
 	return r, err
 }

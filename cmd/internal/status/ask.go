@@ -47,9 +47,9 @@ func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Mem
 func explain(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "no answer in time; if it or the connection may only be slow, raise --request-timeout"
+		return "no answer in time; if the member or the network is slow, increase --request-timeout"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "connection refused: its process does not run, or does not listen at this address"
+		return "connection refused: the member is not running, or is not listening at this address"
 	case strings.Contains(err.Error(), "403 Forbidden"):
 		return "it requires a client certificate"
 	}
@@ -143,7 +143,7 @@ func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
 		case r == nil:
 			c.Add(topicEndpoints, Warning, "", "%s: %s", m.Name, m.Silence)
 		case !slices.ContainsFunc(c.Members, func(row Member) bool { return row.ID == r.MemberID }):
-			c.Add(topicEndpoints, Warning, "", "%s is not a member of this cluster: its log says why", m.Name)
+			c.Add(topicEndpoints, Warning, "", "%s is not a member of this cluster: see its log for the reason", m.Name)
 		}
 	}
 }
@@ -256,9 +256,9 @@ func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (
 		return *outsider, nil
 	}
 	slices.Sort(reasons)
-	return answer{}, fmt.Errorf("no member answers: check --endpoints, "+
-		"and with TLS set --cacert, --cert and --key to a client's files. "+
-		"Under the operator, or with passwords, name the metrics ports (--listen-metrics-urls)%s",
+	return answer{}, fmt.Errorf("no member answers: check --endpoints, and with TLS set --cacert, "+
+		"--cert and --key to a client's files. Under the operator, or with passwords, "+
+		"specify the metrics ports (--listen-metrics-urls)%s",
 		strings.Join(reasons, ""))
 }
 

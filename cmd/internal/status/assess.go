@@ -443,7 +443,7 @@ func (c *Cluster) checkVersions(leader *admin.Status) {
 	case leader != nil && leader.Open && leader.ClusterVersion != leader.Supports.Highest:
 		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized: the cluster version is %s, and %s",
 			leader.Version, leader.ClusterVersion,
-			cmp.Or(c.Rollback, "the members can go back until finalize-upgrade or an operator finalizes it"))
+			cmp.Or(c.Rollback, "you can roll back until finalize-upgrade or an operator finalizes it"))
 	case leader == nil && c.UpgradeTo != "":
 		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized, and %s (according to the operator)",
 			c.UpgradeTo, c.Rollback)
@@ -477,7 +477,7 @@ func (c *Cluster) CheckArchive(leader *admin.Status) {
 
 // WarnOfPruning adds the warning that the leader cannot prune the archive.
 func (c *Cluster) WarnOfPruning(problem string) {
-	c.Add(TopicArchive, Warning, runbookArchiveFailing, "the leader could not delete its old part: %s", problem)
+	c.Add(TopicArchive, Warning, runbookArchiveFailing, "the leader could not prune the archive: %s", problem)
 }
 
 // DescribeArchive returns the line about an archive whose newest change has an age. replayBytes is nil if unknown.

@@ -124,7 +124,7 @@ func TestAssess(t *testing.T) {
 		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Archive = &admin.Archive{Problem: "denied"}
 		}},
-		{"could not delete its old part: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
+		{"could not prune the archive: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Archive = &admin.Archive{PruneProblem: "denied"}
 		}},
 		{"specify the branch", ExitWarning, func(_ *Cluster, l *admin.Status) {

@@ -138,7 +138,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		return edit.String(), nil
 	}
 	if !sameSpec {
-		return "applied from another spec", nil
+		return "the desired configuration has changed", nil
 	}
 
 	have.SetManagedFields(nil) // decoded, they would take more memory than the rest

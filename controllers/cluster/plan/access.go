@@ -170,7 +170,7 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 	case !action.inForce():
 		deferred, _ := seen.deferredAccess()
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
-			"the members do not check permissions as the spec says yet" + withReason(deferred.Refusal)
+			"the members do not enforce the permissions in the spec yet" + withReason(deferred.Refusal)
 	case seen.TLS.Revoking != "":
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess, seen.TLS.Revoking
 	case seen.TLS.PublishedClients == api.TLSDisable && !want.HasPasswords:

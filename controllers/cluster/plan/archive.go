@@ -101,7 +101,7 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 	case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
 	case reported.NeedsBackup:
-		message = leader.Name + " is taking the backup without which the archive cannot be restored"
+		message = leader.Name + " is taking the base backup that is required to restore from the archive"
 		return metav1.ConditionFalse, api.ReasonBackupNeeded, message
 	case reported.RestoreProblem != "":
 		return metav1.ConditionFalse, api.ReasonRestoreAmbiguous, reported.RestoreProblem

@@ -146,7 +146,7 @@ func describeVolume(seen Observation, name string) string {
 	p, exists := seen.pod(name)
 	if exists && p.Report != nil {
 		r := p.Report
-		at := fmt.Sprintf("boot %d, %s", r.Boot, describeLog(r))
+		at := describeLog(r)
 		switch r.State {
 		case admin.StateUnjoined:
 			return fmt.Sprintf("%s has an empty volume and the new member ID %s", name, r.MemberID)

@@ -202,6 +202,6 @@ func checkUnfinalizedUpgrade(s *situation) finding {
 		}
 	}
 	return finding{
-		detail: "the upgrade to " + upgrade.TargetVersion + " can be taken back until it is finalized " + when,
+		detail: "the upgrade to " + upgrade.TargetVersion + " can be rolled back until it is finalized " + when,
 	}
 }

@@ -69,7 +69,8 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	case !seen.Persisted.Initialized || seen.StatefulSet == nil:
 		return "the cluster is still being created: a new cluster is restored with spec.bootstrap.restore"
 	case named != seen.Persisted.ClusterID:
-		return fmt.Sprintf("the request names cluster %s, but status.clusterID is %s", named, seen.Persisted.ClusterID)
+		return fmt.Sprintf("the request specifies cluster %s, but status.clusterID is %s",
+			named, seen.Persisted.ClusterID)
 	case want.InPlace.Restore.Problem != "":
 		return want.InPlace.Restore.Problem
 	case seen.Persisted.Recovery.InProgress():
@@ -131,7 +132,7 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	switch {
 	case status.Cancelable() && want.InPlace.Request.Cancel == status.Plan:
 		canceling := *status
-		canceling.Phase, canceling.Message = api.PhaseCanceling, "going back to the old data"
+		canceling.Phase, canceling.Message = api.PhaseCanceling, "rolling back to the old data"
 		s.Action = PatchStatus{InPlace: &canceling, DeferredImage: seen.unprovenImage(want)}
 		s.Message = canceling.Message
 		return s, true
@@ -238,7 +239,7 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 		s.Action = ScaleStatefulSet{StatefulSet: set, Replicas: replicas}
 		s.Message += ": starting only the restored member"
 	case replicas == 0:
-		s, _ = s.wait("%s: waiting until the StatefulSet's template names the old cluster as abandoned", s.Message)
+		s, _ = s.wait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
 	case isOutdated && !first.Running && first.Report == nil: // as in deleteDeadPods
 		s.Action = DeletePod{Pod: first, StatefulSet: set}
 	case isOutdated && !seen.isMember(first) && seen.Refused[newPod(first.Name)] == "":
@@ -288,7 +289,7 @@ func cancelRestore(seen Observation, s Step) Step {
 	case set.Replicas > 0:
 		s.Action = ScaleStatefulSet{StatefulSet: set}
 	case !seen.templateAbandons(status.NewClusterID):
-		s, _ = s.wait("%s: waiting until the StatefulSet's template names the new cluster as abandoned", s.Message)
+		s, _ = s.wait("%s: waiting until the StatefulSet's template marks the new cluster as abandoned", s.Message)
 	case stopping:
 		s, _ = s.wait("%s: waiting for the Pods to stop", s.Message)
 	default:
@@ -311,7 +312,7 @@ func checkWayBack(s *situation) finding {
 		return finding{}
 	}
 	return finding{
-		detail: fmt.Sprintf("to go back to the old data, run kubectl raft restore -n %s %s --cancel, "+
+		detail: fmt.Sprintf("to roll back to the old data, run kubectl raft restore -n %s %s --cancel, "+
 			"or set spec.restoreInPlace.cancel to %q", s.want.Namespace, s.want.Name, status.Plan),
 	}
 }

@@ -86,7 +86,7 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 func (j *Job) describeUnfinished() string {
 	switch {
 	case j.Problem != "":
-		return fmt.Sprintf("an attempt of Job %s has failed, and Kubernetes tries again: %s", j.Name, j.Problem)
+		return fmt.Sprintf("an attempt of Job %s has failed, and Kubernetes is retrying: %s", j.Name, j.Problem)
 	case j.Running:
 		return fmt.Sprintf("Job %s has started, and has no result yet: its log shows whether it makes progress", j.Name)
 	}

@@ -122,7 +122,7 @@ func paused(want Spec, _ Observation) (Step, bool) {
 	return Step{
 		Action:  None{},
 		Reason:  api.ReasonPaused,
-		Message: "spec.paused is true: the operator changes nothing",
+		Message: "spec.paused is true: reconciliation is paused",
 	}, want.Paused
 }
 

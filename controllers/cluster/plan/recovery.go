@@ -69,7 +69,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	}
 	if want.Recovery.Confirm != p.Plan {
 		s.Message = "spec.recovery.confirm is not the current plan, " +
-			"because the facts have changed or it is mistyped: " + s.Message
+			"because the state of the members has changed or the value is mistyped: " + s.Message
 		return s
 	}
 
@@ -96,7 +96,7 @@ func checkRecovery(want Spec, seen Observation) string {
 	survivor, _ := seen.pod(string(r.Survivor))
 	switch {
 	case string(r.ClusterID) != seen.Persisted.ClusterID:
-		return fmt.Sprintf("it names cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
+		return fmt.Sprintf("it specifies cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
 	case m == nil || !seen.isMember(survivor):
 		return fmt.Sprintf(
 			"%s does not answer with data of this cluster: choose a survivor that does, or restore a backup",
@@ -349,7 +349,7 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 func finishRecovery(want Spec, seen Observation, s Step) Step {
 	status, set := seen.Persisted.Recovery, seen.StatefulSet
 	if set.Revision == "" || !slices.Equal(set.AbandonedClusters, seen.Persisted.AbandonedClusters) {
-		s, _ = s.wait("%s: waiting until the StatefulSet's template names the old cluster as abandoned", s.Message)
+		s, _ = s.wait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
 		return s
 	}
 	if s, ok := startAfterJob(seen, s, max(want.Replicas, want.Ordinal(status.Survivor)+1)); ok {

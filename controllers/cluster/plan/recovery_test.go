@@ -123,7 +123,7 @@ func TestRecoveryRefusals(t *testing.T) {
 		name, message string
 		change        func(*recoveryCase)
 	}{
-		{"another cluster", "it names cluster other", func(c *recoveryCase) { c.want.Recovery.ClusterID = "other" }},
+		{"another cluster", "specifies cluster other", func(c *recoveryCase) { c.want.Recovery.ClusterID = "other" }},
 		{"unknown survivor", "db-9 does not answer", func(c *recoveryCase) { c.want.Recovery.Survivor = "db-9" }},
 		{"unreachable survivor", "db-1 does not answer", func(c *recoveryCase) { c.seen.Pods[1].Report = nil }},
 		{"corrupt survivor", "db-1 does not answer", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},

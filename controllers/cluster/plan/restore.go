@@ -101,7 +101,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 // restoredMessage says which state a restore has returned, and what the user should know about it.
 func restoredMessage(r api.RestoreStatus) string {
 	if r.StartedEmpty {
-		return "spec.backup.target has no backups of this cluster, so it begins empty"
+		return "spec.backup.target has no backups of this cluster, so it starts empty"
 	}
 	if r.Source == "" {
 		return "the restore is complete, but its Job has not reported which state it has restored"

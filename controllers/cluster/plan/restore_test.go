@@ -179,8 +179,8 @@ func TestUnfinishedRestoreJob(t *testing.T) {
 	for text, job := range map[string]*Job{
 		"has no running Pod":   {},
 		"has no result yet":    {Running: true},
-		"tries again: no key":  {Problem: "no key"},
-		"tries again: no file": {Problem: "no file", Running: true},
+		"is retrying: no key":  {Problem: "no key"},
+		"is retrying: no file": {Problem: "no file", Running: true},
 	} {
 		step, _ := stopForJob(Spec{}, Observation{StatefulSet: &StatefulSet{}, Job: job},
 			Step{Reason: api.ReasonRestoring}, RunJob{})

@@ -94,14 +94,14 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	unfinalized, found := find(running, from.LessThan)
 	switch {
 	case to.LessThan(from):
-		return fmt.Sprintf("version %s is refused: the members run %s, and none reports whether it can go back",
+		return fmt.Sprintf("version %s is refused: the members run %s, and none reports whether it can be rolled back",
 			wanted, from)
 	case found && unfinalized.LessThan(to):
 		return fmt.Sprintf("version %s is refused: the upgrade from %s to %s is not finalized; "+
 			"once all members run %[3]s, finalize it with kubectl raft finalize-upgrade", wanted, from, unfinalized)
 	case !to.EqualTo(from) && !follows(to, from):
 		return fmt.Sprintf("version %s is refused: an upgrade must not skip a minor version; "+
-			"upgrade to the one after %s first", wanted, from)
+			"upgrade to the minor version after %s first", wanted, from)
 	}
 	return ""
 }

@@ -22,14 +22,14 @@ func TestUnsupportedUpgrade(t *testing.T) {
 		{"1.3.0", "1.2", "1.2.0 1.2.4", ""},
 		{"v1.3.0-rc.1+build", "1.2", "1.2.0", ""},
 		{"1.10.0", "1.9", "1.9.0", ""},
-		{"1.4.0", "1.2", "1.2.0", "upgrade to the one after 1.2"},
-		{"1.20.0", "1.2", "dev", "upgrade to the one after 1.2"},
+		{"1.4.0", "1.2", "1.2.0", "upgrade to the minor version after 1.2"},
+		{"1.20.0", "1.2", "dev", "upgrade to the minor version after 1.2"},
 		{"1.1.0", "1.2", "1.2.0", "1.2 is final"},
 		{"1.1.0", "1.2", "1.1.0 1.2.0", "1.2 is final"},
 		{"1.1.0", "1.2", "", "1.2 is final"},
 		{"2.0.0", "1.9", "1.9.3", ""},
-		{"2.1.0", "1.9", "1.9.3", "upgrade to the one after 1.9"},
-		{"3.0.0", "1.9", "1.9.3", "upgrade to the one after 1.9"},
+		{"2.1.0", "1.9", "1.9.3", "upgrade to the minor version after 1.9"},
+		{"3.0.0", "1.9", "1.9.3", "upgrade to the minor version after 1.9"},
 		{"1.9.0", "2.0", "2.0.0", "2.0 is final"},
 		// An upgrade that is not finalized can be completed or reverted, and nothing else.
 		{"1.3.0", "1.2", "1.2.0 1.3.0", ""},
@@ -40,7 +40,7 @@ func TestUnsupportedUpgrade(t *testing.T) {
 		{"1.4.0", "1.2", "1.2.0 1.4.0", ""},
 		// The cluster version is unknown.
 		{"1.2.0", "", "1.3.0 1.2.0", ""},
-		{"1.2.0", "", "1.3.0", "whether it can go back"},
+		{"1.2.0", "", "1.3.0", "whether it can be rolled back"},
 		{"1.9.0", "", "", ""},
 		// A version that cannot be parsed is not checked.
 		{"", "1.2", "1.2.0", ""},
