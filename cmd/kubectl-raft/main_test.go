@@ -122,7 +122,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, rights, _ := strings.Cut(string(page), "\n## Rights\n")
+	_, rights, _ := strings.Cut(string(page), "\n## RBAC permissions\n")
 	for _, cmd := range newRootCommand(nil).Commands() {
 		if cmd.Name() != "help" && !strings.Contains(rights, "`"+cmd.Name()+"`") {
 			t.Errorf("docs/reference/plugin.md does not say which rights %s needs", cmd.Name())

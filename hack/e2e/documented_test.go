@@ -19,24 +19,24 @@ var (
 	docCreate      = section{"get-started/kubernetes.md", "Create a cluster"}
 	docWrite       = section{"get-started/kubernetes.md", "Write a key"}
 	docCredentials = section{"guides/backup.md", "Store the credentials"}
-	docPublicKey   = section{"guides/backup.md", "Keep the public key"}
-	docBackup      = section{"guides/backup.md", "Take a backup"}
+	docPublicKey   = section{"guides/backup.md", "Save the public key"}
+	docBackup      = section{"guides/backup.md", "Take an on-demand backup"}
 	docSchedule    = section{"guides/backup.md", "Schedule backups"}
-	docArchive     = section{"guides/backup.md", "Name the target"}
-	docDisaster    = section{"guides/disaster-recovery.md", "Use one manifest"}
-	docCopy        = section{"guides/migration.md", "Begin the copy"}
+	docArchive     = section{"guides/backup.md", "Configure the backup target"}
+	docDisaster    = section{"guides/disaster-recovery.md", "Create the cluster manifest"}
+	docCopy        = section{"guides/migration.md", "Start copying the data"}
 	docCutOver     = section{"guides/migration.md", "Cut over"}
 	docMigrated    = section{"guides/migration.md", "Clean up"}
 	docMoveSecrets = section{"guides/move.md", "Copy the credentials"}
-	docMoveCopy    = section{"guides/move.md", "Begin the copy"}
+	docMoveCopy    = section{"guides/move.md", "Start copying the data"}
 	docMoveClients = section{"guides/move.md", "Prepare the clients"}
 	docMoveCutOver = section{"guides/move.md", "Cut over"}
 	docMoveSwitch  = section{"guides/move.md", "Switch the clients"}
 	docMoveCheck   = section{"guides/move.md", "Check the new cluster"}
 	docMoveCleanUp = section{"guides/move.md", "Clean up"}
-	docMoveBack    = section{"guides/move.md", "Go back"}
+	docMoveBack    = section{"guides/move.md", "Roll back"}
 	docRecover     = section{"guides/recovery.md", "Recover the cluster"}
-	docLook        = section{"guides/recovery.md", "1. Look at the disks"}
+	docLook        = section{"guides/recovery.md", "1. Choose the survivor"}
 	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
 	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
 	docSalvage     = section{"guides/damaged-data.md", "On Kubernetes"}
@@ -47,9 +47,9 @@ var (
 	docRestoreInPlace = section{"guides/restore.md", "Restore the cluster"}
 	docSkipTrial      = section{"guides/restore.md", "Restore without a trial"}
 	docUndoRestore    = section{"guides/restore.md", "Undo the restore"}
-	docRehearse       = section{"guides/restore.md", "Rehearse with a clone"}
-	docCancelRestore  = section{"guides/restore.md", "Go back to the old data"}
-	docRestoreByHand  = section{"guides/restore.md", "With kubectl alone"}
+	docRehearse       = section{"guides/restore.md", "Test your backups with a clone"}
+	docCancelRestore  = section{"guides/restore.md", "Cancel the restore"}
+	docRestoreByHand  = section{"guides/restore.md", "Restore without the plugin"}
 	docRestore        = section{"guides/restore.md", "Restore into a new cluster"}
 )
 
@@ -57,14 +57,14 @@ var (
 var (
 	docEgress              = section{"guides/network-policies.md", "If you have a default-deny policy"}
 	docRequestCertificates = section{"guides/certificates.md", "Request certificates from cert-manager"}
-	docUseCertificates     = section{"guides/certificates.md", "Use them"}
+	docUseCertificates     = section{"guides/certificates.md", "Configure the cluster to use the certificates"}
 	docRenewCA             = section{"guides/certificates.md", "1. Trust both CAs"}
-	docReissue             = section{"guides/certificates.md", "2. Issue the certificates again"}
+	docReissue             = section{"guides/certificates.md", "2. Reissue the certificates"}
 )
 
 // The sections of the guide that undoes a mistake.
 var (
-	docUndoWho      = section{"guides/undo.md", "Find who did it"}
+	docUndoWho      = section{"guides/undo.md", "Find out who deleted the keys"}
 	docUndoFind     = section{"guides/undo.md", "Find the revision"}
 	docUndo         = section{"guides/undo.md", "Revert"}
 	docUndoCheck    = section{"guides/undo.md", "Check the result"}

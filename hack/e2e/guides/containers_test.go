@@ -25,7 +25,7 @@ func TestContainers(t *testing.T) {
 func followOneContainer(s sandbox, guide *page) {
 	const hint = "which a published port does not reach"
 
-	s.follow(guide.next("One container"))
+	s.follow(guide.next("Run a single container"))
 	s.await("docker logs store", hint)
 
 	s.follow(guide.next("Publish the client port"))
@@ -36,7 +36,7 @@ func followOneContainer(s sandbox, guide *page) {
 	s.run("useradd --create-home --groups docker reader && chown reader .")
 	reader := s
 	reader.user = "reader"
-	reader.follow(guide.next("Use a directory of your machine"))
+	reader.follow(guide.next("Store data in a host directory"))
 	s.await("docker exec store raftsman put greeting hello", "OK")
 }
 

@@ -74,7 +74,7 @@ func checkRestoreIntoKeptDirectory(s sandbox, restore docpage.Block) {
 }
 
 func followThreeMachines(t *testing.T, guide *page, install docpage.Block) {
-	const heading = "Run three machines"
+	const heading = "Run a three-member cluster"
 	names := []string{"a", "b", "c"}
 
 	var machines []sandbox

@@ -52,7 +52,7 @@ func TestMigration(t *testing.T) {
 		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-migration`")
 	}
 	page, err := docpage.Commands("../../../docs/guides/standalone-migration.md")
-	there, back := page["Example: a kube-apiserver"], page["The way back"]
+	there, back := page["Example: a kube-apiserver"], page["Roll back to etcd"]
 	if err != nil || len(there) != 2 || len(back) != 3 {
 		t.Fatalf("the guide has other commands than this test runs: %q, %q, %v", there, back, err)
 	}
