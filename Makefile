@@ -170,12 +170,6 @@ deploy: manifests build-installer ## deploy the operator and the CRDs
 undeploy: ## remove the operator, its namespace and the CRDs
 	@hack/scripts/deploy.sh undeploy
 
-## FLAGS=--metrics-insecure
-.PHONY: run
-run: ## run the operator on this machine, which must be able to reach Pod IPs
-	@hack/scripts/deploy.sh namespace
-	go run ./cmd/raftsman-operator --namespace raftsman-system --member-image $(IMG) $(FLAGS)
-
 .PHONY: build-installer
 build-installer: ## write the operator and the CRDs to dist/install.yaml
 	hack/scripts/manifest.sh "$(IMG)" $(DIST)/install.yaml

@@ -5,7 +5,6 @@ cd "$(dirname "$0")/../.."
 
 kubectl=$(command -v kubectl) || kubectl=$(go run -C hack/devcluster . tool kubectl)
 
-# The RaftCluster CRD is too large for the annotation of a client-side apply.
 apply() { "$kubectl" apply --server-side "$@"; }
 
 # remove DIRECTORY deletes the objects of a kustomization, unless custom resources still exist. Deleting the CRDs would
@@ -30,11 +29,10 @@ remove() {
 case ${1:-} in
   install) apply --kustomize config/crd ;;
   deploy) apply --filename "$2" ;;
-  namespace) apply --filename config/manager/namespace.yaml ;;
   uninstall) remove config/crd ;;
   undeploy) remove config/default ;;
   *)
-    echo "usage: hack/scripts/deploy.sh install|uninstall|deploy FILE|undeploy|namespace" >&2
+    echo "usage: hack/scripts/deploy.sh install|uninstall|deploy FILE|undeploy" >&2
     exit 2
     ;;
 esac
