@@ -1,4 +1,4 @@
-# The client of the end-to-end tests. Build it at the top of the repository: docker build -f hack/e2e/Dockerfile .
+# The client of the end-to-end tests. `devcluster image` builds its final stage.
 FROM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 WORKDIR /src
 COPY . .
