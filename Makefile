@@ -228,14 +228,14 @@ test-integration: build bin/devcluster ## test with an API server, Helm, etcd, S
 	OPERATOR_TESTS='$(if $(SHORT),$(SHORT_OPERATOR))' \
 		hack/scripts/test-tagged.sh integration '$(quoted_run)' -timeout 30m -skip '^($(SIGNER_TESTS))$$'
 
-## RUN=PATTERN  ALL=yes  KUBERNETES=1.37;  more in hack/e2e/doc.go
+## RUN=PATTERN  ALL=yes  KUBERNETES=1.37;  more in hack/e2e/scenarios/doc.go
 .PHONY: test-e2e
 test-e2e: ## run the short end-to-end scenarios on a development cluster (root)
 	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) \
 		RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) \
 		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) RAFTSMAN_E2E_RUN='$(quoted_run)' \
 		$(if $(ALL),KUBERNETES=$(or $(KUBERNETES),1.37)) \
-		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' .
+		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' ./scenarios
 
 # Each package gets one processor. With more, two timers of a synctest bubble can fire at once, which crashes the race
 # detector of Go 1.26 (see package nodetest). It finds races by the order of events, and needs no parallel execution.
@@ -403,22 +403,22 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 ## OPS=100000  FLAGS=--help;  OPS=0: only who gets access
 .PHONY: diff
 diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
-	go build -C hack/e2e/diff -o $(BIN)/diff .
+	go build -C hack/e2e/fuzz/diff -o $(BIN)/diff .
 	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/diff/testdata \
+		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/fuzz/diff/testdata \
 		--seed $(SEED) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
 ## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
 .PHONY: torture
 torture: build ## kill members, cut their power, and damage, hang and fill their disks (root)
-	cd hack/e2e/torture && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 60m \
+	cd hack/e2e/suites/torture && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 60m \
 		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		-torture.seed $(SEED) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
 .PHONY: hostile
 hostile: build ## attack small members with generated requests for 20 minutes (root)
-	go build -C hack/e2e/hostile -o $(BIN)/hostile .
+	go build -C hack/e2e/fuzz/hostile -o $(BIN)/hostile .
 	$(search) $(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) --seed $(SEED) \
 		$(if $(RUN),--verbose --only '$(quoted_run)')
 
@@ -479,7 +479,7 @@ bench-operator: ## measure one operator with many RaftClusters and simulated mem
 partial-failures: build bin/devcluster ## compare with etcd what clients notice of faults and restarts (root)
 	{ command -v ip && command -v haproxy; } > /dev/null || \
 		{ apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2 haproxy; }
-	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e/torture && \
+	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e/suites/torture && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 0 -run TestPartialFailures \
 		-partial -partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL)) $(if $(SEED),-torture.seed $(SEED)) \

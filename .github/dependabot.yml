@@ -56,7 +56,7 @@ updates:
   - package-ecosystem: docker
     directories:
       - /
-      - /hack/e2e
+      - /hack/e2e/images
     schedule:
       interval: weekly
     groups:

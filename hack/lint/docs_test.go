@@ -19,7 +19,14 @@ func documents(t *testing.T) map[string]string {
 		t.Fatalf("no page in docs/: %v", err)
 	}
 
-	for _, name := range []string{"docs/README.md", "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"} {
+	for _, name := range []string{
+		"docs/README.md",
+		"README.md",
+		"CONTRIBUTING.md",
+		"CHANGELOG.md",
+		"SECURITY.md",
+		"hack/README.md",
+	} {
 		files = append(files, filepath.Join(root, name))
 	}
 

@@ -20,7 +20,7 @@ func TestBaseImagesArePinned(t *testing.T) {
 
 	version := find("go.mod", `(?m)^go (\S+)`)[0][1]
 	pinned := regexp.MustCompile(`^(scratch|golang:` + regexp.QuoteMeta(version) + `@sha256:[0-9a-f]{64})$`)
-	for _, file := range []string{"Dockerfile", "hack/e2e/Dockerfile"} {
+	for _, file := range []string{"Dockerfile", "hack/e2e/images/Dockerfile"} {
 		for _, from := range find(file, `(?m)^FROM (?:--platform=\S+ )?(\S+)`) {
 			if !pinned.MatchString(from[1]) {
 				t.Errorf(

@@ -90,7 +90,7 @@ func TestSelectedTestsExist(t *testing.T) {
 	makefile := readRootFile(t, "Makefile")
 	dirs := map[string]string{
 		"SIGNER_TESTS":  "controllers/integration",
-		"EXTRA_CLIENTS": "hack/e2e/clients",
+		"EXTRA_CLIENTS": "hack/e2e/suites/clients",
 	}
 	declaredIn := testFunctions(t)
 
@@ -116,8 +116,8 @@ func TestSampledTestsExist(t *testing.T) {
 		"SHORT_OPERATOR":     "controllers/integration",
 		"SHORT_RACE":         "node/integration",
 		"stage test-root":    "node/integration",
-		"stage test-clients": "hack/e2e/clients",
-		"stage test-guides":  "hack/e2e/guides",
+		"stage test-clients": "hack/e2e/suites/clients",
+		"stage test-guides":  "hack/e2e/suites/guides",
 	} {
 		lines := regexp.MustCompile(`(?m)^`+prefix+` .*`).FindAllString(text, -1)
 		names := regexp.MustCompile(`Test\w+`).FindAllString(strings.Join(lines, " "), -1)

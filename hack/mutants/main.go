@@ -280,7 +280,7 @@ func tryBug(b bug, o options) (caught []string, err error) {
 
 // tortureDir is the package of `make torture`. A bug that names one of its scenarios checks that scenario, so no other
 // suite runs.
-const tortureDir = "hack/e2e/torture"
+const tortureDir = "hack/e2e/suites/torture"
 
 // tortureSuite builds the binary with a planted bug in dir, and returns the suite that runs the matching scenarios.
 func tortureSuite(pattern, overlay, dir string) (suite, error) {

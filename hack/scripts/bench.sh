@@ -55,7 +55,7 @@ case $name in
     ;;
 
   capacity)
-    build hack/e2e/hostile
+    build hack/e2e/fuzz/hostile
     "$bin/hostile" --capacity --raftsman "$bin/raftsman" "$@"
     ;;
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Runs one of the tests of hack/e2e/kubestore, in which Raftsman is the store of a Kubernetes API server.
+# Runs one of the tests of hack/e2e/suites/kubestore, in which Raftsman is the store of a Kubernetes API server.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 raftsman=$PWD/bin/raftsman
 build() { make --no-print-directory build; }
-run_tests() { go test -C hack/e2e/kubestore . -vet=off -count=1 -v "$@"; }
+run_tests() { go test -C hack/e2e/suites/kubestore . -vet=off -count=1 -v "$@"; }
 
 case ${1:-} in
   failover)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the live page of bin/raftsman in Chromium, after it has installed what is missing.
 #
-#   page.sh test [FLAG]  runs the tests of hack/e2e/page
+#   page.sh test [FLAG]  runs the tests of hack/e2e/suites/page
 #   page.sh screenshots  writes pictures of many states to dist/screenshots, and those that the docs show to docs/images
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -26,14 +26,14 @@ need() {
 }
 
 run_tests() {
-  RAFTSMAN_PAGE=$PWD/bin/raftsman go test -C hack/e2e/page . -vet=off -count=1 -v -timeout 15m "$@"
+  RAFTSMAN_PAGE=$PWD/bin/raftsman go test -C hack/e2e/suites/page . -vet=off -count=1 -v -timeout 15m "$@"
 }
 
 case ${1:-} in
   test)
     need chromium npm
     mkdir -p bin/axe
-    cp hack/e2e/page/testdata/package{,-lock}.json bin/axe
+    cp hack/e2e/suites/page/testdata/package{,-lock}.json bin/axe
     npm ci --prefix bin/axe --ignore-scripts --no-audit --no-fund
 
     RAFTSMAN_PAGE_AXE=$PWD/bin/axe/node_modules/axe-core/axe.min.js run_tests -skip TestScreenshots "${@:2}"

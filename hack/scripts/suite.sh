@@ -29,14 +29,14 @@ case ${1:-} in
     skipped=${EXTRA_CLIENTS:?run this script through make}
     [ -n "${PERF:-}" ] || skipped+='|TestPerf'
     build
-    RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e/clients -timeout 15m \
+    RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e/suites/clients -timeout 15m \
       -run "$pattern" -skip "^($skipped)\$" ${PERF:+-clients.perf}
     ;;
 
   clients-extra)
     selected="^(${EXTRA_CLIENTS:?run this script through make})\$"
     build
-    RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e/clients -timeout 15m -run "${pattern:-$selected}"
+    RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e/suites/clients -timeout 15m -run "${pattern:-$selected}"
     ;;
 
   storage)
@@ -50,24 +50,24 @@ case ${1:-} in
 
   snapshots)
     build
-    RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e/clients -timeout 60m -run TestSnapshots \
+    RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e/suites/clients -timeout 60m -run TestSnapshots \
       -clients.keys "${KEYS:-1000000}" -clients.seed "${SEED:-0}"
     ;;
 
   monitoring)
     build
-    RAFTSMAN_MONITORING=$raftsman run_tests hack/e2e/monitoring -timeout 15m -run "$pattern"
+    RAFTSMAN_MONITORING=$raftsman run_tests hack/e2e/suites/monitoring -timeout 15m -run "$pattern"
     ;;
 
   guides)
     downloads=${XDG_CACHE_HOME:-$HOME/.cache}/raftsman/guides
-    hack/e2e/guides/download.sh "$downloads"
-    RAFTSMAN_GUIDES=$downloads run_tests hack/e2e/guides -timeout 40m -run "$pattern"
+    hack/e2e/suites/guides/download.sh "$downloads"
+    RAFTSMAN_GUIDES=$downloads run_tests hack/e2e/suites/guides -timeout 40m -run "$pattern"
     ;;
 
   devcluster)
     DEVCLUSTER_REAL=1 run_tests hack/devcluster -timeout 40m -run TestReal
-    RAFTSMAN_E2E=1 run_tests hack/e2e -timeout 20m -run TestQuickstart
+    RAFTSMAN_E2E=1 run_tests hack/e2e/scenarios -timeout 20m -run TestQuickstart
     ;;
 
   signer)

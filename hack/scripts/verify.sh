@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 step() { echo "== verify: $*"; }
 
 step scripts
-for script in hack/scripts/*.sh hack/upgrade/*.sh hack/e2e/guides/*.sh .ci/run; do
+for script in hack/scripts/*.sh hack/upgrade/*.sh hack/e2e/suites/guides/*.sh .ci/run; do
   bash -n "$script" || { echo "$script is not valid bash"; exit 1; }
 done
 

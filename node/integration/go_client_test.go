@@ -20,7 +20,8 @@ import (
 )
 
 // TestGoClient uses a cluster through etcd's Go client while the leader crashes. The client's watch delivers every
-// write once and in order, and its session keeps a lock. hack/e2e/clients runs more of this client, also on etcd.
+// write once and in order, and its session keeps a lock. hack/e2e/suites/clients runs more of this client, also on
+// etcd.
 func TestGoClient(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

@@ -44,8 +44,8 @@ func migrationPage(t *testing.T) map[string][]string {
 	return page
 }
 
-// TestMigrationPage fails if the guide has a command that no test runs. hack/e2e/kubestore runs the commands of the
-// example and of the way back, and the end-to-end tests cover the operator.
+// TestMigrationPage fails if the guide has a command that no test runs. hack/e2e/suites/kubestore runs the commands of
+// the example and of the way back, and the end-to-end tests cover the operator.
 func TestMigrationPage(t *testing.T) {
 	t.Parallel()
 	got := map[string]int{}

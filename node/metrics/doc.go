@@ -26,6 +26,6 @@
 // The operator's metrics are in controllers/metrics.go, with their test beside them.
 //
 // An alert is a rule in charts/raftsman/monitoring/alerts.yaml, a section in docs/guides/runbooks.md, and a case in
-// hack/e2e/monitoring/rules_test.go; tests demand all three. The dashboards are Go code in hack/tools/dashboards.
-// `make test-monitoring` tests alerts and dashboards with Prometheus.
+// hack/e2e/suites/monitoring/rules_test.go; tests demand all three. The dashboards are Go code in
+// hack/tools/dashboards. `make test-monitoring` tests alerts and dashboards with Prometheus.
 package metrics

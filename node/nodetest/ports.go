@@ -9,7 +9,7 @@ import (
 )
 
 // A restarted member listens on its previous ports. They lie below the ephemeral ports, because the system may give one
-// of those to any other socket while the member is stopped, and below the ports of hack/e2e/members.
+// of those to any other socket while the member is stopped, and below the ports of hack/e2e/lib/members.
 const (
 	firstPort = 10_000
 	portCount = 10_000

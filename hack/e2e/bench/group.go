@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/load"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // system is one of the two programs to compare.

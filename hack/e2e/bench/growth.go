@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"raftsman.dev/hack/e2e/kubeobjects"
-	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/kubeobjects"
+	"raftsman.dev/hack/e2e/lib/load"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // growthSteps are the sizes at which the store is measured, as shares of the largest: 1, 5 and 20 GB by default.

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"raftsman.dev/hack/e2e/kubeobjects"
+	"raftsman.dev/hack/e2e/lib/kubeobjects"
 )
 
 // kinds are the types of objects that are written.

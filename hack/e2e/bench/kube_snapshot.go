@@ -15,8 +15,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/load"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // snapshot measures `etcdctl snapshot save` from a follower, a backup to a directory, and its restore. etcd's backup is

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 func main() {

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // figure identifies a measured quantity.

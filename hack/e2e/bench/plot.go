@@ -6,7 +6,7 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
-	"raftsman.dev/hack/e2e/plots"
+	"raftsman.dev/hack/e2e/lib/plots"
 )
 
 // chart identifies a plot of a quantity over the seconds of a measurement.

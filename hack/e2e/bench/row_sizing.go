@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // example is an example of the sizing guide. Each example writes its history in about five minutes, the interval at

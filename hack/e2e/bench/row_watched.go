@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // volumeClass is a value of --volume.

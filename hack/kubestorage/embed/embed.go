@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/lib/members"
 )
 
 // Config has the settings that the tests use.

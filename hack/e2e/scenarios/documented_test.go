@@ -1,0 +1,173 @@
+package scenarios
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"raftsman.dev/hack/docpage"
+)
+
+// section is a heading of a page in docs/.
+type section struct{ page, heading string }
+
+// The sections whose commands the scenarios run.
+var (
+	docInstall     = section{"get-started/kubernetes.md", "Install the operator"}
+	docCreate      = section{"get-started/kubernetes.md", "Create a cluster"}
+	docWrite       = section{"get-started/kubernetes.md", "Write a key"}
+	docCredentials = section{"guides/backup.md", "Store the credentials"}
+	docPublicKey   = section{"guides/backup.md", "Save the public key"}
+	docBackup      = section{"guides/backup.md", "Take an on-demand backup"}
+	docSchedule    = section{"guides/backup.md", "Schedule backups"}
+	docArchive     = section{"guides/backup.md", "Configure the backup target"}
+	docDisaster    = section{"guides/disaster-recovery.md", "Create the cluster manifest"}
+	docCopy        = section{"guides/migration.md", "Start copying the data"}
+	docCutOver     = section{"guides/migration.md", "Cut over"}
+	docMigrated    = section{"guides/migration.md", "Clean up"}
+	docMoveSecrets = section{"guides/move.md", "Copy the credentials"}
+	docMoveCopy    = section{"guides/move.md", "Start copying the data"}
+	docMoveClients = section{"guides/move.md", "Prepare the clients"}
+	docMoveCutOver = section{"guides/move.md", "Cut over"}
+	docMoveSwitch  = section{"guides/move.md", "Switch the clients"}
+	docMoveCheck   = section{"guides/move.md", "Check the new cluster"}
+	docMoveCleanUp = section{"guides/move.md", "Clean up"}
+	docMoveBack    = section{"guides/move.md", "Roll back"}
+	docRecover     = section{"guides/recovery.md", "Recover the cluster"}
+	docLook        = section{"guides/recovery.md", "1. Choose the survivor"}
+	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
+	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
+	docSalvage     = section{"guides/damaged-data.md", "On Kubernetes"}
+)
+
+// The sections of the guide to restores.
+var (
+	docRestoreInPlace = section{"guides/restore.md", "Restore the cluster"}
+	docSkipTrial      = section{"guides/restore.md", "Restore without a trial"}
+	docUndoRestore    = section{"guides/restore.md", "Undo the restore"}
+	docRehearse       = section{"guides/restore.md", "Test your backups with a clone"}
+	docCancelRestore  = section{"guides/restore.md", "Cancel the restore"}
+	docRestoreByHand  = section{"guides/restore.md", "Restore without the plugin"}
+	docRestore        = section{"guides/restore.md", "Restore into a new cluster"}
+)
+
+// The sections of the guides to network policies and certificates.
+var (
+	docEgress              = section{"guides/network-policies.md", "If you have a default-deny policy"}
+	docRequestCertificates = section{"guides/certificates.md", "Request certificates from cert-manager"}
+	docUseCertificates     = section{"guides/certificates.md", "Configure the cluster to use the certificates"}
+	docRenewCA             = section{"guides/certificates.md", "1. Trust both CAs"}
+	docReissue             = section{"guides/certificates.md", "2. Reissue the certificates"}
+)
+
+// The sections of the guide that undoes a mistake.
+var (
+	docUndoWho      = section{"guides/undo.md", "Find out who deleted the keys"}
+	docUndoFind     = section{"guides/undo.md", "Find the revision"}
+	docUndo         = section{"guides/undo.md", "Revert"}
+	docUndoCheck    = section{"guides/undo.md", "Check the result"}
+	docUndoCopy     = section{"guides/undo.md", "Restore a copy"}
+	docUndoFromCopy = section{"guides/undo.md", "Revert from the copy"}
+	docUndoCleanUp  = section{"guides/undo.md", "Delete the copy"}
+)
+
+// commandsOf returns the commands of a page by their heading.
+func commandsOf(t *testing.T, page string) map[string]string {
+	t.Helper()
+	commands, err := docpage.Scripts(filepath.Join("../../../docs", page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return commands
+}
+
+// TestDocumentedCommandsRun needs no cluster. It checks that these sections exist, and that their pages have no other
+// block with a kubectl command.
+func TestDocumentedCommandsRun(t *testing.T) {
+	run := []section{
+		docRestoreInPlace, docUndoRestore, docRehearse, docCancelRestore, docRestoreByHand, docSkipTrial, docRecover,
+		docUndoWho, docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
+		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
+		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
+	}
+	run = append(run,
+		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
+		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue)
+
+	pages := map[string]bool{}
+	for _, s := range run {
+		pages[s.page] = true
+		if commandsOf(t, s.page)[s.heading] == "" {
+			t.Errorf("docs/%s has no commands below %q", s.page, s.heading)
+		}
+	}
+
+	for page := range pages {
+		for heading, commands := range commandsOf(t, page) {
+			if strings.Contains(commands, "kubectl") && !slices.Contains(run, section{page, heading}) {
+				t.Errorf("no scenario runs the commands of %q in docs/%s", heading, page)
+			}
+			if slices.Contains(run, section{page, heading}) && strings.Contains("\n"+commands, "\nraftsman ") {
+				t.Errorf("%q in docs/%s also has commands for use without Kubernetes: give these another heading",
+					heading, page)
+			}
+		}
+	}
+}
+
+// runDocs runs the commands of a section in the cluster's namespace, and returns their output. replace has pairs of
+// a text of the example and its replacement; each text must occur.
+func (c cluster) runDocs(t *testing.T, s section, replace ...string) string {
+	t.Helper()
+	return c.runScript(t, documentedCommands(t, s, replace...))
+}
+
+// documentedCommands returns the commands that runDocs runs.
+func documentedCommands(t *testing.T, s section, replace ...string) string {
+	t.Helper()
+	commands := commandsOf(t, s.page)[s.heading]
+	for pair := range slices.Chunk(append(replace, "kubectl", "kubectl"), 2) {
+		if !strings.Contains(commands, pair[0]) {
+			t.Fatalf("the commands of %q in docs/%s do not contain %q", s.heading, s.page, pair[0])
+		}
+	}
+
+	return strings.NewReplacer(append(replace, "https://s3.example.com", s3URL)...).Replace(commands)
+}
+
+// runScript runs commands of the documentation in the cluster's namespace, and returns their output.
+func (c cluster) runScript(t *testing.T, commands string) string {
+	t.Helper()
+
+	// The limit is for kubectl wait, whose own one is meant for real amounts of data.
+	setup := fmt.Sprintf(
+		"kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n",
+		waitLimit.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
+
+	// kubectl accepts no namespace before the name of a plugin. The user answers every question with yes.
+	if strings.Contains(commands, "kubectl raft ") {
+		setup += fmt.Sprintf("raft() { echo y | timeout %.0f %q -n %s \"$@\" 2>&1; }\n",
+			waitLimit.Seconds(), c.plugin(t).path+"/kubectl-raft", c.namespace)
+		commands = strings.ReplaceAll(commands, "kubectl raft ", "raft ")
+	}
+
+	out, err := c.k.Run(t.Context(), "bash", "-euc", setup+commands)
+	if err != nil {
+		t.Fatalf("run the documented commands: %v\n%s", err, c.describeData(t))
+	}
+
+	return out
+}
+
+// describeData returns the state of the namespace, for a failure: the suite prints only the state of the sample
+// cluster.
+func (c cluster) describeData(t *testing.T) string {
+	objects, _ := c.k.Run(
+		t.Context(), c.k.Kubectl, "get", "-n", c.namespace, "raftclusters,raftbackups,raftbackupschedules", "-o",
+		`jsonpath={range .items[*]}{.metadata.name} {.status}{"\n"}{end}`)
+	logs, _ := c.k.Run(t.Context(), c.k.Kubectl, "logs", "-n", c.namespace, "-l",
+		"app.kubernetes.io/managed-by=raftsman-operator", "--tail=12", "--prefix", "--max-log-requests=20")
+	return objects + "\n" + logs
+}

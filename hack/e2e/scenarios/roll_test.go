@@ -1,0 +1,112 @@
+package scenarios
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/e2e/lib/load"
+)
+
+// roll changes the Pod template under load. Every Pod is replaced, one after the other and the leader last, with little
+// effect on clients.
+func (s *suite) roll(t *testing.T) {
+	c := s.demo()
+	id := c.awaitReady(t, 3).Status.ClusterID
+	before := c.ids(t, 3)
+	pods := c.uids(t)
+	leader := c.leader(t)
+	from := len(s.seen.Of(home, name, 0))
+	mark := fmt.Sprintf("%d", from)
+	r := c.load(t)
+	r.during(planned, "roll", func() { c.rollPods(t, mark) })
+	r.requireSteadyWrites(r.stop())
+	now, err := s.k.Pods(t.Context(), home, api.LabelCluster+"="+name)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, p := range now {
+		if p.Annotations["e2e.raftsman.dev/roll"] != mark || slices.Contains(pods, string(p.UID)) {
+			t.Errorf("kubectl wait returned although %s still has the old template", p.Name)
+		}
+	}
+
+	var order []string
+	for _, live := range s.seen.Of(home, name, from) {
+		op := live.Status.Operation
+		if op != nil && op.Type == api.OperationRollingUpdate && op.Step == "EvictPod" &&
+			!slices.Contains(order, op.Member) {
+			order = append(order, op.Member)
+		}
+		if live.Status.ReadyReplicas < 2 {
+			t.Errorf("only %d members were ready while rolling", live.Status.ReadyReplicas)
+		}
+	}
+
+	if len(order) != 3 || order[2] != leader {
+		t.Errorf("leader %s: the members were evicted in the order %v, want all three with the leader last",
+			leader, order)
+	}
+
+	c.oneCluster(t, 3, id)
+	c.requireSameIDs(t, before)
+}
+
+// rollPods changes an annotation in the Pod template and waits with kubectl wait until all Pods have it.
+func (c cluster) rollPods(t *testing.T, mark string) {
+	t.Helper()
+	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"`+mark+`"}}}}}`)
+	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
+	c.awaitReady(t, 3)
+}
+
+// patch applies a JSON merge patch to the RaftCluster.
+func (c cluster) patch(t *testing.T, text string) {
+	t.Helper()
+	c.kubectl(t, "patch", "raftcluster", "-n", c.namespace, c.name, "--type=merge", "-p", text)
+}
+
+// defaultImage removes spec.image.
+func (c cluster) defaultImage(t *testing.T) {
+	t.Helper()
+	c.kubectl(t, "patch", "raftcluster", "-n", c.namespace, c.name, "--type=json", "-p",
+		`[{"op":"remove","path":"/spec/image"}]`)
+}
+
+// hibernate scales to zero replicas and back. The Pods stop; membership and data remain.
+func (s *suite) hibernate(t *testing.T) {
+	c := s.demo()
+	id := c.awaitReady(t, 3).Status.ClusterID
+	s.client(t)
+	before := c.ids(t, 3)
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "winter", Value: "sleep"}); a.Error != "" {
+		t.Fatal(a.Error)
+	}
+
+	s.kubectl(t, "scale", "raftcluster/"+name, "--replicas=0")
+	c.awaitState(t, "hibernated", func(live *api.RaftCluster) error {
+		ready := condition(live, api.ConditionReady)
+		if ready.Reason != api.ReasonHibernated || ready.Status != "True" || live.Status.Replicas != 0 {
+			return fmt.Errorf("Ready is %q because of %s", ready.Status, ready.Reason)
+		}
+		return nil
+	})
+
+	s.awaitNoPods(t, "no Pod is left", home, api.LabelCluster+"="+name)
+	c.awaitVolumes(t, 3)
+	c.resize(t, 3)
+	c.oneCluster(t, 3, id)
+	c.requireSameIDs(t, before)
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {
+		t.Errorf("the key that was written before hibernation holds %+v", a)
+	}
+
+	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
+		if m.Membership == nil || len(m.Membership.Members) != 3 {
+			t.Errorf("after hibernation, %s has the membership %+v", m.Name, m.Membership)
+		}
+	}
+}
