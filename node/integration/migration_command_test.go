@@ -52,7 +52,12 @@ func TestMigrationPage(t *testing.T) {
 	for section, commands := range migrationPage(t) {
 		got[section] = len(commands)
 	}
-	want := map[string]int{sectionMigrate: 1, sectionUnfreeze: 1, "Example: a kube-apiserver": 2, "Roll back to etcd": 3}
+	want := map[string]int{
+		sectionMigrate:              1,
+		sectionUnfreeze:             1,
+		"Example: a kube-apiserver": 2,
+		"Roll back to etcd":         3,
+	}
 	if !maps.Equal(got, want) {
 		t.Errorf("the page has the commands %v, but the tests run %v", got, want)
 	}
