@@ -29,6 +29,11 @@ func TestEndpointsVariable(t *testing.T) {
 		}
 	}
 
+	// A migration freezes its source, so it must not guess which cluster is meant.
+	if _, err := execute(t.Context(), "raftsman migrate"); err == nil || !strings.Contains(err.Error(), "ENDPOINTS") {
+		t.Errorf("migrate without --endpoints returns %v, want an error about the variable", err)
+	}
+
 	// The flag overrides the variable.
 	t.Setenv(endpointsVariable, "127.0.0.1:1")
 	wantOutput(t, "raftsman get a --endpoints "+endpoint, "one")

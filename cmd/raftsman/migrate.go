@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -65,7 +66,12 @@ stays frozen until you run the command again.`,
 }
 
 func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
-	// endpointsVariable is not applied: it may point to the new cluster, and the cut-over freezes the source.
+	// endpointsVariable is not applied: it may point to the new cluster, and the cut-over freezes the source. The
+	// default endpoint is not safe either, because the user may expect the variable to apply.
+	if os.Getenv(endpointsVariable) != "" && !cmd.Flags().Changed("endpoints") {
+		return result, fmt.Errorf("%s is set, but this command does not read it: "+
+			"specify the source cluster with --endpoints", endpointsVariable)
+	}
 	o.source.warnAboutPlainText(cmd)
 
 	source, err := o.source.config()
