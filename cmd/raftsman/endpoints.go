@@ -8,16 +8,27 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// endpointsVariable is the environment variable that client commands use if --endpoints is not set.
-const endpointsVariable = "RAFTSMAN_ENDPOINTS"
+const (
+	// endpointsVariable is the environment variable that client commands use if --endpoints is not set.
+	endpointsVariable = "RAFTSMAN_ENDPOINTS"
+
+	// etcdctlEndpointsVariable is never applied. If it is set, the user probably does not mean the default endpoint.
+	etcdctlEndpointsVariable = "ETCDCTL_ENDPOINTS"
+)
 
 // resolveEndpoints applies endpointsVariable, and warns about endpoints that contradict the TLS flags. Afterwards a
-// value from the variable counts as if it were on the command line.
+// value from the variable counts as if it were on the command line. It returns an error if only etcdctl's variable
+// specifies the endpoints.
 func (c *clientFlags) resolveEndpoints(cmd *cobra.Command) error {
 	if value := os.Getenv(endpointsVariable); value != "" && !cmd.Flags().Changed("endpoints") {
 		if err := cmd.Flags().Set("endpoints", value); err != nil {
 			return fmt.Errorf("%s: %w", endpointsVariable, err)
 		}
+	}
+
+	if os.Getenv(etcdctlEndpointsVariable) != "" && !cmd.Flags().Changed("endpoints") {
+		return fmt.Errorf("%s is set, but this command does not read etcdctl's variables: "+
+			`add --endpoints "$%[1]s", or set %s`, etcdctlEndpointsVariable, endpointsVariable)
 	}
 
 	c.warnAboutPlainText(cmd)
@@ -37,14 +48,4 @@ func (c *clientFlags) warnAboutPlainText(cmd *cobra.Command) {
 				endpoint, address)
 		}
 	}
-}
-
-// rejectEtcdctlEndpoints keeps a request away from the default endpoint if the user seems to mean another cluster. Call
-// it after resolveEndpoints.
-func rejectEtcdctlEndpoints(cmd *cobra.Command) error {
-	if os.Getenv("ETCDCTL_ENDPOINTS") == "" || cmd.Flags().Changed("endpoints") {
-		return nil
-	}
-	return fmt.Errorf("ETCDCTL_ENDPOINTS is set, but this command does not read etcdctl's variables: "+
-		`add --endpoints "$ETCDCTL_ENDPOINTS", or set %s`, endpointsVariable)
 }

@@ -39,6 +39,22 @@ func TestEndpointsVariable(t *testing.T) {
 	wantOutput(t, "raftsman get a --endpoints "+endpoint, "one")
 }
 
+func TestEtcdctlEndpointsAreNotIgnored(t *testing.T) {
+	t.Setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
+
+	for _, command := range []string{
+		"get a",
+		"status",
+		"usage",
+		"finalize-upgrade",
+		"backup create --to " + t.TempDir(),
+		"revert -y --prefix a --to-revision 2",
+		"migrate",
+	} {
+		wantError(t, "raftsman "+command, "ETCDCTL_ENDPOINTS is set")
+	}
+}
+
 func TestWarningAboutPlainTextEndpoint(t *testing.T) {
 	t.Setenv(endpointsVariable, "http://127.0.0.1:1")
 

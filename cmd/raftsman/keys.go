@@ -90,9 +90,6 @@ func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) erro
 		if err := flags.resolveEndpoints(cmd); err != nil {
 			return err
 		}
-		if err := rejectEtcdctlEndpoints(cmd); err != nil {
-			return err
-		}
 
 		r, err := newKeyRequest(cmd, args)
 		if err != nil {

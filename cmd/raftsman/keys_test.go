@@ -173,8 +173,4 @@ func TestKeyCommandNamesSilentEndpoint(t *testing.T) {
 func TestKeyCommandMistakes(t *testing.T) {
 	wantError(t, "raftsman set a b", "raftsman put")
 	wantError(t, "raftsman delete a", "raftsman del")
-
-	t.Setenv("ETCDCTL_ENDPOINTS", "other.example:2379")
-	wantError(t, "raftsman get a", "ETCDCTL_ENDPOINTS is set")
-	wantError(t, "raftsman status", "ETCDCTL_ENDPOINTS is set")
 }

@@ -68,9 +68,11 @@ stays frozen until you run the command again.`,
 func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
 	// endpointsVariable is not applied: it may point to the new cluster, and the cut-over freezes the source. The
 	// default endpoint is not safe either, because the user may expect the variable to apply.
-	if os.Getenv(endpointsVariable) != "" && !cmd.Flags().Changed("endpoints") {
-		return result, fmt.Errorf("%s is set, but this command does not read it: "+
-			"specify the source cluster with --endpoints", endpointsVariable)
+	for _, variable := range []string{endpointsVariable, etcdctlEndpointsVariable} {
+		if os.Getenv(variable) != "" && !cmd.Flags().Changed("endpoints") {
+			return result, fmt.Errorf("%s is set, but this command does not read it: "+
+				"specify the source cluster with --endpoints", variable)
+		}
 	}
 	o.source.warnAboutPlainText(cmd)
 

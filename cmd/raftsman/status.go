@@ -53,9 +53,6 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	if err := o.client.resolveEndpoints(cmd); err != nil {
 		return err
 	}
-	if err := rejectEtcdctlEndpoints(cmd); err != nil {
-		return err
-	}
 
 	cfg, err := o.client.config()
 	if err != nil {
