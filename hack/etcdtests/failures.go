@@ -119,7 +119,7 @@ var expectedFailures = table{
 		tests:  []string{"common/TestVerifyHashKVAfterCompactAndDefrag"},
 		kind:   difference,
 		cause:  "The test expects the checksum from before the compaction.",
-		listed: "HashKV at the revision of the last or an earlier compaction, and at 0 after a compaction at 0",
+		listed: "HashKV at the revision of a compaction, including revision 0 after a compaction at 0",
 		log:    `hashkv_test.go:188\s+Error:\s+Not equal`,
 	},
 	{
@@ -133,7 +133,7 @@ var expectedFailures = table{
 		tests:  []string{"e2e/TestCtlV3SnapshotVersion"},
 		kind:   difference,
 		cause:  "Snapshots have the storage version 3.6.0.",
-		listed: "the storage version of a snapshot",
+		listed: "Snapshot storage version",
 		log:    `expected "3.7.0", got "3.6.0"`,
 	},
 	{
@@ -159,7 +159,7 @@ var expectedFailures = table{
 		},
 		kind:   difference,
 		cause:  `The test expects "unhealthy cluster" from a healthy cluster that has just started.`,
-		listed: "a membership change in the first 5 s after members have connected",
+		listed: "A membership change within 5 s after the members have connected",
 		log:    `An error is expected but got nil`,
 	},
 	{
@@ -173,7 +173,7 @@ var expectedFailures = table{
 		tests:  []string{"e2e/TestEtcdPeerNameAuth"},
 		kind:   difference,
 		cause:  "The third member is rejected, as it should be. The test expects the other two to form the cluster.",
-		listed: "the first start of a cluster",
+		listed: "Bootstrapping a cluster",
 		log:    `(?s)valid for no host in --peer-cert-allowed-hostname.*waiting for all members`,
 		hangs:  true,
 	},
