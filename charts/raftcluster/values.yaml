@@ -1,53 +1,55 @@
-# Create the cluster. A parent chart can name this value as the condition of its dependency.
+# Whether to create the cluster. A parent chart can use this value as the condition for its dependency.
 enabled: true
 
-# Name of the RaftCluster, of its Service and of its directory in the backup target. Empty means RELEASE-CHART, where CHART is
-# raftcluster or the alias of the dependency. Another name is another cluster.
+# Name of the RaftCluster, which is also used for its Service and its directory in the backup target. Defaults to RELEASE-CHART,
+# where CHART is raftcluster or the dependency's alias. Changing the name creates a different cluster.
 name: ""
-# Further labels of the RaftCluster and its schedules.
+# Additional labels for the RaftCluster and its backup schedules.
 labels: {}
-# Annotations of the RaftCluster.
+# Annotations for the RaftCluster.
 annotations: {}
 
-# The spec of the RaftCluster, with backups, access and all other fields: see kubectl explain raftcluster.spec. Its strings
-# may use templates, such as "{{ .Release.Name }}". Templates of other programs, such as Vault, stay as they are.
-# In a string with both kinds, quote the other program's braces: {{ "{{" }} with secret "kv/{{ .Release.Name }}" }}
+# The RaftCluster spec, including backup and access settings. Run kubectl explain raftcluster.spec to list all fields. Strings
+# can contain Helm templates, such as "{{ .Release.Name }}". Templates for other tools, such as Vault, are left unchanged.
+# If a string contains both kinds, escape the other tool's braces: {{ "{{" }} with secret "kv/{{ .Release.Name }}" }}
 spec:
-  # Number of members; odd.
+  # Number of members. Use an odd number.
   replicas: 3
   storage:
     # Size of each member's volume.
     size: 1Gi
-  # Labels and annotations of all objects that this chart or the operator creates. For example:
+  # Labels and annotations for all objects that this chart or the operator creates. For example:
   # commonMetadata:
   #   labels: {team: shop}
-  # Who may use which keys. For example:
+  # Users and the key prefixes that they can access. For example:
   # access:
   #   - user: shop
   #     prefixes: [/shop/]
-  #     # A Secret that the operator writes and renews, with the keys that your program expects.
+  #     # The operator creates and renews this Secret. You can set the key names that your application expects.
   #     certificate: {secretName: "{{ .Release.Name }}-etcd-tls", caKey: ca.pem}
-  #     # Your own Secret. For clients without a certificate, also set tls.clients to Allow.
+  #     # You create this Secret yourself. If the client has no certificate, also set tls.clients to Allow.
   #     password: {secretName: "{{ .Release.Name }}-etcd-login", key: password}
 
-# RaftBackupSchedules, by the end of their name. Each is the spec of one, without backup.clusterName. For example:
+# Backup schedules. Each key is used as the suffix of a RaftBackupSchedule's name, and each value is that schedule's spec
+# without backup.clusterName. For example:
 #   nightly: {schedule: "30 2 * * *", keep: {count: 14}}
 schedules: {}
 
 podMonitor:
-  # Create a PodMonitor for the members (needs the CRDs of the Prometheus operator). Leave it off if the operator's chart
-  # has metrics.podMonitor.enabled, which covers all clusters.
+  # Create a PodMonitor for the members. Requires the Prometheus Operator CRDs. Leave this disabled if you set
+  # metrics.podMonitor.enabled in the operator chart, because that setting already covers all clusters.
   enabled: false
   # The scrape interval.
   interval: 30s
-  # Labels of the PodMonitor, if your Prometheus selects PodMonitors by labels.
+  # Labels for the PodMonitor. Set these if your Prometheus selects PodMonitors by label.
   labels: {}
 
 test:
-  # Image of the Pod of helm test, if spec.image is not set. Without either there is no test; the chart of a release has this one set.
+  # Image for the helm test Pod, used if spec.image is not set. If neither value is set, the chart has no test. Released charts
+  # set this value by default.
   image: ""
 
-# Values that a parent chart shares with its dependencies. This chart reads only the following.
+# Global values, which a parent chart shares with its dependencies. This chart only uses global.imageRegistry.
 global:
-  # Replaces the registry of spec.image and test.image. Members without spec.image use the operator's image.
+  # Overrides the registry in spec.image and test.image. If spec.image is not set, the members use the operator's image.
   imageRegistry: ""

@@ -1,73 +1,77 @@
-# Number of operator Pods. Only one is active (leader election); a second one takes over sooner if it fails.
+# Number of operator replicas. Leader election ensures that only one replica is active. A second replica speeds up failover.
 replicas: 1
 
 podDisruptionBudget:
-  # Create a PodDisruptionBudget for the operator's Pods, which is useful with several replicas. It has maxUnavailable: 1, unless
-  # you set either minAvailable or maxUnavailable here.
+  # Create a PodDisruptionBudget for the operator Pods, which is useful if you run multiple replicas. The budget defaults to
+  # maxUnavailable: 1. To override the default, set either minAvailable or maxUnavailable here.
   enabled: false
 
-# Values that a parent chart shares with its dependencies. This chart reads only the following.
+# Global values, which a parent chart shares with its dependencies. This chart only uses global.imageRegistry.
 global:
-  # Replaces the registry of image.repository, for example by a mirror.
+  # Overrides the registry in image.repository, for example to use a mirror.
   imageRegistry: ""
 
 image:
-  # The image of the operator. Members of RaftClusters without spec.image use it as well: if it changes, also by an upgrade of
-  # the chart, these members are restarted with the new image, one at a time. Other members are not restarted.
-  # Required, as REGISTRY/REPOSITORY. The chart of a release has it set; docs/guides/install.md shows how to build your own.
+  # Operator image, in the format REGISTRY/REPOSITORY. This value is required, and is already set in released charts. To build
+  # your own image, see docs/guides/install.md. RaftClusters that do not set spec.image also use this image, so any image
+  # change, including a chart upgrade, triggers a rolling update of those clusters. Other clusters are not restarted.
   repository: ""
-  # The image's tag; empty means the chart's appVersion.
+  # Image tag. Defaults to the chart's appVersion.
   tag: ""
-  # Pins the image, as sha256:HEX. The tag must still name its version: the operator checks upgrades by the tag.
+  # Image digest, in the format sha256:HEX. If you pin the image by digest, the tag must still specify the image's version,
+  # because the operator uses the tag to validate upgrades.
   digest: ""
-  # When to pull the operator's image: IfNotPresent, Always or Never.
+  # Pull policy for the operator image: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
-# Secrets to pull the operator's image, each as {name: NAME}. New member Pods of RaftClusters without their own use
-# them as well: create Secrets with the same names in the namespaces of these RaftClusters.
+# Pull secrets for the operator image, each in the format {name: NAME}. If a RaftCluster does not specify its own pull secrets,
+# its new member Pods also use this list, so create Secrets with the same names in that RaftCluster's namespace.
 imagePullSecrets: []
 
-# Replaces the chart's name in the names of the objects.
+# Overrides the chart name in the generated object names.
 nameOverride: ""
-# Replaces the whole name of the objects.
+# Overrides the full name that is used for the chart's objects.
 fullnameOverride: ""
 
-# For all objects of this chart, and those that the operator creates outside the namespaces of RaftClusters. The objects of a
-# RaftCluster get its spec.commonMetadata.
+# Metadata for all objects in this chart, and for objects that the operator creates outside the RaftCluster namespaces. For
+# objects that belong to a RaftCluster, use spec.commonMetadata in that RaftCluster instead.
 commonMetadata:
-  # Their further labels.
+  # Additional labels for these objects.
   labels: {}
-  # Their further annotations.
+  # Additional annotations for these objects.
   annotations: {}
 
 crds:
-  # Install the three CRDs with the release, and upgrade them with every upgrade.
+  # Install and upgrade the three CRDs as part of the release.
   enabled: true
-  # Keep the CRD, and with it every RaftCluster, when the release is uninstalled. Argo CD and Flux then keep it as well.
+  # Keep the CRDs, and therefore all RaftClusters, when the release is uninstalled. This also prevents Argo CD and Flux from
+  # deleting the CRDs.
   keep: true
 
-# The namespaces whose RaftClusters the operator manages. Empty means all namespaces, with a ClusterRole. Otherwise the operator
-# gets a Role in each of them and in its own namespace; see also signer.enabled and metrics.clusterRoles. The permissions include
-# reading Secrets. All of these namespaces must exist, or the operator does not start: remove a namespace here before you delete it.
+# Namespaces in which the operator manages RaftClusters. If the list is empty, the operator watches all namespaces and uses a
+# ClusterRole. Otherwise, it gets a Role in each listed namespace and in its own namespace (see also signer.enabled and
+# metrics.clusterRoles). In both cases, the permissions include reading Secrets. The operator does not start if a listed
+# namespace is missing, so remove a namespace from this list before you delete it.
 watchNamespaces: []
 
 signer:
-  # Sign the certificates that Pods project from raftsman.dev/client (Kubernetes 1.37 and later). This needs a ClusterRole. If
-  # false, the operator writes a Secret for each entry of spec.access. auto means true unless watchNamespaces is set.
+  # Run the raftsman.dev/client signer, which issues client certificates for projected Pod volumes. Requires Kubernetes 1.37 or
+  # later and a ClusterRole. If false, the operator creates a Secret for each entry in spec.access instead. If auto, the signer
+  # is enabled unless watchNamespaces is set.
   enabled: auto
 
 rbac:
-  # Create the roles and their bindings. If false, you must create them yourself.
+  # Create the RBAC roles and role bindings. If false, you must create them yourself.
   create: true
-  # Add permissions for RaftClusters to the default roles view, edit and admin.
+  # Add RaftCluster permissions to the built-in view, edit and admin roles.
   aggregate: true
 
 serviceAccount:
   # Create the operator's ServiceAccount.
   create: true
-  # Its name; empty means the name of the release's objects.
+  # Name of the ServiceAccount. Defaults to the full name that is used for the chart's other objects.
   name: ""
-  # Its annotations.
+  # Annotations for the ServiceAccount.
   annotations: {}
 
 operator:
@@ -75,68 +79,73 @@ operator:
   concurrency: 4
   # Log level: debug, info, warn or error.
   logLevel: info
-  # Interval at which the status of the members is polled while no operation is in progress, as a Go duration.
+  # How often the operator polls the member status while no operation is in progress, as a Go duration.
   pollInterval: 10s
-  # Create a NetworkPolicy for each RaftCluster (see its spec.networkPolicy). If false, the operator deletes its policies.
+  # Create a NetworkPolicy for each RaftCluster, as configured in spec.networkPolicy. If false, the operator deletes the
+  # policies that it has created.
   networkPolicies: true
-  # Further flags of `raftsman-operator`, for example ["--leader-elect=false"].
+  # Additional command-line flags for `raftsman-operator`, for example ["--leader-elect=false"].
   extraArgs: []
 
 metrics:
-  # Serve the operator's metrics at /metrics: over TLS, to users who have the ClusterRole NAME-metrics-reader.
+  # Serve the operator's metrics at /metrics. The endpoint uses TLS, and clients need the NAME-metrics-reader ClusterRole.
   enabled: true
-  # The port on which they are served.
+  # Port for the metrics endpoint.
   port: 8080
-  # Serve them in plain text to every client instead.
+  # Serve the metrics over plain HTTP, without authentication.
   insecure: false
-  # A Secret with ca.crt, tls.crt and tls.key for the host NAME.NAMESPACE.svc. Empty means a self-signed certificate, which the
-  # ServiceMonitor cannot verify.
+  # Name of a Secret that contains ca.crt, tls.crt and tls.key for the hostname NAME.NAMESPACE.svc. If empty, the operator uses
+  # a self-signed certificate, which the ServiceMonitor cannot verify.
   tlsSecret: ""
-  # Create the ClusterRoles for the metrics even with watchNamespaces. Without them the operator cannot check tokens, and
-  # rejects all requests for metrics.
+  # Create the ClusterRoles for metrics authentication even if watchNamespaces is set. Without these roles, the operator cannot
+  # verify tokens, and rejects all metrics requests.
   clusterRoles: false
   serviceMonitor:
-    # Create a ServiceMonitor (needs the CRDs of the Prometheus operator), and a ServiceAccount with a token for it.
+    # Create a ServiceMonitor for the operator, along with a ServiceAccount and token for scraping. Requires the Prometheus
+    # Operator CRDs.
     enabled: false
     # The scrape interval.
     interval: 30s
-    # Labels of the ServiceMonitor, if your Prometheus selects ServiceMonitors by labels.
+    # Labels for the ServiceMonitor. Set these if your Prometheus selects ServiceMonitors by label.
     labels: {}
   podMonitor:
-    # Make the operator create a PodMonitor for each RaftCluster (needs the CRDs of the Prometheus operator). It scrapes the
-    # members with the cluster's certificate, as the job etcd/NAMESPACE/NAME. If false, the operator deletes its PodMonitors.
+    # Have the operator create a PodMonitor for each RaftCluster. Requires the Prometheus Operator CRDs. Prometheus scrapes the
+    # members using the cluster's certificate, with the job label etcd/NAMESPACE/NAME. If false, the operator deletes the
+    # PodMonitors that it has created.
     enabled: false
     # The scrape interval.
     interval: 30s
-    # Labels of the PodMonitors, if your Prometheus selects PodMonitors by labels.
+    # Labels for the PodMonitors. Set these if your Prometheus selects PodMonitors by label.
     labels: {}
-    # Further relabelings of the members' targets. Do not add labels whose values differ between the members of a cluster.
+    # Additional relabeling rules for the member targets. Do not add labels whose values differ between members of the same
+    # cluster.
     relabelings: []
   prometheusRule:
-    # Create a PrometheusRule with the alerts (needs the CRDs of the Prometheus operator).
+    # Create a PrometheusRule that contains the alerting rules. Requires the Prometheus Operator CRDs.
     enabled: false
-    # Labels of the PrometheusRule, if your Prometheus selects rules by labels.
+    # Labels for the PrometheusRule. Set these if your Prometheus selects rules by label.
     labels: {}
-    # Further labels of every alert, for example to route it.
+    # Additional labels for every alert, for example for alert routing.
     alertLabels: {}
-    # Names of alerts to leave out.
+    # Names of the alerts to disable.
     disabled: []
-    # Where docs/guides/runbooks.md is published. Each alert links to its section; if empty, the alerts have no link.
+    # URL at which docs/guides/runbooks.md is published. Each alert links to its section on that page. If empty, the alerts have
+    # no runbook links.
     runbookURL: ""
   dashboards:
-    # Create a ConfigMap with two dashboards for the sidecar of Grafana.
+    # Create a ConfigMap that contains two dashboards for the Grafana sidecar to load.
     enabled: false
-    # Its namespace; empty means the namespace of the release.
+    # Namespace for the ConfigMap. Defaults to the release namespace.
     namespace: ""
-    # The labels by which the sidecar finds it.
+    # Labels that the Grafana sidecar uses to discover the ConfigMap.
     labels: {grafana_dashboard: "1"}
-    # Its annotations, for example to choose a folder.
+    # Annotations for the ConfigMap, for example to select a Grafana folder.
     annotations: {}
 
-# Further environment variables of the operator's container, as in a Pod.
+# Additional environment variables for the operator container, in the same format as in a Pod spec.
 extraEnv: []
 
-# Resources of the operator's container.
+# Resource requests and limits for the operator container.
 resources:
   requests:
     cpu: 50m
@@ -144,11 +153,12 @@ resources:
   limits:
     memory: 256Mi
 
-# Additional labels on the operator's Pods.
+# Additional labels for the operator Pods.
 podLabels: {}
-# Annotations on the operator's Pods.
+# Annotations for the operator Pods.
 podAnnotations: {}
-# Security context of the operator's Pods. Together with securityContext it meets the restricted Pod Security Standard.
+# Security context for the operator Pods. The defaults for this value and securityContext comply with the restricted Pod
+# Security Standard.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -156,20 +166,20 @@ podSecurityContext:
   fsGroup: 65532
   seccompProfile:
     type: RuntimeDefault
-# Security context of the operator's container.
+# Security context for the operator container.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
 
-# Labels of the nodes on which the operator may run.
+# Node selector for the operator Pods.
 nodeSelector: {}
-# Tolerations of the operator's Pods.
+# Tolerations for the operator Pods.
 tolerations: []
-# Affinity of the operator's Pods.
+# Affinity rules for the operator Pods.
 affinity: {}
-# Topology spread constraints of the operator's Pods.
+# Topology spread constraints for the operator Pods.
 topologySpreadConstraints: []
-# Priority class of the operator's Pods.
+# Priority class for the operator Pods.
 priorityClassName: ""

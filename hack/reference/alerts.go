@@ -30,8 +30,9 @@ func (p *page) alerts() error {
 	}
 
 	p.paragraph("## Alerts")
-	p.paragraph("Each name links to its meaning and runbook. The expressions are in " + code(alertsFile) + ".")
-	p.table("alert", "severity", "fires after")
+	p.paragraph("Each alert links to a runbook that explains what the alert means and how to respond.\n" +
+		"The PromQL expressions are defined in " + code(alertsFile) + ".")
+	p.table("Alert", "Severity", "Fires after")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			p.row(runbookLink(rule.Alert), rule.Labels["severity"], rule.For)

@@ -141,7 +141,7 @@ type fieldName struct{ kind, name string }
 func (f *fieldTables) group(kind string, names ...string) (string, error) {
 	object := f.kinds[kind].Properties[f.part]
 	p := &page{}
-	p.table("field", "type", "description")
+	p.table("Field", "Type", "Description")
 
 	for _, name := range names {
 		if _, ok := object.Properties[name]; !ok {

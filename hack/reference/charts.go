@@ -23,7 +23,7 @@ func chartValues(file string) (string, error) {
 	}
 
 	p := &page{}
-	p.table("value", "default", "description")
+	p.table("Value", "Default", "Description")
 	if err := p.values("", document.Content[0]); err != nil {
 		return "", fmt.Errorf("%s: %w", file, err)
 	}

@@ -29,7 +29,8 @@ func (p *page) conditions() error {
 	}
 
 	p.paragraph("## Conditions")
-	p.table("condition of a RaftCluster", "is True while")
+	p.paragraph("The operator reports the following conditions in the `status.conditions` field of a RaftCluster.")
+	p.table("Condition", "True when")
 	for _, w := range words {
 		if strings.HasPrefix(w.name, "Condition") {
 			p.row(code(w.value), w.meaning)
@@ -52,7 +53,8 @@ func (p *page) conditions() error {
 	p.paragraph("## Reasons")
 	p.paragraph("The following reasons require manual intervention. Each links to its runbook:\n" +
 		strings.Join(links, ",\n") + ".")
-	p.table("other reason", "means that")
+	p.paragraph("The following table describes all other reasons.")
+	p.table("Reason", "Meaning")
 	for _, w := range others {
 		p.row(code(w.value), w.meaning)
 	}

@@ -29,6 +29,9 @@ func (p *page) programFlags(binaries ...string) error {
 		commands = append(commands, found...)
 	}
 
+	p.paragraph("This page lists the command-line flags for each command. Flags that several commands have in\n" +
+		"common are described under [Shared flags](#shared-flags).")
+
 	shared := sharedFlags(commands)
 	for _, c := range commands {
 		p.commandFlags(c, shared)
@@ -61,7 +64,7 @@ func (p *page) commandFlags(c command, shared []flag) {
 }
 
 func (p *page) flagsTable(flags []flag) {
-	p.table("flag", "value", "description")
+	p.table("Flag", "Value", "Description")
 	for _, f := range flags {
 		p.row(code(f.name), f.value, f.description)
 	}

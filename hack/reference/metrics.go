@@ -40,8 +40,8 @@ func (p *page) memberMetrics() (err error) {
 		return fmt.Errorf("start a member: %w", err)
 	}
 
-	p.paragraph("## Metrics of a member")
-	p.paragraph("A member also exports the usual metrics of the Go runtime and of the process.")
+	p.paragraph("## Member metrics")
+	p.paragraph("Each member exports the following metrics, as well as the standard Go runtime and process metrics.")
 	p.metricsTable(m.Components().Metrics.Declared())
 	return m.Stop(context.Background())
 }
@@ -68,9 +68,10 @@ func (p *page) operatorMetrics() error {
 		all = append(all, m)
 	}
 
-	p.paragraph("## Metrics of the operator")
-	p.paragraph("The operator also exports the metrics of controller-runtime, of the Go runtime and of the process. " +
-		"Only the\nactive operator reports RaftClusters. The label `name` is that of the RaftCluster.")
+	p.paragraph("## Operator metrics")
+	p.paragraph("The operator exports the following metrics, as well as the standard controller-runtime, Go\n" +
+		"runtime and process metrics. Only the active operator replica reports RaftCluster metrics. The `name`\n" +
+		"label contains the name of the RaftCluster.")
 	p.metricsTable(all)
 	return nil
 }
@@ -99,7 +100,7 @@ func parseDescription(text string) (metrics.Metric, error) {
 func (p *page) metricsTable(all []metrics.Metric) {
 	slices.SortFunc(all, func(a, b metrics.Metric) int { return strings.Compare(a.Name, b.Name) })
 
-	p.table("metric", "type", "labels", "description")
+	p.table("Metric", "Type", "Labels", "Description")
 	for _, m := range all {
 		p.row(code(m.Name), string(m.Type), code(m.Labels...), m.Help)
 	}
