@@ -1,6 +1,6 @@
-# A cluster that archives all changes, and is backed up every night.
-# It needs three Secrets: see docs/guides/disaster-recovery.md.
-# Applied to an empty namespace, it restores its newest state. It begins empty only if it has never been backed up.
+# A cluster with continuous archiving and nightly backups. It requires three Secrets, which are described in
+# docs/guides/disaster-recovery.md. If you apply this file to an empty namespace, the operator restores the
+# latest state from the backups. The cluster starts empty only if it has never been backed up.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:

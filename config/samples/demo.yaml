@@ -1,4 +1,4 @@
-# A cluster of three members to try out: kubectl apply -f config/samples/demo.yaml
+# A three-member demo cluster. To create it, run: kubectl apply -f config/samples/demo.yaml
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:

@@ -1,5 +1,6 @@
-# A cluster that only chosen Pods can connect to. The operator creates the NetworkPolicy private-member for it, which also admits
-# the other members and the operator. It has an effect only if the network plugin enforces policies.
+# A cluster that accepts connections only from selected Pods. The operator creates a NetworkPolicy named
+# private-member, which also allows traffic from the other members and from the operator. The policy takes
+# effect only if your network plugin enforces NetworkPolicies.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:

@@ -1,6 +1,6 @@
-# Scrapes the cluster of production.yaml, and needs the CRDs of the Prometheus operator. In the chart
-# raftcluster, podMonitor.enabled stands for this file. Omit it if the operator's chart has
-# metrics.podMonitor.enabled, which covers all clusters: see docs/guides/monitoring.md.
+# A PodMonitor for the cluster in production.yaml. Requires the Prometheus Operator CRDs. If you use the
+# raftcluster chart, set podMonitor.enabled instead. You do not need this file if you set
+# metrics.podMonitor.enabled in the operator chart, which covers all clusters. See docs/guides/monitoring.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -14,7 +14,7 @@ spec:
       scheme: https
       interval: 30s
       tlsConfig:
-        # This name is valid in every namespace.
+        # The server certificate is valid for this name regardless of the namespace.
         serverName: production
         ca:
           secret: {name: production-metrics, key: ca.crt}

@@ -1,11 +1,11 @@
-# A cluster for production, with nightly backups: see docs/guides/production.md.
+# A production cluster with nightly backups. See docs/guides/production.md.
 #
-# It needs three nodes, and three Secrets (docs/guides/disaster-recovery.md): s3, backup-identity
-# and backup-signing. Keep copies of the last two outside Kubernetes. Applied to an empty
-# namespace, this file restores the newest data.
+# Requires three nodes and the Secrets s3, backup-identity and backup-signing (see
+# docs/guides/disaster-recovery.md). Keep copies of the last two Secrets outside Kubernetes. If you
+# apply this file to an empty namespace, the operator restores the latest data from the backups.
 #
-# With the chart raftcluster, set the value name to production, as in the selectors below. The first
-# spec is the value spec, and the second spec is schedules.nightly without its clusterName.
+# If you use the raftcluster chart, set `name` to production to match the selectors below. Copy the
+# RaftCluster spec to `spec`, and the schedule's spec, without clusterName, to `schedules.nightly`.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
@@ -13,16 +13,16 @@ metadata:
   labels: {team: platform}
 spec:
   replicas: 3
-  # With a fixed image, an upgrade of the operator does not restart the members.
+  # Pin the image so that upgrading the operator does not restart the members.
   image: registry.example/raftsman:0.2.0
-  # For all objects that the operator creates.
+  # These labels are added to all objects that the operator creates.
   commonMetadata:
     labels: {team: platform}
   storage:
-    # The volumes begin with this size, and grow when they fill. Their StorageClass must allow that.
+    # Volumes grow automatically up to maxSize. The StorageClass must allow volume expansion.
     size: 20Gi
     maxSize: 100Gi
-  # A member sizes its caches from the memory limit. A CPU limit would delay heartbeats.
+  # Cache sizes are based on the memory limit. Avoid a CPU limit, because it can delay heartbeats.
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}
@@ -30,7 +30,7 @@ spec:
     spec:
       affinity:
         podAntiAffinity:
-          # Never two members on one node, and if possible not in one zone.
+          # Require a separate node for each member, and prefer separate zones.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -41,12 +41,13 @@ spec:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
                   matchLabels: {raftsman.dev/cluster: production}
-  # Each application gets a certificate for its own keys. The operator writes and renews the Secret.
+  # Give each application a certificate that grants access only to its own keys. The operator
+  # creates the Secret and renews the certificate.
   access:
     - user: shop
       prefixes: [shop/]
       certificate: {secretName: production-shop}
-  # Name the namespaces of your applications and of your Prometheus.
+  # Specify the namespaces in which your applications and Prometheus run.
   networkPolicy:
     clients:
       - namespaceSelector:
@@ -54,9 +55,9 @@ spec:
     metrics:
       - namespaceSelector:
           matchLabels: {kubernetes.io/metadata.name: monitoring}
-  # The operator issues all certificates. To present your own to clients:
+  # By default, the operator issues all certificates. To use your own server certificate, set:
   # tls: {serverSecretName: production-server}
-  # All changes are archived here every few seconds.
+  # All changes are archived to this bucket every few seconds.
   backup:
     target:
       s3:

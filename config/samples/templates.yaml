@@ -1,4 +1,4 @@
-# A cluster that is adapted to its platform. Each template has the form of the object that it customizes.
+# A cluster that uses all five templates. Each template has the same structure as the object that it customizes.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
@@ -17,11 +17,11 @@ spec:
       priorityClassName: high
       nodeSelector: {pool: storage}
       containers:
-        # The operator completes this container. Further ones are sidecars.
+        # The operator fills in the rest of this container. Any additional containers run as sidecars.
         - name: member
           env:
             - {name: GOMAXPROCS, value: "4"}
-  # Backups, restores and recoveries inherit podTemplate. This changes what they inherit.
+  # Backup, restore and recovery Jobs inherit podTemplate. Use jobPodTemplate to override the inherited settings.
   jobPodTemplate:
     metadata:
       annotations: {sidecar.istio.io/inject: "false"}
@@ -29,7 +29,7 @@ spec:
     spec:
       type: LoadBalancer
       externalTrafficPolicy: Local
-  # For a ServiceAccount that exists already, set serviceAccountName instead.
+  # To use an existing ServiceAccount, set serviceAccountName instead.
   serviceAccountTemplate:
     metadata:
       annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/backups"}

@@ -1,7 +1,7 @@
-# Three members on one machine, for development. docs/guides/containers.md shows the steps.
+# A three-member development cluster on one machine. For instructions, see docs/guides/containers.md.
 #
-# The members use plain text, so every container in this project's network controls the cluster. The client ports are
-# published on loopback only.
+# TLS is disabled, so any container on this project's network has full control of the cluster. The client ports are
+# published only on the loopback interface.
 name: raftsman
 
 x-member: &member
@@ -50,7 +50,7 @@ services:
     ports: ["127.0.0.1:2399:2379"]
     volumes: ["data-c:/var/lib/raftsman"]
 
-# Compose would take a name of one letter for a drive of Windows.
+# The volume names have a prefix because Compose would interpret a single letter as a Windows drive.
 volumes:
   data-a:
   data-b:
