@@ -93,13 +93,18 @@ func (in Input) trustDelay(ca trustedCA) time.Duration {
 	}
 
 	delivery := secretDelay
-	if slices.ContainsFunc(c.Spec.Access, func(e api.AccessEntry) bool { return e.ServiceAccount != "" }) {
+	if hasServiceAccounts(c) {
 		delivery = trustBundleDelay
 	}
 	if ca.Own {
 		return delivery
 	}
 	return max(Lifetime(c)/3, delivery)
+}
+
+// hasServiceAccounts reports whether spec.access lists a ServiceAccount, whose Pods may use projected certificates.
+func hasServiceAccounts(c *api.RaftCluster) bool {
+	return slices.ContainsFunc(c.Spec.Access, func(e api.AccessEntry) bool { return e.ServiceAccount != "" })
 }
 
 // Uses reports whether the member of a Pod reports the TLS directory with a digest.

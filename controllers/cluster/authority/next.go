@@ -180,7 +180,7 @@ func (s *State) trust(in Input, own ownSecrets) {
 	s.readmitCAs()
 
 	for i, r := range s.ClientCA {
-		if len(in.Cluster.Spec.Access) > 0 && !r.Own && !r.Shared && r.UnusedAt.IsZero() {
+		if hasServiceAccounts(in.Cluster) && !r.Own && !r.Shared && r.UnusedAt.IsZero() {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
 		}
 	}

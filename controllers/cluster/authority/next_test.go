@@ -174,6 +174,20 @@ func TestCAOutlivesPodCertificates(t *testing.T) {
 	w.wantOnlyNewCAs(first)
 }
 
+// Only ServiceAccounts get Pod certificates, so other entries must not prolong the trust in a compromised CA.
+func TestUsersDoNotDelayRotation(t *testing.T) {
+	w := running(t)
+	first := w.Directory
+	w.Cluster.Spec.Access = []api.AccessEntry{{User: "shop"}}
+	w.settle()
+
+	w.Cluster.Spec.TLS = api.TLSSpec{CertificateLifetime: duration(6 * time.Hour), TrustDelay: duration(0)}
+	w.rotate()
+	w.settle()
+	w.pass(6 * time.Hour)
+	w.wantOnlyNewCAs(first)
+}
+
 func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 	for _, key := range []string{keyState, keyMemberCAKey, keyClientCA} {
 		w := running(t)
