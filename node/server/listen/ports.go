@@ -56,13 +56,24 @@ func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients int)
 		port.options.HandshakeTimeout = handshakeTimeout
 		listener, err := Listen(bind, port.addresses, port.options)
 		if err != nil {
-			err = fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
-				port.flag, strings.Join(port.addresses, ","), err)
+			err = fmt.Errorf("%s %s: %w: %s", port.flag, strings.Join(port.addresses, ","), err, bindAdvice(err))
 			return nil, errors.Join(err, p.Close())
 		}
 		*port.into = listener
 	}
 	return p, nil
+}
+
+// bindAdvice returns what the user can do about an error of Listen.
+func bindAdvice(err error) string {
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return "stop the process that uses this address, or specify another address"
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		return "specify an IP address of this machine, or 0.0.0.0"
+	default:
+		return "specify another address"
+	}
 }
 
 // handshakeSlots is how many connections the client port accepts beyond those that its server keeps. A new client can

@@ -1,7 +1,9 @@
 package listen
 
 import (
+	"net"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -21,5 +23,19 @@ func TestDivideDescriptors(t *testing.T) {
 	}
 	if _, err := divide(minDescriptors - 1); err == nil || !strings.Contains(err.Error(), "ulimit") {
 		t.Errorf("a limit that is too low is answered with %v", err)
+	}
+}
+
+func TestAdviceFitsTheBindError(t *testing.T) {
+	for cause, want := range map[error]string{
+		syscall.EADDRINUSE:    "stop the process",
+		syscall.EADDRNOTAVAIL: "an IP address of this machine",
+	} {
+		bind := func(string) (net.Listener, error) { return nil, cause }
+
+		_, err := OpenPorts(bind, Addresses{Client: []string{"192.0.2.1:2379"}}, Handshakes{}, Descriptors{}, 1)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("after %q, the error is %v, want %q", cause, err, want)
+		}
 	}
 }
