@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"regexp"
@@ -16,6 +17,8 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/raft"
@@ -415,6 +418,28 @@ func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
 	g.start("a")
 	g.replace("a")
 	g.awaitComplete()
+}
+
+// A user who notices a wrong flag and presses Ctrl-C must not be left with a second cluster.
+func TestStopDuringBootstrapDelay(t *testing.T) { inVirtualTime(t, testStopDuringBootstrapDelay) }
+
+func testStopDuringBootstrapDelay(t *testing.T) {
+	cfg := nodetest.NewCluster(t).NewConfig("a")
+	cfg.InitialCluster = config.Alone("a")
+	cfg.BootstrapDelay = 12 * time.Second
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+
+	began := time.Now()
+	nodetest.NoError(t, node.Run(ctx, cfg))
+
+	if took := time.Since(began); took > 2*time.Second {
+		t.Errorf("the member was stopped after 1s, and exited after %v", took)
+	}
+	if datadir.HasJoined(vfs.OS(), cfg.DataDir) {
+		t.Error("the member founded a cluster after it was stopped")
+	}
 }
 
 // The founder returns without its disk while the others cannot reach it, so it cannot avoid a second cluster.

@@ -50,7 +50,8 @@
 //     request that can wait, this happens only after its line has stood still for 1 s, or up to 10 s for a large one.
 //
 // The number of connections is divided by the second rule, too. Root and unauthenticated clients also replace their own
-// connections, so that an administrator can always log in. The operator and probes use other ports.
+// connections, so that an administrator can always log in. This applies only while authentication is enabled:
+// otherwise each certificate or IP address is an ordinary user. The operator and probes use other ports.
 //
 // Watchers share their events, so these belong to no user. Without room for them, watchers fall behind and read the
 // events from the store later.
