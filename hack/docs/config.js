@@ -1,6 +1,7 @@
 // The configuration of VitePress. hack/scripts/docs.sh runs it beside a copy of docs/.
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
+import { search } from "./search.js";
 
 const repository = process.env.REPOSITORY_URL;
 
@@ -80,17 +81,6 @@ const pageClasses = {
   "reference/charts.md": "fields",
 };
 
-// queryWords splits a search query, and drops the words that nearly every page has, unless no others remain. Otherwise a
-// question such as "how do I list all keys in etcd" ranks the longest pages first. VitePress sends this function to the
-// browser as text, so it must not refer to anything outside itself.
-function queryWords(query) {
-  const common = /^(a|an|and|are|can|do|does|etcd|for|how|i|in|is|it|my|of|on|or|the|there|to|what|why|with)$/i;
-  const words = query.split(/[\s\p{P}]+/u).filter(Boolean);
-  const specific = words.filter((word) => !common.test(word));
-
-  return specific.length > 0 ? specific : words;
-}
-
 const sidebar = readSidebar();
 
 export default {
@@ -118,9 +108,6 @@ export default {
     sidebar,
     nav: sidebar.map((part) => ({ text: part.text, link: firstLink(part) })),
     outline: [2, 3],
-    search: {
-      provider: "local",
-      options: { miniSearch: { searchOptions: { tokenize: queryWords } } },
-    },
+    search,
   },
 };

@@ -13,7 +13,7 @@ work=bin/docs
 rm -rf "$work/docs"
 mkdir -p "$work/.vitepress"
 cp -R docs hack/docs/{package.json,package-lock.json,style.css} "$work"
-cp hack/docs/config.js "$work/.vitepress"
+cp -R hack/docs/{config.js,search.js,theme} "$work/.vitepress"
 cd "$work"
 
 if ! cmp -s package-lock.json node_modules/installed-lock.json; then
