@@ -227,7 +227,7 @@ A revert is not atomic`)
 }
 
 func revertList(s revertStore) {
-	s.requireRevert("--prefix p/", 0, "are compacted", "No changes")
+	s.requireRevert("--prefix p/ --limit 3", 0, "are compacted", "--prefix p/ --from COPY_URL\n", "No changes")
 
 	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion needs several fragments
 	mistake := s.deleteAll()

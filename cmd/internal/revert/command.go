@@ -77,7 +77,7 @@ func (o *Options) validate(cmd *cobra.Command) error {
 	reverts := o.toRevision > 0 || f.Changed("from")
 	switch {
 	case o.allKeys == (o.prefix != ""): // an unset variable in a script must not select the whole store
-		return errors.New("set either a --prefix that is not empty, or --all-keys")
+		return errors.New("set either a non-empty --prefix, or --all-keys")
 	case o.toRevision > 0 && f.Changed("from"):
 		return errors.New("--from uses the current state of that cluster: remove --to-revision")
 	case !reverts && (o.confirmed || o.deletedOnly || o.keepAfter > 0):
@@ -103,8 +103,9 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 	}
 
 	out := &printer{Writer: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr(), lastProgress: time.Now()}
+	next := newHints(cmd, cluster)
 	if o.toRevision == 0 && from == nil {
-		return o.list(ctx, target, out)
+		return o.list(ctx, target, out, next)
 	}
 
 	p := &plan{
@@ -115,6 +116,7 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 		deletedOnly:  o.deletedOnly,
 		dryRun:       o.dryRun,
 		out:          out,
+		hints:        next,
 	}
 	defer p.spool.close()
 
@@ -144,7 +146,7 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 	case !o.confirmed && !output.Confirm(cmd, "Revert "+output.Count(p.writes(), "key")+"?"):
 		return errors.New("nothing was changed: canceled at the confirmation prompt (--yes skips the prompt)")
 	}
-	return p.apply(ctx, newHints(cmd, cluster))
+	return p.apply(ctx)
 }
 
 // openCopy opens the cluster of --from.
@@ -154,10 +156,11 @@ func openCopy(ctx context.Context, from Cluster, target *store) (*store, error) 
 	case err != nil:
 		return nil, fmt.Errorf("--from: %w", err)
 	case source.clusterID == target.clusterID:
-		return nil, fmt.Errorf("%s and %s have the same cluster ID: --from must name a restored copy "+
-			"(restore a copy of etcd with another --initial-cluster-token)", source.name, target.name)
+		return nil, fmt.Errorf("%s and %s have the same cluster ID: --from must specify a restored copy (restore a "+
+			"copy of etcd with another --initial-cluster-token)", source.name, target.name)
 	case source.keys == 0: // the plan would be to delete everything
-		return nil, fmt.Errorf("%s has no key below %q: check the prefix, and restore a time before the mistake",
+		return nil, fmt.Errorf("%s has no key below %q: check the prefix, "+
+			"and restore to a point in time before the mistake",
 			source.name, source.prefix)
 	}
 	return source, nil

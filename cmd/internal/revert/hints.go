@@ -1,8 +1,11 @@
 package revert
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -12,25 +15,50 @@ import (
 // same cluster. They omit --yes, so that the user reviews the new plan.
 type hints struct {
 	resume string // lacks --keep-after
-	undo   string // lacks --to-revision and --keep-after
+	base   string // has only the connection flags and the prefix
+	// fromCopy is the advice for a state that is compacted. It has several lines, and ends with a command.
+	fromCopy string
 }
 
 func newHints(cmd *cobra.Command, cluster Cluster) hints {
 	resume := append([]string{cmd.CommandPath()}, cluster.Args...)
-	undo := slices.Clone(resume)
+	base := slices.Clone(resume)
+	clone := slices.Concat([]string{cmd.Root().CommandPath(), "clone"}, cluster.Args, []string{"COPY"})
+	var copyFlags []string
 
 	cmd.Flags().Visit(func(f *pflag.Flag) {
+		words := flagWords(f)
 		switch {
-		case f.Name == "yes", f.Name == "keep-after":
+		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit":
 		case f.Name == "namespace": // it is in cluster.Args
-		case f.Name == "to-revision", f.Name == "deleted-only", strings.HasPrefix(f.Name, "from"):
-			resume = append(resume, flagWords(f)...)
+		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"):
+			resume = append(resume, words...)
+		case f.Name == "deleted-only", f.Name == "dry-run":
+			resume = append(resume, words...)
+			copyFlags = append(copyFlags, words...)
+		case f.Name == "prefix", f.Name == "all-keys":
+			resume = append(resume, words...)
+			base = append(base, words...)
 		default:
-			resume = append(resume, flagWords(f)...)
-			undo = append(undo, flagWords(f)...)
+			resume = append(resume, words...)
+			base = append(base, words...)
+			clone = append(clone, words...)
 		}
 	})
-	return hints{resume: strings.Join(resume, " "), undo: strings.Join(undo, " ")}
+
+	state := "--to-time TIME"
+	if f := cmd.Flags().Lookup("to-revision"); f.Changed {
+		state = "--to-revision " + f.Value.String()
+	}
+
+	revert := strings.Join(slices.Concat(base, copyFlags), " ")
+	fromCopy := fmt.Sprintf("restore a copy of the cluster, and revert from the copy:\n  %s %s\n  %s --from COPY",
+		strings.Join(clone, " "), state, revert)
+	if len(cluster.Args) == 0 { // without the operator, no single command creates a running copy
+		fromCopy = "restore a backup as a second cluster (see docs/guides/undo.md), and revert from that copy:\n  " +
+			revert + " --from COPY_URL"
+	}
+	return hints{resume: strings.Join(resume, " "), base: strings.Join(base, " "), fromCopy: fromCopy}
 }
 
 // flagWords returns a flag as a user would type it, but with a placeholder for kubectl's credentials.
@@ -58,5 +86,24 @@ func shellWord(text string) string {
 	if text != "" && strings.Trim(text, plain) == "" {
 		return text
 	}
+
+	isUnprintable := func(r rune) bool { return !unicode.IsPrint(r) }
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, isUnprintable) {
+		return escapedWord(text)
+	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// escapedWord quotes a text that cannot be copied from a terminal as $'...', which bash, zsh and POSIX.1-2024 support.
+// It uses octal escapes because they end after three digits, whereas shells disagree about where \xffa ends.
+func escapedWord(text string) string {
+	var escaped strings.Builder
+	for _, b := range []byte(text) {
+		if b < ' ' || b > '~' || b == '\'' || b == '\\' {
+			fmt.Fprintf(&escaped, `\%03o`, b)
+		} else {
+			escaped.WriteByte(b)
+		}
+	}
+	return "$'" + escaped.String() + "'"
 }

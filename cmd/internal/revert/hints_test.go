@@ -1,6 +1,7 @@
 package revert
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -10,6 +11,8 @@ import (
 func TestHints(t *testing.T) {
 	var o Options
 	cmd := &cobra.Command{Use: "revert"}
+	root := &cobra.Command{Use: "raft"}
+	root.AddCommand(cmd)
 	for _, name := range []string{"context", "from", "namespace", "token"} {
 		cmd.Flags().String(name, "", "")
 	}
@@ -21,10 +24,34 @@ func TestHints(t *testing.T) {
 	}
 
 	want := hints{
-		resume: `revert -n shop db --context prod --deleted-only --from copy --prefix 'it'\''s' --token TOKEN`,
-		undo:   `revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN`,
+		resume: `raft revert -n shop db --context prod --deleted-only --from copy --prefix 'it'\''s' --token TOKEN`,
+		base:   `raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN`,
+		fromCopy: `restore a copy of the cluster, and revert from the copy:
+  raft clone -n shop db COPY --context prod --token TOKEN --to-time TIME
+  raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN --deleted-only --from COPY`,
 	}
 	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// TestShellWord checks that a quoted prefix is printable, and that a shell turns it into the original bytes.
+func TestShellWord(t *testing.T) {
+	for text, want := range map[string]string{
+		"/shop/":       `/shop/`,
+		"café $HOME":   `'café $HOME'`,
+		"p/\xff1":      `$'p/\3771'`,
+		"\x1b[2J\n":    `$'\033[2J\012'`,
+		"\x80'\\$HOME": `$'\200\047\134$HOME'`,
+	} {
+		word := shellWord(text)
+		if word != want {
+			t.Errorf("%q is quoted as %q, want %q", text, word, want)
+		}
+
+		got, err := exec.CommandContext(t.Context(), "bash", "-c", "printf %s "+word).Output()
+		if err != nil || string(got) != text {
+			t.Errorf("bash reads %q as %q, want %q: %v", word, got, text, err)
+		}
 	}
 }

@@ -195,9 +195,9 @@ func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
 }
 
 // list prints the changes that help to choose a revision.
-func (o *Options) list(ctx context.Context, s *store, out *printer) error {
+func (o *Options) list(ctx context.Context, s *store, out *printer, next hints) error {
 	first := cmp.Or(o.since, max(s.revision-searchedRevisions+1, 1))
-	earlier := "were not searched: set --since-revision"
+	earlier := "were not searched. To include them, run:\n  " + next.base + " --since-revision 1"
 	h := history{limit: o.limit}
 
 	for first <= s.revision {
@@ -211,7 +211,7 @@ func (o *Options) list(ctx context.Context, s *store, out *printer) error {
 
 		// The change at the compacted revision cannot be undone either: that needs the state before it.
 		first = compacted + 1
-		earlier = "are compacted: to undo them, restore a copy (kubectl raft clone) and set --from"
+		earlier = "are compacted. To undo them, " + next.fromCopy
 		h = history{limit: o.limit}
 	}
 	h.finish()
@@ -219,7 +219,7 @@ func (o *Options) list(ctx context.Context, s *store, out *printer) error {
 	fmt.Fprintf(out, "%s is at revision %d, and has %s below %q.\n",
 		s.name, s.revision, output.Count(s.keys, "key"), s.prefix)
 	if first > 1 {
-		fmt.Fprintf(out, "Changes up to revision %d %s.\n", first-1, earlier)
+		fmt.Fprintf(out, "Changes up to revision %d %s\n", first-1, earlier)
 	}
 	if len(h.latest) == 0 {
 		fmt.Fprintln(out, "No changes were found in the history that was read.")
@@ -229,7 +229,8 @@ func (o *Options) list(ctx context.Context, s *store, out *printer) error {
 	slices.Reverse(h.latest)
 	printChanges(out, "The latest changes:", h.latest)
 	printChanges(out, "The largest changes before them:", h.largest)
-	fmt.Fprintln(out, "To undo a change and all later changes, set --to-revision to its revision minus 1.")
+	fmt.Fprintf(out, "To undo a change and all later changes, set --to-revision to its revision minus 1:\n"+
+		"  %s --to-revision REVISION\n", next.base)
 	return nil
 }
 

@@ -51,6 +51,7 @@ type plan struct {
 	deletedOnly    bool
 	dryRun         bool
 	out            *printer
+	hints          hints
 
 	counts   [noAction + 1]int
 	examples [noAction + 1][][]byte
@@ -60,11 +61,10 @@ type plan struct {
 // rows returns the keys of all three states in their order. It ends after an error.
 func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
 	return func(yield func(row, error) bool) {
-		old := p.source.cursor(p.oldRevision,
-			"restore that state as a second cluster (kubectl raft clone), and pass it to --from; "+
-				"see docs/guides/undo.md")
+		old := p.source.cursor(p.oldRevision, p.hints.fromCopy)
 		base := p.target.cursor(p.baseRevision,
-			"make a new plan without --keep-after; it also undoes the later writes, unless you set --deleted-only")
+			"make a new plan without --keep-after, which also undoes the later writes unless you set --deleted-only:"+
+				"\n  "+p.hints.resume)
 		live := p.target.cursor(0, "run the command again")
 
 		for {

@@ -128,9 +128,11 @@ func withRemedy(err error) error {
 		return fmt.Errorf("%w: use the credentials of a user who may read and write the whole prefix",
 			rpctypes.Error(err))
 	case errors.Is(err, rpctypes.ErrGRPCNoSpace):
-		return fmt.Errorf("%w: add space, but do not compact the revision that you return to", rpctypes.Error(err))
+		return fmt.Errorf("%w: add space, but do not compact the revision that you are reverting to",
+			rpctypes.Error(err))
 	case errors.Is(err, rpctypes.ErrGRPCCorrupt):
-		return fmt.Errorf("%w: an alarm has frozen it; after a migration, use the new cluster", rpctypes.Error(err))
+		return fmt.Errorf("%w: an alarm has frozen the cluster; after a migration, use the new cluster",
+			rpctypes.Error(err))
 	case isTemporary(err):
 		return fmt.Errorf("%w: check the address, the certificates and the status of the cluster", err)
 	}

@@ -69,7 +69,7 @@ type writer struct {
 }
 
 // apply carries out a confirmed plan, and prints the result.
-func (p *plan) apply(ctx context.Context, next hints) error {
+func (p *plan) apply(ctx context.Context) error {
 	// The confirmation may have taken minutes. An undo should not include what other clients have written meanwhile.
 	now, err := p.target.read(ctx, &pb.RangeRequest{Key: p.target.start, CountOnly: true})
 	if err != nil {
@@ -80,7 +80,7 @@ func (p *plan) apply(ctx context.Context, next hints) error {
 	before := now.GetHeader().GetRevision()
 	fmt.Fprintf(p.out, "Revision %d is the state before this revert.\n", before)
 	fmt.Fprintf(p.out, "If the revert is interrupted, resume it with:\n  %s --keep-after %d\n",
-		next.resume, p.baseRevision)
+		p.hints.resume, p.baseRevision)
 
 	w := writer{plan: p, skipped: p.skips()}
 	if err := w.writeAll(ctx); err != nil {
@@ -91,7 +91,7 @@ func (p *plan) apply(ctx context.Context, next hints) error {
 	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted.Load(), "key"), w.skipped)
 	if w.reverted.Load() > 0 {
 		fmt.Fprintf(p.out, "To undo this revert, and any other writes below the prefix while it ran, use:\n"+
-			"  %s --to-revision %d --keep-after %d\n", next.undo, before, w.lastRevision)
+			"  %s --to-revision %d --keep-after %d\n", p.hints.base, before, w.lastRevision)
 	}
 	if w.skipped > 0 {
 		return exitSkipped
