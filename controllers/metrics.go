@@ -55,7 +55,7 @@ func listIfElected(m manager.Manager) func(client.ObjectList) error {
 		select {
 		case <-m.Elected():
 		default:
-			return errors.New("this operator is not elected")
+			return errors.New("this operator replica is not the leader")
 		}
 
 		ctx, cancel := context.WithTimeout(context.Background(), listTimeout)

@@ -36,7 +36,7 @@ func (m *Member) lastCopyAdvice() string {
 }
 
 // finalizedAdvice follows a version.UnsupportedError.
-const finalizedAdvice = "the data is intact, but a finalized upgrade cannot be taken back"
+const finalizedAdvice = "the data is intact, but a finalized upgrade cannot be rolled back"
 
 // withAdvice adds to an error of the start how the data can be reached without other members.
 func (m *Member) withAdvice(err error) error {
@@ -46,8 +46,8 @@ func (m *Member) withAdvice(err error) error {
 	case newcluster.IsDamage(err) && !errors.Is(err, datadir.ErrForeign):
 		return fmt.Errorf("%w; %s", err, m.lastCopyAdvice())
 	case errors.Is(err, wal.ErrMissing):
-		return fmt.Errorf("%w; if no other member has the data, `%s new-cluster` or `backup create --data-dir` "+
-			"takes it from the store alone (docs/guides/damaged-data.md)", err, m.cfg.Program)
+		return fmt.Errorf("%w; if no other member has the data, `%s new-cluster` or `backup create --data-dir` can "+
+			"recover it from the store alone (docs/guides/damaged-data.md)", err, m.cfg.Program)
 	}
 	return err
 }

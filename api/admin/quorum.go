@@ -59,7 +59,7 @@ func (s *Status) Impairment() string {
 	case s.Disk != nil && s.Disk.Out:
 		return "has a full disk"
 	case s.Lost > 0:
-		return "repairs its log"
+		return "is repairing its log"
 	case s.Unhealthy != nil:
 		return "is unhealthy: " + s.Unhealthy.Message
 	}

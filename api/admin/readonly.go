@@ -21,7 +21,7 @@ func NewReadOnlyHandler(m Observable) http.Handler {
 
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("hash") {
-			refuse(w, &Error{Reason: ReasonInvalid, Message: "only an administrator gets the hash of the store"})
+			refuse(w, &Error{Reason: ReasonInvalid, Message: "only an administrator can request the store hash"})
 			return
 		}
 		serveStatus(m.Status, w, r)

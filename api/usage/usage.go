@@ -37,7 +37,7 @@ type Request struct {
 func (r Request) Validate() error {
 	switch {
 	case len(r.Prefix) >= MaxPrefixBytes:
-		return fmt.Errorf("the prefix has %d bytes: use one of less than %d", len(r.Prefix), MaxPrefixBytes)
+		return fmt.Errorf("the prefix has %d bytes: it must be shorter than %d bytes", len(r.Prefix), MaxPrefixBytes)
 	case len(r.Separator) != 1:
 		return fmt.Errorf("the separator has %d bytes: use one ASCII character", len(r.Separator))
 	case r.Depth < 1 || r.Depth > MaxDepth:

@@ -35,16 +35,16 @@ const RootUser = "root"
 
 // AccessEntry grants a ServiceAccount or a user access to keys. Multiple entries for the same subject are combined.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.serviceAccount) != has(self.user)",message="an entry of access needs either serviceAccount or user: set one, or write two entries"
-// +kubebuilder:validation:XValidation:rule="!has(self.user) || !has(self.__namespace__)",message="a user has no namespace: remove namespace, or write serviceAccount instead of user"
-// +kubebuilder:validation:XValidation:rule="!has(self.password) || has(self.user)",message="a ServiceAccount has no password: write user instead of serviceAccount, or remove password"
-// +kubebuilder:validation:XValidation:rule="has(self.prefixes) || (has(self.user) && self.user == 'root')",message="an entry of access needs prefixes: list the beginnings of the keys, or the empty string for all keys"
-// +kubebuilder:validation:XValidation:rule="!has(self.user) || self.user != 'root' || (!has(self.prefixes) && self.permission == 'ReadWrite')",message="the user root may do everything: remove prefixes and permission, or choose another user"
+// +kubebuilder:validation:XValidation:rule="has(self.serviceAccount) != has(self.user)",message="an access entry needs either serviceAccount or user: set one, or write two entries"
+// +kubebuilder:validation:XValidation:rule="!has(self.user) || !has(self.__namespace__)",message="a user has no namespace: remove namespace, or use serviceAccount instead of user"
+// +kubebuilder:validation:XValidation:rule="!has(self.password) || has(self.user)",message="a ServiceAccount has no password: use user instead of serviceAccount, or remove password"
+// +kubebuilder:validation:XValidation:rule="has(self.prefixes) || (has(self.user) && self.user == 'root')",message="an access entry needs prefixes: list the key prefixes, or the empty string for all keys"
+// +kubebuilder:validation:XValidation:rule="!has(self.user) || self.user != 'root' || (!has(self.prefixes) && self.permission == 'ReadWrite')",message="the user root has full access: remove prefixes and permission, or choose another user"
 type AccessEntry struct {
 	// ServiceAccount is the name of a ServiceAccount. Specify either serviceAccount or user.
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="serviceAccount must be the name of one ServiceAccount, such as shop; set its namespace in the field namespace"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="serviceAccount must be the name of one ServiceAccount, such as shop; set its namespace in the namespace field"
 	ServiceAccount string `json:"serviceAccount,omitempty"`
 	// Namespace of the ServiceAccount. Defaults to the namespace of the RaftCluster.
 	// +optional
@@ -96,7 +96,7 @@ type PasswordSource struct {
 
 // CertificateSecret is a Secret with a client certificate, in the form that a program expects.
 //
-// +kubebuilder:validation:XValidation:rule="self.caKey != self.certificateKey && self.caKey != self.privateKeyKey && self.certificateKey != self.privateKeyKey",message="caKey, certificateKey and privateKeyKey must differ: choose three names"
+// +kubebuilder:validation:XValidation:rule="self.caKey != self.certificateKey && self.caKey != self.privateKeyKey && self.certificateKey != self.privateKeyKey",message="caKey, certificateKey and privateKeyKey must differ: choose three different names"
 type CertificateSecret struct {
 	// SecretName is the name of the Secret. The operator creates it, and never modifies a Secret that has another
 	// owner.

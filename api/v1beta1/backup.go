@@ -75,7 +75,7 @@ const (
 // +kubebuilder:printcolumn:name=Duration,type=string,JSONPath=`.status.duration`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name=Location,type=string,JSONPath=`.status.location`,priority=1
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 128",message="metadata.name must be at most 128 characters: choose a shorter one, the stored backup is named after it"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 128",message="metadata.name must be at most 128 characters: choose a shorter name, because the stored backup is named after it"
 type RaftBackup struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -143,7 +143,7 @@ type RaftBackupSpec struct {
 type VerifyStorageSpec struct {
 	// Size is the amount of storage to request. Defaults to twice the cluster's status.dataSize, plus 256Mi.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('1Mi'))",message="verifyStorage.size needs a unit such as Mi or Gi: write for example 8Gi"
+	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('1Mi'))",message="verifyStorage.size needs a unit such as Mi or Gi, for example 8Gi"
 	Size *resource.Quantity `json:"size,omitempty"`
 	// StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Defaults to
 	// the node's disk.
@@ -194,7 +194,7 @@ type S3Location struct {
 	// Bucket is the name of an existing bucket.
 	// +kubebuilder:validation:MaxLength=222
 	// +kubebuilder:validation:Pattern=`^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$`
-	// +kubebuilder:validation:XValidation:rule="!self.contains('/')",message="bucket is only a name: remove s3://, and write the rest of the path as prefix"
+	// +kubebuilder:validation:XValidation:rule="!self.contains('/')",message="bucket must be only the bucket name: remove s3://, and write the rest of the path as prefix"
 	Bucket string `json:"bucket"`
 	// Prefix is the key prefix for all objects in the bucket.
 	// +optional
@@ -203,7 +203,7 @@ type S3Location struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	// +kubebuilder:validation:Pattern=`^https?://[^/@?#\s]+/?$`
-	// +kubebuilder:validation:XValidation:rule="self.startsWith('http://') || self.startsWith('https://')",message="endpoint is a URL: write for example https://minio:9000"
+	// +kubebuilder:validation:XValidation:rule="self.startsWith('http://') || self.startsWith('https://')",message="endpoint must be a URL, for example https://minio:9000"
 	Endpoint string `json:"endpoint,omitempty"`
 	// Region is the bucket's region. If unset, the region is requested from the server.
 	// +optional
@@ -329,7 +329,7 @@ type RaftBackupStatus struct {
 // +kubebuilder:printcolumn:name=Last Success,type=date,JSONPath=`.status.lastSuccessfulTime`
 // +kubebuilder:printcolumn:name=Next,type=string,JSONPath=`.status.nextScheduleTime`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters: choose a shorter one, it is a label of its RaftBackups"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters: choose a shorter name, because it is used as a label on its RaftBackups"
 type RaftBackupSchedule struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional

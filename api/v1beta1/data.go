@@ -158,7 +158,7 @@ func (a *ArchiveStatus) Lag(now time.Time) (lag time.Duration, known bool) {
 
 // BootstrapSpec selects the data with which a new cluster begins. At most one field is set.
 //
-// +kubebuilder:validation:XValidation:rule="[has(self.empty), has(self.restore), has(self.migration)].filter(isSet, isSet).size() <= 1",message="bootstrap.empty, bootstrap.restore and bootstrap.migration exclude each other: keep one"
+// +kubebuilder:validation:XValidation:rule="[has(self.empty), has(self.restore), has(self.migration)].filter(isSet, isSet).size() <= 1",message="bootstrap.empty, bootstrap.restore and bootstrap.migration are mutually exclusive: keep one"
 type BootstrapSpec struct {
 	// Empty creates a cluster without data, even if spec.backup.target contains backups for this cluster name. Specify
 	// it as {}.
@@ -212,7 +212,7 @@ type RestoreSpec struct {
 
 // RestoreOptions are the fields that spec.bootstrap.restore and spec.restoreInPlace have in common.
 //
-// +kubebuilder:validation:XValidation:rule="!(has(self.time) && has(self.revision))",message="restore.time and restore.revision exclude each other: remove one"
+// +kubebuilder:validation:XValidation:rule="!(has(self.time) && has(self.revision))",message="restore.time and restore.revision are mutually exclusive: remove one"
 // +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backupName) || has(self.time) || has(self.revision) || has(self.branch))",message="restore.file has only one state: remove backupName, time, revision and branch"
 // +kubebuilder:validation:XValidation:rule="!(has(self.file) && has(self.publicKeys))",message="restore.file has no signature that could be verified: remove publicKeys"
 // +kubebuilder:validation:XValidation:rule="!has(self.file) || has(self.from)",message="restore.file needs a location: set restore.from"
@@ -368,7 +368,7 @@ type MigrationSpec struct {
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=512
 	// +kubebuilder:validation:items:Pattern=`^https?://[^/@?#\s]+$`
-	// +kubebuilder:validation:XValidation:rule="self.all(e, e.startsWith('http://') || e.startsWith('https://'))",message="endpoints are URLs: write for example https://etcd-0.etcd:2379"
+	// +kubebuilder:validation:XValidation:rule="self.all(e, e.startsWith('http://') || e.startsWith('https://'))",message="endpoints must be URLs, for example https://etcd-0.etcd:2379"
 	// +listType=atomic
 	Endpoints []string `json:"endpoints"`
 	// SecretName is the name of a Secret with the credentials that the source requires: ca.crt, tls.crt and tls.key, or

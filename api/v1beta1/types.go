@@ -27,7 +27,7 @@ import (
 // +kubebuilder:printcolumn:name=ClusterID,type=string,JSONPath=`.status.clusterID`,priority=1
 // +kubebuilder:printcolumn:name=Learners,type=integer,JSONPath=`.status.learners`,priority=1
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, Services and Pods are named after it"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, because Services and Pods are named after it"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
 // +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore) && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped']) || (has(oldSelf.status.requestedRestore) && (has(self.spec.bootstrap.restore.time) ? has(oldSelf.status.requestedRestore.time) && self.spec.bootstrap.restore.time == oldSelf.status.requestedRestore.time : !has(oldSelf.status.requestedRestore.time)) && (has(self.spec.bootstrap.restore.revision) ? has(oldSelf.status.requestedRestore.revision) && self.spec.bootstrap.restore.revision == oldSelf.status.requestedRestore.revision : !has(oldSelf.status.requestedRestore.revision)) && (has(self.spec.bootstrap.restore.backupName) ? has(oldSelf.status.requestedRestore.backupName) && self.spec.bootstrap.restore.backupName == oldSelf.status.requestedRestore.backupName : !has(oldSelf.status.requestedRestore.backupName)) && (has(self.spec.bootstrap.restore.file) ? has(oldSelf.status.requestedRestore.file) && self.spec.bootstrap.restore.file == oldSelf.status.requestedRestore.file : !has(oldSelf.status.requestedRestore.file)))",message="bootstrap.restore cannot select another state, because the cluster already has data: use kubectl raft restore for that, or remove bootstrap.restore"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
@@ -61,13 +61,13 @@ type RaftClusterList struct {
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.replicas) || self.replicas % 2 == 1 || self.replicas == 0 || (has(self.allowEvenReplicas) && self.allowEvenReplicas)",message="replicas must be odd (or 0 to hibernate): an even number of members tolerates no more failures than one member fewer; choose an odd number or set allowEvenReplicas: true"
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
-// +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName, or spec.backup"
-// +kubebuilder:validation:XValidation:rule="!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))",message="serviceAccountName and serviceAccountTemplate exclude each other, because the operator does not change an existing ServiceAccount: remove one"
-// +kubebuilder:validation:XValidation:rule="!has(self.access) || (has(self.tls) && ((has(self.tls.clients) && self.tls.clients != 'Require') || has(self.tls.clientCASecretName) || has(self.tls.sharedCASecretName))) || self.access.all(e, !has(e.password) || has(e.certificate))",message="a client with only a password cannot connect while tls.clients is Require: set tls.clients to Allow, or add certificate to its entry of access"
+// +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName field, or configure spec.backup"
+// +kubebuilder:validation:XValidation:rule="!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))",message="serviceAccountName and serviceAccountTemplate are mutually exclusive, because the operator does not change an existing ServiceAccount: remove one"
+// +kubebuilder:validation:XValidation:rule="!has(self.access) || (has(self.tls) && ((has(self.tls.clients) && self.tls.clients != 'Require') || has(self.tls.clientCASecretName) || has(self.tls.sharedCASecretName))) || self.access.all(e, !has(e.password) || has(e.certificate))",message="a client with only a password cannot connect while tls.clients is Require: set tls.clients to Allow, or add certificate to its access entry"
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedCASecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedCASecretName"
-// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !has(self.access) || !self.access.exists(e, has(e.password)) || self.access.exists(e, has(e.password) && has(e.user) && e.user == 'root')",message="with passwords and without TLS, backups and administrators need the password of root: add an entry of access with user: root and a password, or set tls.clients to Allow"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !has(self.access) || !self.access.exists(e, has(e.password)) || self.access.exists(e, has(e.password) && has(e.user) && e.user == 'root')",message="with passwords and without TLS, backups and administrators need the password of root: add an access entry with user: root and a password, or set tls.clients to Allow"
 // +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedCASecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedCASecretName)",message="tls.sharedCASecretName is also a certificate.secretName of access: choose another name"
-// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an entry of access with a password"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an access entry with a password"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. Set it to 0 to hibernate the cluster: all Pods stop, but the membership
 	// and volumes are kept.
@@ -103,7 +103,7 @@ type RaftClusterSpec struct {
 	// limit, its request defaults to 100m or 128Mi, respectively. A member sizes its caches and queues based on its
 	// memory limit.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="!has(self.limits) || !('memory' in self.limits) || !quantity(string(self.limits['memory'])).isLessThan(quantity('96Mi'))",message="a member needs a memory limit of at least 96Mi: write for example 512Mi or 2Gi"
+	// +kubebuilder:validation:XValidation:rule="!has(self.limits) || !('memory' in self.limits) || !quantity(string(self.limits['memory'])).isLessThan(quantity('96Mi'))",message="a member needs a memory limit of at least 96Mi, for example 512Mi or 2Gi"
 	Resources corev1.ResourceRequirements `json:"resources,omitempty"`
 
 	// ElectionTimeout is the time without contact with the leader after which a member starts an election.
@@ -181,13 +181,13 @@ type RaftClusterSpec struct {
 	// zones. A topology spread constraint without a labelSelector selects the members.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'member' || has(c.image))",message="a sidecar needs an image; to change the container of the member, name it member"
-	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the container member in spec.resources of the RaftCluster, from which the resources of Jobs follow"
+	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the member container in spec.resources of the RaftCluster, from which the Job resources are also derived"
 	PodTemplate PodTemplate `json:"podTemplate,omitzero"`
 	// JobPodTemplate customizes the Pods of backup, restore and recovery Jobs, whose container is named raftsman. These
 	// Pods inherit podTemplate, except for its sidecars, init containers, spread constraints and Pod affinities. A
 	// field that you set here overrides the inherited value, while labels and annotations are merged.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'raftsman')",message="the only container of a Job is named raftsman, because others would keep it from ending: write a sidecar as one of initContainers with restartPolicy Always"
+	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'raftsman')",message="the only container of a Job is named raftsman, because other containers would keep the Job from completing: add sidecars to initContainers with restartPolicy Always"
 	JobPodTemplate PodTemplate `json:"jobPodTemplate,omitzero"`
 	// ServiceTemplate customizes the Service for clients.
 	// +optional
@@ -209,8 +209,8 @@ type RaftClusterSpec struct {
 	// condition reports whether they are enforced.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b, has(b.password) && has(b.user) && b.user == a.user))",message="a user has one password: set it in only one of the user's entries"
-	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate) && b.certificate.secretName == a.certificate.secretName))",message="two entries have the same certificate.secretName: choose a name for each"
-	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || !self.exists(b, has(b.password) && b.password.secretName == a.certificate.secretName))",message="the operator writes certificate.secretName, and only reads password.secretName: choose two names"
+	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate) && b.certificate.secretName == a.certificate.secretName))",message="two entries have the same certificate.secretName: choose a different name for each"
+	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || !self.exists(b, has(b.password) && b.password.secretName == a.certificate.secretName))",message="the operator writes certificate.secretName, and only reads password.secretName: choose two different names"
 	// +kubebuilder:validation:XValidation:rule="self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))",message="names with -client. are reserved for the Secrets for ServiceAccounts: choose another certificate.secretName"
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
@@ -295,7 +295,7 @@ type RequestLimits struct {
 
 // AutoCompactionSpec limits the history of old revisions, by their age or by their number.
 //
-// +kubebuilder:validation:XValidation:rule="!(has(self.retention) && has(self.revisions))",message="autoCompaction.retention and autoCompaction.revisions exclude each other: remove one"
+// +kubebuilder:validation:XValidation:rule="!(has(self.retention) && has(self.revisions))",message="autoCompaction.retention and autoCompaction.revisions are mutually exclusive: remove one"
 // +kubebuilder:validation:XValidation:rule="self.enabled || !(has(self.retention) || has(self.revisions))",message="autoCompaction is not enabled: remove its retention and revisions, or enable it"
 type AutoCompactionSpec struct {
 	// Enabled turns on automatic compaction. If false, all history is kept until a client compacts it.
@@ -322,7 +322,7 @@ type StorageSpec struct {
 	// volumes of the same size as the others.
 	// +optional
 	// +kubebuilder:default="1Gi"
-	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))",message="storage.size must be at least 64Mi, and needs a unit such as Mi or Gi: write for example 8Gi"
+	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))",message="storage.size must be at least 64Mi, and needs a unit such as Mi or Gi, for example 8Gi"
 	Size resource.Quantity `json:"size,omitempty"`
 	// MaxSize enables automatic volume expansion up to this size. When any volume is 75% full, the operator expands all
 	// volumes by 50%, rounded up to a whole GiB. The StorageClass must allow expansion. If unset, volumes are expanded

@@ -53,7 +53,8 @@ members keep serving clients, and the operator still updates the status and rene
 		if err := c.SetPaused(cmd.Context(), true); err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "The operator changes and repairs nothing until: kubectl raft resume -n %s %s\n",
+		fmt.Fprintf(cmd.OutOrStdout(), "The operator will not change or repair the cluster until you run: "+
+			"kubectl raft resume -n %s %s\n",
 			c.Namespace, c.Name)
 		return nil
 	})

@@ -80,7 +80,7 @@ func TestCommandLines(t *testing.T) {
 		{"kubectl-raft etcdctl demo get key", "", 1, "put -- before"},
 		{"kubectl-raft usage demo --depth 9", "", 1, "use 1 to 8"},
 		{"kubectl-raft revert --prefix p", "", 1, "use kubectl raft revert NAME"},
-		{"kubectl-raft revert demo --from shop", "", 1, "set either a --prefix"},
+		{"kubectl-raft revert demo --from shop", "", 1, "set either a non-empty --prefix"},
 		{"kubectl-raft revert demo --prefix p", "", 1, "answers: see kubectl raft status -n default demo"},
 		{"kubectl-raft clone demo copy", "", 1, "demo has no spec.backup"},
 		{"kubectl-raft clone demo copy --to-time=", "", 1, "set it to the state that you want"},

@@ -95,7 +95,8 @@ func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 		return withStatusHint(err, c)
 	}
 
-	fmt.Fprintf(out, "%s serves clients again. Until the other members have joined, new writes are on one volume.\n",
+	fmt.Fprintf(out, "%s serves clients again. Until the other members have joined, "+
+		"new writes are stored on only one volume.\n",
 		c.Name)
 	if err := awaitMembers(cmd, c); err != nil {
 		return err
@@ -172,7 +173,7 @@ func describeRecovery(w io.Writer, c kube.Cluster, survivor api.MemberStatus) {
 	case archive.Revision > revision:
 		fmt.Fprintf(w, "The archive is newer: it has revision %d, and %s has revision %d.\n",
 			archive.Revision, survivor.Name, revision)
-		fmt.Fprintln(w, "A restore may lose less:", restoreCommand(c, ""))
+		fmt.Fprintln(w, "A restore may lose less data:", restoreCommand(c, ""))
 	default:
 		fmt.Fprintf(w, "At the leader's last report, the archive had revision %d, which is not newer than %s.\n",
 			archive.Revision, survivor.Name)

@@ -176,7 +176,7 @@ func describeClone(ctx context.Context, w io.Writer, original, clone kube.Cluste
 	fmt.Fprintf(w, "  keys: %s; now in %s: %s\n", countKeys(ctx, clone), original.Name, countKeys(ctx, original))
 
 	for _, unused := range r.Unused {
-		fmt.Fprintln(w, "  not in it:", unused)
+		fmt.Fprintln(w, "  not restored:", unused)
 	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(w, "  warning:", warning)
@@ -329,7 +329,7 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 	switch {
 	case apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("%w: another restore is waiting for confirmation; if that command was killed, "+
-			"delete that cluster", err)
+			"delete that cluster with: kubectl delete raftcluster -n %s %s", err, c.Namespace, manifest.Name)
 	case errors.Is(err, kube.ErrCloneBlocked), apierrors.IsForbidden(err):
 		return fmt.Errorf("%w\nThe restore itself needs no additional volume. To restore without a trial: %s",
 			err, restoreCommand(c, o.state.String()+" --skip-trial"))
@@ -359,14 +359,14 @@ func (o *restoreOptions) confirmWithoutTrial(cmd *cobra.Command, c kube.Cluster,
 	if o.state.selectsNewest(c) {
 		archive, _ := c.Archive()
 		if archive.Branch == "" {
-			return fmt.Errorf("without a trial, the newest state is unknown: set --backup to one of "+
-				"kubectl get raftbackups -n %s", c.Namespace)
+			return fmt.Errorf("without a trial, the newest state is unknown: "+
+				"set --backup to a backup listed by kubectl get raftbackups -n %s", c.Namespace)
 		}
 		to.Branch = archive.Branch
 		revision = archive.Revision
 	}
 
-	warn(cmd, fmt.Sprintf("it has not been checked that the backups contain this state. If the restore fails, "+
+	warn(cmd, fmt.Sprintf("this command has not checked that the backups contain this state. If the restore fails, "+
 		"%s stays down until you run: %s", c.Name, restoreCommand(c, " --cancel")))
 	return o.confirm(cmd, c, revision)
 }
@@ -382,8 +382,8 @@ func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored in
 	}
 
 	if _, archiving := now.Archive(); !archiving && now.MayServe() {
-		warn(cmd, c.Name+" has no working archive, so undoing this restore cannot return the writes between "+
-			"the last backup and the outage. To avoid that gap, stop your clients before you confirm.")
+		warn(cmd, c.Name+" has no working archive, so undoing this restore cannot recover the writes between the "+
+			"last backup and the outage. To avoid that gap, stop your clients before you confirm.")
 	}
 
 	fmt.Fprintf(cmd.OutOrStdout(), "%s loses all writes after that state, and is down until it is restored.\n", c.Name)

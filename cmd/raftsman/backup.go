@@ -121,7 +121,7 @@ func writeKeyPair(private, public string) error {
 func writeNewFile(path string, content []byte, mode os.FileMode) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
-		return fmt.Errorf("%w; name a new file: a key is never replaced", err)
+		return fmt.Errorf("%w; specify a new file, because keys are never overwritten", err)
 	}
 	_, err = file.Write(content)
 	return errors.Join(err, file.Sync(), file.Close())

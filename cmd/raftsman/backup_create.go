@@ -148,8 +148,8 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 
 	m := created.Manifest
 	if created.Diverged {
-		warnings = append(warnings, fmt.Sprintf("%s has another history of this cluster, "+
-			"as after a rollback of its volumes: began branch %s", r.Store, m.BranchID()))
+		warnings = append(warnings, fmt.Sprintf("%s has a different history of this cluster, "+
+			"for example because its volumes were rolled back: started branch %s", r.Store, m.BranchID()))
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "backup %s of cluster %s at revision %d: %d bytes in %s\n",
 		m.Name, m.ClusterID, m.Revision, m.Bytes, r.Location(m))
@@ -206,8 +206,8 @@ func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error
 		fmt.Fprintln(out, loss)
 	})
 	if err == nil && losses > 0 {
-		member.Warnings = append(member.Warnings, fmt.Sprintf("the backup is incomplete: "+
-			"save the lines that begin with lost or uncertain (%d), because this list is not stored in it", losses))
+		member.Warnings = append(member.Warnings, fmt.Sprintf("the backup is incomplete: save the lines that begin "+
+			"with lost or uncertain (%d), because this list is not stored in the backup", losses))
 	}
 	return member, err
 }
@@ -236,8 +236,8 @@ func (o *createOptions) createFromDirectory(
 	}
 
 	name := cmp.Or(member.Identity.Name, "the member")
-	warnings = append(member.Warnings, fmt.Sprintf("the backup has what %s had on disk, last modified at %s: "+
-		"other members may have later writes", name, formatTime(member.LastWrite)))
+	warnings = append(member.Warnings, fmt.Sprintf("the backup contains the data that %s had on disk, "+
+		"last modified at %s: other members may have later writes", name, formatTime(member.LastWrite)))
 	if member.Uncommitted > 0 {
 		warnings = append(warnings, fmt.Sprintf("it includes writes that the member had not recorded as committed (%d)",
 			member.Uncommitted))

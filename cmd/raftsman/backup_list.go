@@ -98,7 +98,8 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 	if b.Number > 1 {
 		revision, began := b.Beginning()
 		fmt.Fprintf(out,
-			"    began at revision %d (%s), because the location had another history, as after a rollback\n",
+			"    began at revision %d (%s), because the location had a different history, "+
+				"for example after a rollback\n",
 			revision, formatTime(began))
 	}
 
@@ -139,7 +140,7 @@ func printFindings(cmd *cobra.Command, f catalog.Findings) {
 		fmt.Fprintf(cmd.OutOrStdout(), "compared the checksums of all %d objects\n", f.Objects)
 	default:
 		fmt.Fprintf(cmd.OutOrStdout(), "compared the sizes of %d objects, and the checksums of %d: "+
-			"raftsman backup verify reads all\n", f.Objects, f.Read)
+			"raftsman backup verify reads all objects\n", f.Objects, f.Read)
 	}
 }
 
@@ -180,10 +181,10 @@ command fails if anything is missing or damaged. Use --backup to verify a single
 		}
 
 		out, m := cmd.OutOrStdout(), v.Backup
-		fmt.Fprintf(out, "backup %s of cluster %s restores to revision %d, with the checksum of the member\n",
+		fmt.Fprintf(out, "backup %s of cluster %s restores to revision %d, and matches the member's checksum\n",
 			m.Name, m.ClusterID, m.Revision)
 		if v.Restored.Revision > m.Revision {
-			fmt.Fprintf(out, "the archive leads from there to revision %d of %s\n",
+			fmt.Fprintf(out, "the archive can be replayed from that backup to revision %d of %s\n",
 				v.Restored.Revision, formatTime(v.Restored.Time))
 		}
 		warnIfUnverified(cmd, r)

@@ -62,10 +62,9 @@ keep an encrypted copy of the original directory.`,
 
 		client := certs.CredentialFiles(filepath.Join(*dir, certs.DirClient))
 		_, err = fmt.Fprintf(cmd.OutOrStdout(),
-			"members: raftsman node --tls-dir=%s\n"+
-				"clients: etcdctl --cacert=%s --cert=%s --key=%s\n"+
+			"members: raftsman node --tls-dir=%s\nclients: etcdctl --cacert=%s --cert=%s --key=%s\n"+
 				"renew the certificates before %s, with --from=%s\n"+
-				"%[6]s has the keys of the CAs: keep it away from the members, and keep an encrypted copy\n",
+				"%[6]s contains the CA private keys: do not copy it to the members, and keep an encrypted copy\n",
 			filepath.Join(*dir, certs.DirMember), client.CA, client.Cert, client.Key,
 			now.Add(*lifetime).UTC().Format(time.RFC3339), cmp.Or(*from, *dir))
 		return err

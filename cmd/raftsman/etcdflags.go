@@ -47,13 +47,14 @@ var etcdFlags = []struct {
 	{"pre-vote strict-reconfig-check", "not needed: it is always on", always},
 	{
 		`initial-election-tick-advance raft-read-timeout raft-write-timeout`,
-		"not needed: --election-timeout and --heartbeat-interval are the only times to set",
+		"not needed: --election-timeout and --heartbeat-interval are the only timing settings",
 		always,
 	},
 	{"max-learners", "not needed: a cluster may have several learners", always},
 	{
 		`quota-backend-bytes`,
-		"there is no quota, and nothing but the volume bounds the store; --low-space-bytes sets how much stays free",
+		"there is no quota, and only the volume size limits the store; " +
+			"--low-space-bytes sets how much space stays free",
 		always,
 	},
 	{"wal-dir", "the log is always in --data-dir: put that directory on the fast disk", never},
@@ -103,7 +104,7 @@ var etcdFlags = []struct {
 		always,
 	},
 	{"enable-grpc-gateway", "the JSON gateway is always on, with the same authentication as gRPC", ifOn},
-	{"max-concurrent-streams", "not needed: the limit follows from the member's memory", always},
+	{"max-concurrent-streams", "not needed: the limit is derived from the member's memory", always},
 	{
 		"socket-reuse-address socket-reuse-port",
 		"not needed: a member that restarts can listen on its ports at once",
@@ -116,7 +117,7 @@ var etcdFlags = []struct {
 	},
 	{
 		"cors",
-		"not supported: protect the client port with --trusted-ca-file, or put a proxy before it",
+		"not supported: protect the client port with --trusted-ca-file, or put a proxy in front of it",
 		never,
 	},
 	{
@@ -271,5 +272,5 @@ func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
 	for _, f := range refused {
 		fmt.Fprintf(&lines, "\n  --%s: %s", f.Name, f.Usage)
 	}
-	return fmt.Errorf("remove these flags of etcd:%s", &lines)
+	return fmt.Errorf("remove these etcd flags:%s", &lines)
 }

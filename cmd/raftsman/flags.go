@@ -31,7 +31,7 @@ func (f *idFlag[ID]) Set(text string) error {
 	id, err := strconv.ParseUint(text, 16, 64)
 	f.id = ID(id)
 	if err != nil || len(text) != 16 || id == 0 {
-		return errors.New("write the ID as 16 hex digits")
+		return errors.New("specify the ID as 16 hex digits")
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func (f *millisecondsFlag) Set(text string) error {
 
 	d, err := time.ParseDuration(text)
 	if err != nil || d <= 0 {
-		return errors.New("write a positive number of milliseconds, such as 1000, or a duration, such as 1s")
+		return errors.New("specify a positive number of milliseconds, such as 1000, or a duration, such as 1s")
 	}
 	*f = millisecondsFlag(d)
 	return nil

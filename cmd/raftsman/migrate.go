@@ -116,8 +116,8 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	guard.dismiss() // not deferred, because it is needed after a panic
 
 	if errors.Is(err, datadir.ErrForeign) {
-		return result, fmt.Errorf("%w; if an earlier migration has filled this one and the source is still frozen, "+
-			"start the member instead", err)
+		return result, fmt.Errorf("%w; if an earlier migration has filled this directory and the source is still "+
+			"frozen, start the member instead", err)
 	}
 	if err != nil {
 		return result, err

@@ -54,12 +54,13 @@ func (g *guard) start() {
 	// Ctrl-Z, or output in the background, would suspend the process while the source is frozen.
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTOU)
 
-	const remedy = "the source may stay frozen: then run the command again with the same directory"
+	const remedy = "the source may stay frozen: in that case, run the command again with the same directory"
 	if err := g.startProcess(); err != nil {
-		g.report.Printf("cannot start the process that guards the cut-over: %v; if this one is killed, %s", err, remedy)
+		g.report.Printf("cannot start the process that guards the cut-over: %v; if this process is killed, %s",
+			err, remedy)
 		return
 	}
-	g.report.Printf("process %d unfreezes the source if this one is killed; if both are, %s",
+	g.report.Printf("process %d unfreezes the source if this process is killed; if both are killed, %s",
 		g.process.Process.Pid, remedy)
 }
 

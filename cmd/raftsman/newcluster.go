@@ -54,7 +54,7 @@ and clients must reacquire their locks.`,
 			return admin.JobResult{}, err
 		}
 
-		fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only one of the new cluster %v\n",
+		fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only member of the new cluster %v\n",
 			id.Name, id.Member, id.Cluster)
 		return admin.JobResult{ClusterID: id.Cluster.String()}, nil
 	})

@@ -461,7 +461,8 @@ func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
 		case !cmd.Flags().Changed(flag):
 			return nil
 		case port == certs.Client && o.cfg.TLSDir != "":
-			return fmt.Errorf("--%s is given with --tls-dir: remove it, because the file client-mode decides", flag)
+			return fmt.Errorf("--%s conflicts with --tls-dir: remove it, "+
+				"because the client-mode file controls this setting", flag)
 		case required && !hasCA:
 			return fmt.Errorf("--%s needs %s: specify the CA that signs the certificates",
 				flag, port.Flag(certs.CAFile))

@@ -138,6 +138,6 @@ func printRestored(cmd *cobra.Command, done restore.Result) {
 	printAll(cmd, "not used", done.Unused)
 	printAll(cmd, "warning", done.Warnings)
 
-	fmt.Fprintf(out, "%s is member %v, the only one of the new cluster %v, at revision %d\n",
+	fmt.Fprintf(out, "%s is member %v, the only member of the new cluster %v, at revision %d\n",
 		id.Name, id.Member, id.Cluster, done.NewRevision)
 }

@@ -149,7 +149,7 @@ func TestIgnoredSettings(t *testing.T) {
 		{"", "--snapshot-count 5 --pre-vote", "--snapshot-count"},
 		{"", "--unsafe-no-fsync", "still syncs"},
 		{"", "-experimental-warning-apply-duration 1s", "--warning-apply-duration"},
-		{"", "--quota-backend-bytes=1", "nothing but the volume bounds the store"},
+		{"", "--quota-backend-bytes=1", "only the volume size limits the store"},
 		{"--name=-pre-vote", "-name -pre-vote", ""},
 		{"", "ETCD_INITIAL_CLUSTER_TOKEN=secret", "ETCD_INITIAL_CLUSTER_TOKEN"},
 		{"", "ETCD_AUTO_TLS=False ETCD_FORCE_NEW_CLUSTER=0 ETCD_START_FROM_SNAPSHOT=no", "ETCD_AUTO_TLS"},

@@ -49,7 +49,7 @@ func message(b *api.RaftBackup) string {
 	if c := meta.FindStatusCondition(b.Status.Conditions, api.BackupComplete); c != nil {
 		return c.Message
 	}
-	return "it has not begun"
+	return "the backup has not started"
 }
 
 // reconcileBackup creates the Job of a backup and copies its outcome to the status.
@@ -235,7 +235,8 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 
 	if r.Location == "" {
 		setState(b, api.BackupReasonSucceeded,
-			"the backup is complete; its Pod is gone, so see raftsman backup list for details")
+			"the backup is complete, but its Pod no longer exists; for details, "+
+				"run raftsman backup list --from LOCATION")
 		return
 	}
 	s.Duration = r.Finished.Sub(r.Started).Round(100 * time.Millisecond).String()

@@ -32,7 +32,8 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 		due = next
 	}
 	if next.IsZero() {
-		return time.Time{}, next, fmt.Errorf("schedule %q names a date that never comes: correct it", spec.Schedule)
+		return time.Time{}, next, fmt.Errorf("schedule %q specifies a date that never occurs: correct it",
+			spec.Schedule)
 	}
 	return due, next, nil
 }

@@ -166,7 +166,7 @@ func TestInvalidSchedules(t *testing.T) {
 		{"CRON_TZ=UTC @daily", "", "set timeZone instead"},
 		{"0 0 3 * * *", "", "is invalid"}, {" ", "", "is invalid"}, {"@every 0s", "", "is invalid"},
 		{"@every -1h", "", "is invalid"},
-		{"0 0 30 2 *", "", "never comes"},
+		{"0 0 30 2 *", "", "never occurs"},
 	} {
 		due, _, err := runs(api.RaftBackupScheduleSpec{Schedule: c.schedule, TimeZone: c.zone},
 			now.AddDate(0, 0, -14), now)

@@ -70,7 +70,7 @@ func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup, unschedu
 
 // endAsRecorded ends an unfinished RaftBackup whose record shows that it has run before, and reports whether it did.
 func endAsRecorded(b *api.RaftBackup) bool {
-	const advice = "it does not run again; see raftsman backup list for what is stored"
+	const advice = "it will not run again; to see the stored backups, run raftsman backup list --from LOCATION"
 
 	r, exists := recordOf(b)
 	switch {
@@ -82,7 +82,7 @@ func endAsRecorded(b *api.RaftBackup) bool {
 	case r.Status != nil:
 		b.Status = *r.Status
 	case r.UID != b.UID:
-		setState(b, api.BackupReasonFailed, "this is a copy of a RaftBackup that had not ended: "+advice)
+		setState(b, api.BackupReasonFailed, "this is a copy of a RaftBackup that had not finished: "+advice)
 	default:
 		return false
 	}

@@ -136,7 +136,7 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 	}{
 		{"complete", "n", batchv1.JobComplete, "complete", "the backup is complete"},
 		{"failed", "n", batchv1.JobFailed, "failed", "denied"},
-		{"running", "n", "", "failed", "had not ended"},
+		{"running", "n", "", "failed", "had not finished"},
 		{"in another namespace", "copy", batchv1.JobComplete, "failed", "in namespace n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -148,7 +148,7 @@ func (c *Controller) run(
 	switch {
 	case running >= 0 && !due.IsZero() && newestFirst[running].Name != backupName(s, due):
 		b := &newestFirst[running]
-		why := fmt.Sprintf("the backup of %s waits until RaftBackup %s has ended: %s",
+		why := fmt.Sprintf("the backup scheduled for %s is waiting for RaftBackup %s to finish: %s",
 			due.UTC().Format(time.RFC3339), b.Name, message(b))
 		return notBackingUp(api.ScheduleReasonOverdue, why)
 	case !due.IsZero():

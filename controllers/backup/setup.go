@@ -161,7 +161,7 @@ func checkCluster(c *api.RaftCluster) error {
 		return fmt.Errorf("RaftCluster %s is not available: see its conditions", c.Name)
 	case c.Status.Signing.Problem != "" || c.Status.Signing.PublicKey == "":
 		return fmt.Errorf("RaftCluster %s has no signing key: %s", c.Name,
-			cmp.Or(c.Status.Signing.Problem, "it is not created yet"))
+			cmp.Or(c.Status.Signing.Problem, "the key has not been created yet"))
 	}
 	return nil
 }

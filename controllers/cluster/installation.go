@@ -104,7 +104,8 @@ func (r *Reconciler) recordOtherOperator(c *api.RaftCluster, action, advice stri
 	regarding.ResourceVersion = ""
 
 	other := cmp.Or(c.Status.OperatorNamespace, c.Annotations[api.AnnotationOperatorNamespace])
-	note := fmt.Sprintf("the operator in namespace %s leaves this cluster to the operator in namespace %s: %s",
+	note := fmt.Sprintf("the operator in namespace %s ignores this cluster, "+
+		"which is managed by the operator in namespace %s: %s",
 		r.Observer.Defaults.OperatorNamespace, other, advice)
 	r.Events.Eventf(regarding, nil, corev1.EventTypeWarning, api.EventOtherOperator, action, "%s",
 		observe.Truncate(note, maxNote))

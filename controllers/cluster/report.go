@@ -165,7 +165,7 @@ func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClus
 			meta.FindStatusCondition(c.Status.Conditions, api.ConditionAvailable).Message)
 	case wasMissing && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventQuorumRestored, step.Kind(),
-			"a quorum of the members answers again")
+			"the cluster has a quorum again")
 	}
 }
 

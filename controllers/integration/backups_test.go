@@ -381,7 +381,7 @@ func TestBlockedSchedule(t *testing.T) {
 	c.waitBackup(t, third, api.BackupReasonRunning, "")
 
 	fourth := c.setSchedule(t, 3, "")
-	c.waitSchedule(t, api.ScheduleReasonOverdue, "waits until RaftBackup "+third+" has ended")
+	c.waitSchedule(t, api.ScheduleReasonOverdue, "is waiting for RaftBackup "+third+" to finish")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
 	c.waitBackup(t, third, api.BackupReasonSucceeded, "")
 	c.waitJob(t, fourth+"-backup")
@@ -439,7 +439,7 @@ func TestArchive(t *testing.T) {
 	}
 
 	const notice = "began a new branch"
-	r = report(&admin.Archive{Branch: "b-2", Notice: notice}, api.ReasonWaitingForArchive, "can be restored yet")
+	r = report(&admin.Archive{Branch: "b-2", Notice: notice}, api.ReasonWaitingForArchive, "a restorable state yet")
 	if want := (api.ArchiveStatus{Branch: "b-2", Notice: notice}); *r.Status.Archive != want {
 		t.Errorf("without a state that can be restored: %s", describe(r))
 	}

@@ -75,7 +75,7 @@ func TestSecondInstallation(t *testing.T) {
 	}
 	defer second.cancel()
 
-	c.waitEventMessage(t, api.EventOtherOperator, "to the operator in namespace raftsman-system")
+	c.waitEventMessage(t, api.EventOtherOperator, "by the operator in namespace raftsman-system")
 	c.checkUnchanged(t, 2*time.Second, c.get(t).ResourceVersion)
 	c.checkNoEvent(t, monitor.EventFailed)
 	if err := second.stop(); err != nil {
@@ -129,7 +129,7 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	c.waitGone(t, job.Name, job)
 
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationOperatorNamespace+"-")
-	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system leaves this cluster")
+	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system ignores this cluster")
 	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}, progressDeadline: 1h}")
 	if r := c.waitReady(t); r.Status.OperatorNamespace != c.namespace {
 		t.Errorf("without the annotation the cluster has returned to %s", r.Status.OperatorNamespace)

@@ -58,7 +58,7 @@ func TestRecoveryNotPerformed(t *testing.T) {
 
 	for quote, spec := range map[string]string{
 		"status.clusterID is " + id: recoverySpec("00000000000000ab", ""),
-		"demo-0 does not answer": "{replicas: 3, recovery: {clusterID: '" + id +
+		"demo-0 does not report": "{replicas: 3, recovery: {clusterID: '" + id +
 			"', survivor: demo-0, abandon: [demo-1, demo-2]}}",
 		"set abandon to [demo-0, demo-2]": "{replicas: 3, recovery: {clusterID: '" + id +
 			"', survivor: demo-1, abandon: [demo-2]}}",

@@ -144,7 +144,7 @@ func TestRestoredMemberLost(t *testing.T) {
 	w.groups[first].slow = true
 	w.mu.Unlock()
 	c.waitFor(t, "two learners", func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
-	c.waitReason(t, api.ReasonWaitingForLearnerCatchUp, "the restored cluster opens afterwards")
+	c.waitReason(t, api.ReasonWaitingForLearnerCatchUp, "the restored cluster will then open to clients")
 	if err := w.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}

@@ -110,7 +110,7 @@ func TestAlarm(t *testing.T) {
 	c.waitReady(t)
 
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.alarms = []string{"NOSPACE"} })
-	r := c.waitDegraded(t, api.ReasonAlarmActive, "the alarm NOSPACE: end it with etcdctl alarm disarm")
+	r := c.waitDegraded(t, api.ReasonAlarmActive, "the alarm NOSPACE: clear it with etcdctl alarm disarm")
 	if r.Status.Reason != api.ReasonAlarmActive {
 		t.Errorf("the status has the reason %q", r.Status.Reason)
 	}

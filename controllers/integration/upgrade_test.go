@@ -54,7 +54,7 @@ func TestRolloutQueue(t *testing.T) {
 	second.setSpec(t, "replicas: 5")
 	second.waitFor(t, "scaled, and stopped by the failure", func(r *api.RaftCluster) bool {
 		message := condition(r, api.ConditionReady).Message
-		says := strings.Contains(message, first.namespace+"/demo, where it has stopped")
+		says := strings.Contains(message, first.namespace+"/demo, whose rollout has stalled")
 		return says && r.Status.Reason == api.ReasonUpgradeQueued && r.Status.ReadyReplicas == 5
 	})
 	started := func(r api.RaftCluster) bool { return r.Status.Rollout != nil }

@@ -203,8 +203,8 @@ func sign(
 		return fmt.Errorf("cannot read the key of the request; the kubelet must be of version 1.37 or later: %w", err)
 	}
 	if ca.Certificate.NotAfter.Sub(now) < time.Hour {
-		return errors.New("the client CA expires within an hour, and Kubernetes accepts no shorter certificate: " +
-			"raise spec.tls.caLifetime, or replace the CA")
+		return errors.New("the client CA expires within an hour, and Kubernetes does not accept certificates with a " +
+			"shorter lifetime: raise spec.tls.caLifetime, or replace the CA")
 	}
 
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)

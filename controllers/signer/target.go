@@ -46,7 +46,8 @@ func projectedCluster(volumes []corev1.Volume) (types.NamespacedName, error) {
 
 	if len(slices.Compact(found)) != 1 {
 		return types.NamespacedName{}, fmt.Errorf(
-			"the Pod's volumes do not name exactly one RaftCluster: add the user annotation %s to each podCertificate",
+			"the Pod's volumes do not specify exactly one RaftCluster: "+
+				"add the user annotation %s to each podCertificate",
 			api.AnnotationCluster)
 	}
 

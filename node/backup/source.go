@@ -138,7 +138,7 @@ func (s *ClusterSource) Open(ctx context.Context, earlier []int64) (*Snapshot, e
 	stream, err := etcdclient.OpenSnapshot(metadata.NewOutgoingContext(ctx, request), client)
 	if err != nil {
 		client.Close()
-		return nil, fmt.Errorf("request a snapshot from %s, which needs a quorum and the role root: %w; "+
+		return nil, fmt.Errorf("request a snapshot from %s, which needs a quorum and the root role: %w; "+
 			"without a quorum, back up the directory of a stopped member", s.endpoint, err)
 	}
 

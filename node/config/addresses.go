@@ -26,9 +26,9 @@ const maxClientURLs = 255
 // validateClientURLs checks the client URLs without resolving names.
 func (c *Config) validateClientURLs() error {
 	if len(c.AdvertiseClient) == 0 && isUnspecified(hostOf(c.ListenClient)) {
-		return fmt.Errorf("--advertise-client-urls is missing, and --listen-client-urls is %q, which is "+
-			"every address of this machine: add --advertise-client-urls=%s://HOST:PORT with a host that "+
-			"clients can reach", c.ListenClient, c.clientScheme())
+		return fmt.Errorf("--advertise-client-urls is missing, and --listen-client-urls is %q, which is a wildcard "+
+			"address: add --advertise-client-urls=%s://HOST:PORT with a host that clients can reach",
+			c.ListenClient, c.clientScheme())
 	}
 
 	for _, raw := range c.AdvertiseClient {
@@ -78,8 +78,8 @@ func (c *Config) CheckAdvertised() error {
 
 func (c *Config) checkPeerHost() error {
 	if isUnspecified(c.peerHost()) {
-		return fmt.Errorf("--initial-advertise-peer-urls is needed with a host at which other members reach this "+
-			"one: %s is every address of this machine", cmp.Or(c.AdvertisePeer, c.ListenPeer))
+		return fmt.Errorf("--initial-advertise-peer-urls is needed with a host at which other members can reach this "+
+			"member: %s is a wildcard address", cmp.Or(c.AdvertisePeer, c.ListenPeer))
 	}
 	return nil
 }

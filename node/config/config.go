@@ -196,7 +196,7 @@ func (c *Config) validateIdentity() error {
 	case c.Name == "":
 		return errors.New("--name is missing: give the member a name that is unique in its cluster")
 	case c.DataDir == "":
-		return errors.New("--data-dir is missing: name a directory for the member's log and store")
+		return errors.New("--data-dir is missing: specify a directory for the member's log and store")
 	}
 	return nil
 }

@@ -95,8 +95,8 @@ func (c *Config) defaultInitialCluster() error {
 	case c.AsEtcd:
 		c.InitialCluster = Alone(c.Name)
 	default:
-		return fmt.Errorf("--initial-cluster is missing, and the peer address %s is beyond loopback: "+
-			"list all members as NAME=URL,NAME=URL, or only %s for a cluster of one", address, c.Name)
+		return fmt.Errorf("--initial-cluster is missing, and the peer address %s is not a loopback address: "+
+			"list all members as NAME=URL,NAME=URL, or only %s for a single-member cluster", address, c.Name)
 	}
 	return nil
 }
@@ -106,8 +106,8 @@ func (c *Config) validateInitialCluster() error {
 		return nil
 	}
 	if c.Managed {
-		return errors.New("--initial-cluster and --managed contradict each other: " +
-			"with --managed, only the operator bootstraps the cluster")
+		return errors.New("--initial-cluster and --managed are mutually exclusive: with --managed, " +
+			"only the operator bootstraps the cluster")
 	}
 
 	names := map[string]bool{}
@@ -124,7 +124,8 @@ func (c *Config) validateInitialCluster() error {
 		case names[x.Name]:
 			return fmt.Errorf("--initial-cluster has the name %s twice: list every member once, with one URL", x.Name)
 		case addresses[x.Address]:
-			return fmt.Errorf("--initial-cluster has the address %s twice: give every member its own", x.Address)
+			return fmt.Errorf("--initial-cluster has the address %s twice: give every member its own address",
+				x.Address)
 		}
 		names[x.Name] = true
 		addresses[x.Address] = true

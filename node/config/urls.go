@@ -89,7 +89,7 @@ func parseList(text string, parse func(string) (URL, error)) (all []URL, _ error
 	}
 
 	if len(all) == 0 {
-		return nil, errors.New("name a URL, such as http://host:port")
+		return nil, errors.New("specify a URL, such as http://host:port")
 	}
 	return all, nil
 }
@@ -190,7 +190,7 @@ func (c *Config) CheckScheme(flag string, port certs.Port, u URL) error {
 		return fmt.Errorf("%s has %v, but --tls-dir gives every port a certificate: write %v; "+
 			"the file client-mode there can allow plain text for clients and metrics", flag, u, other)
 	case port == certs.Metrics:
-		return fmt.Errorf("%s has %v, but beyond loopback the metrics port uses TLS with --cert-file: "+
+		return fmt.Errorf("%s has %v, but on non-loopback addresses the metrics port uses TLS with --cert-file: "+
 			"write %v, or allow plain text with --insecure", flag, u, other)
 	}
 	return fmt.Errorf("%s has %v, but the %s port has a certificate and uses TLS at all its addresses: write %v",

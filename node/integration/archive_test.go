@@ -293,7 +293,7 @@ func TestArchiveOfARolledBackVolume(t *testing.T) {
 	current := write("new", 5)
 
 	status := cluster.Status("a").Archive
-	if status.Branch == first || !strings.Contains(status.Notice, "another history") || len(r.Files("backups")) != 2 {
+	if status.Branch == first || !strings.Contains(status.Notice, "different history") || len(r.Files("backups")) != 2 {
 		t.Errorf("the status is %+v, with the backups %v", status, r.Files("backups"))
 	}
 

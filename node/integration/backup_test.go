@@ -127,7 +127,7 @@ func TestEncryptedBackup(t *testing.T) {
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 
 	r.Keys = nodetest.NewBackupKeys(t)
-	r.CheckRestoreFails(restore.Request{}, "encrypted to other keys")
+	r.CheckRestoreFails(restore.Request{}, "not encrypted to any of the keys")
 
 	r.Keys = format.Keys{}
 	r.CheckRestoreFails(restore.Request{}, "set the private key")

@@ -200,7 +200,7 @@ func TestBootstrapNeedsEqualLists(t *testing.T) {
 	list := g.configs["c"].InitialCluster
 	g.setList("c", append(membership.InitialCluster{{Name: "d", Address: nodetest.FreeAddress(t)}}, list...))
 	g.start("abc")
-	g.awaitWaiting("a", "give all the same --initial-cluster")
+	g.awaitWaiting("a", "give all members the same --initial-cluster")
 
 	g.Stop("c")
 	g.setList("c", list)

@@ -325,7 +325,7 @@ func migrateLostConnection(c *commandTest) {
 		return nil
 	})
 
-	m.await("is unfrozen as soon as it answers")
+	m.await("will be unfrozen as soon as it answers")
 	m.signal(syscall.SIGHUP)
 	repaired.Store(true)
 	m.fails("interrupted")
@@ -344,7 +344,7 @@ func migrateLateFreeze(c *commandTest) {
 		return nil
 	})
 
-	m.await("the cut-over has failed and is tried again")
+	m.await("the cut-over has failed and will be retried")
 	if unfreezes := requests.Load() - activation; unfreezes < 2 {
 		c.Errorf("the command has unfrozen the source %d times", unfreezes)
 	}
@@ -380,7 +380,7 @@ func migrateFailedCutOver(c *commandTest) {
 func migrateRetriedCutOver(c *commandTest) {
 	m, resume := c.migrateUntilFrozen()
 	resume(status.Error(codes.Internal, "injected"))
-	m.await("the cut-over has failed and is tried again")
+	m.await("the cut-over has failed and will be retried")
 	c.source.wantWritable()
 	m.succeeds()
 	c.target.wantCopyOf(c.source)
@@ -400,7 +400,7 @@ func migrateBadInput(c *commandTest) {
 	c.source.enableAuth()
 	c.migrate(endpoint, "").fails("user name is empty", "credentials")
 	c.migrate(endpoint, "wrong", "--user=root").fails("invalid user ID or password", "credentials")
-	c.migrate(endpoint, nodetest.Password, "--user=shop").fails("permission denied", "role root")
+	c.migrate(endpoint, nodetest.Password, "--user=shop").fails("permission denied", "root role")
 	c.migrate(endpoint, "", "--user=root").fails("RAFTSMAN_PASSWORD")
 	c.source.wantWritable()
 }

@@ -79,7 +79,7 @@ func TestInvalidStart(t *testing.T) {
 		{"a list under an operator", func(cfg *node.Config) {
 			cfg.InitialCluster = config.Alone(cfg.Name)
 			cfg.Managed = true
-		}, []string{"--initial-cluster", "--managed", "contradict"}},
+		}, []string{"--initial-cluster", "--managed", "mutually exclusive"}},
 		{
 			"heartbeat too long",
 			func(cfg *node.Config) { cfg.HeartbeatInterval = cfg.ElectionTimeout },

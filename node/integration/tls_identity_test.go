@@ -163,7 +163,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
-	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "does not name a member") {
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "does not identify a member") {
 		t.Errorf("a start under the operator: %v", err)
 	}
 }

@@ -51,7 +51,7 @@ func TestScansAreBounded(t *testing.T) {
 	})
 	write := nodetest.OpPut("a", "1")
 	_, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: append(nested, write)})
-	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "limit on its work") {
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "key visits") {
 		t.Errorf("3600 scans: %v", err)
 	}
 

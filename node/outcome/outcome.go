@@ -22,7 +22,7 @@ var (
 	// ErrStopped: the member is stopping; the outcome of a proposed write is unknown.
 	ErrStopped = errors.New("member is stopping")
 	// ErrNotOpen: the cluster has not been opened to clients yet, or this member has no cluster or was removed.
-	ErrNotOpen = errors.New("not serving clients: the cluster is still forming, or this member is no voter")
+	ErrNotOpen = errors.New("not serving clients: the cluster is still forming, or this member is not a voter")
 	// ErrNotCaughtUp: this member has not yet applied what was committed before it started.
 	ErrNotCaughtUp = errors.New("not caught up since the start")
 	// ErrDiverged: this member's state differs from the majority's, so it does not serve clients.

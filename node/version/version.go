@@ -26,7 +26,8 @@ func Parse(text string) (Version, error) {
 
 	v := Version(major)<<8 | Version(minor)
 	if err != nil || v < First || v.String() != text {
-		return 0, fmt.Errorf("%q is not a cluster version: write the first two numbers of a release, such as %v",
+		return 0, fmt.Errorf("%q is not a cluster version: specify the major and minor version of a "+
+			"release, such as %v",
 			text, Highest)
 	}
 	return v, nil

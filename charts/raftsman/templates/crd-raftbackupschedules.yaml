@@ -203,8 +203,8 @@ spec:
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
                             x-kubernetes-validations:
-                            - message: 'bucket is only a name: remove s3://, and write
-                                the rest of the path as prefix'
+                            - message: 'bucket must be only the bucket name: remove
+                                s3://, and write the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
                             description: |-
@@ -227,7 +227,7 @@ spec:
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
                             x-kubernetes-validations:
-                            - message: 'endpoint is a URL: write for example https://minio:9000'
+                            - message: endpoint must be a URL, for example https://minio:9000
                               rule: self.startsWith('http://') || self.startsWith('https://')
                           objectLock:
                             description: ObjectLock protects new objects from deletion.
@@ -358,8 +358,8 @@ spec:
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: 'verifyStorage.size needs a unit such as Mi or
-                            Gi: write for example 8Gi'
+                        - message: verifyStorage.size needs a unit such as Mi or Gi,
+                            for example 8Gi
                           rule: '!quantity(string(self)).isLessThan(quantity(''1Mi''))'
                       storageClassName:
                         description: |-
@@ -543,7 +543,7 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: 'metadata.name must be at most 63 characters: choose a shorter
-            one, it is a label of its RaftBackups'
+            name, because it is used as a label on its RaftBackups'
           rule: self.metadata.name.size() <= 63
     served: true
     storage: true

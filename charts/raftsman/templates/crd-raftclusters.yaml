@@ -143,7 +143,7 @@ spec:
                       type: object
                       x-kubernetes-validations:
                       - message: 'caKey, certificateKey and privateKeyKey must differ:
-                          choose three names'
+                          choose three different names'
                         rule: self.caKey != self.certificateKey && self.caKey != self.privateKeyKey
                           && self.certificateKey != self.privateKeyKey
                     namespace:
@@ -201,7 +201,7 @@ spec:
                       type: string
                       x-kubernetes-validations:
                       - message: serviceAccount must be the name of one ServiceAccount,
-                          such as shop; set its namespace in the field namespace
+                          such as shop; set its namespace in the namespace field
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                     user:
                       description: |-
@@ -215,20 +215,20 @@ spec:
                         rule: self.matches('^[a-zA-Z0-9][-_.@a-zA-Z0-9]*$') && !self.startsWith('raftsman-')
                   type: object
                   x-kubernetes-validations:
-                  - message: 'an entry of access needs either serviceAccount or user:
+                  - message: 'an access entry needs either serviceAccount or user:
                       set one, or write two entries'
                     rule: has(self.serviceAccount) != has(self.user)
-                  - message: 'a user has no namespace: remove namespace, or write
-                      serviceAccount instead of user'
+                  - message: 'a user has no namespace: remove namespace, or use serviceAccount
+                      instead of user'
                     rule: '!has(self.user) || !has(self.__namespace__)'
-                  - message: 'a ServiceAccount has no password: write user instead
-                      of serviceAccount, or remove password'
+                  - message: 'a ServiceAccount has no password: use user instead of
+                      serviceAccount, or remove password'
                     rule: '!has(self.password) || has(self.user)'
-                  - message: 'an entry of access needs prefixes: list the beginnings
-                      of the keys, or the empty string for all keys'
+                  - message: 'an access entry needs prefixes: list the key prefixes,
+                      or the empty string for all keys'
                     rule: has(self.prefixes) || (has(self.user) && self.user == 'root')
-                  - message: 'the user root may do everything: remove prefixes and
-                      permission, or choose another user'
+                  - message: 'the user root has full access: remove prefixes and permission,
+                      or choose another user'
                     rule: '!has(self.user) || self.user != ''root'' || (!has(self.prefixes)
                       && self.permission == ''ReadWrite'')'
                 maxItems: 64
@@ -240,11 +240,11 @@ spec:
                   rule: self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b,
                     has(b.password) && has(b.user) && b.user == a.user))
                 - message: 'two entries have the same certificate.secretName: choose
-                    a name for each'
+                    a different name for each'
                   rule: self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate)
                     && b.certificate.secretName == a.certificate.secretName))
                 - message: 'the operator writes certificate.secretName, and only reads
-                    password.secretName: choose two names'
+                    password.secretName: choose two different names'
                   rule: self.all(a, !has(a.certificate) || !self.exists(b, has(b.password)
                     && b.password.secretName == a.certificate.secretName))
                 - message: 'names with -client. are reserved for the Secrets for ServiceAccounts:
@@ -293,7 +293,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'autoCompaction.retention and autoCompaction.revisions
-                    exclude each other: remove one'
+                    are mutually exclusive: remove one'
                   rule: '!(has(self.retention) && has(self.revisions))'
                 - message: 'autoCompaction is not enabled: remove its retention and
                     revisions, or enable it'
@@ -428,8 +428,8 @@ spec:
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
                             x-kubernetes-validations:
-                            - message: 'bucket is only a name: remove s3://, and write
-                                the rest of the path as prefix'
+                            - message: 'bucket must be only the bucket name: remove
+                                s3://, and write the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
                             description: |-
@@ -452,7 +452,7 @@ spec:
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
                             x-kubernetes-validations:
-                            - message: 'endpoint is a URL: write for example https://minio:9000'
+                            - message: endpoint must be a URL, for example https://minio:9000
                               rule: self.startsWith('http://') || self.startsWith('https://')
                           objectLock:
                             description: ObjectLock protects new objects from deletion.
@@ -593,7 +593,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                         x-kubernetes-validations:
-                        - message: 'endpoints are URLs: write for example https://etcd-0.etcd:2379'
+                        - message: endpoints must be URLs, for example https://etcd-0.etcd:2379
                           rule: self.all(e, e.startsWith('http://') || e.startsWith('https://'))
                       secretName:
                         description: |-
@@ -649,8 +649,8 @@ spec:
                                 pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
                                 x-kubernetes-validations:
-                                - message: 'bucket is only a name: remove s3://, and
-                                    write the rest of the path as prefix'
+                                - message: 'bucket must be only the bucket name: remove
+                                    s3://, and write the rest of the path as prefix'
                                   rule: '!self.contains(''/'')'
                               caSecretName:
                                 description: |-
@@ -673,7 +673,7 @@ spec:
                                 pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
                                 x-kubernetes-validations:
-                                - message: 'endpoint is a URL: write for example https://minio:9000'
+                                - message: endpoint must be a URL, for example https://minio:9000
                                   rule: self.startsWith('http://') || self.startsWith('https://')
                               objectLock:
                                 description: ObjectLock protects new objects from
@@ -847,7 +847,7 @@ spec:
                     x-kubernetes-validations:
                     - message: 'restore.file has only one state: remove sourceClusterID'
                       rule: '!(has(self.file) && has(self.sourceClusterID))'
-                    - message: 'restore.time and restore.revision exclude each other:
+                    - message: 'restore.time and restore.revision are mutually exclusive:
                         remove one'
                       rule: '!(has(self.time) && has(self.revision))'
                     - message: 'restore.file has only one state: remove backupName,
@@ -865,7 +865,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'bootstrap.empty, bootstrap.restore and bootstrap.migration
-                    exclude each other: keep one'
+                    are mutually exclusive: keep one'
                   rule: '[has(self.empty), has(self.restore), has(self.migration)].filter(isSet,
                     isSet).size() <= 1'
               commonMetadata:
@@ -4043,8 +4043,8 @@ spec:
                         x-kubernetes-list-type: map
                     type: object
                     x-kubernetes-validations:
-                    - message: 'members and Jobs share one ServiceAccount: name it
-                        in spec.serviceAccountName of the RaftCluster instead'
+                    - message: 'members and Jobs share one ServiceAccount: specify
+                        it in spec.serviceAccountName of the RaftCluster instead'
                       rule: '!has(self.serviceAccountName) && !has(self.serviceAccount)'
                     - message: 'remove hostname, hostnameOverride, subdomain and hostNetwork:
                         members find each other by the DNS names and ports of their
@@ -4063,20 +4063,20 @@ spec:
                         choose another name'
                       rule: '!has(self.volumes) || self.volumes.all(v, v.name != ''data''
                         && !v.name.startsWith(''raftsman-''))'
-                    - message: 'remove image, command and args of the container member
-                        or raftsman: the operator derives the flags from the spec;
-                        for another image, set spec.image instead'
+                    - message: 'remove image, command and args of the member or raftsman
+                        container: the operator derives the flags from the spec; for
+                        another image, set spec.image instead'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.image) || has(c.command)
                         || has(c.args)))'
-                    - message: 'remove ports and probes of the container member or
-                        raftsman: Services and rolling updates depend on the operator''s
+                    - message: 'remove ports and probes of the member or raftsman
+                        container: Services and rolling updates depend on the operator''s
                         ports and probes'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.ports) || has(c.startupProbe)
                         || has(c.livenessProbe) || has(c.readinessProbe)))'
                     - message: 'remove the variables POD_NAME, POD_NAMESPACE and TMPDIR
-                        of the container member or raftsman: the operator sets them'
+                        of the member or raftsman container: the operator sets them'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !has(c.env) || c.env.all(e,
                         !(e.name in [''POD_NAME'', ''POD_NAMESPACE'', ''TMPDIR''])))'
@@ -4086,7 +4086,7 @@ spec:
                         in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
                         c.volumeMounts.all(m, !m.mountPath.startsWith(''/var/lib/raftsman'')
                         && !m.mountPath.startsWith(''/etc/raftsman'') && !m.mountPath.startsWith(''/run/raftsman'')))'
-                    - message: 'mounts of the container member or raftsman need an
+                    - message: 'mounts of the member or raftsman container need an
                         absolute path without //, /./ and /../: choose another mountPath'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
@@ -4094,8 +4094,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'the only container of a Job is named raftsman, because
-                    others would keep it from ending: write a sidecar as one of initContainers
-                    with restartPolicy Always'
+                    other containers would keep the Job from completing: add sidecars
+                    to initContainers with restartPolicy Always'
                   rule: '!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c,
                     c.name == ''raftsman'')'
               logLevel:
@@ -7676,8 +7676,8 @@ spec:
                         x-kubernetes-list-type: map
                     type: object
                     x-kubernetes-validations:
-                    - message: 'members and Jobs share one ServiceAccount: name it
-                        in spec.serviceAccountName of the RaftCluster instead'
+                    - message: 'members and Jobs share one ServiceAccount: specify
+                        it in spec.serviceAccountName of the RaftCluster instead'
                       rule: '!has(self.serviceAccountName) && !has(self.serviceAccount)'
                     - message: 'remove hostname, hostnameOverride, subdomain and hostNetwork:
                         members find each other by the DNS names and ports of their
@@ -7696,20 +7696,20 @@ spec:
                         choose another name'
                       rule: '!has(self.volumes) || self.volumes.all(v, v.name != ''data''
                         && !v.name.startsWith(''raftsman-''))'
-                    - message: 'remove image, command and args of the container member
-                        or raftsman: the operator derives the flags from the spec;
-                        for another image, set spec.image instead'
+                    - message: 'remove image, command and args of the member or raftsman
+                        container: the operator derives the flags from the spec; for
+                        another image, set spec.image instead'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.image) || has(c.command)
                         || has(c.args)))'
-                    - message: 'remove ports and probes of the container member or
-                        raftsman: Services and rolling updates depend on the operator''s
+                    - message: 'remove ports and probes of the member or raftsman
+                        container: Services and rolling updates depend on the operator''s
                         ports and probes'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.ports) || has(c.startupProbe)
                         || has(c.livenessProbe) || has(c.readinessProbe)))'
                     - message: 'remove the variables POD_NAME, POD_NAMESPACE and TMPDIR
-                        of the container member or raftsman: the operator sets them'
+                        of the member or raftsman container: the operator sets them'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !has(c.env) || c.env.all(e,
                         !(e.name in [''POD_NAME'', ''POD_NAMESPACE'', ''TMPDIR''])))'
@@ -7719,7 +7719,7 @@ spec:
                         in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
                         c.volumeMounts.all(m, !m.mountPath.startsWith(''/var/lib/raftsman'')
                         && !m.mountPath.startsWith(''/etc/raftsman'') && !m.mountPath.startsWith(''/run/raftsman'')))'
-                    - message: 'mounts of the container member or raftsman need an
+                    - message: 'mounts of the member or raftsman container need an
                         absolute path without //, /./ and /../: choose another mountPath'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !has(c.volumeMounts) ||
@@ -7730,8 +7730,8 @@ spec:
                     member, name it member
                   rule: '!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c,
                     c.name == ''member'' || has(c.image))'
-                - message: set the resources of the container member in spec.resources
-                    of the RaftCluster, from which the resources of Jobs follow
+                - message: set the resources of the member container in spec.resources
+                    of the RaftCluster, from which the Job resources are also derived
                   rule: '!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c,
                     c.name != ''member'' || !has(c.resources) || !(has(c.resources.requests)
                     || has(c.resources.limits) || has(c.resources.claims)))'
@@ -7926,8 +7926,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: 'a member needs a memory limit of at least 96Mi: write
-                    for example 512Mi or 2Gi'
+                - message: a member needs a memory limit of at least 96Mi, for example
+                    512Mi or 2Gi
                   rule: '!has(self.limits) || !(''memory'' in self.limits) || !quantity(string(self.limits[''memory''])).isLessThan(quantity(''96Mi''))'
               restoreInPlace:
                 description: |-
@@ -7991,8 +7991,8 @@ spec:
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
                             x-kubernetes-validations:
-                            - message: 'bucket is only a name: remove s3://, and write
-                                the rest of the path as prefix'
+                            - message: 'bucket must be only the bucket name: remove
+                                s3://, and write the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
                             description: |-
@@ -8015,7 +8015,7 @@ spec:
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
                             x-kubernetes-validations:
-                            - message: 'endpoint is a URL: write for example https://minio:9000'
+                            - message: endpoint must be a URL, for example https://minio:9000
                               rule: self.startsWith('http://') || self.startsWith('https://')
                           objectLock:
                             description: ObjectLock protects new objects from deletion.
@@ -8175,7 +8175,7 @@ spec:
                     set time, revision, backupName, branch or file'
                   rule: has(self.clusterID) == (has(self.time) || has(self.revision)
                     || has(self.backupName) || has(self.branch) || has(self.file))
-                - message: 'restore.time and restore.revision exclude each other:
+                - message: 'restore.time and restore.revision are mutually exclusive:
                     remove one'
                   rule: '!(has(self.time) && has(self.revision))'
                 - message: 'restore.file has only one state: remove backupName, time,
@@ -8373,7 +8373,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: 'remove selector and publishNotReadyAddresses: the
-                        Service must lead to the members that serve'
+                        Service must route to the members that serve clients'
                       rule: '!has(self.selector) && !(has(self.publishNotReadyAddresses)
                         && self.publishNotReadyAddresses)'
                     - message: 'ports can only add nodePort and appProtocol to port
@@ -8382,11 +8382,11 @@ spec:
                       rule: '!has(self.ports) || self.ports.all(p, p.port == 2379
                         && p.protocol == ''TCP'' && !has(p.targetPort) && (!has(p.name)
                         || p.name == ''client''))'
-                    - message: 'nodePort applies to traffic from outside only: set
-                        type to NodePort or LoadBalancer, or remove nodePort'
+                    - message: 'nodePort applies only to external traffic: set type
+                        to NodePort or LoadBalancer, or remove nodePort'
                       rule: '!has(self.ports) || self.ports.all(p, !has(p.nodePort))
                         || (has(self.type) && self.type != ''ClusterIP'')'
-                    - message: 'the Service must lead to the members: set type to
+                    - message: 'the Service must route to the members: set type to
                         ClusterIP, NodePort or LoadBalancer, and remove externalName'
                       rule: '!has(self.externalName) && (!has(self.type) || self.type
                         in [''ClusterIP'', ''NodePort'', ''LoadBalancer''])'
@@ -8398,9 +8398,8 @@ spec:
                         over any address (CVE-2020-8554): set type to NodePort or
                         LoadBalancer instead'
                       rule: '!has(self.externalIPs)'
-                    - message: 'externalTrafficPolicy applies to traffic from outside
-                        only: set type to NodePort or LoadBalancer, or remove the
-                        policy'
+                    - message: 'externalTrafficPolicy applies only to external traffic:
+                        set type to NodePort or LoadBalancer, or remove the policy'
                       rule: '!has(self.externalTrafficPolicy) || (has(self.type) &&
                         self.type != ''ClusterIP'')'
                 type: object
@@ -8495,8 +8494,8 @@ spec:
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: 'storage.size must be at least 64Mi, and needs a unit
-                        such as Mi or Gi: write for example 8Gi'
+                    - message: storage.size must be at least 64Mi, and needs a unit
+                        such as Mi or Gi, for example 8Gi
                       rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))
                   storageClassName:
                     description: |-
@@ -8678,17 +8677,17 @@ spec:
                 duration(self.electionTimeout) >= duration(self.heartbeatInterval)
                 + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)
                 + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)'
-            - message: 'bootstrap.restore has no source: set its from or backupName,
-                or spec.backup'
+            - message: 'bootstrap.restore has no source: set its from or backupName
+                field, or configure spec.backup'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from)
                 || has(self.bootstrap.restore.backupName) || has(self.backup)'
-            - message: 'serviceAccountName and serviceAccountTemplate exclude each
-                other, because the operator does not change an existing ServiceAccount:
+            - message: 'serviceAccountName and serviceAccountTemplate are mutually
+                exclusive, because the operator does not change an existing ServiceAccount:
                 remove one'
               rule: '!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))'
             - message: 'a client with only a password cannot connect while tls.clients
-                is Require: set tls.clients to Allow, or add certificate to its entry
-                of access'
+                is Require: set tls.clients to Allow, or add certificate to its access
+                entry'
               rule: '!has(self.access) || (has(self.tls) && ((has(self.tls.clients)
                 && self.tls.clients != ''Require'') || has(self.tls.clientCASecretName)
                 || has(self.tls.sharedCASecretName))) || self.access.all(e, !has(e.password)
@@ -8699,8 +8698,8 @@ spec:
                 == ''Disable'') || !(has(self.tls.sharedCASecretName) || (has(self.access)
                 && self.access.exists(e, has(e.certificate))))'
             - message: 'with passwords and without TLS, backups and administrators
-                need the password of root: add an entry of access with user: root
-                and a password, or set tls.clients to Allow'
+                need the password of root: add an access entry with user: root and
+                a password, or set tls.clients to Allow'
               rule: '!(has(self.tls) && has(self.tls.clients) && self.tls.clients
                 == ''Disable'') || !has(self.access) || !self.access.exists(e, has(e.password))
                 || self.access.exists(e, has(e.password) && has(e.user) && e.user
@@ -8712,7 +8711,7 @@ spec:
                 != self.tls.sharedCASecretName)'
             - message: 'without a password, tls.clients: Allow gives every client
                 full access, also to the keys of the shared CA''s users: set it to
-                Require, or add an entry of access with a password'
+                Require, or add an access entry with a password'
               rule: '!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients)
                 && self.tls.clients == ''Allow'') || (has(self.access) && self.access.exists(e,
                 has(e.password)))'
@@ -9357,7 +9356,7 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: 'restore.time and restore.revision exclude each other:
+                    - message: 'restore.time and restore.revision are mutually exclusive:
                         remove one'
                       rule: '!(has(self.time) && has(self.revision))'
                     - message: 'restore.file has only one state: remove backupName,
@@ -9561,7 +9560,7 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: 'metadata.name must be at most 45 characters: a lower case letter
-            first, then letters, digits and dashes; choose another name, Services
+            first, then letters, digits and dashes; choose another name, because Services
             and Pods are named after it'
           rule: self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: 'bootstrap.restore cannot be removed before it is complete, because

@@ -3,7 +3,6 @@ package kube
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,7 +42,8 @@ func (c Cluster) Replaceable(nameOrID string) (api.MemberStatus, error) {
 		if m.Name == nameOrID || m.ID == nameOrID {
 			found = append(found, m)
 		} else if m.ID == c.Annotations[api.AnnotationReplaceMember] {
-			return m, fmt.Errorf("%s is still to be replaced: wait for it, or remove the annotation %s",
+			return m, fmt.Errorf("the replacement of %s is still pending: wait for it to finish, "+
+				"or remove the annotation %s",
 				m.Name, api.AnnotationReplaceMember)
 		}
 	}
@@ -53,9 +53,11 @@ func (c Cluster) Replaceable(nameOrID string) (api.MemberStatus, error) {
 		return api.MemberStatus{}, fmt.Errorf("%s has no member %s: specify one of [%s]",
 			c.Name, nameOrID, strings.Join(names, ", "))
 	case len(found) > 1:
-		return found[0], fmt.Errorf("%s has two member IDs, so it is already being replaced: wait for that", nameOrID)
+		return found[0], fmt.Errorf("%s has two member IDs, so it is already being replaced: "+
+			"wait for the replacement to finish", nameOrID)
 	case c.DesiredReplicas() < 3:
-		return found[0], errors.New("a replacement needs two other voters: scale the cluster to 3 members first")
+		return found[0], fmt.Errorf("a replacement needs two other voters: scale the cluster to 3 members first, "+
+			"with kubectl scale raftcluster -n %s %s --replicas=3", c.Namespace, c.Name)
 	}
 	return found[0], nil
 }
@@ -162,7 +164,7 @@ func (c Cluster) AwaitBackup(ctx context.Context, backup *api.RaftBackup, progre
 	last := ""
 	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (done bool, _ error) {
 		if err := c.client.Objects.Get(ctx, c.key(backup.Name), backup); err != nil {
-			return false, fmt.Errorf("read RaftBackup %s, which continues: %w", backup.Name, err)
+			return false, fmt.Errorf("read RaftBackup %s, which is still running: %w", backup.Name, err)
 		}
 
 		conditions := backup.Status.Conditions

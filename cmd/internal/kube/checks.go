@@ -63,7 +63,8 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 			strings.Join(c.Finalizers, ", "))
 	case c.Spec.Paused:
 		s.Add(topicSpec, status.Note, "",
-			"the operator changes and repairs nothing until: kubectl raft resume -n %s %s", c.Namespace, c.Name)
+			"the operator will not change or repair the cluster until you run: "+
+				"kubectl raft resume -n %s %s", c.Namespace, c.Name)
 	case stalled.Status == metav1.ConditionTrue:
 		c.warn(s, topicSpec, stalled)
 	case c.Status.ObservedGeneration != c.Generation:
@@ -152,8 +153,8 @@ func (c Cluster) checkRestore(s *status.Cluster) {
 	case r.SignaturesVerified == nil:
 		s.Add(topicRestore, status.Note, "", "the restore has not reported whether it has verified signatures")
 	case !*r.SignaturesVerified:
-		s.Add(topicRestore, status.Note, "", "the data was restored without verifying signatures, "+
-			"so anyone who may write to its location could have forged it: see docs/guides/disaster-recovery.md")
+		s.Add(topicRestore, status.Note, "", "the data was restored without verifying signatures, so anyone with "+
+			"write access to the backup location could have forged it: see docs/guides/disaster-recovery.md")
 	}
 }
 
@@ -185,7 +186,7 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 	if overdue && c.Status.TLS.Problem == "" {
 		s.Add(topic, status.Warning, api.EventCertificateProblem, "a certificate %s, and has not been renewed", expiry)
 	}
-	s.Pass(topic, "the first one %s", expiry)
+	s.Pass(topic, "the earliest %s", expiry)
 }
 
 func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod]) {
@@ -210,7 +211,7 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 	switch {
 	case operators.err == nil && !runs:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
-			"no Pod of the operator is ready%s: the RaftCluster shows its last known state, and nothing is repaired",
+			"no operator Pod is ready%s: the RaftCluster shows its last known state, and nothing is repaired",
 			where)
 	case recorded != actual && actual != status.Unknown && !admitsUnknown:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
@@ -254,7 +255,7 @@ func (c Cluster) describeBackups(
 		}
 	}
 
-	parts := []string{"none is complete", "none is scheduled"}
+	parts := []string{"no backup is complete", "no backup is scheduled"}
 	if s.Archive != "" { // it can be restored, so it begins with a backup
 		parts[0] = "the archive has its own base backup; no RaftBackup is complete"
 	}

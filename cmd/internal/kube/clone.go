@@ -51,7 +51,7 @@ func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.Restore
 		return nil, fmt.Errorf("the backups of %s are encrypted: store a private key in a Secret, "+
 			"and specify it in spec.backup.encryption.identitySecretName", c.Name)
 	case c.Status.Signing.PublicKey == "":
-		return nil, fmt.Errorf("%s has no signing key that would verify its backups: see status.signing", c.Name)
+		return nil, fmt.Errorf("%s has no signing key with which to verify its backups: see status.signing", c.Name)
 	}
 
 	r.From = own.Target.DirectoryOf(c.Namespace, c.Name)

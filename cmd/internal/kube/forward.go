@@ -21,7 +21,7 @@ import (
 )
 
 // errNotListening is the error of a connection to a port of a Pod on which no process listens.
-var errNotListening = errors.New("connection refused: its process does not listen")
+var errNotListening = errors.New("connection refused: the member is not listening")
 
 // forwarder connects to Pods through the API server. Unlike client-go's PortForwarder, it opens no local port, respects
 // the caller's deadline, and returns the reason of a failure to the caller.

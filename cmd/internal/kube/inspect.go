@@ -117,7 +117,7 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 	tls := c.Status.TLS
 	if tls.CertificateExpirationTime != nil {
 		s.CertificateExpirationTime = tls.CertificateExpirationTime.Time
-		s.Certificates = "the first one " + describeExpiry(s.CertificateExpirationTime, now)
+		s.Certificates = "the earliest " + describeExpiry(s.CertificateExpirationTime, now)
 	}
 	if tls.Rotation != "" {
 		s.Certificates += fmt.Sprintf("; the CAs are being replaced (%s)", tls.Rotation)
@@ -143,7 +143,7 @@ func (c Cluster) describeRollback() string {
 		return until + "the operator finalizes it, which is due at " +
 			upgrade.FinalizationTime.UTC().Format(time.RFC3339)
 	}
-	return until + "the operator finalizes it, for which no time is known yet"
+	return until + "the operator finalizes it, which is not scheduled yet"
 }
 
 func describeExpiry(at, now time.Time) string {

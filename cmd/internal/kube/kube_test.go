@@ -241,7 +241,7 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		{`roll back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *world) {
 			w.upgrade().FinalizationTime = metav1.Unix(24*3600, 0)
 		}},
-		{`no time is known yet`, nil, func(w *world) { w.upgrade() }},
+		{`is not scheduled yet`, nil, func(w *world) { w.upgrade() }},
 		{`still roll back, because it is too new`, nil, func(w *world) { w.upgrade().Problem = "it is too new" }},
 		{`can no longer roll back`, nil, func(w *world) { w.upgrade().Finalizing = true }},
 		{`at any moment`, nil, func(w *world) {
@@ -276,7 +276,7 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
 		}},
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
-		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
+		{`no operator Pod is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
 		{`no operator in namespace mistyped`, status.ExitWarning, func(w *world) {
 			w.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "mistyped"}
 		}},
@@ -284,7 +284,7 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.DeletionTimestamp = new(metav1.Now())
 			w.cluster.Finalizers = []string{"example.com/hold"}
 		}},
-		{`no Pod of the operator is ready in namespace uninstalled`, status.ExitWarning, func(w *world) {
+		{`no operator Pod is ready in namespace uninstalled`, status.ExitWarning, func(w *world) {
 			w.cluster.Status.OperatorNamespace = "uninstalled"
 		}},
 		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *world) {
@@ -337,7 +337,7 @@ func TestReplaceNamesTheID(t *testing.T) {
 		t.Fatalf("the annotation is %q: %v", id, err)
 	}
 
-	if _, err := c.Replaceable("demo-2"); err == nil || !strings.Contains(err.Error(), "demo-1 is still to be") {
+	if _, err := c.Replaceable("demo-2"); err == nil || !strings.Contains(err.Error(), "demo-1 is still pending") {
 		t.Errorf("a second request would cancel the first: %v", err)
 	}
 }

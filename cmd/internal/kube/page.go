@@ -31,7 +31,7 @@ type pageSource struct {
 func (c Cluster) PageSource(ctx context.Context) (page.Source, error) {
 	ports, err := c.metricsPorts(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("the page cannot ask the members: %w", err)
+		return nil, fmt.Errorf("the page cannot query the members: %w", err)
 	}
 	return (&pageSource{cluster: c, ports: ports}).describe, nil
 }

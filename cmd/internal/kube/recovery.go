@@ -11,7 +11,7 @@ import (
 )
 
 // errRecoveryRefused is the operator's refusal of one survivor.
-var errRecoveryRefused = errors.New("the operator refuses the recovery")
+var errRecoveryRefused = errors.New("the operator rejected the recovery")
 
 // Survivors returns the members that answer with data while there is no quorum. The member with the newest log comes
 // first, as in an election (Raft thesis §3.6.1).

@@ -21,9 +21,11 @@ func (c Cluster) Restorable() error {
 	case c.Spec.Paused:
 		return c.pausedError()
 	case c.DesiredReplicas() == 0:
-		return fmt.Errorf("%s is hibernated: set its replicas first", c.Name)
+		return fmt.Errorf("%s is hibernated: set its replicas first, "+
+			"with kubectl scale raftcluster -n %s %[1]s --replicas=N", c.Name, c.Namespace)
 	case !meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized):
-		return fmt.Errorf("%s is still being created: a new cluster is restored with spec.bootstrap.restore", c.Name)
+		return fmt.Errorf("%s is still being created: to restore into a new cluster, use spec.bootstrap.restore",
+			c.Name)
 	}
 	return nil
 }
@@ -80,7 +82,7 @@ func (c Cluster) BeginRestore(ctx context.Context, options *api.RestoreOptions, 
 }
 
 // ErrOtherRestore means that the cluster is no longer the one that the user has decided to restore.
-var ErrOtherRestore = errors.New("another restore or a recovery has begun meanwhile")
+var ErrOtherRestore = errors.New("another restore or a recovery has started in the meantime")
 
 // planRestore writes an unconfirmed request, and waits for the operator's plan.
 func (c Cluster) planRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) error {
@@ -99,7 +101,7 @@ func (c Cluster) checkRestorePlan() error {
 	case restore == nil || restore.Request != nil:
 		return ErrOtherRestore
 	case restore.Phase == api.PhaseRefused:
-		return fmt.Errorf("the operator refuses the restore: %s", restore.Message)
+		return fmt.Errorf("the operator rejected the restore: %s", restore.Message)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (c *Config) Validate() error {
 	case c.Members < 1 || c.Members > maxMembers:
 		return fmt.Errorf("--members is %d: it must be 1 to %d", c.Members, maxMembers)
 	case c.BasePort < 1024 || c.BasePort+launch.PortsPerMember*c.Members > 65536:
-		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on",
+		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports starting at that port",
 			c.BasePort, launch.PortsPerMember*c.Members)
 	}
 

@@ -186,7 +186,7 @@ func (g *group) watch(ctx context.Context) error {
 			fmt.Fprint(g.cfg.Out, g.noteExit(process, ""))
 		}
 	}
-	return errors.New("every member has ended")
+	return errors.New("all members have exited")
 }
 
 // call runs f on the goroutine of Run, and returns its error.

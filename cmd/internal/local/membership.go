@@ -203,7 +203,7 @@ func (g *group) checkRemoval(ctx context.Context, name string) error {
 	case voters == 0:
 		return errors.New("it is the only voter")
 	case running < admin.Majority(voters):
-		return errors.New("the remaining voters would have no quorum: start those that are down first")
+		return errors.New("the remaining voters would have no quorum: start the members that are down first")
 	}
 	return nil
 }

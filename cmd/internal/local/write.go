@@ -27,7 +27,7 @@ func (g *group) write(ctx context.Context) error {
 	running := g.running()
 	switch {
 	case len(running) == 0:
-		return errors.New("cannot write: no member runs")
+		return errors.New("cannot write: no member is running")
 	case g.cfg.clientScheme() != "http":
 		return fmt.Errorf("cannot write, because the client port uses TLS: use %s", g.cfg.etcdctl())
 	}

@@ -63,7 +63,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		hasSecret := hasSlash && subtle.ConstantTimeCompare([]byte(secret), []byte(s.secret)) == 1
 
 		if !hasSecret || !isLoopback(r.Host) {
-			http.Error(w, "open the whole address that the command has printed", http.StatusForbidden)
+			http.Error(w, "open the complete URL that the command printed", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -35,7 +35,7 @@ func TestProtection(t *testing.T) {
 	s.Add(status.TopicCertificates, status.Warning, "", "not renewed")
 	wantTopics(w.view(),
 		"{backups ok 1h old []}",
-		"{archive ok has the changes until 3s ago, revision 7; a restore replays up to 512 B []}",
+		"{archive ok contains the changes up to 3s ago, revision 7; a restore replays up to 512 B []}",
 		"{certificates warning 2d left [not renewed]}")
 
 	// Old information is not shown as the present.

@@ -199,7 +199,7 @@ func (a *audit) checkScreen(s *status.Cluster) {
 
 	a.check("full access", says("have full access"), !a.moment.HasPasswords)
 	a.check("passwords", says("their passwords"), a.moment.HasPasswords)
-	a.check("no operator runs", says("no Pod of the operator"), a.staleStatus)
+	a.check("no operator runs", says("no operator Pod"), a.staleStatus)
 
 	isOldQuotation := a.staleStatus && says("in the desired state (according to the operator)")
 	a.check("in the desired state", says("in the desired state") && !isOldQuotation,

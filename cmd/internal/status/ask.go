@@ -138,7 +138,7 @@ func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
 		switch {
 		case r != nil && r.State == admin.StateJoined && r.ClusterID != c.ClusterID:
 			c.Add(topicEndpoints, Warning, "", "%s belongs to another cluster, %s, with other data: "+
-				"correct --endpoints, or stop the member that is wrong", m.Name, r.ClusterID)
+				"correct --endpoints, or stop the wrong member", m.Name, r.ClusterID)
 		case len(c.Silent()) > 0: // it may be the endpoint of a silent member, which gets its own warning
 		case r == nil:
 			c.Add(topicEndpoints, Warning, "", "%s: %s", m.Name, m.Silence)
@@ -184,7 +184,7 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 			m.Report, m.Silence = asked.Report, ""
 			return m
 		case asked.Name == base && asked.Report != nil && asked.Report.State == admin.StateUnjoined:
-			m.Silence = fmt.Sprintf("%s: an empty member answers there: its log says how to add it", base)
+			m.Silence = fmt.Sprintf("%s: an empty member answers at this address: its log explains how to add it", base)
 		case asked.Name == base && asked.Report != nil:
 			m.Silence = fmt.Sprintf("%s: another member answers there", base)
 		case asked.Name == base:

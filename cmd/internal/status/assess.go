@@ -190,13 +190,13 @@ func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 
 	switch {
 	case len(joined) == 0:
-		v.Why = "no member that answers belongs to a cluster"
+		v.Why = "none of the reachable members belongs to a cluster"
 	case proven.Quorum == admin.QuorumUnknown:
 		v.Why = "no member has confirmed a quorum in time, but the cluster may have one"
 	case proven.Quorum == admin.QuorumLost && c.Recorded != nil && c.Recorded.State == Hibernated:
 		return *c.Recorded
 	case proven.Quorum == admin.QuorumLost:
-		v.Why = "no member that answers has a quorum"
+		v.Why = "none of the reachable members has a quorum"
 	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Open }):
 		v.Why = "the cluster is not open to clients yet"
 	case proven.DisksFail:
@@ -300,7 +300,7 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 
 	switch {
 	case len(c.Members) == 0 || slices.ContainsFunc(c.Members, Member.isUnknown):
-		c.Undetermined(TopicMembers, "neither their answers nor their Pods show whether all members are ready")
+		c.Undetermined(TopicMembers, "cannot determine from the members or their Pods whether all members are ready")
 	case c.countReady() < len(c.Members):
 		c.Undetermined(TopicMembers, "%d of %d are ready, and no leader reports why", c.countReady(), len(c.Members))
 	default:
@@ -391,7 +391,7 @@ func (c *Cluster) checkAlarms() {
 
 func (c *Cluster) checkDisks() {
 	if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.NoSpace && r.Quorate }) {
-		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are refused, because too little disk space is left")
+		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are rejected, because too little disk space is left")
 	}
 
 	for _, m := range c.Members {
@@ -419,14 +419,14 @@ func describeSpace(r *admin.Status) string {
 
 	switch {
 	case !d.Low:
-		return free + ", and puts are refused below " + output.Bytes(d.LowBytes)
+		return free + ", and puts are rejected below " + output.Bytes(d.LowBytes)
 	case d.FreeBytes >= d.RecoveryBytes: // the log could not allocate a segment, so no bound explains the state
 		return free
 	case r.NoSpace:
-		return free + ", and puts are accepted again from " + output.Bytes(d.RecoveryBytes)
+		return free + ", and puts are accepted again at " + output.Bytes(d.RecoveryBytes)
 	}
 	// A minority of followers without space stops no puts.
-	return free + ", and it has enough again from " + output.Bytes(d.RecoveryBytes)
+	return free + ", and the disk recovers at " + output.Bytes(d.RecoveryBytes)
 }
 
 func (c *Cluster) checkVersions(leader *admin.Status) {
@@ -482,7 +482,7 @@ func (c *Cluster) WarnOfPruning(problem string) {
 
 // DescribeArchive returns the line about an archive whose newest change has an age. replayBytes is nil if unknown.
 func DescribeArchive(revision int64, age time.Duration, replayBytes *int64) string {
-	text := fmt.Sprintf("has the changes until %s ago, revision %d", output.Duration(age), revision)
+	text := fmt.Sprintf("contains the changes up to %s ago, revision %d", output.Duration(age), revision)
 	if replayBytes == nil {
 		return text
 	}

@@ -69,14 +69,14 @@ func TestAssess(t *testing.T) {
 		{"c: the leader gets no replies", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Progress[1].Active = false
 		}},
-		{"puts are refused", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
+		{"puts are rejected", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"Available: only for reads", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"for deletes by root", ExitFailed, func(_ *Cluster, l *admin.Status) {
 			l.NoSpace = true
 			l.Disk = &admin.Disk{Out: true}
 		}},
 		{"cluster has taken over", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
-		{"NOSPACE: end it with", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"NOSPACE"} }},
+		{"NOSPACE: clear it with", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"NOSPACE"} }},
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
 		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
 		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
@@ -114,11 +114,11 @@ func TestAssess(t *testing.T) {
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
 		}},
-		{"110 B are free, and puts are accepted again from 125 B", ExitFailed, func(_ *Cluster, l *admin.Status) {
+		{"110 B are free, and puts are accepted again at 125 B", ExitFailed, func(_ *Cluster, l *admin.Status) {
 			l.NoSpace = true
 			l.Disk = &admin.Disk{FreeBytes: 110, LowBytes: 100, RecoveryBytes: 125, Low: true}
 		}},
-		{"90 B are free, and it has enough again from 125 B", ExitWarning, func(c *Cluster, _ *admin.Status) {
+		{"90 B are free, and the disk recovers at 125 B", ExitWarning, func(c *Cluster, _ *admin.Status) {
 			c.Members[2].Report.Disk = &admin.Disk{FreeBytes: 90, LowBytes: 100, RecoveryBytes: 125, Low: true}
 		}},
 		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
@@ -147,7 +147,7 @@ func TestAssess(t *testing.T) {
 			l.ClusterVersion = "0.2"
 			c.Rollback = "it is too late"
 		}},
-		{"Unavailable: no member that answers has a quorum", ExitFailed, func(c *Cluster, l *admin.Status) {
+		{"Unavailable: none of the reachable members has a quorum", ExitFailed, func(c *Cluster, l *admin.Status) {
 			l.ClusterID = "2" // its quorum belongs to another cluster
 			c.Members[1].Report.Quorate = false
 			c.Members[2].Report.Quorate = false

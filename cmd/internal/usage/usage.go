@@ -78,7 +78,7 @@ func (o *Options) Run(ctx context.Context, cmd *cobra.Command, conn grpc.ClientC
 func remedy(err error) string {
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated:
-		return ": use the credentials of a user with the role root"
+		return ": use the credentials of a user with the root role"
 	case codes.Unimplemented:
 		return ": the server is not Raftsman, or an older version"
 	}

@@ -108,7 +108,7 @@ func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned
 		return err
 	}
 	if !observe.IsEmpty(claim) {
-		return fmt.Errorf("%w: claim %s has got a volume", ErrChanged, planned.Name)
+		return fmt.Errorf("%w: claim %s is now bound to a volume", ErrChanged, planned.Name)
 	}
 
 	only := client.Preconditions{UID: &claim.UID, ResourceVersion: &claim.ResourceVersion}

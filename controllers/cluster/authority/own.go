@@ -21,7 +21,7 @@ const (
 
 var (
 	errMissing    = errors.New("it does not exist")
-	errUnreadable = errors.New("the operator tries again")
+	errUnreadable = errors.New("the operator will retry")
 )
 
 // ownSecret is a user's Secret. The zero value stands for a field of spec.tls that is not set.

@@ -78,7 +78,7 @@ func (s *Observation) foreignClaimAdvice(pod string) string {
 	if !slices.ContainsFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == pod && c.Foreign }) {
 		return ""
 	}
-	return fmt.Sprintf("claim %s existed before; if it belongs to another program, such as etcd, "+
+	return fmt.Sprintf("claim %s already existed; if it belongs to another program, such as etcd, "+
 		"give the RaftCluster another name; ", resource.ClaimName(pod))
 }
 

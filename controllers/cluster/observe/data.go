@@ -114,7 +114,7 @@ func ownIdentity(c *api.RaftCluster) api.ObjectName {
 func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec) (problem string, _ error) {
 	b, key := c.Spec.Backup, c.Status.Signing
 	if b == nil {
-		return "the restore has no source: set its from or backupName, or spec.backup", nil
+		return "the restore has no source: set its from or backupName field, or configure spec.backup", nil
 	}
 
 	r.From = b.Target.DirectoryOf(c.Namespace, c.Name)
@@ -123,7 +123,7 @@ func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.R
 	}
 
 	if key.PublicKey == "" { // without it, the restore would accept forged backups
-		return "the signatures cannot be verified: " + cmp.Or(key.Problem, "the signing key is not read yet"), nil
+		return "the signatures cannot be verified: " + cmp.Or(key.Problem, "the signing key has not been read yet"), nil
 	}
 	r.PublicKeys = slices.Concat(r.PublicKeys, b.Signing.PreviousPublicKeys, []api.PublicKey{key.PublicKey})
 	return "", nil
@@ -150,7 +150,7 @@ func (o Observer) addBackup(ctx context.Context, namespace string, r *api.Restor
 	b := &api.RaftBackup{}
 	if err := o.Live.Get(ctx, types.NamespacedName{Namespace: namespace, Name: string(r.BackupName)}, b); err != nil {
 		return fmt.Sprintf("cannot read RaftBackup %s: %v; correct the restore's backupName, "+
-			"or set its field from to the location of the backup", r.BackupName, err)
+			"or set its from field to the location of the backup", r.BackupName, err)
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) || b.Status.Target == nil {
 		return fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)

@@ -117,7 +117,8 @@ func (n *Nodes) volumeLostSince(
 
 	var volume corev1.PersistentVolume
 	if err := n.read(ctx, claim.Spec.VolumeName, &volume); err != nil {
-		logr.FromContextOrDiscard(ctx).Error(err, "cannot find out whether a volume has lost its node", "pod", pod.Name)
+		logr.FromContextOrDiscard(ctx).Error(err, "cannot determine whether the node of a volume is lost",
+			"pod", pod.Name)
 		return time.Time{}, false
 	}
 

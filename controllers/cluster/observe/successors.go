@@ -50,13 +50,13 @@ func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Recr
 		set = resource.StatefulSet(c, o.Defaults, sizes)
 
 		if err := tryCreate(ctx, o.DryRun, set.DeepCopy()); err != nil {
-			return fmt.Errorf("a new one is refused: %w", err)
+			return fmt.Errorf("a new StatefulSet would be rejected: %w", err)
 		}
 	}
 
 	if r.Pod {
 		if err := tryCreate(ctx, o.DryRun, resource.Pod(set, r.Member)); err != nil {
-			return fmt.Errorf("a new Pod is refused: %w", err)
+			return fmt.Errorf("a new Pod would be rejected: %w", err)
 		}
 	}
 
@@ -76,7 +76,7 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 	// If the template has older labels than the spec, the operator creates the claim itself.
 	resource.SetMetadata(&claim.ObjectMeta, resource.ClaimMetadata(s.Cluster))
 	if err := tryCreate(ctx, o.DryRun, claim); err != nil {
-		return fmt.Errorf("a new volume claim is refused: %w", err)
+		return fmt.Errorf("a new volume claim would be rejected: %w", err)
 	}
 
 	// The API server accepts any class, because volumes that a person provides need no StorageClass object.
@@ -138,7 +138,7 @@ func namesField(err error) bool {
 func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
 	if ExceedsQuota(err) {
-		return fmt.Errorf("%w; raise the quota to hold all members at their new size, and one more", err)
+		return fmt.Errorf("%w; raise the quota to fit all members at their new size, plus one additional member", err)
 	}
 	return client.IgnoreAlreadyExists(err)
 }

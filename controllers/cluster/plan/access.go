@@ -175,8 +175,8 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess, seen.TLS.Revoking
 	case seen.TLS.PublishedClients == api.TLSDisable && !want.HasPasswords:
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
-			"authentication is enabled, but backups and the clients of the spec cannot log in while tls.clients is " +
-				"Disable: add an entry of access with user: root and a password, or set tls.clients to Allow"
+			"authentication is enabled, but backups and the clients in the spec cannot log in while tls.clients is " +
+				"Disable: add an access entry with user: root and a password, or set tls.clients to Allow"
 	}
 
 	return metav1.ConditionTrue, reason, message

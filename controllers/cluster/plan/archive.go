@@ -33,7 +33,7 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 	}
 	c.Status, c.Reason, c.Message = archiving(seen)
 	if c.Status == metav1.ConditionTrue && !want.ContinuesBackups {
-		c.Message += "; after a disaster, spec.bootstrap would not restore the newest of them: remove it"
+		c.Message += "; after a disaster, spec.bootstrap would not restore the latest changes: remove spec.bootstrap"
 	}
 	meta.SetStatusCondition(&status.Conditions, c)
 }
@@ -84,7 +84,7 @@ func replaySize(bytes *int64) *resource.Quantity {
 
 // archiving returns the condition Archiving.
 func archiving(seen Observation) (is metav1.ConditionStatus, reason, message string) {
-	const unreported = "no leader with the current spec.backup reports its archive yet"
+	const unreported = "waiting for a leader with the current spec.backup to report the archive status"
 	leader, ok := seen.Leader()
 	if !ok || leader.Report.Archive == nil {
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
@@ -106,7 +106,7 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 	case reported.RestoreProblem != "":
 		return metav1.ConditionFalse, api.ReasonRestoreAmbiguous, reported.RestoreProblem
 	case reported.Until.IsZero():
-		message = leader.Name + " does not know of a state that can be restored yet"
+		message = leader.Name + " has not reported a restorable state yet"
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, message
 	}
 	message = "all changes are archived, and a backup exists on which they can be replayed"

@@ -330,8 +330,9 @@ func awaitQuorum(want Spec, seen Observation) Step {
 			"restore a backup with kubectl raft restore -n %s %s, or delete and recreate the RaftCluster; members: %s",
 			seen.Persisted.ClusterID, want.Namespace, want.Name, describeVolumes(want, seen))
 		if p, found := find(seen.Pods, isCorrupt); found {
-			s.Message = fmt.Sprintf("the data of %s is damaged, and no other member has any: keep the volumes, "+
-				"and restore a backup or export what is readable with raftsman backup create --salvage; members: %s",
+			s.Message = fmt.Sprintf("the data of %s is damaged, and no other member has data: keep the volumes, "+
+				"and restore a backup or export the readable data with "+
+				"raftsman backup create --salvage --data-dir DIR --to LOCATION; members: %s",
 				p.Name, describeVolumes(want, seen))
 		}
 	case !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters()):
@@ -355,7 +356,8 @@ func leaderless(seen Observation) (reason, why string) {
 	case admin.QuorumPresent:
 		return api.ReasonMemberUnreachable, "the leader does not answer the operator, but a quorum serves clients"
 	case admin.QuorumUnknown:
-		return api.ReasonMemberUnreachable, "no leader answers the operator, so it is unknown whether a quorum serves"
+		return api.ReasonMemberUnreachable, "no leader answers the operator, " +
+			"so it is unknown whether a quorum is serving clients"
 	}
 	return api.ReasonQuorumLost, "no leader with a quorum answers"
 }

@@ -68,7 +68,8 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 			Action:    DeleteEmptyClaim{c},
 			Reason:    api.ReasonDeletingVolume,
 			Operation: bootstrapOr(seen, api.OperationReplaceMember),
-			Message:   fmt.Sprintf("deleting claim %s, which has no volume yet and another StorageClass", c.Name),
+			Message: fmt.Sprintf("deleting claim %s, which is not bound yet and has a different StorageClass",
+				c.Name),
 		}, true
 	}
 	return Step{}, false
@@ -104,8 +105,8 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 	case next.Report == nil || !seen.providesClass():
 		return Step{}, false
 	case len(m.Voters()) < 3:
-		return keepClass("only a cluster of at least three members can replace one: " +
-			"set replicas to 3 for this change, or set storage.storageClassName back"), true
+		return keepClass("replacing a member requires at least three members: set replicas to 3 for this change, " +
+			"or revert storage.storageClassName"), true
 	case leader.Report.StoreBytes > seen.StatefulSet.Storage.Value()/4*3:
 		// Some classes do not enforce the requested size. The last quarter is for the log and the reserve.
 		return keepClass(fmt.Sprintf("the data does not fit on a new volume of %s: raise storage.size",

@@ -31,8 +31,8 @@ func onlyCopies(want Spec, seen Observation) (Step, bool) {
 		"--initial-advertise-peer-urls https://%[4]s && kubectl -n %[2]s delete pod %[1]s",
 		newest.Name, want.Namespace, newest.DataDir, newest.PeerAddress)
 	if seen.Persisted.ClusterID != "" {
-		message = "status.clusterID names a cluster that has no member here: delete the RaftCluster with " +
-			"--cascade=orphan and apply it again without its status; " + message
+		message = "status.clusterID refers to a cluster that has no member here: " +
+			"delete the RaftCluster with --cascade=orphan and apply it again without its status; " + message
 	}
 
 	reason := api.ReasonVolumesCopied

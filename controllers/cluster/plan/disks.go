@@ -57,7 +57,7 @@ func describeShortage(want Spec, list []api.MemberStatus, seen Observation) stri
 		text = "the disk of " + strings.Join(short, ", of ")
 	}
 	if refused {
-		text += ", and writes are refused"
+		text += ", and writes are rejected"
 	}
 
 	if !want.MaxStorage.IsZero() {

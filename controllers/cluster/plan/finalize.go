@@ -176,7 +176,7 @@ func checkNewerMembers(s *situation) finding {
 
 	problem := s.want.tooNew(s.seen.clusterVersion()) // as in a cluster that was created with such an image
 	if upgrade := upgradeStatus(s.want, s.seen, s.now); upgrade != nil && upgrade.Problem != "" {
-		problem = "the upgrade is not finalized, because " + upgrade.Problem + ", or set the previous image again"
+		problem = "the upgrade is not finalized, because " + upgrade.Problem + ", or roll back to the previous image"
 	}
 	if problem == "" {
 		return finding{}

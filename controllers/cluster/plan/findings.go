@@ -207,7 +207,7 @@ func checkLostNodes(s *situation) finding {
 		f.reason = api.ReasonNodeNotReady
 	}
 	if s.want.ReplaceAfterNodeLoss > 0 && f.reason == api.ReasonNodeNotReady {
-		f.detail = fmt.Sprintf("a member that is down is replaced after %s without its node, "+
+		f.detail = fmt.Sprintf("a member that is down is replaced once its node has been lost for %s, "+
 			"if there are at least two other voters and all are healthy", s.want.ReplaceAfterNodeLoss)
 	}
 	return f
@@ -229,7 +229,7 @@ func checkBlockedPod(s *situation) finding {
 
 // checkUpgradePath finds that the version in the spec is refused.
 func checkUpgradePath(s *situation) finding {
-	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, UnsupportedUpgrade(s.want.Version, s.seen))
+	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, UnsupportedUpgrade(s.want, s.want.Version, s.seen))
 }
 
 // checkDeadline finds that the step's operation has made no progress for too long.
@@ -264,7 +264,7 @@ func checkWithheldTemplate(s *situation) finding {
 	}
 
 	const withheld = "the StatefulSet's template is not rolled out: "
-	if why := UnsupportedUpgrade(s.seen.StatefulSet.Version, s.seen); why != "" {
+	if why := UnsupportedUpgrade(s.want, s.seen.StatefulSet.Version, s.seen); why != "" {
 		return finding{
 			reason:  api.ReasonUnsupportedUpgradePath,
 			message: withheld + why,

@@ -182,7 +182,8 @@ func scaleIn(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 		Action:    ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
 		Reason:    api.ReasonRemovingMember,
 		Operation: bootstrapOr(seen, api.OperationScaleIn),
-		Message: fmt.Sprintf("deleting the Pods from ordinal %d on: their members were removed from the cluster",
+		Message: fmt.Sprintf("deleting the Pods with ordinal %d and higher: "+
+			"their members were removed from the cluster",
 			want.Replicas),
 	}, true
 }

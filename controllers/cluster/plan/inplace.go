@@ -67,7 +67,7 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	named := string(want.InPlace.Request.ClusterID)
 	switch {
 	case !seen.Persisted.Initialized || seen.StatefulSet == nil:
-		return "the cluster is still being created: a new cluster is restored with spec.bootstrap.restore"
+		return "the cluster is still being created: to restore into a new cluster, use spec.bootstrap.restore"
 	case named != seen.Persisted.ClusterID:
 		return fmt.Sprintf("the request specifies cluster %s, but status.clusterID is %s",
 			named, seen.Persisted.ClusterID)
@@ -76,7 +76,7 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	case seen.Persisted.Recovery.InProgress():
 		return "a recovery is in progress"
 	case seen.objectsRejected():
-		return "the restore must change the StatefulSet, but the spec cannot be applied: see the condition Ready"
+		return "the restore must change the StatefulSet, but the spec cannot be applied: see the Ready condition"
 	case seen.Refused[newPod(want.Pod(0))] != "":
 		return "the members would not start again, because " + seen.Refused[newPod(want.Pod(0))]
 	}
@@ -179,12 +179,13 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		return s
 	case stopped && tooSmall && othersHoldQuorum(want, seen) && isReplaceable(seen, claim):
 		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
-		s.Message = fmt.Sprintf("volume %s has no room for the old and the restored data: replacing it", claim.Name)
+		s.Message = fmt.Sprintf("volume %s has no room for both the old and the restored data: replacing it",
+			claim.Name)
 		return s
 	case tooSmall && claim.MemberID == "":
 		return failedRestore(s, j.Problem+"; raise storage.size")
 	case tooSmall:
-		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to give up the old data of %s, delete claim %s",
+		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to discard the old data of %s, delete claim %s",
 			j.Problem, claim.Pod, claim.Name))
 	}
 
@@ -341,14 +342,14 @@ func checkClosedAfterRestore(s *situation) finding {
 	}
 
 	if s.step.Reason == api.ReasonWaitingForLearnerCatchUp && s.step.Stalled == "" {
-		return finding{detail: "the restored cluster opens afterwards"}
+		return finding{detail: "the restored cluster will then open to clients"}
 	}
 
 	// Scaling in keeps the lowest ordinals, so the first missing member limits the size.
 	for n := int32(1); n < s.want.Replicas; n++ {
 		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report == nil || !keepsUp(leader, p.Report.MemberID) {
-			return finding{detail: fmt.Sprintf("the restored cluster opens once %d members have joined; "+
-				"if they cannot, open it with fewer: %s", s.want.Replicas, scaleCommand(s.want, n))}
+			return finding{detail: fmt.Sprintf("the restored cluster opens to clients once %d members have joined; "+
+				"if they cannot join, scale it down: %s", s.want.Replicas, scaleCommand(s.want, n))}
 		}
 	}
 	return finding{}

@@ -72,7 +72,7 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 	case stranded != "":
 		return stranded
 	case restoresFromVolume(run.Restore) && boundElsewhere && hasNoData:
-		return fmt.Sprintf("one node must reach both the volume of the backups and the volume of %s: if they are on "+
+		return fmt.Sprintf("one node must reach both the backup volume and the volume of %s: if they are on "+
 			"different nodes or in different zones, delete the claim %s, which holds no data yet, "+
 			"and the operator creates a new one", run.Member, claim.Name)
 	case seen.Scheduling.BackupsElsewhere:

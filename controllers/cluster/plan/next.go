@@ -54,7 +54,7 @@ var quorumRules = []quorumRule{
 // Next returns the step to perform now. Its action is None if the cluster is as desired or nothing may be done.
 func Next(want Spec, seen Observation, now time.Time) Step {
 	withheld := withholding{refused: seen.Refused}
-	step := firstStep(want, seen.withoutRollout(), now, &withheld)
+	step := firstStep(want, seen.withoutRollout(want), now, &withheld)
 	step = withheld.explain(step)
 	if step.healthy() {
 		if s, ok := finalize(want, seen, now); ok {

@@ -27,7 +27,8 @@ func concentration(seen Observation, voters []string) (reason, message string) {
 		return "", ""
 	}
 
-	const text = "%d of %d voters (%s) run %s %s, whose failure would stop the cluster: move one elsewhere"
+	const text = "%d of %d voters (%s) run %s %s, whose failure would stop the cluster: " +
+		"move one of these voters elsewhere"
 	if node, names := largestGroup(seen, voters, func(p Pod) string { return p.Node }); len(names) > tolerated {
 		message = fmt.Sprintf(text, len(names), len(voters), strings.Join(names, ", "), "on node", node)
 		return api.ReasonMajorityOnOneNode, message

@@ -77,8 +77,8 @@ func (o Observation) describeStranded(want Spec, c Claim) string {
 
 	text := fmt.Sprintf("no new Pod can use the volume of %s, because %s", c.Pod, node.describe())
 	if node.Problem >= NodeNotReady {
-		text += fmt.Sprintf(" or, if the node is permanently lost, give up that volume with "+
-			"kubectl delete pvc -n %s %s", want.Namespace, c.Name)
+		text += fmt.Sprintf(" or, if the node is permanently lost, "+
+			"discard that volume with kubectl delete pvc -n %s %s", want.Namespace, c.Name)
 	}
 	return text
 }

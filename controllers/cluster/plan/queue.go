@@ -36,7 +36,7 @@ func (o Observation) IsQueued(want Spec) bool {
 	rollout := o.Persisted.Rollout
 	begun := o.templateImage() == want.Image || (rollout != nil && rollout.Image == want.Image)
 	goesBack := minorOf(want.Version) != nil && isLater(o.Persisted.Version, want.Version)
-	return !begun && !goesBack && UnsupportedUpgrade(want.Version, o) == ""
+	return !begun && !goesBack && UnsupportedUpgrade(want, want.Version, o) == ""
 }
 
 // DependsOnOthers reports whether the planner needs Observation.Blocking.
@@ -90,7 +90,8 @@ func checkQueue(s *situation) finding {
 	}
 	quorumUnknown := s.step.Reason == api.ReasonMemberUnreachable && !s.seen.Available()
 	if s.step.Reason == api.ReasonQuorumLost || quorumUnknown {
-		return finding{detail: "the change to image " + s.want.Image + " waits for a quorum, or for spec.image"}
+		return finding{detail: "the change to image " + s.want.Image +
+			" waits until the cluster has a quorum or you set spec.image"}
 	}
 
 	other := s.seen.Blocking
@@ -100,8 +101,8 @@ func checkQueue(s *situation) finding {
 
 	why := fmt.Sprintf("the change to image %s waits for RaftCluster %s", s.want.Image, other.Name)
 	if other.Stalled {
-		why += ", where it has stopped: " +
-			"roll the operator back, repair that cluster, or set spec.image in one of the two"
+		why += ", whose rollout has stalled: roll the operator back, repair that cluster, " +
+			"or set spec.image in either cluster"
 	}
 	if !s.ready() {
 		return finding{detail: why}

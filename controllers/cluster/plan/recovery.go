@@ -49,7 +49,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	if refusal := checkRecovery(want, seen); refusal != "" {
 		s.Reason = api.ReasonRecoveryRefused
 		s.Stalled, _ = leaderless(seen)
-		s.Message = fmt.Sprintf("spec.recovery is refused: %s; members: %s", refusal, describeVolumes(want, seen))
+		s.Message = fmt.Sprintf("spec.recovery is rejected: %s; members: %s", refusal, describeVolumes(want, seen))
 		if planned {
 			s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
 		}
@@ -99,10 +99,10 @@ func checkRecovery(want Spec, seen Observation) string {
 		return fmt.Sprintf("it specifies cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
 	case m == nil || !seen.isMember(survivor):
 		return fmt.Sprintf(
-			"%s does not answer with data of this cluster: choose a survivor that does, or restore a backup",
+			"%s does not report any data of this cluster: choose a survivor that has data, or restore a backup",
 			r.Survivor)
 	case haveQuorumOfData(seen, m.Voters()) && haveQuorumOfData(seen, m.OldVoters()):
-		return "a majority of the voters still has its data, and can elect a leader without losing any: " +
+		return "a majority of the voters still has its data, and can elect a leader without losing data: " +
 			"check their logs and the network between them"
 	}
 
@@ -148,7 +148,7 @@ func checkAbandon(want Spec, m *Membership, survivor Pod) string {
 
 	others := otherMembers(want, m, survivor.Name)
 	if !isKept(survivor.Name) || slices.ContainsFunc(others, isKept) {
-		return fmt.Sprintf("the survivor alone becomes the cluster: set abandon to [%s]", strings.Join(others, ", "))
+		return fmt.Sprintf("the recovery keeps only the survivor: set abandon to [%s]", strings.Join(others, ", "))
 	}
 	return ""
 }
@@ -206,7 +206,7 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	p.Steps = []string{
 		"stop all Pods, and wait until they are gone",
 		fmt.Sprintf("make %s, with its whole log, the only member of a cluster with a new ID", survivor.Name),
-		"raise the revision far above the old ones and compact there, so that watchers list again",
+		"raise the revision far above the old revisions and compact at the new revision, so that watchers list again",
 		fmt.Sprintf("start all Pods; %s move their old data aside, and join with new IDs", strings.Join(others, ", ")),
 	}
 	return p
@@ -309,7 +309,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	if j.Failed {
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
 		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; "+
-			"to give up the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
+			"to discard the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
 		return s
 	}
 

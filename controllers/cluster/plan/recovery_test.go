@@ -124,9 +124,9 @@ func TestRecoveryRefusals(t *testing.T) {
 		change        func(*recoveryCase)
 	}{
 		{"another cluster", "specifies cluster other", func(c *recoveryCase) { c.want.Recovery.ClusterID = "other" }},
-		{"unknown survivor", "db-9 does not answer", func(c *recoveryCase) { c.want.Recovery.Survivor = "db-9" }},
-		{"unreachable survivor", "db-1 does not answer", func(c *recoveryCase) { c.seen.Pods[1].Report = nil }},
-		{"corrupt survivor", "db-1 does not answer", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
+		{"unknown survivor", "db-9 does not report", func(c *recoveryCase) { c.want.Recovery.Survivor = "db-9" }},
+		{"unreachable survivor", "db-1 does not report", func(c *recoveryCase) { c.seen.Pods[1].Report = nil }},
+		{"corrupt survivor", "db-1 does not report", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
 		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) { c.answer(2) }},
 		{"a ready Pod does not answer", "it may serve clients", func(c *recoveryCase) { c.seen.Pods[3].Ready = true }},
 		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},

@@ -16,7 +16,7 @@ import (
 const (
 	causeRequest  = "as requested by the annotation raftsman.dev/replace-member"
 	causeNodeLoss = "after the loss of its node"
-	causeClass    = "for a volume of another StorageClass"
+	causeClass    = "to move it to a different StorageClass"
 )
 
 // replaceMember begins to replace the member that a person has named.

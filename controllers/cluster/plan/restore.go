@@ -258,7 +258,7 @@ func describeRecovery(status *api.RecoveryStatus, step Step) {
 }
 
 // describeRestore shows whether a restore has failed, and sets its message.
-func describeRestore(status *api.RestoreStatus, job *Job, step Step) {
+func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) {
 	if status == nil {
 		return
 	}
@@ -273,8 +273,8 @@ func describeRestore(status *api.RestoreStatus, job *Job, step Step) {
 	held := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {
 	case status.Phase == api.PhaseSkipped:
-		status.Message = "nothing was restored, because the volumes already hold a cluster: " +
-			"to replace its data, use kubectl raft restore"
+		status.Message = fmt.Sprintf("nothing was restored, because the volumes already hold a cluster: "+
+			"to replace its data, run kubectl raft restore -n %s %s --to-time TIME", want.Namespace, want.Name)
 	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && held:
 		status.Message = step.Message
 	case status.Phase != api.PhaseFailed:

@@ -185,7 +185,7 @@ func TestUnfinishedRestoreJob(t *testing.T) {
 		step, _ := stopForJob(Spec{}, Observation{StatefulSet: &StatefulSet{}, Job: job},
 			Step{Reason: api.ReasonRestoring}, RunJob{})
 		status := &api.RestoreStatus{Phase: api.PhaseRunning}
-		describeRestore(status, job, step)
+		describeRestore(Spec{}, status, job, step)
 
 		if !strings.Contains(step.Message, text) || (status.Message != "") != (job.Problem != "") {
 			t.Errorf("want %q, got %q, and %q in status.restore", text, step.Message, status.Message)

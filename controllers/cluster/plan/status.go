@@ -45,7 +45,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 
 	status.Operation = operation(seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)
-	describeRestore(status.Restore, seen.Job, step)
+	describeRestore(want, status.Restore, seen.Job, step)
 	status.RestoreInPlace = restoreInPlaceStatus(want, seen, step)
 	describeRecovery(status.Recovery, step)
 	describeArchive(status, generation, want, seen, now)
@@ -399,7 +399,8 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 	}
 	if silent := slices.DeleteFunc(voters, answers); len(silent) > 0 {
 		return false, api.ReasonMemberUnreachable,
-			"the health of voters that answer only the leader is unknown: " + leader.membership().names(silent)
+			"the health of these voters is unknown, " +
+				"because only the leader can reach them: " + leader.membership().names(silent)
 	}
 
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"

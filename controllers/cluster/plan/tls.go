@@ -62,8 +62,8 @@ func encryption(seen Observation) (is metav1.ConditionStatus, reason, message st
 
 	leavingRequire := published != "" && published != api.TLSRequire
 	if status.Clients != api.TLSRequire || leavingRequire {
-		message = fmt.Sprintf("members use TLS, but clients may connect in plain text, and %d addresses do "+
-			"(status.tls.plainTextClients): give them certificates, then set spec.tls.clients to Require",
+		message = fmt.Sprintf("members use TLS, but clients may connect in plain text, and clients at %d addresses "+
+			"still do (status.tls.plainTextClients): give them certificates, then set spec.tls.clients to Require",
 			len(status.PlainTextClients))
 		return metav1.ConditionFalse, api.ReasonPlainTextAllowed, message
 	}

@@ -62,8 +62,8 @@ func (o Observation) clusterVersion() string {
 // UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. They may run the
 // cluster version and the minor version after it, see finalize.go. A later version that a member already runs is
 // allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked, and
-// custom tags may skip numbers.
-func UnsupportedUpgrade(wanted string, seen Observation) string {
+// custom tags may skip numbers. The spec only supplies the names for a suggested command.
+func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 	current := seen.clusterVersion()
 	least := current
 	if u := seen.Persisted.Upgrade; u != nil && u.Finalizing {
@@ -78,7 +78,7 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 		return ""
 	}
 	if isLater(least, to.String()) {
-		return fmt.Sprintf("version %s is refused: cluster version %s is final, and no earlier release can read its "+
+		return fmt.Sprintf("version %s is rejected: cluster version %s is final, and no earlier release can read its "+
 			"data; use an image of version %[2]s, or restore an earlier backup into a new cluster", wanted, least)
 	}
 
@@ -94,13 +94,14 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	unfinalized, found := find(running, from.LessThan)
 	switch {
 	case to.LessThan(from):
-		return fmt.Sprintf("version %s is refused: the members run %s, and none reports whether it can be rolled back",
+		return fmt.Sprintf("version %s is rejected: the members run %s, and none reports whether it can be rolled back",
 			wanted, from)
 	case found && unfinalized.LessThan(to):
-		return fmt.Sprintf("version %s is refused: the upgrade from %s to %s is not finalized; "+
-			"once all members run %[3]s, finalize it with kubectl raft finalize-upgrade", wanted, from, unfinalized)
+		return fmt.Sprintf("version %s is rejected: the upgrade from %s to %s is not finalized; once all members run "+
+			"%[3]s, finalize it with kubectl raft finalize-upgrade -n %[4]s %[5]s",
+			wanted, from, unfinalized, want.Namespace, want.Name)
 	case !to.EqualTo(from) && !follows(to, from):
-		return fmt.Sprintf("version %s is refused: an upgrade must not skip a minor version; "+
+		return fmt.Sprintf("version %s is rejected: an upgrade must not skip a minor version; "+
 			"upgrade to the minor version after %s first", wanted, from)
 	}
 	return ""
@@ -121,7 +122,7 @@ func (o Observation) hasCustomTags() bool {
 // deferred, the last one with which all were healthy. So everything else in the spec takes effect. The StatefulSet's
 // image comes second, because it may be an edit or a failed release.
 func (o Observation) Image(want Spec) string {
-	if UnsupportedUpgrade(want.Version, o) != "" || o.IsQueued(want) || o.deferredImage(want) != "" {
+	if UnsupportedUpgrade(want, want.Version, o) != "" || o.IsQueued(want) || o.deferredImage(want) != "" {
 		return cmp.Or(o.Persisted.Image, o.templateImage(), want.Image)
 	}
 	return want.Image
@@ -161,7 +162,7 @@ func checkDeferredImage(s *situation) finding {
 	if !inTrouble || s.seen.deferredImage(s.want) == "" {
 		return finding{}
 	}
-	return finding{detail: fmt.Sprintf("image %s is used until the cluster serves, or spec.image changes again",
+	return finding{detail: fmt.Sprintf("image %s is used until the cluster serves clients, or spec.image changes again",
 		s.seen.Image(s.want))}
 }
 
@@ -258,9 +259,9 @@ func commonVersion(seen Observation) string {
 
 // withoutRollout returns the observation as if no Pod had an outdated revision, while the StatefulSet's template must
 // not be rolled out: its version is refused, or another manager has changed it.
-func (o Observation) withoutRollout() Observation {
+func (o Observation) withoutRollout(want Spec) Observation {
 	set := o.StatefulSet
-	withheld := set != nil && (set.Edited || UnsupportedUpgrade(set.Version, o) != "")
+	withheld := set != nil && (set.Edited || UnsupportedUpgrade(want, set.Version, o) != "")
 	if !withheld {
 		return o
 	}

@@ -35,8 +35,8 @@ func TestUnsupportedUpgrade(t *testing.T) {
 		{"1.3.0", "1.2", "1.2.0 1.3.0", ""},
 		{"1.2.0", "1.2", "1.3.0 1.3.0", ""},
 		{"v1.2.0", "1.2", "1.3.0 1.3.0", ""},
-		{"1.4.0", "1.2", "1.3.0 1.3.0", "finalize-upgrade"},
-		{"2.0.0", "1.2", "1.2.0 1.3.0", "finalize-upgrade"},
+		{"1.4.0", "1.2", "1.3.0 1.3.0", "kubectl raft finalize-upgrade -n shop db"},
+		{"2.0.0", "1.2", "1.2.0 1.3.0", "kubectl raft finalize-upgrade -n shop db"},
 		{"1.4.0", "1.2", "1.2.0 1.4.0", ""},
 		// The cluster version is unknown.
 		{"1.2.0", "", "1.3.0 1.2.0", ""},
@@ -54,7 +54,7 @@ func TestUnsupportedUpgrade(t *testing.T) {
 				Report: &admin.Status{State: admin.StateJoined, Open: true, Version: v},
 			})
 		}
-		got := UnsupportedUpgrade(c.to, seen)
+		got := UnsupportedUpgrade(Spec{Namespace: "shop", Name: "db"}, c.to, seen)
 		if (got == "") != (c.says == "") || !strings.Contains(got, c.says) {
 			t.Errorf("%q to %q: %q, want %q", c.running, c.to, got, c.says)
 		}
@@ -92,7 +92,7 @@ func TestRunningVersions(t *testing.T) {
 		},
 		"a StatefulSet that has no Pods so far": {Observation{StatefulSet: &StatefulSet{Version: "1.2.0"}}, false},
 	} {
-		if got := UnsupportedUpgrade("1.4.0", c.seen); (got != "") != c.refused {
+		if got := UnsupportedUpgrade(Spec{}, "1.4.0", c.seen); (got != "") != c.refused {
 			t.Errorf("%s: %q, want it refused: %v", what, got, c.refused)
 		}
 	}
@@ -152,7 +152,7 @@ func TestCustomTags(t *testing.T) {
 	}
 
 	for tag, refused := range map[string]bool{"2026.12.1": false, "2027.3.0": false, "1.1.0": true} {
-		if got := UnsupportedUpgrade(tag, seen); (got != "") != refused {
+		if got := UnsupportedUpgrade(Spec{}, tag, seen); (got != "") != refused {
 			t.Errorf("%s: the refusal is %q", tag, got)
 		}
 	}

@@ -133,7 +133,7 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 // canApplyStatefulSet reports whether a StatefulSet from the spec could take the place of the present one. Only the
 // present one has a usable template while the version, the StorageClass or an object of the spec is refused.
 func (o Observation) canApplyStatefulSet(want Spec) bool {
-	return !o.objectsRejected() && o.ClassProblem == "" && UnsupportedUpgrade(want.Version, o) == ""
+	return !o.objectsRejected() && o.ClassProblem == "" && UnsupportedUpgrade(want, want.Version, o) == ""
 }
 
 // objectsRejected reports whether the last attempt to apply the objects was rejected.

@@ -314,7 +314,7 @@ func TestUnreadableSecretIsNotMissing(t *testing.T) {
 
 		s.unreadable = "own"
 		got := reconcile(0)
-		const want = "read Secret shop/own: rejected; the operator tries again"
+		const want = "read Secret shop/own: rejected; the operator will retry"
 		if got.Status.Problem != want || got.Pending != want || got.Refusal != "" {
 			t.Errorf("an unreadable %s: %+v", name, got)
 		}

@@ -166,7 +166,7 @@ func (s *suite) claimOfEtcd(t *testing.T) {
 
 	const spec = "{replicas: 1, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}"
 	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
-	c.awaitReadyMessage(t, api.ReasonPodBlocked, "claim data-etcd-0 existed before")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "claim data-etcd-0 already existed")
 	c.deleteAndWait(t, 0)
 
 	if after := describe(); after != before {

@@ -132,7 +132,7 @@ func (s *suite) pluginStatus(t *testing.T) {
 		c.namespace+"}, subjects: [{kind: User, name: viewer}], roleRef: {kind: ClusterRole, name: view}}")
 	viewer := []string{"--as", "viewer"}
 
-	p.status(t, nil, 0, `^demo +Available; survives 1 failure`, `^certificates +the first one expires in`,
+	p.status(t, nil, 0, `^demo +Available; survives 1 failure`, `^certificates +the earliest expires in`,
 		`^demo-\d +leader +yes +\d+ +\d+ +- +\d+ % free +\S+ +node-\d`, `^demo-\d +voter +yes +\d+ +\d+ +\d+ `)
 	p.status(t, viewer, 0, `^demo-\d +leader +yes +- `, `requires permission to get the Secret demo-metrics`)
 
@@ -167,14 +167,14 @@ func (s *suite) pluginStatus(t *testing.T) {
 	s.say("  and no operator runs")
 	operatorBack := s.stopOperator(t)
 	defer operatorBack()
-	p.status(t, nil, 2, `no Pod of the operator is ready`, `^`+survivor.Name+` +leader +yes +\d+`)
+	p.status(t, nil, 2, `no operator Pod is ready`, `^`+survivor.Name+` +leader +yes +\d+`)
 
 	s.say("  and the quorum is lost")
 	if err := s.dev.Signal(t.Context(), survivor, "STOP"); err != nil {
 		t.Fatal(err)
 	}
-	p.status(t, nil, 3, `^failed +Unavailable: no member that answers has a quorum`,
-		`no Pod of the operator is ready`, survivor.Name+`: no answer in time`)
+	p.status(t, nil, 3, `^failed +Unavailable: none of the reachable members has a quorum`,
+		`no operator Pod is ready`, survivor.Name+`: no answer in time`)
 
 	for i := range 3 {
 		c.awaitNotReady(t, c.pod(i).Name)

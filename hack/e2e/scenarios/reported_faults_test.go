@@ -27,7 +27,7 @@ func (s *suite) invalidChanges(t *testing.T) {
 
 	r.during(planned, "unsupported version, reverted", func() {
 		c.patch(t, `{"spec":{"image":"localhost/raftsman:99.0.0"}}`)
-		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, "99.0.0 is refused")
+		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, "99.0.0 is rejected")
 		c.defaultImage(t)
 		c.awaitReady(t, 3)
 	})

@@ -156,7 +156,7 @@ func (s *suite) isolatedFromOperator(t *testing.T) {
 	if err := c.dev.Isolate(t.Context(), c.pod(0)); err != nil {
 		t.Fatal(err)
 	}
-	c.awaitCondition(t, api.ConditionAvailable, api.ReasonMemberUnreachable, "unknown whether a quorum serves")
+	c.awaitCondition(t, api.ConditionAvailable, api.ReasonMemberUnreachable, "unknown whether a quorum is serving")
 
 	if err := c.dev.Rejoin(t.Context(), c.pod(0)); err != nil {
 		t.Fatal(err)

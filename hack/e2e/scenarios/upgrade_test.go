@@ -98,7 +98,7 @@ func (s *suite) upgraded(t *testing.T) {
 	pods, boots := c.uids(t), c.boots(t, 3)
 	r.during(planned, "helm rollback, refused", func() {
 		s.rollBack(t)
-		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, this+" is refused")
+		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, this+" is rejected")
 		s.demo().awaitRelease(t, this, this)
 	})
 	c.samePods(t, pods)

@@ -217,7 +217,7 @@ func (s *suite) diskFull(t *testing.T) {
 	c.awaitCause(t, "disk is full")
 
 	leave(6)
-	degraded("writes are rejected", "and writes are refused")
+	degraded("writes are rejected", "and writes are rejected")
 	if e := put("while/full"); !strings.Contains(e, "space") {
 		t.Errorf("a put without space: %q", e)
 	}

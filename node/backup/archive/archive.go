@@ -151,7 +151,8 @@ func (a *Archiver) Run(ctx context.Context) {
 	}
 
 	if err := a.uploadAtStop(ctx, last); err != nil {
-		a.member.Log.Error(err, "cannot confirm that the last changes are archived, the next leader will")
+		a.member.Log.Error(err, "cannot confirm that the last changes are archived; "+
+			"the next leader will archive any that are missing")
 	}
 	background.Wait() // not deferred: a panic would wait here until ctx ends
 }
@@ -174,7 +175,8 @@ func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
 	}
 
 	if err := u.finish(ctx); err != nil {
-		a.member.Log.Error(err, "cannot archive the last changes, the next leader will", "archived", int64(u.revision))
+		a.member.Log.Error(err, "cannot archive the last changes; the next leader will archive them",
+			"archived", int64(u.revision))
 	}
 	u.verification.stop()
 	return u

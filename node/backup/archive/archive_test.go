@@ -599,7 +599,7 @@ func TestGap(t *testing.T) {
 		advance(3 * uploadInterval)
 		status := m.archiver.Status()
 		if !status.NeedsBackup || status.RPOSeconds < 300 || !strings.Contains(status.Notice, "gap") ||
-			!strings.Contains(status.Problem, "take the backup") {
+			!strings.Contains(status.Problem, "take a base backup") {
 			t.Errorf("without a new backup the status is %+v", status)
 		}
 

@@ -83,7 +83,7 @@ func (u *uploader) startBackupIfDue(ctx context.Context) {
 		return
 	}
 
-	u.member.Log.Info("taking a backup on which the archive can be replayed", "branch", u.status.Branch)
+	u.member.Log.Info("taking a base backup for the archive", "branch", u.status.Branch)
 	ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx)) // finish decides when it ends
 	result := make(chan backupResult, 1)
 	b.result = result
@@ -124,7 +124,7 @@ func (u *uploader) backupEnded(result backupResult) {
 
 	b.problem = nil
 	if result.err != nil {
-		b.problem = fmt.Errorf("take the backup that the archive needs: %w", result.err)
+		b.problem = fmt.Errorf("take a base backup for the archive: %w", result.err)
 	}
 	u.relist() // only a listing shows whether a backup closes a gap
 }

@@ -157,8 +157,9 @@ func (u *uploader) enter(placement catalog.Placement, next cursor) {
 	u.branch = placement.Number
 	u.status.Branch = format.BranchID(u.member.Cluster(), u.branch)
 	if placement.Diverged && isNewBranch {
-		u.notice("the location has another history of this cluster, beginning a new branch",
-			fmt.Sprintf("%s has another history of this cluster, as after a rollback of its volumes: began branch %s",
+		u.notice("the location has a different history of this cluster, starting a new branch",
+			fmt.Sprintf("%s has a different history of this cluster, "+
+				"for example because its volumes were rolled back: started branch %s",
 				u.repository.Store, u.status.Branch))
 	}
 
@@ -196,7 +197,7 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 
 	if u.base.missing && !wasMissing && len(b.OwnBackups()) > 0 {
 		u.notice("the archive has a gap, taking a new backup",
-			fmt.Sprintf("the archive of branch %s before revision %d has a gap, other recipients, "+
+			fmt.Sprintf("the archive of branch %s before revision %d has a gap, different encryption recipients, "+
 				"or no readable backup: later states need a new backup", b.ID, runStart))
 	}
 }

@@ -107,7 +107,7 @@ func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) e
 	}
 
 	if len(pruned.Damaged) > 0 {
-		logging.Warn(a.member.Log, "backups are damaged, keeping older ones: check the storage of the location",
+		logging.Warn(a.member.Log, "backups are damaged, keeping older ones: check the backup storage",
 			"backup", pruned.Damaged[0], "backups", len(pruned.Damaged))
 	}
 	if len(pruned.Backups)+pruned.Segments > 0 {

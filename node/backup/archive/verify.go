@@ -67,7 +67,7 @@ func (u *uploader) pollVerification() {
 	}
 	if !errors.Is(result.lost, catalog.ErrMissing) { // it may have been pruned after the listing
 		u.notice("an object of the archive has failed its verification",
-			fmt.Sprintf("the archive continues without an object: %v; check the storage of its location", result.lost))
+			fmt.Sprintf("the archive continues without an object: %v; check the backup storage", result.lost))
 	}
 	u.relist() // the listing shows whether an older backup is enough
 }

@@ -77,7 +77,7 @@ func checkNotLast(all []*Catalog, cluster, name string) error {
 	for _, b := range unreplaced(branchesOf(all)) {
 		intact := b.intactBackups()
 		if b.Cluster == cluster && len(intact) == 1 && intact[0].Name == name {
-			return fmt.Errorf("backup %s is the last intact one of branch %s: take another one first", name, b.ID)
+			return fmt.Errorf("backup %s is the last intact backup of branch %s: take another backup first", name, b.ID)
 		}
 	}
 	return nil

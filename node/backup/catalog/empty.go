@@ -69,7 +69,7 @@ func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error)
 	found, err := r.findHidden(ctx, nil)
 	switch {
 	case found != "":
-		return nil, fmt.Errorf("%s has no backup, but %s; to begin empty nevertheless, "+
+		return nil, fmt.Errorf("%s has no backup, but %s; to start with an empty cluster anyway, "+
 			"start the member without a restore, or set bootstrap.empty", r.Store, found)
 	case isInaccessible(err):
 		return []string{"backups behind delete markers would not have been noticed, " +
@@ -88,7 +88,8 @@ func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, err
 	switch {
 	case deletedErr == nil:
 		cluster := path.Dir(path.Dir(deleted))
-		found = append(found, fmt.Sprintf("objects in %s are behind delete markers: remove those", r.URL(cluster)))
+		found = append(found, fmt.Sprintf("objects in %s are behind delete markers: remove the markers",
+			r.URL(cluster)))
 	case errors.Is(deletedErr, objectstore.ErrNotFound):
 		deletedErr = nil
 	}
@@ -115,7 +116,7 @@ func (c *Catalog) describeRemains() []string {
 	snapshots := slices.DeleteFunc(slices.Clone(c.orphans), isIncomplete)
 	if len(snapshots) > 0 {
 		newest := slices.MaxFunc(snapshots, func(a, b objectstore.Object) int { return a.Modified.Compare(b.Modified) })
-		found = append(found, fmt.Sprintf("%d snapshots have no manifest: to restore the newest, of %s, %s %s",
+		found = append(found, fmt.Sprintf("%d snapshots have no manifest: to restore the newest, taken at %s, %s %s",
 			len(snapshots), format.Time(newest.Modified), chooseFile,
 			path.Join(c.Cluster, format.DataDir, newest.Name)))
 	}

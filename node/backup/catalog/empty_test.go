@@ -70,7 +70,7 @@ func TestSnapshotsWithoutManifests(t *testing.T) {
 	newest := f.add("a", "", 20, day)
 	must(t, os.RemoveAll(f.file(path.Join(testCluster, format.ManifestDir))))
 
-	remedy := "the field file) to " + newest.DataPath()
+	remedy := "the file field) to " + newest.DataPath()
 	f.wantNotEmpty(remedy)
 	f.segment(21, 30)
 	f.wantNotEmpty(remedy)

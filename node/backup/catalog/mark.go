@@ -55,7 +55,7 @@ func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedSta
 func (r Repository) marks(ctx context.Context, s format.Segment) ([]markedState, error) {
 	h, err := r.ReadHeader(ctx, s)
 	if IsLost(err) {
-		return nil, fmt.Errorf("the times up to %s cannot be read: %w; restore to another time, or to a revision",
+		return nil, fmt.Errorf("the timestamps up to %s cannot be read: %w; restore to another time, or to a revision",
 			format.Time(format.Second(s.Until)), err)
 	}
 	if err != nil {

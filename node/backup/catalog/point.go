@@ -49,8 +49,8 @@ const idleDelay = 90 * time.Second
 // How a person chooses. These errors reach the users of raftsman restore, of the kubectl plugin and of the RaftCluster.
 // All of them can set a branch, but the plugin has no flag for a cluster ID or a file.
 const (
-	chooseBranch = "set the branch (--branch, or the field branch)"
-	chooseFile   = "give no public key, and set the file (raftsman restore --file, or the field file) to"
+	chooseBranch = "set the branch (--branch, or the branch field)"
+	chooseFile   = "omit the public key, and set the file (raftsman restore --file, or the file field) to"
 )
 
 // choose returns the branch that has a point. It returns an error with the choices unless there is exactly one.
@@ -78,7 +78,7 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 			r.Store, p.Backup, whyUnusable(all, p.Backup))
 	case len(fitting) == 0 && r.Now().Sub(p.Time).Abs() < idleDelay:
 		return nil, fmt.Errorf("%s does not have the requested time yet, and an idle cluster uploads only once a "+
-			"minute: try again then, or choose one of these: %s", r.Store, describe(scope))
+			"minute: try again in a minute, or choose one of these: %s", r.Store, describe(scope))
 	case len(fitting) == 0:
 		return nil, fmt.Errorf("%s does not have the requested time or revision: choose one of these: %s",
 			r.Store, describe(scope))
@@ -127,7 +127,7 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	// A time or a revision says nothing about the cluster, even if only one cluster has it.
 	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
 	if !namesCluster && len(Lineages(all)) > 1 {
-		return nil, fmt.Errorf("%s has backups of several clusters that do not continue each other: %s: %s",
+		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",
 			r.Store, chooseBranch, describe(unreplaced(everything)))
 	}
 	return scope, nil
@@ -138,7 +138,7 @@ func describeSigner(m format.Manifest) string {
 	if !m.Signed() {
 		return "is not signed"
 	}
-	return fmt.Sprintf("names the public key %.60s", pki.PublicKeyLine(m.Signer))
+	return fmt.Sprintf("specifies the public key %.60s", pki.PublicKeyLine(m.Signer))
 }
 
 // chooseNewest returns the branch that has replaced all others in the scope.

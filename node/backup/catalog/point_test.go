@@ -133,9 +133,9 @@ func TestRouteBesideAnotherCluster(t *testing.T) {
 	other.segment(2, 20, at(100, 10), at(101, 20))
 
 	f.wantRoutes(map[Point]string{
-		{}:                         "each other: set the branch",
-		{Time: format.Second(101)}: "each other: set the branch",
-		{Revision: 20}:             "each other: set the branch",
+		{}:                         "unrelated: set the branch",
+		{Time: format.Second(101)}: "unrelated: set the branch",
+		{Revision: 20}:             "unrelated: set the branch",
 		{Backup: "dead"}:           "c1-1: dead+0=5",
 		{Cluster: testCluster}:     "c1-1: dead+1=10",
 
@@ -151,7 +151,7 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f.unrelated(otherCluster).segment(1000, 1005)
 
 	f.wantRoutes(map[Point]string{
-		{}:                     "each other: set the branch",
+		{}:                     "unrelated: set the branch",
 		{Cluster: testCluster}: "has a newer archive",
 	})
 	way, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})
@@ -278,7 +278,7 @@ func TestUnusedData(t *testing.T) {
 	way, err := f.FindRoute(t.Context(), Point{Cluster: testCluster})
 	must(t, err)
 	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
-	if !strings.Contains(unused, "later users and roles") || !strings.Contains(unused, otherCluster+" began") {
+	if !strings.Contains(unused, "newer users and roles") || !strings.Contains(unused, otherCluster+" began") {
 		t.Errorf("not used: %s", unused)
 	}
 }

@@ -56,7 +56,7 @@ func (p Pruned) Describe(err error) string {
 			"they may need: see raftsman backup list, and make them readable or delete them", n, p.Unreadable[0])
 	}
 	if n := len(p.Damaged); n > 0 {
-		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the storage of the location",
+		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the backup storage",
 			n, p.Damaged[0])
 	}
 	if err != nil {

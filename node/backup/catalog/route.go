@@ -117,7 +117,7 @@ func (way *Route) setEnd(e format.End, branch int) {
 func (way *Route) checkUnreadable() error {
 	for _, c := range way.all {
 		if err := way.unreadableIn(c); err != nil {
-			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to do without it, %s: %s",
+			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to restore without it, %s: %s",
 				err, chooseBranch, way.Branch)
 		}
 	}

@@ -153,6 +153,6 @@ func (c *Catalog) describeUnknownSegment() string {
 	if c.laterSegments != nil {
 		return c.laterSegments.Error()
 	}
-	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest of %s",
+	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest written at %s",
 		c.Cluster, format.Time(c.unknownSegment.Modified))
 }

@@ -164,7 +164,7 @@ func TestNewerDataOfAnUnknownKind(t *testing.T) {
 	text, err := f.Keys.EncodeManifest(later)
 	must(t, err)
 	f.put(format.ManifestPath(testCluster, "b"), text, 0)
-	wantText(t, f.unused(Point{}), "backup b is of")
+	wantText(t, f.unused(Point{}), "backup b was taken at")
 }
 
 // TestUnreadableSnapshot: it is listed with the right size, but does not count as a backup.
@@ -180,12 +180,12 @@ func TestUnreadableSnapshot(t *testing.T) {
 	}
 
 	_, err := f.Delete(t.Context(), "", "a")
-	wantText(t, err, "the last intact one")
+	wantText(t, err, "the last intact backup")
 	_, err = f.Delete(t.Context(), "", "b")
 	must(t, err)
 
 	_, err = f.without(testCluster+"/data").Delete(t.Context(), "", "a")
-	wantText(t, err, "the last intact one")
+	wantText(t, err, "the last intact backup")
 }
 
 // TestPruneBesideUnreadableSnapshots: they push out no readable backup, but do expire.
@@ -289,7 +289,7 @@ func TestBackupWithALowerRevision(t *testing.T) {
 		f.segment(11, 20, at(11, 11))
 		f.add("second", "", 15, test.age)
 
-		if notes := f.unused(Point{}); strings.Contains(notes, "as after a rollback") != test.rollback {
+		if notes := f.unused(Point{}); strings.Contains(notes, "for example after a rollback") != test.rollback {
 			t.Errorf("%s: the notes are %q", test.name, notes)
 		}
 	}

@@ -19,7 +19,7 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 			way.Branch.ID, end.Revision, format.Time(end.Time)))
 	case end.AuthVersion > authVersion:
 		notes = append(notes,
-			fmt.Sprintf("branch %s has later users and roles, of %s", way.Branch.ID, format.Time(end.Time)))
+			fmt.Sprintf("branch %s has newer users and roles, as of %s", way.Branch.ID, format.Time(end.Time)))
 	}
 
 	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch. The time alone
@@ -31,7 +31,8 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	}
 	if i := slices.IndexFunc(way.Branch.Backups, isLater); i >= 0 {
 		m := way.Branch.Backups[i]
-		notes = append(notes, fmt.Sprintf("backup %s is of %s, but has the lower revision %d, as after a rollback",
+		notes = append(notes, fmt.Sprintf("backup %s was taken at %s, but has the lower revision %d, "+
+			"for example after a rollback",
 			m.Name, format.Time(m.Started), m.Revision))
 	}
 
@@ -53,7 +54,7 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 
 		// A snapshot file does not name its cluster.
 		if revision, began := c.Branches[0].Beginning(); revision >= way.Revision && began.After(end.Time) {
-			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this one",
+			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this cluster",
 				c.Cluster, format.Time(began)))
 		}
 	}
@@ -104,7 +105,7 @@ func (way *Route) describeOther(b *Branch) string {
 
 	switch {
 	case inherited == 0:
-		return fmt.Sprintf("branch %s may have writes that cluster %s began without, %s", b.ID, successor, end)
+		return fmt.Sprintf("branch %s may have writes that are missing from cluster %s, %s", b.ID, successor, end)
 	case b.End.Revision == inherited && !slices.ContainsFunc(siblings, endsAlike):
 		return ""
 	case b.End.Revision < inherited && !slices.ContainsFunc(siblings, fitsBetter):

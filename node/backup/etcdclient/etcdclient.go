@@ -35,7 +35,7 @@ type Config struct {
 // returns an error if there is no endpoint, if a certificate or key is invalid, or if the login fails.
 func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
-		return nil, errors.New("no endpoints: name the client URLs of the members")
+		return nil, errors.New("no endpoints: specify the client URLs of the members")
 	}
 	tlsConfig, err := c.TLS()
 	if err != nil {
@@ -117,9 +117,9 @@ func (c Config) Members(ctx context.Context) ([]Member, error) {
 		}
 		reasons = append(reasons, fmt.Sprintf("%s: %v", m.Endpoint, m.Err))
 	}
-	return nil, fmt.Errorf("no member reports its status: "+
-		"check the endpoints, the credentials, and that the cluster runs; a member that joins, catches up or is "+
-		"unhealthy does not answer, and its /readyz says why: %s", strings.Join(reasons, "; "))
+	return nil, fmt.Errorf("no member reports its status: check the endpoints, the credentials, and that the cluster "+
+		"is running; a member that is joining, catching up or unhealthy does not answer, "+
+		"and its /readyz reports why: %s", strings.Join(reasons, "; "))
 }
 
 func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse, error) {

@@ -304,7 +304,7 @@ func TestInvalidFiles(t *testing.T) {
 		"zeroed at the source": {withSum(zeroed), "database is damaged"},
 		"another database": {
 			edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketKeys)) }),
-			"not one of etcd",
+			"not an etcd database",
 		},
 		"newer version":    {with(bucketMeta, []byte(keyStorageVersion), "3.8.0"), `storage version "3.8.0"`},
 		"invalid revision": {with(bucketKeys, []byte("x"), ""), "bucket key is damaged"},

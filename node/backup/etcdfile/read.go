@@ -164,7 +164,7 @@ func verifySum(ctx context.Context, path string) (present bool, err error) {
 		return false, err
 	}
 	if info.IsDir() {
-		return false, errors.New("it is a directory: name a file, such as member/snap/db in the data directory of etcd")
+		return false, errors.New("it is a directory: specify a file, such as member/snap/db in etcd's data directory")
 	}
 
 	const sectorBytes = 512 // every page size is a multiple
@@ -258,7 +258,7 @@ func (f *File) read(ctx context.Context, path string, sorting extsort.Resources)
 
 func (f *File) readBuckets(ctx context.Context, tx *bbolt.Tx, sorting extsort.Resources) error {
 	if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
-		return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
+		return fmt.Errorf("the file is not an etcd database: %w", ErrInvalid)
 	}
 
 	// The keys come last, because they depend on the compacted revision and on the leases.

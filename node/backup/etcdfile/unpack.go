@@ -95,7 +95,7 @@ type unpacker struct {
 // unpack removes at most so many layers from a packed file, and returns the path of the database.
 func (u unpacker) unpack(path string, format packing, layers int) (plain string, err error) {
 	if layers == 0 {
-		return "", fmt.Errorf("it is packed more than %d times: %w", maxLayers, ErrInvalid)
+		return "", fmt.Errorf("it has more than %d nested layers of compression: %w", maxLayers, ErrInvalid)
 	}
 
 	out, err := os.CreateTemp(u.scratch, "unpacked-")
@@ -118,7 +118,7 @@ func (u unpacker) unpack(path string, format packing, layers int) (plain string,
 	case inner == packingNone:
 		return out.Name(), nil
 	case inner == packingUnknown:
-		return "", fmt.Errorf("its content is not a database of etcd: %w", ErrInvalid)
+		return "", fmt.Errorf("its content is not an etcd database: %w", ErrInvalid)
 	}
 	return u.unpack(out.Name(), inner, layers-1)
 }

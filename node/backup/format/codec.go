@@ -40,8 +40,8 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 	all, err := age.ParseRecipients(strings.NewReader(strings.Join(k.Recipients, "\n")))
 	if err != nil {
 		// The cause is left out, because it would quote a private key that was given by mistake.
-		return nil, errors.New("a recipient is not a public key of age: " +
-			"use one that begins with age1, as age-keygen prints it")
+		return nil, errors.New("a recipient is not an age public key: use a key that begins with age1, " +
+			"as printed by age-keygen")
 	}
 	return all, nil
 }
@@ -150,12 +150,12 @@ func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	}
 	identities, err := age.ParseIdentities(strings.NewReader(string(text)))
 	if err != nil {
-		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, ErrKey)
+		return nil, fmt.Errorf("it is encrypted, and %s contains no age private keys: %w", k.IdentityFile, ErrKey)
 	}
 
 	decrypted, err := age.Decrypt(in, identities...)
 	if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey {
-		return nil, fmt.Errorf("it is encrypted to other keys than those in %s: %w", k.IdentityFile, ErrKey)
+		return nil, fmt.Errorf("it is not encrypted to any of the keys in %s: %w", k.IdentityFile, ErrKey)
 	}
 	return decrypted, err
 }

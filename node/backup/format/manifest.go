@@ -230,7 +230,7 @@ func checkManifestVersion(text []byte) error {
 		return ErrDamaged
 	}
 	if err := version.Supported().Check(m.ClusterVersion); err != nil {
-		return fmt.Errorf("%w, or restore its snapshot in the directory data as a file", err)
+		return fmt.Errorf("%w, or restore its snapshot in the data/ directory as a file", err)
 	}
 	return nil
 }

@@ -35,13 +35,13 @@ func (m *migration) checkAuthBypass(ctx context.Context, members []etcdclient.Me
 		return err
 	}
 
-	const consequence = "once the cut-over has frozen etcd before 3.5.36, " +
+	const consequence = "once the cut-over has frozen an etcd version older than 3.5.36, " +
 		"anyone who can connect to it can disable its authentication and read all keys"
 	if m.AcceptAuthBypass {
 		m.addFinding("%s: %s; stop etcd right after the cut-over", risk, consequence)
 		return nil
 	}
-	return fmt.Errorf("%s: %s; name every member in the endpoints and upgrade each to 3.5.36 or later, "+
+	return fmt.Errorf("%s: %s; list every member in the endpoints and upgrade each to 3.5.36 or later, "+
 		"or accept the risk with --accept-auth-bypass (under the operator: bootstrap.migration.acceptAuthBypass)",
 		risk, consequence)
 }

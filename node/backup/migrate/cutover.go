@@ -41,7 +41,7 @@ func (m *migration) cutOver(ctx context.Context) error {
 			}
 		}
 
-		m.status.Problem = "the cut-over has failed and is tried again: " + err.Error()
+		m.status.Problem = "the cut-over has failed and will be retried: " + err.Error()
 		if err := m.awaitNextTry(ctx); err != nil {
 			return err
 		}

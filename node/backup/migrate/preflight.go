@@ -160,7 +160,7 @@ func (m *migration) checkHashes(ctx context.Context) error {
 		other, found := hashes[r.CompactRevision]
 		if found && other != r.Hash {
 			return fmt.Errorf("the members of the source have different data at revision %d: "+
-				"compare them with etcdctl endpoint hashkv --endpoints=%s, and replace the wrong one",
+				"compare them with etcdctl endpoint hashkv --endpoints=%s, and replace the member with the wrong data",
 				head, strings.Join(m.reachable, ","))
 		}
 		hashes[r.CompactRevision] = r.Hash

@@ -137,7 +137,7 @@ func (s *Service) report(ctx context.Context, status admin.Migration, failure st
 	defer s.mu.Unlock()
 
 	if status.Phase != s.mu.status.Phase {
-		s.log.Info("migration enters a phase", "phase", status.Phase, "revision", status.Revision)
+		s.log.Info("migration entered a new phase", "phase", status.Phase, "revision", status.Revision)
 	}
 	if status.Phase == admin.MigrationChecking || status.Phase == admin.MigrationCopying {
 		status.Problem = failure

@@ -19,7 +19,7 @@ import (
 )
 
 // errUnavailable matches the errors of requests to the source. The copy is still valid after them.
-var errUnavailable = errors.New("check that the source has a leader, and that the credentials have the role root")
+var errUnavailable = errors.New("check that the source has a leader, and that the credentials have the root role")
 
 // everything is the key and the range end that select all keys.
 const everything = "\x00"

@@ -106,13 +106,13 @@ func (m *migration) unfreeze(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			m.status.Problem = "the source may be frozen, and is unfrozen as soon as it answers: " + err.Error()
+			m.status.Problem = "the source may be frozen, and will be unfrozen as soon as it answers: " + err.Error()
 			m.Report(m.status)
 		}
 
 		if wait.Sleep(retrying, followInterval) != nil {
-			return fmt.Errorf("the source may still reject writes: "+
-				"run etcdctl alarm disarm, or this migration again: %s", fmt.Sprint(err))
+			return fmt.Errorf("the source may still reject writes: run etcdctl alarm disarm, "+
+				"or run this migration again: %s", fmt.Sprint(err))
 		}
 	}
 }

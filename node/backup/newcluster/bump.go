@@ -40,7 +40,7 @@ func (b Bump) Raise(known int64, now time.Time) (int64, error) {
 
 	if raised > MaxRevision || raised < known {
 		return 0, fmt.Errorf("revision %d cannot be raised that far, the limit is %d: "+
-			"raise it less or keep it, and restart all clients", known, int64(MaxRevision))
+			"use a smaller increase or keep the revision, and restart all clients", known, int64(MaxRevision))
 	}
 	return raised, nil
 }

@@ -67,8 +67,8 @@ func OpenStopped(dataDir, scratch string) (*Stopped, error) {
 
 // SalvageAdvice says what to do with a damaged data directory that may hold the last copy of the data.
 func SalvageAdvice(program, dataDir string) string {
-	return fmt.Sprintf("if no other member has intact data, restore a backup, or stop this member and export what is "+
-		"readable with `%s backup create --data-dir %s --salvage --to LOCATION`", program, dataDir)
+	return fmt.Sprintf("if no other member has intact data, restore a backup, or stop this member and export the "+
+		"readable data with `%s backup create --data-dir %s --salvage --to LOCATION`", program, dataDir)
 }
 
 // IsDamage reports whether an error means that the identity, the log or the store is damaged.
@@ -92,7 +92,7 @@ func explainStopped(err error, dataDir, scratch, forDamage string) error {
 	case errors.Is(err, syscall.ENOSPC):
 		return fmt.Errorf("%w; free space in %s for a copy of it", err, scratch)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w; run the command as the user of the member", err)
+		return fmt.Errorf("%w; run the command as the user that runs the member", err)
 	}
 	return err
 }

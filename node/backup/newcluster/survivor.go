@@ -199,7 +199,7 @@ func checkNoDamage(dir *datadir.Dir) error {
 	if err != nil || reason == "" {
 		return err
 	}
-	return fmt.Errorf("the member has marked its store: %s: %w", reason, kv.ErrCorrupt)
+	return fmt.Errorf("the member has marked its store as damaged: %s: %w", reason, kv.ErrCorrupt)
 }
 
 // checkVersions returns an error if this program could not apply an entry. The store may be from before an upgrade was

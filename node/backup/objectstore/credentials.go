@@ -54,8 +54,8 @@ func (e *environment) RetrieveWithCredContext(c *credentials.CredContext) (crede
 	}
 
 	e.current = nil
-	missing := errors.New("no credentials found: name a Secret or a directory with them, " +
-		"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the Pod or the machine an identity")
+	missing := errors.New("no credentials found: specify a Secret or a directory that contains them, " +
+		"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the Pod or the machine an IAM role")
 	return credentials.Value{}, cmp.Or(unusable, missing)
 }
 

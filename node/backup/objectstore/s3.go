@@ -343,7 +343,7 @@ var remedies = map[string]string{
 	"AccessDenied":                 "use credentials that may list the bucket, and get, put and delete its objects",
 	"InvalidObjectState":           "restore the object from cold storage",
 	"NoSuchBucket":                 "create the bucket, or correct its name",
-	"NoSuchUpload":                 "try again, and let no lifecycle rule abort uploads that are still running",
+	"NoSuchUpload":                 "try again, and check that no lifecycle rule aborts running uploads",
 	"ConditionalRequestConflict":   "try again",
 	"RequestTimeTooSkewed":         "correct the clock of this machine",
 	"AuthorizationHeaderMalformed": "correct the region",
@@ -404,9 +404,9 @@ func (b *bucket) explain(verb, name string, err error) error {
 		}
 		return fmt.Errorf("%s: %s (%s); %s", what, message, response.Code, advice)
 	case untrusted:
-		return fmt.Errorf("%s: %w; set the CA of the server", what, err)
+		return fmt.Errorf("%s: %w; specify the server's CA certificate", what, err)
 	case unreachable && !ofFile && !errors.Is(err, context.Canceled):
-		return fmt.Errorf("%s: %w; check the endpoint, and that the server runs and is reachable", what, err)
+		return fmt.Errorf("%s: %w; check the endpoint, and that the server is running and reachable", what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }

@@ -82,7 +82,7 @@ func reject(w http.ResponseWriter, status int, code string) {
 // TestUploadToVanishedBucket: the server closes the connection of a part, as it may do when it has rejected the part
 // without reading it. The error still names the missing bucket, and names the connection only if the bucket exists.
 func TestUploadToVanishedBucket(t *testing.T) {
-	for status, want := range map[int]string{http.StatusNotFound: "create the bucket", http.StatusOK: "is reachable"} {
+	for status, want := range map[int]string{http.StatusNotFound: "create the bucket", http.StatusOK: "and reachable"} {
 		store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
 			switch r.Method {
 			case http.MethodPost:

@@ -124,7 +124,7 @@ func TestS3ErrorsNameTheRemedy(t *testing.T) {
 		{"wrong secret", "backups", url.Values{"credentials": {wrongSecret}}, "correct the credentials"},
 		{"no credentials", "backups", url.Values{"credentials": {t.TempDir()}}, "no credentials in"},
 		{"no bucket", "missing", nil, "create the bucket"},
-		{"other CA", "backups", url.Values{"ca": {otherCA}}, "set the CA of the server"},
+		{"other CA", "backups", url.Values{"ca": {otherCA}}, "specify the server's CA"},
 		{"no server", "backups", url.Values{"endpoint": {nowhere}}, "check the endpoint"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

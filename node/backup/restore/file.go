@@ -78,11 +78,11 @@ func ImportFile(ctx context.Context, req Import) (Result, error) {
 func (r restorer) restoreFile(ctx context.Context, into Loader, req Request) (Result, error) {
 	switch {
 	case req.Point != catalog.Point{}:
-		return Result{}, errors.New("a snapshot file has only one state: " +
-			"set no cluster ID, branch, backup, time or revision with it")
+		return Result{}, errors.New("a snapshot file has only one state: do not specify a cluster ID, branch, " +
+			"backup, time or revision with it")
 	case r.Keys.Verifies():
-		return Result{}, errors.New("a snapshot file has no signature: " +
-			"restore a backup instead, or give no public key")
+		return Result{}, errors.New("a snapshot file has no signature: restore a backup instead, " +
+			"or omit the public key")
 	}
 
 	// Every attempt on a data directory uses the same name, so it deletes what a killed one has left.

@@ -40,7 +40,7 @@ func (r restorer) openBackup(ctx context.Context, m format.Manifest) (*etcdfile.
 	}
 
 	if int64(file.Head) != m.Revision {
-		return nil, fmt.Errorf("%s: %w: it has revision %d, but its manifest names %d",
+		return nil, fmt.Errorf("%s: %w: it has revision %d, but its manifest specifies %d",
 			r.Location(m), format.ErrDamaged, file.Head, m.Revision)
 	}
 	return file, nil
@@ -100,7 +100,8 @@ func (r restorer) download(ctx context.Context, stored io.Reader, want expectati
 		return fmt.Errorf("the download has failed: %w; try again", err)
 	}
 	if got := hex.EncodeToString(hash.Sum(nil)); got != want.sha256 {
-		return fmt.Errorf("%w: its SHA-256 is %.16s, but the manifest names %.16s", format.ErrDamaged, got, want.sha256)
+		return fmt.Errorf("%w: its SHA-256 is %.16s, but the manifest specifies %.16s",
+			format.ErrDamaged, got, want.sha256)
 	}
 	return decodeErr
 }
@@ -139,8 +140,8 @@ func (r restorer) openPacked(ctx context.Context, path, scratch string, skipHash
 	}
 	file, err := open(ctx, plain, scratch)
 	if errors.Is(err, etcdfile.ErrNoChecksum) {
-		return nil, fmt.Errorf("%w; such a file may lack the last writes: "+
-			"to use it nevertheless, set --skip-hash-check, or restore.skipHashCheck", err)
+		return nil, fmt.Errorf("%w; such a file may lack the last writes: to use it anyway, set --skip-hash-check, "+
+			"or restore.skipHashCheck", err)
 	}
 	return file, err
 }
@@ -169,7 +170,7 @@ func (r restorer) describeFile(file *etcdfile.File) {
 	r.Progress.Printf("snapshot at revision %d: %d keys, %d leases, %d users, %d roles",
 		c.Revision, file.Keys, len(c.Leases), len(c.Auth.Users()), len(c.Auth.Roles()))
 	if file.Detached > 0 {
-		r.Progress.Printf("%d keys name a lease that is not in the snapshot: they are imported without a lease",
+		r.Progress.Printf("%d keys refer to a lease that is not in the snapshot: they are imported without a lease",
 			file.Detached)
 	}
 }

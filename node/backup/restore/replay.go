@@ -79,7 +79,7 @@ func (r restorer) replay(
 }
 
 // errOtherHistory matches the error for a segment that does not continue the loaded state.
-var errOtherHistory = errors.New("it continues another history")
+var errOtherHistory = errors.New("it belongs to a different history")
 
 // replaySegments replays up to the route's revision. If a segment is lost, it continues with others that overlap it.
 func (p *replayer) replaySegments(ctx context.Context) error {

@@ -141,7 +141,7 @@ func loadEmpty(into Loader) error {
 }
 
 // errNoBase matches the error of a restore that has loaded nothing, because no backup of its route can be read.
-var errNoBase = errors.New("no backup before it can be read")
+var errNoBase = errors.New("no earlier backup can be read")
 
 // restorePoint restores a point. A long archive takes much memory, so it first lists only a number of the segments
 // before the newest backup, if that may be enough.
@@ -200,7 +200,7 @@ func (r restorer) restoreRoute(
 }
 
 func warnUnverified(base format.Manifest) string {
-	const risk = "anyone who may write to the location could have forged the restored data"
+	const risk = "anyone with write access to the backup location could have forged the restored data"
 	if base.Signed() {
 		return "the signatures could not be verified, because no public key was given: " + risk
 	}

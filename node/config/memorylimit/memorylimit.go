@@ -47,7 +47,7 @@ func measure(fromCgroup memlimit.Provider) (Limit, error) {
 	machine, err := memlimit.FromSystem()
 	if err != nil {
 		return Limit{}, fmt.Errorf(
-			"read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
+			"read how much memory the machine has: %w; set GOMEMLIMIT to skip this detection", err)
 	}
 
 	cgroup, err := fromCgroup()

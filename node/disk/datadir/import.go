@@ -39,7 +39,8 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 		if d.id.Cluster == cluster {
 			return ErrImported
 		}
-		return foreignError("%s holds member %v of cluster %v, and an import replaces no data: use an empty directory",
+		return foreignError("%s holds member %v of cluster %v, and an import never overwrites data: "+
+			"use an empty directory",
 			d.path, d.id.Member, d.id.Cluster)
 	}
 

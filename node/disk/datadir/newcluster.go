@@ -33,7 +33,7 @@ func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	}
 	if d.id.Cluster == 0 {
 		err := foreignError("member %v in %s has never joined a cluster and holds no data: "+
-			"use the directory of another member, or remove this one and start the member", d.id.Member, path)
+			"use the directory of another member, or remove this directory and start the member", d.id.Member, path)
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil

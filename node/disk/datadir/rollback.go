@@ -53,7 +53,7 @@ func (d *Dir) MarkRolledBack(reason string) error {
 // checkNotRolledBack returns an error if the directory was marked as rolled back.
 func (d *Dir) checkNotRolledBack() error {
 	reason, err := d.readMark(rolledBackFile,
-		"it is an older copy of itself; remove the member from the cluster and add a new one")
+		"it was rolled back to an older state; remove the member from the cluster and add a new one")
 	if err != nil || reason == "" {
 		return err
 	}

@@ -46,8 +46,8 @@ func TestMarkWithoutReason(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Open(disk, "data", "a", 0, seededRandom(1))
-	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "older copy") {
-		t.Fatalf("got %v, want ErrCorrupt that names an older copy", err)
+	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "older state") {
+		t.Fatalf("got %v, want ErrCorrupt that mentions an older state", err)
 	}
 }
 

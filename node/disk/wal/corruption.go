@@ -222,7 +222,7 @@ func (r *replay) findEnd(bad int64) error {
 
 	switch {
 	case r.write == unknownWrite:
-		return r.seg.corruption(0, "no write of the log verifies")
+		return r.seg.corruption(0, "all writes in the log fail verification")
 	case r.write == firstWriteNumber && r.l.opts.Create && r.seg.creationInterrupted():
 		r.neverCreated = true
 	case r.write == firstWriteNumber && !r.l.opts.Create:

@@ -44,7 +44,7 @@ func (l *Log) createWhole(name string, size int64) (vfs.File, error) {
 			return nil, err
 		}
 		if !l.leavesEnough(size) {
-			return nil, fmt.Errorf("%w: the last %d bytes are left to the store", ErrNoSpace, l.opts.LeaveBytes)
+			return nil, fmt.Errorf("%w: the last %d bytes are reserved for the store", ErrNoSpace, l.opts.LeaveBytes)
 		}
 	}
 	return l.createFile(name, size)

@@ -33,7 +33,7 @@ func retryAfter(err error) *obstacle {
 	if err == nil {
 		return nil
 	}
-	return &obstacle{message: "a step of the bootstrap has failed and is repeated", cause: err.Error()}
+	return &obstacle{message: "a bootstrap step has failed and will be retried", cause: err.Error()}
 }
 
 // repeatInterval is how often an obstacle is logged again, so that it stays near the end of the log.
@@ -83,7 +83,7 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	}
 	if b.joinOnly() && len(seen.errors) > 0 {
 		o := newObstacle("this member must join an existing cluster, but cannot reach any member of it: " +
-			"check that they run, and check --initial-cluster, the certificates and the firewall")
+			"check that they are running, and check --initial-cluster, the certificates and the firewall")
 		o.cause = seen.causes(slices.Sorted(maps.Keys(seen.errors)))
 		return o
 	}
@@ -123,16 +123,17 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 		delayed = delayed || a.Delayed
 
 		if a.FormerData != "" {
-			return newObstacle("not bootstrapping a cluster: a member has data from one that may still exist. "+
-				"To join that cluster, add one of its members to --initial-cluster. "+
-				"To create a new one, delete the directory with the former data",
+			return newObstacle("not bootstrapping a cluster: a member has data from a cluster that may still exist. "+
+				"To join that cluster, add one of its members to --initial-cluster. To create a new cluster, "+
+				"delete the directory with the former data",
 				"member", a.Name, "directory", a.FormerData)
 		}
 
 		for _, caller := range a.Callers {
 			if _, answered := seen.answers[caller]; !answered {
-				return newObstacle("not bootstrapping a cluster: a member of an existing one has dialed, and does "+
-					"not answer now. Start it. If that cluster is gone for good, restart the member that it has dialed",
+				return newObstacle("not bootstrapping a cluster: a member of an existing cluster connected earlier, "+
+					"but no longer answers. Start that member. If its cluster is permanently gone, "+
+					"restart the member that it connected to",
 					"peer", caller, "dialed", a.Name)
 			}
 		}
@@ -159,12 +160,13 @@ func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
 	case a.Name != listed.Name:
 		return fmt.Sprintf("%s answers with the name %s: correct --name or --initial-cluster", at, a.Name)
 	case listed.Name == s.Self.Name && a.Member != s.Self.ID:
-		return at + " is another process with the name of this one: correct --name"
+		return at + " is another process with the same name as this member: correct --name"
 	case a.hasCluster() && a.Cluster != s.Local.Cluster():
 		return fmt.Sprintf("%s belongs to another cluster, %v: "+
 			"if you do not need its data, start it with an empty data directory", at, a.Cluster)
 	case a.InitialCluster != b.InitialCluster.String():
-		return fmt.Sprintf("%s lists the members %q, but this member lists %q: give all the same --initial-cluster",
+		return fmt.Sprintf("%s lists the members %q, but this member lists %q: "+
+			"give all members the same --initial-cluster",
 			at, a.InitialCluster, b.InitialCluster)
 	}
 	return ""
@@ -300,8 +302,8 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
 		command = etcdctl + b.updateArguments(old.ID) + " && " + etcdctl + b.addArguments(self, self.PeerAddress)
 	}
-	return newObstacle("this member is empty, and the cluster has a member of its name: "+
-		"if the data of that predecessor is lost, run the command, with your certificates or --user, to replace it",
+	return newObstacle("this member is empty, and the cluster has a member with the same name: "+
+		"if that member's data is lost, run the command, with your certificates or --user, to replace it",
 		"cluster", newest.Cluster.String(),
 		"member", self.ID.String(),
 		"predecessor", old.ID.String(),

@@ -74,7 +74,7 @@ func (r Reports) isolated(report raft.Report, problem error) {
 		"report", report.String())
 
 	if err := r.Service.Local.dir.RecordBootGap(r.Boot); err != nil {
-		log.Error(err, "cannot record this start: the next one may not detect a rollback of the volume")
+		log.Error(err, "cannot record this start: the next start may not detect a rollback of the volume")
 	}
 }
 

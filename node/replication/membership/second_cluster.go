@@ -25,9 +25,9 @@ func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 		isListed := a.Name == listed.Name && a.InitialCluster == b.InitialCluster.String()
 		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1
 		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites {
-			return fmt.Errorf("this member is the only one of cluster %v, but member %s of --initial-cluster serves "+
-				"cluster %v: unlike with etcd, restore the data on one member only. "+
-				"Keep one of the two clusters, and start the members of the other with empty data directories",
+			return fmt.Errorf("this member is the only member of cluster %v, but member %s of --initial-cluster "+
+				"serves cluster %v: unlike with etcd, restore the data on one member only. "+
+				"Keep one of the two clusters, and start the members of the other cluster with empty data directories",
 				own, a.Name, a.Cluster)
 		}
 

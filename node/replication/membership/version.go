@@ -62,7 +62,7 @@ func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 // *outcome.ManagedError.
 func (s *Service) FinalizeUpgrade(ctx context.Context) (from, to version.Version, _ error) {
 	if s.Managed {
-		return 0, 0, &outcome.ManagedError{Instead: "run `kubectl raft finalize-upgrade`"}
+		return 0, 0, &outcome.ManagedError{Instead: "run `kubectl raft finalize-upgrade -n NAMESPACE NAME`"}
 	}
 
 	from = s.Store.Version()

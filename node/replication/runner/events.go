@@ -37,7 +37,7 @@ func (r *Runner) LogEvent(e raft.Event) {
 		if e.Reason == raft.TransferRequested {
 			log.Info("transferring leadership on request", "peer", name(e.To))
 		} else {
-			logging.Warn(log, "transferring leadership to a member that is better off",
+			logging.Warn(log, "transferring leadership to a more suitable member",
 				"peer", name(e.To), "cause", e.Reason)
 		}
 	case raft.SpaceChanged:

@@ -108,15 +108,15 @@ func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 			"if there is none, enlarge the volume")
 	}
 	if discardable < missing {
-		return errors.New("it would not fit in place of this member's store either: enlarge the volume")
+		return errors.New("the snapshot would not fit even if this member's store were deleted: enlarge the volume")
 	}
 
 	ctx, cancel := context.WithTimeout(r.running, confirmTimeout)
 	defer cancel()
 	if !r.env.OthersHold(ctx, meta.LogStart.Position.Index) {
-		return errors.New("the outdated store is kept until a quorum of the others has confirmed intact stores: " +
-			"start the members that are down, or enlarge the volume; if neither is possible and the leader is " +
-			"intact, stop this member and delete the directory store in its data directory")
+		return errors.New("the outdated store is kept until a quorum of the other members has confirmed intact " +
+			"stores: start the members that are down, or enlarge the volume; if neither is possible and the leader " +
+			"is intact, stop this member and delete the store subdirectory of its data directory")
 	}
 
 	logging.Warn(r.cfg.Logger, "restarting without the outdated store to make room for a snapshot",

@@ -130,7 +130,7 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	}
 	meta := reader.Meta()
 	if meta.Cluster != r.cfg.Cluster() {
-		return nil, fmt.Errorf("the snapshot is of cluster %v: %w", meta.Cluster, ErrMalformed)
+		return nil, fmt.Errorf("the snapshot belongs to cluster %v: %w", meta.Cluster, ErrMalformed)
 	}
 
 	in := r.takeInterrupted()
@@ -194,7 +194,7 @@ func (in *Incoming) Finish() error {
 
 	at := in.start.Position
 	if applied.Index != uint64(at.Index) || applied.Term != uint64(at.Term) {
-		return fmt.Errorf("the snapshot is of %v, but its state of %d@%d: %w",
+		return fmt.Errorf("the snapshot is at %v, but its state is at %d@%d: %w",
 			at, applied.Index, applied.Term, ErrMalformed)
 	}
 

@@ -73,14 +73,14 @@ func (d *Disk) copyError(recorded datadir.Home) error {
 		remedy = "; if the member has moved here permanently, start it once with --moved"
 	}
 	if id.Cluster == 0 {
-		return fmt.Errorf("%s belongs to the member at %s, and this one is at %s: "+
+		return fmt.Errorf("%s belongs to the member at %s, and this member is at %s: "+
 			"the directory holds no data yet, so remove it%s: %w",
 			d.cfg.Path, recorded.Address, here, remedy, datadir.ErrCopy)
 	}
 
-	return fmt.Errorf("%s belongs to member %v at %s, and this one is at %s: a copy cannot join cluster %v; to make "+
-		"the copy a separate cluster, run `%s new-cluster --data-dir %s --initial-advertise-peer-urls http://%s` "+
-		"and start the other members with empty data directories%s: %w",
+	return fmt.Errorf("%s belongs to member %v at %s, and this member is at %s: a copy cannot join cluster %v; "+
+		"to make the copy a separate cluster, run `%s new-cluster --data-dir %s --initial-advertise-peer-urls "+
+		"http://%s` and start the other members with empty data directories%s: %w",
 		d.cfg.Path, id.Member, recorded.Address, here, id.Cluster, d.cfg.Program, d.cfg.Path, here, remedy,
 		datadir.ErrCopy)
 }

@@ -101,7 +101,7 @@ func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 		if ok {
 			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member",
 				"cluster", cluster.String(),
-				"next", "if this repeats, check that --initial-cluster or --discover leads to one of its members")
+				"next", "if this repeats, check that --initial-cluster or --discover points to one of its members")
 		}
 		return refusedCluster
 	}

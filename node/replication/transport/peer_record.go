@@ -9,7 +9,7 @@ import (
 )
 
 // ErrRolledBack: a peer has seen a newer state of this member than its volume holds.
-var ErrRolledBack = errors.New("the volume of this member is an older copy of itself")
+var ErrRolledBack = errors.New("the volume of this member was rolled back to an older state")
 
 // DiskState is what the disk of a member held when its boot began.
 type DiskState struct {
@@ -116,13 +116,13 @@ func (r PeerRecord) Supersedes(id Identity) bool {
 func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	for _, gap := range held.Gaps {
 		if gap[0] < r.Boot && r.Boot < gap[1] {
-			return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d and then of boot %d",
+			return fmt.Errorf("%w: boot %d has been seen, and its disk records boot %d followed by boot %d",
 				ErrRolledBack, r.Boot, gap[0], gap[1])
 		}
 	}
 	switch {
 	case r.Boot > held.Boot && r.Boot != id.Boot:
-		return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d only",
+		return fmt.Errorf("%w: boot %d has been seen, and its disk records boot %d only",
 			ErrRolledBack, r.Boot, held.Boot)
 	case r.Supersedes(id):
 		return fmt.Errorf("%w: another process with the same boot %d has been seen", ErrRolledBack, id.Boot)

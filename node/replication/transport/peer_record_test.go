@@ -19,13 +19,13 @@ func TestCheckRollback(t *testing.T) {
 		{"never seen", PeerRecord{}, ""},
 		{"an earlier boot", PeerRecord{Boot: 6, RunID: 1}, ""},
 		{"the boot before a gap", PeerRecord{Boot: 4}, ""},
-		{"a boot within a gap", PeerRecord{Boot: 5}, "knows of boot 4 and then of boot 6"},
+		{"a boot within a gap", PeerRecord{Boot: 5}, "records boot 4 followed by boot 6"},
 		{
 			"this very life",
 			PeerRecord{Boot: 7, RunID: 70, Reported: ReportedState{Boot: 7, Term: 9, DurableIndex: 900}},
 			"",
 		},
-		{"a later boot", PeerRecord{Boot: 8, RunID: 1}, "boot 8 has been seen, and its disk knows of boot 6 only"},
+		{"a later boot", PeerRecord{Boot: 8, RunID: 1}, "boot 8 has been seen, and its disk records boot 6 only"},
 		{"another life in this boot", PeerRecord{Boot: 7, RunID: 71}, "another process with the same boot 7"},
 		{
 			"what an earlier boot claimed is there",

@@ -33,7 +33,7 @@ const (
 	pingBodyBytes    = 16
 )
 
-var errNoPong = errors.New("nothing arrives at the peer")
+var errNoPong = errors.New("the peer does not answer pings")
 
 // clock returns the time since the transport was created. It is never 0, which stands for a pong without a ping.
 func (t *Transport) clock() time.Duration { return time.Since(t.created) + 1 }

@@ -317,7 +317,7 @@ func (m Member) Open(ctx context.Context, request admin.OpenRequest) error {
 func (m Member) notLeader() error {
 	return &admin.Error{
 		Reason:  admin.ReasonNotLeader,
-		Message: "this member does not lead",
+		Message: "this member is not the leader",
 		Leader:  formatID(m.Runner.Status().Leader),
 	}
 }

@@ -22,10 +22,10 @@ type TooLargeError struct {
 func (e *TooLargeError) Error() string {
 	what := "response"
 	remedy := "read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv), " +
-		"use gRPC if this is HTTP, which takes four times the memory"
+		"use gRPC instead of HTTP, which takes four times the memory"
 	if e.Request {
 		what = "request"
-		remedy = "send less at a time"
+		remedy = "send less data at a time"
 	}
 	return fmt.Sprintf("the %s needs more than the %.1f MiB of memory that this member allows for one: "+
 		"%s, or raise the member's memory limit", what, float64(e.Limit)/(1<<20), remedy)

@@ -85,7 +85,7 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 	switch {
 	case dir == "":
-		return errors.New("--dir is missing: name a new directory for the certificates")
+		return errors.New("--dir is missing: specify a new directory for the certificates")
 	case len(hosts) == 0:
 		return errors.New("--hosts is empty: list the DNS names and IP addresses at which clients reach the members")
 	case lifetime <= 0:
@@ -101,7 +101,8 @@ func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 	}
 
 	if _, err := os.Lstat(dir); err == nil {
-		return fmt.Errorf("%s: %w: name a new directory, because certificates are never overwritten", dir, os.ErrExist)
+		return fmt.Errorf("%s: %w: specify a new directory, because certificates are never overwritten",
+			dir, os.ErrExist)
 	}
 	return nil
 }

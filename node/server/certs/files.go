@@ -124,15 +124,15 @@ func (o Options) Validate() error {
 	}
 	if o.ClientCRL != "" && o.Files(Client).CA == "" {
 		return errors.New("--client-crl-file is given without --trusted-ca-file or --tls-dir: " +
-			"name the CAs of clients, or the port does not ask for their certificates")
+			"specify the client CAs, because otherwise the port does not request client certificates")
 	}
 	if o.PeerNames.isSet() && !o.Files(Peer).Enabled() {
 		return errors.New("--peer-cert-allowed-cn and --peer-cert-allowed-hostname need TLS between the members: " +
 			"set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
 	}
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
-		return errors.New("--tls-dir holds the certificates of all ports: " +
-			"remove it, or --cert-file, --key-file, --trusted-ca-file and their variants --peer-* and --admin-*")
+		return errors.New("--tls-dir holds the certificates of all ports: either remove it, or remove --cert-file, " +
+			"--key-file, --trusted-ca-file and their variants --peer-* and --admin-*")
 	}
 	for _, port := range []Port{Client, Peer, Admin} {
 		f := o.Files(port)
@@ -142,14 +142,15 @@ func (o Options) Validate() error {
 
 		switch {
 		case f.Cert != "" && f.Key == "":
-			return fmt.Errorf("%s is given without %s: name the file of its private key as well", cert, key)
+			return fmt.Errorf("%s is given without %s: specify the private key file as well", cert, key)
 		case f.Cert == "" && f.Key != "":
-			return fmt.Errorf("%s is given without %s: name the file of the certificate as well", key, cert)
+			return fmt.Errorf("%s is given without %s: specify the certificate file as well", key, cert)
 		case f.Cert == "" && f.CA != "":
-			return fmt.Errorf("%s is given without %s and %s: a port that requires client certificates needs its own",
+			return fmt.Errorf("%s is given without %s and %s: a port that requires client certificates needs its "+
+				"own certificate",
 				ca, cert, key)
 		case f.Cert != "" && f.CA == "" && port.role() != "":
-			return fmt.Errorf("%s is given without %s: name the file with the CA that signs the certificates of %ss",
+			return fmt.Errorf("%s is given without %s: specify the file with the CA that signs the certificates of %ss",
 				cert, ca, port.role())
 		}
 	}
@@ -217,7 +218,7 @@ func (o Options) readPort(all contents, port Port) error {
 	for _, file := range files {
 		err := all.add(file.path)
 		if o.Dir != "" && errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("--tls-dir: %w: name a directory with a member's files, "+
+			return fmt.Errorf("--tls-dir: %w: specify a directory with a member's files, "+
 				"such as the subdirectory %s that `raftsman certs` creates", err, DirMember)
 		}
 		if err != nil {

@@ -43,7 +43,7 @@ func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Durati
 	// Members reject a peer whose certificate names another cluster, even if their CA has signed it.
 	identity, ok := pki.IdentityOf(memberCert)
 	if !ok {
-		return fmt.Errorf("--from: %s names no cluster: %s", earlier.Files(Peer).Cert, adviceRestore)
+		return fmt.Errorf("--from: %s does not specify a cluster: %s", earlier.Files(Peer).Cert, adviceRestore)
 	}
 
 	cas := map[string]*pki.CA{memberCA: members, clientCA: clients}
@@ -60,7 +60,7 @@ func loadCA(f Files, signedPath string) (*pki.CA, *x509.Certificate, error) {
 	read := contents{}
 	for _, path := range []string{f.Cert, f.Key, signedPath} {
 		if err := read.add(path); err != nil {
-			return nil, nil, fmt.Errorf("cannot read %s: %w: name the directory in which `raftsman certs` has "+
+			return nil, nil, fmt.Errorf("cannot read %s: %w: specify the directory in which `raftsman certs` has "+
 				"created the CAs; if it is lost, %s", path, cmp.Or(errors.Unwrap(err), err), adviceReplaceCAs)
 		}
 	}

@@ -98,7 +98,7 @@ func (k *Keeper) warnOfExpiry() {
 	k.mu.Unlock()
 
 	if changed && warning != "" {
-		logging.Warn(k.log, "a certificate needs a renewal", "warning", warning)
+		logging.Warn(k.log, "a certificate needs to be renewed", "warning", warning)
 	}
 }
 
@@ -117,8 +117,8 @@ func (k *Keeper) use(files contents) (err error) {
 	}
 
 	if next.policies[Peer].mayAdmitClientsOf(next.policies[Client]) {
-		logging.Warn(k.log, "one CA signs for members and clients, so a client certificate that also allows server "+
-			"authentication can act as a member: use two CAs, or set --peer-cert-allowed-cn")
+		logging.Warn(k.log, "one CA signs both member and client certificates, so a client certificate that also "+
+			"allows server authentication can act as a member: use two CAs, or set --peer-cert-allowed-cn")
 	}
 
 	for _, port := range []Port{Client, Peer, Admin} {

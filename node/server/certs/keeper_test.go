@@ -296,8 +296,8 @@ func TestUnusableFiles(t *testing.T) {
 	}
 
 	for says, files := range map[string]Files{
-		"does not name a member": f.options.Files(Client),
-		"not a regular file":     {Cert: f.dir},
+		"does not identify a member": f.options.Files(Client),
+		"not a regular file":         {Cert: f.dir},
 	} {
 		err := f.load(Options{Peer: files})
 		if !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), says) {
@@ -429,5 +429,5 @@ func TestWarningBeforeExpiry(t *testing.T) {
 	if f.Status().Expiring == "" {
 		t.Error("no warning five minutes before the expiry")
 	}
-	f.wantLogged("needs a renewal", 1)
+	f.wantLogged("needs to be renewed", 1)
 }

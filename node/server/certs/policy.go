@@ -74,7 +74,7 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	if port.role() != "" {
 		id, named := pki.IdentityOf(p.chain[0])
 		if id.Role != pki.RoleMember && (named || !o.OrdinaryPeers) {
-			return nil, fmt.Errorf("%s: the certificate does not name a member: issue it with the URI %v",
+			return nil, fmt.Errorf("%s: the certificate does not identify a member: issue it with the URI %v",
 				cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
 		}
 		p.cluster = id.Cluster
@@ -202,7 +202,7 @@ func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p
 func rejectMembers(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) > 0 {
 		if id, ok := pki.IdentityOf(s.PeerCertificates[0]); ok {
-			return fmt.Errorf("the certificate names %v: use a client's certificate on this port", id)
+			return fmt.Errorf("the certificate identifies %v: use a client's certificate on this port", id)
 		}
 	}
 	return nil

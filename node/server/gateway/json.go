@@ -150,7 +150,8 @@ func writeError(
 	err error,
 ) {
 	if status.Convert(err).Message() == new(http.MaxBytesError).Error() { // the handlers keep only the text
-		err = status.Error(codes.ResourceExhausted, "raftsman: the request exceeds --max-request-bytes: send less")
+		err = status.Error(codes.ResourceExhausted, "raftsman: the request exceeds --max-request-bytes: "+
+			"send a smaller request")
 	}
 	if admission.HTTPCallOf(ctx).Refused() {
 		err = rpctypes.ErrGRPCRequestTooManyRequests

@@ -316,7 +316,7 @@ func diagnose(o observation) admin.Unhealthy {
 	case s.Leader == 0:
 		return because(admin.CauseNoLeader, "no leader is known"+o.obstacles())
 	case awaitsAnswer && s.Leads():
-		return because(admin.CauseNetwork, "it leads, but no quorum answers in time"+o.obstacles())
+		return because(admin.CauseNetwork, "it is the leader, but no quorum answers in time"+o.obstacles())
 	case awaitsAnswer:
 		return because(admin.CauseNetwork,
 			fmt.Sprintf("the leader %s does not answer it in time%s", s.Name(s.Leader), o.obstacles()))

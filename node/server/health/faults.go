@@ -39,7 +39,7 @@ func (l *faultLog) update(o observation, v *Verdict) {
 	l.updatePeers(o, v)
 
 	if s.Space.Low {
-		l.space.Report(l.log, "the cluster refuses writes that add data", "space", s.Space.String(),
+		l.space.Report(l.log, "the cluster rejects writes that add data", "space", s.Space.String(),
 			"next", "delete keys and compact, or enlarge the volumes")
 	} else {
 		l.space.Clear(l.log, "the cluster has disk space again")
@@ -50,7 +50,7 @@ func (l *faultLog) update(o observation, v *Verdict) {
 		for _, a := range o.alarms {
 			types = append(types, a.Type.String())
 		}
-		l.alarm.Report(l.log, "an alarm makes the cluster refuse writes", "alarm", types[0],
+		l.alarm.Report(l.log, "an alarm is blocking writes", "alarm", types[0],
 			"member", s.Name(raft.MemberID(o.alarms[0].Member)), "next", admin.AlarmRemedy(types))
 	} else {
 		l.alarm.Clear(l.log, "all alarms are disarmed")
@@ -60,7 +60,7 @@ func (l *faultLog) update(o observation, v *Verdict) {
 		l.states.Report(l.log, "the states of the members differ, and no majority agrees",
 			"index", uint64(s.DivergenceSuspected))
 	} else {
-		l.states.Clear(l.log, "this member no longer finds states without a majority")
+		l.states.Clear(l.log, "this member no longer detects differing states without a majority")
 	}
 }
 

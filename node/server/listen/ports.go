@@ -123,7 +123,7 @@ func ProcessDescriptors() (Descriptors, error) {
 // bound by the files that it writes and the files of long reads: a quarter is left for them.
 func divide(limit uint64) (Descriptors, error) {
 	if limit < minDescriptors {
-		return Descriptors{}, fmt.Errorf("the process may open %d files, and a member needs %d at least: "+
+		return Descriptors{}, fmt.Errorf("the process may open %d files, and a member needs at least %d: "+
 			"raise the hard limit of open files (ulimit -n, LimitNOFILE= in systemd)", limit, minDescriptors)
 	}
 

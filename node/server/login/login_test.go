@@ -255,7 +255,7 @@ func TestInvalidSettings(t *testing.T) {
 	_, otherPublic := keyOptions(t, ecKey())
 	for want, cfg := range map[string]Config{
 		"--bcrypt-cost":     {BcryptCost: 3},
-		"write simple":      {Token: "other"},
+		"specify simple":    {Token: "other"},
 		"set sign-method":   {Token: "jwt,sign-method=none" + private},
 		"key is missing":    {Token: "jwt,sign-method=HS256" + otherPublic},
 		"positive duration": {Token: "jwt,ttl=5"},

@@ -34,7 +34,7 @@ func newSigner(cfg Config) (s signer, err error) {
 
 	options, ok := strings.CutPrefix(cfg.Token, "jwt,")
 	if !ok {
-		return s, errors.New("write simple, or jwt,sign-method=METHOD,priv-key=FILE")
+		return s, errors.New("specify simple, or jwt,sign-method=METHOD,priv-key=FILE")
 	}
 
 	s.ttl = defaultTTL
@@ -51,7 +51,7 @@ func newSigner(cfg Config) (s signer, err error) {
 		case "ttl":
 			s.ttl, err = time.ParseDuration(value)
 			if err != nil || s.ttl <= 0 {
-				err = errors.New("write a positive duration, such as 5m")
+				err = errors.New("specify a positive duration, such as 5m")
 			}
 		default:
 			err = errors.New("the options are sign-method, priv-key, pub-key and ttl")

@@ -73,7 +73,7 @@ func (s *Store) RegisterMetrics(r *metrics.Registry) {
 	s.registerContentMetrics(r)
 	s.registerWriteMetrics(r)
 	r.Flag("raftsman_upgrade_unfinalized",
-		"1 while this member runs a later release than the cluster version, so that the upgrade can be taken back.",
+		"1 while this member runs a later release than the cluster version, so that the upgrade can be rolled back.",
 		func() bool { return s.OpenToClients() && s.Version() < s.opts.Versions.Highest })
 }
 

@@ -71,8 +71,8 @@ var (
 		"use shorter keys, and keep large data in values", KeyBytes}
 	ErrOperations = Error{"the transaction exceeds the limit of %d compares and operations, " +
 		"nested ones included: split it", Operations}
-	ErrWork = Error{"the transaction exceeds the limit on its work, that of visiting %d keys: " +
-		"split it, read in a request that does not write, or raise --max-txn-work", DefaultWork}
+	ErrWork = Error{"the transaction exceeds the limit of %d key visits: split it, " +
+		"move its reads to a read-only request, or raise --max-txn-work", DefaultWork}
 	ErrResponseBytes = Error{"the response to the write would exceed the limit of %d bytes, so nothing was written: " +
 		"return fewer keys, or give the members more memory", 0}
 	ErrKeptBytes = Error{"the transaction exceeds the limit of %d MiB for values that it keeps with ignore_value: " +
@@ -80,8 +80,9 @@ var (
 
 	ErrLeases = Error{"the limit of %d leases is reached: " +
 		"revoke leases, attach several keys to one lease, or raise --max-leases", DefaultLeases}
-	ErrLeaseShare = Error{"the user has its share of the limit of %d leases, half of what other users leave: " +
-		"revoke leases, attach several keys to one lease, or raise --max-leases", DefaultLeases}
+	ErrLeaseShare = Error{"the user has reached its share of the limit of %d leases, which is half of the leases " +
+		"that other users do not hold: revoke leases, attach several keys to one lease, " +
+		"or raise --max-leases", DefaultLeases}
 
 	ErrAuthBytes = Error{"users and roles would take more than the limit of %d MiB: " +
 		"delete those that are not needed", AuthBytes >> 20}

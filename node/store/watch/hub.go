@@ -24,7 +24,8 @@ var (
 		"which may take a third of the member's memory: watch with fragment enabled, or raise the memory limit")
 	// ErrUnread: the stream was ended to make room for the events of other streams.
 	ErrUnread = errors.New(
-		"the watch stream was not read while others needed its memory: watch again after the last received revision")
+		"the watch stream was not read while other clients needed its memory: " +
+			"watch again after the last received revision")
 )
 
 // History is a snapshot of the store. Several goroutines may read it at the same time.

@@ -47,12 +47,12 @@ func TestBackupPage(t *testing.T) {
 	page.startMember("")
 	page.put("backup")
 	page.run("--schedule daily")
-	wantTexts(t, page.run("backup verify"), "daily", "with the checksum of the member")
+	wantTexts(t, page.run("backup verify"), "daily", "matches the member's checksum")
 
 	s3.kill(s3.members...)
 	page.put("outage")
 	page.until("the leader reports the outage", func(context.Context) error {
-		if !regexp.MustCompile(`cannot archive changes.*s3://backups/shop.*that the server runs`).MatchString(
+		if !regexp.MustCompile(`cannot archive changes.*s3://backups/shop.*that the server is running`).MatchString(
 			page.members[0].Tail(1 << 20)) {
 			return errors.New("it is not in the log")
 		}

@@ -236,8 +236,8 @@ func testEncrypted(b *backupTest) {
 	b.wantBackups("first")
 	verify, object := []string{"backup", "verify", "--from", b.location()}, "/data/first-"
 	b.fails(verify, object, "set the private key")
-	b.fails(append(verify, "--identity", otherFile), object, "encrypted to other keys", "set the private key")
-	b.succeeds(append(verify, "--identity", keyFile), "with the checksum of the member")
+	b.fails(append(verify, "--identity", otherFile), object, "not encrypted to any of the keys", "set the private key")
+	b.succeeds(append(verify, "--identity", keyFile), "matches the member's checksum")
 	target := newStore(b.T, b.programs, raftsman)
 	b.succeeds(b.restore(target, "--identity", keyFile))
 	b.fails(b.restore(target, "--identity", keyFile), target.members[0].Dir, "use an empty directory")
@@ -313,7 +313,7 @@ func testJunkOverLockedObjects(b *backupTest) {
 	signingKey, publicKey := filepath.Join(b.TempDir(), "key"), filepath.Join(b.TempDir(), "pub")
 	keygen := []string{"backup", "keygen", "--signing-key", signingKey, "--public-key", publicKey}
 	b.succeeds(keygen)
-	b.fails(keygen, "a key is never replaced")
+	b.fails(keygen, "keys are never overwritten")
 	b.succeeds(b.create(b.location("lockMode", "compliance", "lockDays", "2"), "a", "--signing-key", signingKey))
 
 	for o := range b.s3.client.ListObjectsIter(b.Context(), b.bucket, minio.ListObjectsOptions{Recursive: true}) {
@@ -358,7 +358,7 @@ func testWrongLocation(b *backupTest) {
 		{b.location("credentials", credentialsDir(b.T, "unknown", secretKey)), object, "correct the credentials"},
 		{b.location("credentials", credentialsDir(b.T, accessKey, "wrong")), object, "correct the credentials"},
 		{b.location("credentials", empty), empty, "create the Secret or the files"},
-		{b.location("ca", ""), object, "set the CA of the server"},
+		{b.location("ca", ""), object, "specify the server's CA"},
 		{b.location("ca", filepath.Join(empty, "ca.crt")), empty, "create the Secret with the key ca.crt"},
 		{b.location("region", "eu-north-1"), object, "correct the region"},
 		{b.location("pathStyle", "yes"), object, "set it to true or false"},
@@ -481,7 +481,7 @@ func testKilledMember(b *backupTest) {
 func testKilledServer(b *backupTest) {
 	b.useOwnServer()
 	location := b.atPart("2", func() { b.s3.kill(b.s3.members...) })
-	b.fails(b.create(location, "a"), "s3://killed-server/shop/", "/data/a-", "that the server runs")
+	b.fails(b.create(location, "a"), "s3://killed-server/shop/", "/data/a-", "that the server is running")
 	b.s3.run()
 	b.wantBackups()
 	b.succeeds(b.create(b.location(), "a", "--verify"))

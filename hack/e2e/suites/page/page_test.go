@@ -133,7 +133,7 @@ func TestLostQuorum(t *testing.T) {
 	b := openBrowser(t, c.pageURL)
 	leader := b.leader()
 	frozen, killed := b.followers()
-	b.await("#protection", `^Archive ok has the changes until \d+s ago, revision \d+; a restore replays`)
+	b.await("#protection", `^Archive ok contains the changes up to \d+s ago, revision \d+; a restore replays`)
 
 	b.click("Freeze " + frozen)
 	b.await(rowOf(frozen), "Frozen")

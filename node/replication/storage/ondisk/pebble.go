@@ -57,7 +57,9 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 		ReserveBytes: uint64(s.FlushBound()),
 		Wait: func(err error) error {
 			if opening.Load() {
-				explained.Do(func() { p.Logger.Error(err, "the start waits until the store can write to its volume") })
+				explained.Do(func() {
+					p.Logger.Error(err, "startup is waiting until the store can write to its volume")
+				})
 			}
 			return p.waitForSpace(s, err)
 		},
@@ -111,7 +113,7 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 
 // Fatalf ends the process at once, because Pebble cannot continue. The next start replays the log.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
-	l.Logger.Error(fmt.Errorf(format, args...), "unrecoverable error of the store's Pebble database: the process ends")
+	l.Logger.Error(fmt.Errorf(format, args...), "unrecoverable error of the store's Pebble database: exiting")
 	panic(fmt.Sprintf("store: "+format, args...))
 }
 
