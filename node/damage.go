@@ -46,8 +46,9 @@ func (m *Member) withAdvice(err error) error {
 	case newcluster.IsDamage(err) && !errors.Is(err, datadir.ErrForeign):
 		return fmt.Errorf("%w; %s", err, m.lastCopyAdvice())
 	case errors.Is(err, wal.ErrMissing):
-		return fmt.Errorf("%w; if no other member has the data, `%s new-cluster` or `backup create --data-dir` can "+
-			"recover it from the store alone (docs/guides/damaged-data.md)", err, m.cfg.Program)
+		return fmt.Errorf("%w; if no other member has the data, export it from the store with "+
+			"`%s backup create --data-dir %s --to LOCATION`, or use `%[2]s new-cluster` (docs/guides/damaged-data.md)",
+			err, m.cfg.Program, m.cfg.DataDir)
 	}
 	return err
 }

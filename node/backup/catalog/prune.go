@@ -12,6 +12,10 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
+// listCommand is the command that messages recommend. It has a placeholder, because the name of a store lacks
+// parameters such as the S3 endpoint.
+const listCommand = "raftsman backup list --from LOCATION"
+
 // Keep says which backups of a schedule are kept. A field that is 0 is no limit. The newest backup is always kept.
 type Keep struct {
 	// Count is the greatest number of backups.
@@ -53,7 +57,7 @@ func (p Pruned) Describe(err error) string {
 	}
 	if n := len(p.Unreadable); n > 0 {
 		text += fmt.Sprintf("; kept %d backups whose manifests cannot be read, such as %.128s, and the archive that "+
-			"they may need: see raftsman backup list, and make them readable or delete them", n, p.Unreadable[0])
+			"they may need: run %s, and make them readable or delete them", n, p.Unreadable[0], listCommand)
 	}
 	if n := len(p.Damaged); n > 0 {
 		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the backup storage",
@@ -124,7 +128,7 @@ func (r Repository) planVerified(
 		return nil, err
 	}
 	if !usable || listed.Suspect {
-		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: see raftsman backup list", newest.Name)
+		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run %s", newest.Name, listCommand)
 	}
 
 planning:
