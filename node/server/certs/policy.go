@@ -49,7 +49,8 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 			cert, err)
 	}
 	if p.pair, err = tls.X509KeyPair(c[f.Cert], c[f.Key]); err != nil {
-		return nil, fmt.Errorf("%s: %w: use the PEM private key of %s", o.describe(port, KeyFile, f.Key), err, f.Cert)
+		return nil, fmt.Errorf("%s: %w: use the unencrypted PEM private key of %s",
+			o.describe(port, KeyFile, f.Key), err, f.Cert)
 	}
 
 	if f.CA != "" {
