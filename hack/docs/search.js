@@ -12,22 +12,38 @@ const stopWords = new Set(
 
 // Each key is indexed and searched as its value.
 const synonyms = {
+  addr: "address",
+  app: "application",
   auth: "authentication",
+  az: "zone",
   cert: "certificate",
   clientv3: "go",
   config: "configuration",
+  creds: "credentials",
   db: "database",
+  defrag: "defragment",
   del: "delete",
   dir: "directory",
   env: "environment",
+  expiry: "expire",
   folder: "directory",
   golang: "go",
   k8s: "kubernetes",
   max: "maximum",
   min: "minimum",
+  mutex: "lock",
+  passwd: "password",
+  pdb: "poddisruptionbudget",
+  perf: "performance",
+  persistentvolumeclaim: "pvc",
   pv: "volume",
+  ram: "memory",
+  reboot: "restart",
   recovery: "recover",
+  regexp: "regex",
+  repo: "repository",
   ssl: "tls",
+  svc: "service",
   txn: "transaction",
   unable: "cannot",
   watcher: "watch",
@@ -35,11 +51,11 @@ const synonyms = {
 const synonymStems = new Map(Object.entries(synonyms).map((pair) => pair.map(stemmer)));
 
 // splitWords returns the words of a text in lowercase, without stop words unless there are no others. A name in camel
-// case also yields its parts, so that "pull secret" finds imagePullSecrets.
+// case also yields its parts, so that "pull secret" finds imagePullSecrets, and "OOM" finds OOMKilled.
 function splitWords(text) {
   const words = [];
   for (const word of text.match(/[\p{L}\p{N}]+/gu) ?? []) {
-    const parts = word.split(/(?<=[a-z])(?=[A-Z])/);
+    const parts = word.split(/(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/);
     words.push(...new Set([word, ...parts]));
   }
 
