@@ -4,4 +4,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ $# -eq 3 ] || { echo "usage: hack/scripts/binary.sh raftsman|raftsman-operator OS/ARCHITECTURE FILE" >&2; exit 2; }
+echo "building $1 for $2" >&2
 CGO_ENABLED=0 GOOS=${2%/*} GOARCH=${2#*/} go build -trimpath -ldflags "-s -w" -o "$3" "./cmd/$1"

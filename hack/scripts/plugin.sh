@@ -35,6 +35,7 @@ for platform in $platforms; do
   os=${platform%/*} arch=${platform#*/}
   program=kubectl-raft
   [ "$os" != windows ] || program=kubectl-raft.exe
+  echo "building kubectl-raft for $platform" >&2
   CGO_ENABLED=0 GOOS=$os GOARCH=$arch go build -trimpath -ldflags "-s -w" -o "$work/$program" ./cmd/kubectl-raft
 
   # Windows has tar, too. Fixed owners and times make the archive the same in every build.
