@@ -59,7 +59,7 @@ concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.g
 # or root. The other targets skip them.
 SIGNER_TESTS  := TestSigner|TestTwoSigners
 EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython|TestPythonWatch|TestRestarts
-EXTRA_CLIENTS := $(EXTRA_CLIENTS)|TestServerSideEncryption|TestWatchFailover
+EXTRA_CLIENTS := $(EXTRA_CLIENTS)|TestServerSideEncryption|TestWatchFailover|TestPythonExamples|TestNodeExamples
 suite = SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh
 
 # SHORT=yes reduces the two slowest packages to a sample of their subjects: controllers/integration in

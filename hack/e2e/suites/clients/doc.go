@@ -13,5 +13,5 @@
 // APISIX, whose calls are replayed, Patroni and RabbitMQ have the users and permissions of docs/guides/recipes.md.
 //
 // The tests of backups run the commands of the guides against a real S3 server (versitygw). Others run the commands and
-// programs of docs/get-started.
+// programs of docs/get-started, and every code block in the pages of client examples (RUN=Examples).
 package clients

@@ -76,11 +76,11 @@ func TestWatchFailover(t *testing.T) {
 	g.awaitWatchOutput(staying, `before\nfirst\nsecond\nafter\n`)
 }
 
-// watchLogs are the files that receive the output of watch programs.
-type watchLogs []string
+// outputLogs are the files that receive the output of programs.
+type outputLogs []string
 
 // startWatchPrograms starts the documented watches. Each takes its settings from the first program in its language.
-func (g *group) startWatchPrograms(modules, address string, optIn bool) watchLogs {
+func (g *group) startWatchPrograms(modules, address string, optIn bool) outputLogs {
 	start := func(language, endOfSettings string, command ...string) string {
 		settings, _, _ := strings.Cut(documentedProgram(g.t, language, 0), endOfSettings)
 
@@ -98,14 +98,14 @@ func (g *group) startWatchPrograms(modules, address string, optIn bool) watchLog
 		return log
 	}
 
-	return watchLogs{
+	return outputLogs{
 		start("python", "client.put", python, "-u"),
 		start("js", "const client", "env", "NODE_PATH="+filepath.Join(modules, "node_modules"), "node"),
 	}
 }
 
 // match returns an error unless the whole output of each program matches a regular expression.
-func (logs watchLogs) match(pattern string) error {
+func (logs outputLogs) match(pattern string) error {
 	whole := regexp.MustCompile("^" + pattern + "$")
 
 	var failures []error
@@ -120,7 +120,7 @@ func (logs watchLogs) match(pattern string) error {
 }
 
 // awaitWatchOutput waits until the output that follows the "ready" events matches a regular expression.
-func (g *group) awaitWatchOutput(logs watchLogs, pattern string) {
+func (g *group) awaitWatchOutput(logs outputLogs, pattern string) {
 	g.t.Helper()
 	g.until("the programs print "+pattern, func(context.Context) error {
 		return logs.match(`(ready\n)+` + pattern)
