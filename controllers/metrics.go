@@ -82,7 +82,7 @@ func newClusterCollector(namespace string, list func(client.ObjectList) error) *
 		namespace: namespace,
 		list:      list,
 		expiry: describe("raftsman_cluster_certificate_expiry_timestamp_seconds",
-			"Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.",
+			"Time at which the first certificate of a RaftCluster expires, by kind: leaf or ca.",
 			"namespace", "name", "kind"),
 		plainText: describe("raftsman_cluster_plain_text_clients",
 			"Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.",
@@ -145,7 +145,7 @@ func archiveRPO(a *api.ArchiveStatus) float64 {
 
 func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometheus.Metric) {
 	s := r.Status.TLS
-	for kind, at := range map[string]*metav1.Time{"leaf": s.CertificateExpirationTime, "root": s.CAExpirationTime} {
+	for kind, at := range map[string]*metav1.Time{"leaf": s.CertificateExpirationTime, "ca": s.CAExpirationTime} {
 		if at != nil {
 			metrics <- gauge(c.expiry, float64(at.Unix()), r.Namespace, r.Name, kind)
 		}
