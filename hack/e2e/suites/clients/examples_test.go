@@ -19,6 +19,8 @@ import (
 // keys: cache/a=1, greeting=hello and stock/apples=10.
 type example struct {
 	heading string
+	// jobs is the number of additional keys with the prefix jobs/ that the block starts with.
+	jobs int
 	// then is code that runs after the block, for a block that has no visible effect by itself.
 	then string
 	// output is a regular expression for everything that the program prints.
@@ -53,6 +55,7 @@ const goExampleImports = `import (
 func TestGoExamples(t *testing.T) {
 	examples := []example{
 		{heading: "Get keys by prefix or range", output: "stock/apples = 10\n"},
+		{heading: "Paginate a large prefix", jobs: 201, output: `(jobs/\d+\n){201}`},
 		{heading: "Delete keys", output: "deleted 1\n", key: "cache/a"},
 		{heading: "Compare and swap in a transaction", output: "sold: true\n", key: "orders/1", value: "apple"},
 		{heading: "Retry conflicts automatically with STM", key: "visits", value: "1"},
@@ -126,6 +129,7 @@ func TestPythonExamples(t *testing.T) {
 func TestNodeExamples(t *testing.T) {
 	examples := []example{
 		{heading: "Get keys by prefix", output: `\{ 'stock/apples': '10' \}\n\[ 'stock/apples' \]\n1\n`},
+		{heading: "Paginate a large prefix", jobs: 201, output: `(jobs/\d+\n){201}`},
 		{heading: "Delete keys", key: "cache/a"},
 		{heading: "Compare and swap in a transaction", output: "sold: true\n", key: "orders/1", value: "apple"},
 		{heading: "Put a key with a TTL and keep its lease alive", key: "workers/a"},
@@ -202,6 +206,9 @@ func (g *group) runExample(e example, command ...string) {
 	ok(root.Put(g.t.Context(), "cache/a", "1"))
 	ok(root.Put(g.t.Context(), "greeting", "hello"))
 	ok(root.Put(g.t.Context(), "stock/apples", "10"))
+	for i := range e.jobs {
+		ok(root.Put(g.t.Context(), fmt.Sprint("jobs/", i), "1"))
+	}
 
 	log := filepath.Join(g.t.TempDir(), "output")
 	process, err := launch.Start(log, append([]string{"env", "STORE_PASSWORD=" + shopPassword}, command...)...)
