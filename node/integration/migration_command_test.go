@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -67,6 +68,12 @@ func TestMigrationPage(t *testing.T) {
 func TestMigrationCommand(t *testing.T) {
 	t.Parallel()
 	binary := buildRaftsman(t)
+
+	// Under nohup, the command would inherit an ignored SIGHUP and keep running. A child process does not inherit a
+	// handler, so with this handler the command starts with the default action.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	t.Cleanup(func() { signal.Stop(hangups) })
 
 	for name, test := range map[string]func(*commandTest){
 		"random writes":        migrateRandomWrites,
@@ -283,18 +290,18 @@ func migrateKilled(c *commandTest) {
 
 // migrateSignals ends the command in every way while the source is frozen. SIGSEGV stands for a crash.
 func migrateSignals(c *commandTest) {
-	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGHUP, syscall.SIGTERM, syscall.SIGQUIT} {
+	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGHUP, syscall.SIGTERM, syscall.SIGQUIT} {
 		m, resume := c.migrateUntilFrozen()
 		m.signal(syscall.SIGTSTP)
-		m.signal(signal)
+		m.signal(s)
 		m.fails("interrupted", "run the migration again")
 		resume(nil)
 		c.source.wantWritable()
 	}
 
-	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
+	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
 		m, resume := c.migrateUntilFrozen()
-		m.signal(signal)
+		m.signal(s)
 		_ = m.wait() // it reports the signal
 		m.await("has died during the cut-over; its alarm is removed")
 		resume(nil)
