@@ -59,7 +59,12 @@ func TestGoExamples(t *testing.T) {
 		{heading: "Delete keys", output: "deleted 1\n", key: "cache/a"},
 		{heading: "Compare and swap in a transaction", output: "sold: true\n", key: "orders/1", value: "apple"},
 		{heading: "Retry conflicts automatically with STM", key: "visits", value: "1"},
-		{heading: "Put a key with a TTL and keep its lease alive", key: "workers/a", value: "ready", keepsRunning: true},
+		{
+			heading:      "Put a key with a TTL and keep its lease alive",
+			key:          "workers/a",
+			value:        "ready",
+			keepsRunning: true,
+		},
 		{heading: "Watch a prefix", output: "(PUT stock/apples 10\n)+", keepsRunning: true},
 		{heading: "Take a distributed lock", output: "holding the lock\n"},
 		{heading: "Elect a leader", output: "leading\n", keepsRunning: true},
