@@ -50,7 +50,8 @@ func newBackupDeleteCommand() *cobra.Command {
 		Short: "Delete a backup, even if it is damaged",
 		Long: `Delete a backup, even if it is damaged or forged. The archive is not deleted.
 
-You cannot delete the last intact backup of a branch unless that branch has been replaced.`,
+You cannot delete the only backup of a branch, or its last intact backup, unless that branch has
+been replaced.`,
 		Args: noArguments,
 	}
 

@@ -133,8 +133,9 @@ func (r keyRequest) explainTimeout(err error) error {
 	defer cancel()
 	_, cause := etcdclient.Status(ctx, r.client)
 
-	return fmt.Errorf("%s: list all members in --endpoints, and with TLS set --cacert, --cert and --key; "+
-		"`raftsman status` shows whether a member is unhealthy (%w)", what, cmp.Or(cause, err))
+	return fmt.Errorf("%s: list all members in --endpoints, and set --cacert, --cert and --key if they use TLS, "+
+		"or omit these flags if they do not; `raftsman status` shows whether a member is unhealthy (%w)",
+		what, cmp.Or(cause, err))
 }
 
 // newKeyRequest reads the arguments of a command and, for a put without a value, standard input.

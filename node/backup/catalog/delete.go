@@ -77,7 +77,9 @@ func checkNotLast(all []*Catalog, cluster, name string) error {
 	for _, b := range unreplaced(branchesOf(all)) {
 		intact := b.intactBackups()
 		if b.Cluster == cluster && len(intact) == 1 && intact[0].Name == name {
-			return fmt.Errorf("backup %s is the last intact backup of branch %s: take another backup first", name, b.ID)
+			// The backup itself may not have been verified, so the message must not call it intact.
+			return fmt.Errorf("cannot delete backup %s, because branch %s has no other intact backup: "+
+				"take another backup first", name, b.ID)
 		}
 	}
 	return nil

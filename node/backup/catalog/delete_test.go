@@ -20,7 +20,7 @@ func TestDelete(t *testing.T) {
 		{name: "a", wantError: "set the cluster ID"},
 		{cluster: testCluster, name: "a"},
 		{name: "damaged"},
-		{name: "a-b", wantError: "the last intact backup"},
+		{name: "a-b", wantError: "no other intact backup"},
 	} {
 		_, err := f.Delete(t.Context(), step.cluster, step.name)
 		if (err == nil) != (step.wantError == "") || (err != nil && !strings.Contains(err.Error(), step.wantError)) {

@@ -130,7 +130,7 @@ func TestDeleteBesideADamagedSnapshot(t *testing.T) {
 	f.damageSnapshot("b")
 
 	_, err := f.Delete(t.Context(), "", "a")
-	wantText(t, err, "the last intact backup")
+	wantText(t, err, "no other intact backup")
 	_, err = f.Delete(t.Context(), "", "b")
 	must(t, err)
 }

@@ -180,12 +180,12 @@ func TestUnreadableSnapshot(t *testing.T) {
 	}
 
 	_, err := f.Delete(t.Context(), "", "a")
-	wantText(t, err, "the last intact backup")
+	wantText(t, err, "no other intact backup")
 	_, err = f.Delete(t.Context(), "", "b")
 	must(t, err)
 
 	_, err = f.without(testCluster+"/data").Delete(t.Context(), "", "a")
-	wantText(t, err, "the last intact backup")
+	wantText(t, err, "no other intact backup")
 }
 
 // TestPruneBesideUnreadableSnapshots: they push out no readable backup, but do expire.
