@@ -25,6 +25,10 @@ func TestReadme(t *testing.T) {
 	s.await("cat ~/first-terminal", "ended (signal: killed)")
 	s.await("bin/raftsman status", "another failure would stop it")
 
+	// This transcript needs Kubernetes, which a user without root does not get. The scenario "scale:" of make test-e2e
+	// scales a cluster in the same way.
+	readme.next("Run it on Kubernetes")
+
 	// The quickstart's cluster has not been disturbed.
 	s.run(". dist/raftsman/env && etcdctl endpoint health && make quickstart-down")
 }
