@@ -91,6 +91,11 @@ build: ## build the store into bin/raftsman
 	@mkdir -p bin
 	go build -ldflags "-s -w" -o bin/raftsman ./cmd/raftsman
 
+## OUT=DIRECTORY
+.PHONY: build-plugin
+build-plugin: ## build the kubectl plugin into bin/kubectl-raft
+	go build -ldflags "-s -w" -o "$(or $(OUT),bin)/" ./cmd/kubectl-raft
+
 # Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
 # With fewer garbage collections the compiler and the linker take a sixth less time, and about 200 MiB more memory.
 ## RUN=PATTERN  GOFLAGS=-count=1: ignore cached results

@@ -321,7 +321,7 @@ print_next_steps() {
     suggest "$kubectl get raftcluster demo -o wide" "show the state of the cluster"
     suggest "$kubectl scale raftcluster/demo --replicas=5" "add members"
     suggest "$kubectl delete pod demo-0" "restart a member"
-    suggest "go build -o $short_dir/bin ./cmd/kubectl-raft" "add the plugin kubectl raft"
+    suggest "make build-plugin OUT=$short_dir/bin" "add the plugin kubectl raft"
   fi
   suggest "$make_down" "remove everything"
 
