@@ -145,12 +145,11 @@ func exceedsAccess(want Spec, seen Observation, leader Pod) bool {
 // accessControl returns the condition AccessControlled.
 func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	reason = api.ReasonPodCertificates
-	message = "the Pods of spec.access get their certificates from the signer " + api.SignerName
+	message = "any ServiceAccount in spec.access gets its certificates from the signer " + api.SignerName
 	if want.NoSigner != "" {
 		reason = api.ReasonSecrets
-		message = fmt.Sprintf(
-			"the certificates for spec.access are in the Secrets %s-client.NAMESPACE.SERVICEACCOUNT, because %s",
-			want.Name, want.NoSigner)
+		message = fmt.Sprintf("any ServiceAccount in spec.access gets its certificate in the Secret "+
+			"%s-client.NAMESPACE.SERVICEACCOUNT, because %s", want.Name, want.NoSigner)
 	}
 
 	action, known := wantedAccess(want, seen)

@@ -232,8 +232,9 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 		s.Operation = ""
 		s.Stalled = api.ReasonAllMembersLost
 		s.Reason = api.ReasonAllMembersLost
-		s.Message = "the cluster has served clients, but status.clusterID is missing: " +
-			"restore the status, or delete the RaftCluster"
+		s.Message = "the cluster has served clients, but status.clusterID is missing and no member reports the ID: " +
+			"make sure that the Pods can start with their old volumes; if the volumes are lost, " +
+			"delete and recreate the RaftCluster"
 		return s, true
 	}
 

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -62,9 +61,13 @@ func encryption(seen Observation) (is metav1.ConditionStatus, reason, message st
 
 	leavingRequire := published != "" && published != api.TLSRequire
 	if status.Clients != api.TLSRequire || leavingRequire {
-		message = fmt.Sprintf("members use TLS, but clients may connect in plain text, and clients at %d addresses "+
-			"still do (status.tls.plainTextClients): give them certificates, then set spec.tls.clients to Require",
-			len(status.PlainTextClients))
+		advice := "set spec.tls.clients to Require once all clients have certificates"
+		if len(status.PlainTextClients) > 0 {
+			advice = "give certificates to the clients in status.tls.plainTextClients, " +
+				"and then set spec.tls.clients to Require"
+		}
+
+		message = "members use TLS, but clients may connect in plain text: " + advice
 		return metav1.ConditionFalse, api.ReasonPlainTextAllowed, message
 	}
 	return metav1.ConditionTrue, api.ReasonTLSRequired, "all ports require TLS"
