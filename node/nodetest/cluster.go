@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -171,7 +172,7 @@ func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 		c.t.Fatalf("member %s runs already", cfg.Name)
 	}
 
-	started, err := node.Start(cfg)
+	started, err := startWhenPortsAreFree(c.t, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -187,6 +188,21 @@ func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 	cfg.ListenAdmin = m.AdminAddress()
 	c.configs[cfg.Name] = cfg
 	return m, nil
+}
+
+// startWhenPortsAreFree is node.Start, but waits for a port that is still in use. When a parallel test starts a child
+// process, the child holds a copy of every socket between fork and exec. So a port can stay bound for a moment after
+// its member has stopped.
+func startWhenPortsAreFree(t testing.TB, cfg node.Config) (m *node.Member, err error) {
+	t.Helper()
+	Eventually(t, "free ports for "+cfg.Name, func() error {
+		m, err = node.Start(cfg)
+		if errors.Is(err, syscall.EADDRINUSE) {
+			return err
+		}
+		return nil
+	})
+	return m, err
 }
 
 // Restart stops a member if it runs, and starts it with its Config.
