@@ -21,9 +21,10 @@
 //
 // # Startup
 //
-// A start needs no more memory than normal operation. The log is read through a window of 256 KiB, and at most
-// RecentBytes of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in
-// batches of 4 MiB, two at a time (package raft, Restored.OnDisk). Snapshots are sent and received in chunks.
+// A start needs no more memory than normal operation, however long the log is. The log is read through a window of
+// 256 KiB, and at most RecentBytes of its committed entries are kept in memory (package wal, KeepBytes). The other
+// entries are applied in batches of 4 MiB, two at a time (package raft, Restored.OnDisk). The same bounds hold while
+// damaged entries are repaired. Snapshots are sent and received in chunks.
 //
 // # Add a configuration field
 //

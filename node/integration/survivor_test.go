@@ -38,7 +38,7 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 		}
 
 		e := raft.Entry{
-			Index:   restored.LogStart.Position.Index + raft.Index(len(restored.Entries)+i+1),
+			Index:   restored.Last().Index + raft.Index(i+1),
 			Term:    restored.Hard.Term,
 			Kind:    raft.EntryCommand,
 			Payload: c.AppendTo(nil),

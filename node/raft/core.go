@@ -92,7 +92,7 @@ func New(cfg Config, r Restored) (*Core, error) {
 		return nil, err
 	}
 
-	log, err := newMemlog(r.LogStart, r.Entries)
+	log, err := newMemlog(r)
 	if err != nil {
 		return nil, err
 	}
@@ -120,8 +120,7 @@ func New(cfg Config, r Restored) (*Core, error) {
 		boots: map[MemberID]Boot{},
 	}
 
-	c.findLost()
-	c.log.dropUpTo(r.OnDisk)
+	c.findLost(r.Entries)
 
 	// The stored commit index may lag. Only committed entries are applied or compacted, so these indexes are proof too.
 	c.commit = max(r.Applied, r.LogStart.Position.Index, min(r.Hard.Commit, log.last.Index))
@@ -375,8 +374,8 @@ func (c *Core) Persisted(seq uint64) {
 		c.countRepaired(repairs)
 	}
 
-	if c.awaitsSnapshot() {
-		c.trim() // otherwise only Applied does this, and a store that is being rebuilt applies nothing
+	if c.appliesFromDisk() {
+		c.trim() // otherwise only Applied does this, and the store may apply nothing for a long time
 	}
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
 		c.elapsed = 0 // the candidate that it voted for can only win from now on

@@ -81,18 +81,25 @@ func (c *Core) compact(start LogStart) {
 	c.updateConfig() // the membership at start may have been among the lost entries
 }
 
-// trim drops applied entries from memory, except for lost entries and the tail that followers may need. While the store
-// is being rebuilt it drops committed entries instead; they are read back from the log once the store can apply them.
+// trim drops applied entries from memory, except for the tail that followers may need.
+//
+// A member whose store waits for a repair, or works through old entries, still accepts new entries. They would pile up
+// in memory for as long as that takes. So such a member drops committed entries too, and later reads them from its log.
 func (c *Core) trim() {
-	upTo := min(c.applied, c.writer.durable)
-	if c.awaitsSnapshot() {
+	applied := min(c.applied, c.writer.durable)
+	upTo := applied
+	if c.appliesFromDisk() {
 		upTo = min(c.commit, c.writer.durable)
 	}
-	if len(c.repair.lost) > 0 {
-		upTo = min(upTo, c.repair.lost[0]-1)
-	}
+
 	c.log.trim(upTo, c.cfg.TailBytes)
-	c.log.trim(min(upTo, c.Replicated()), c.cfg.TailBytes/replicatedTailShare)
+	c.log.trim(min(applied, c.Replicated()), c.cfg.TailBytes/replicatedTailShare)
+}
+
+// appliesFromDisk reports whether the store needs something else before the committed entries in memory: older entries
+// of the log, a snapshot, or the repair of a lost entry.
+func (c *Core) appliesFromDisk() bool {
+	return c.applying+1 < c.log.firstInMemory() || len(c.repair.lost) > 0
 }
 
 // replicatedTailShare shrinks the tail while no follower lags: only TailBytes/replicatedTailShare stay in memory, 1 MiB

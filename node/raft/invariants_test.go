@@ -34,7 +34,7 @@ func (c *Core) violatedInvariant() string {
 		{c.role == RoleFollower || len(c.remoteReads) == 0, "only a follower waits for read indexes of a leader"},
 		{c.configIndex == c.log.config().index, "the membership in force is the newest in the log"},
 		{payload(c.log.entries) == c.log.bytes, "the count of payload bytes in memory is correct"},
-		{c.lostAreInMemory(), "every lost entry is listed and in memory"},
+		{c.lostAreListed(), "every lost entry is listed, and within the log"},
 		{c.intact() || c.role == RoleFollower, "only a member that can read its whole log campaigns or leads"},
 	}
 
@@ -87,14 +87,19 @@ func (c *Core) violatedLeaderInvariant() string {
 	return ""
 }
 
-func (c *Core) lostAreInMemory() bool {
+func (c *Core) lostAreListed() bool {
 	for _, i := range c.repair.lost {
-		if i < c.log.firstInMemory() || i > c.log.last.Index {
+		if i <= c.log.start.Position.Index || i > c.log.last.Index {
+			return false
+		}
+	}
+	for _, e := range c.repair.unknown {
+		if !slices.Contains(c.repair.lost, e.Index) {
 			return false
 		}
 	}
 	for _, e := range c.log.entries {
-		if e.Lost() && !slices.Contains(c.repair.lost, e.Index) {
+		if e.Lost() != (c.unknownAfter(e.Index-1) == e.Index) {
 			return false
 		}
 	}

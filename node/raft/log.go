@@ -32,17 +32,22 @@ type configAt struct {
 	membership Membership
 }
 
-func newMemlog(start LogStart, entries []Entry) (memlog, error) {
+// newMemlog returns the view of a restored log. The entries up to r.OnDisk are not in memory.
+func newMemlog(r Restored) (memlog, error) {
 	var l memlog
-	l.reset(start)
+	l.reset(r.LogStart)
+
 	before := l.last
-	for _, e := range entries {
-		if e.Index != before.Index+1 || e.Term < before.Term {
+	for _, e := range r.Entries {
+		gapIsOnDisk := e.Index > before.Index && e.Index-1 <= r.OnDisk
+		if (e.Index != before.Index+1 && !gapIsOnDisk) || e.Term < before.Term {
 			return memlog{}, fmt.Errorf("restored entry %v does not follow %v: %w", e.Position(), before, ErrMalformed)
 		}
 		before = e.Position()
 	}
-	err := l.append(entries)
+
+	err := l.append(r.Entries)
+	l.dropUpTo(r.OnDisk)
 	return l, err
 }
 
@@ -104,15 +109,9 @@ func (l *memlog) term(i Index) (Term, bool) {
 // at returns the entry at i, which must be in memory.
 func (l *memlog) at(i Index) *Entry { return &l.entries[i-l.firstInMemory()] }
 
-// repair restores the content of a lost entry. It returns false if e is not the entry that was lost there. Lost entries
-// are never handed out, so overwriting the element is safe.
+// repair restores the content of a lost entry, which may or may not be in memory. The caller has compared e with the
+// lost entry. repair returns false if e is a membership that does not decode.
 func (l *memlog) repair(e Entry) bool {
-	was := l.at(e.Index)
-	same := was.Position() == e.Position() && was.Sum == e.Sum
-	if !was.Lost() || !same || e.Check() != nil {
-		return false
-	}
-
 	if e.Kind == EntryMembership {
 		m, err := DecodeMembership(e.Payload)
 		if err != nil {
@@ -122,8 +121,11 @@ func (l *memlog) repair(e Entry) bool {
 		l.configs = slices.Insert(l.configs, n, configAt{e.Index, m})
 	}
 
-	l.bytes += len(e.Payload)
-	*was = e
+	// Lost entries are never handed out, so overwriting the element is safe.
+	if e.Index >= l.firstInMemory() {
+		l.bytes += len(e.Payload)
+		*l.at(e.Index) = e
+	}
 	return true
 }
 

@@ -75,7 +75,7 @@ func TestMemlogAgainstModel(t *testing.T) {
 	for seed := range uint64(25) {
 		rng := rand.New(rand.NewPCG(seed, 11))
 		start := LogStart{Position: Position{Index(rng.IntN(3)), Term(rng.IntN(3))}, Config: 0, Membership: voters(2)}
-		l, err := newMemlog(start, nil)
+		l, err := newMemlog(Restored{LogStart: start})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +208,7 @@ func compareSlices(l *memlog, kept []Entry) string {
 // TestReturnedSlicesDoNotChange: entries that were handed out to the disk or to a peer do not change when the log
 // changes.
 func TestReturnedSlicesDoNotChange(t *testing.T) {
-	l, err := newMemlog(LogStart{}, commands(0, 1, 1, 1, 1))
+	l, err := newMemlog(Restored{Entries: commands(0, 1, 1, 1, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}

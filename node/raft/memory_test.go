@@ -133,3 +133,67 @@ func TestRecordedBootsAreBounded(t *testing.T) {
 		t.Errorf("up to %d boots, and member 2 has boot %d; want %d and 7", most, l.boots[2], maxRecordedBoots+1)
 	}
 }
+
+// TestMemoryWhileTheStoreCannotKeepUp: a follower accepts new entries while its store waits for a repair, or applies
+// old entries from the disk. The new entries must not stay in memory until the store reaches them.
+func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
+	const (
+		tail = 10 << 10
+		size = 1 << 10
+	)
+	for name, prepare := range map[string]func(*Restored){
+		"an entry is lost": func(r *Restored) {
+			r.Entries[1].Kind = EntryLost
+			r.Entries[1].Payload = nil
+		},
+		"old entries are on disk": func(r *Restored) { r.OnDisk = 3 },
+	} {
+		found := restored(4, size)
+		found.Applied = 1
+		prepare(&found)
+		c := harnessOf(t, Config{ID: 1, TailBytes: tail}, found).Core
+
+		for range 100 {
+			last := c.log.last
+			next := sealed(last.Index+1, 1, EntryCommand, make([]byte, size))
+			c.handleAppend(2, Append{Prev: last, Commit: last.Index, Entries: []Entry{next}})
+			c.Persisted(c.Take().Persist.Seq)
+		}
+
+		if c.commit < 100 {
+			t.Fatalf("%s: the commit index is %d, want at least 100", name, c.commit)
+		}
+		if c.log.bytes > tail {
+			t.Errorf("%s: %d bytes of entries are in memory, want at most %d", name, c.log.bytes, tail)
+		}
+	}
+}
+
+// TestRepairOfAnEntryOnDisk: a lost entry may be older than the entries in memory. It is requested and verified as
+// usual, and the store then reads it from the log.
+func TestRepairOfAnEntryOnDisk(t *testing.T) {
+	found := restored(9, 10)
+	intact := found.Entries[4]
+	lost := Entry{Index: intact.Index, Term: intact.Term, Kind: EntryLost, Sum: intact.Sum}
+	found.Entries = []Entry{found.Entries[0], lost, found.Entries[8], found.Entries[9]}
+	found.OnDisk = 8
+	found.Applied = 4
+
+	l := harnessOf(t, Config{ID: 1}, found)
+	l.repairEntries([]Entry{sealed(intact.Index, intact.Term, EntryCommand, []byte("another"))})
+	if got := l.firstUnknown(); got != intact.Index {
+		t.Fatalf("after a copy with another checksum, the first unknown entry is %d, want %d", got, intact.Index)
+	}
+
+	l.repairEntries([]Entry{intact})
+	batch := l.Take().Persist
+	if len(batch.Repairs) != 1 || batch.Repairs[0].Sum != intact.Sum {
+		t.Fatalf("the repairs for the log are %v, want entry %v", batch.Repairs, intact.Position())
+	}
+
+	l.Persisted(batch.Seq)
+	want := Fetch{To: 1, From: intact.Index, MaxBytes: maxCommitBytes}
+	if got := l.Take().Fetches; len(got) != 1 || got[0] != want {
+		t.Errorf("the reads from the log are %+v, want %+v", got, want)
+	}
+}

@@ -1,6 +1,30 @@
 package raft
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
+
+// Last returns the position of the last entry of the log, or of its start if it has no entry.
+func (r Restored) Last() Position {
+	if len(r.Entries) == 0 {
+		return r.LogStart.Position
+	}
+	return r.Entries[len(r.Entries)-1].Position()
+}
+
+// Holds reports whether the log has the entry at a position, or begins there.
+func (r Restored) Holds(at Position) bool {
+	if at.Index < r.LogStart.Position.Index || at.Index > r.Last().Index {
+		return false
+	}
+
+	term := r.LogStart.Position.Term
+	if n, _ := slices.BinarySearchFunc(r.Entries, at.Index+1, compareIndex); n > 0 {
+		term = r.Entries[n-1].Term
+	}
+	return term == at.Term
+}
 
 // Membership returns the membership in force at the end of the log. The error matches ErrMalformed.
 func (r Restored) Membership() (Membership, error) {
@@ -30,15 +54,14 @@ func onlyVoter(m Member) Membership {
 // committed, since its last entries may be acknowledged writes. An error matches ErrMalformed: the log is empty or has
 // lost entries.
 func NewCluster(found Restored, m Member) (LogStart, error) {
-	last := found.LogStart.Position
 	for _, e := range found.Entries {
 		if e.Lost() {
 			return LogStart{}, fmt.Errorf("the disk has lost entry %v, and only another member can restore it: %w",
 				e.Position(), ErrMalformed)
 		}
-		last = e.Position()
 	}
 
+	last := found.Last()
 	if last.Index == 0 {
 		return LogStart{}, fmt.Errorf("the log is empty: %w", ErrMalformed)
 	}

@@ -55,3 +55,28 @@ func TestNewClusterNeedsTheWholeLog(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoredHolds: an entry that a restored log leaves out has the term of the entry or the log start before it.
+func TestRestoredHolds(t *testing.T) {
+	log := Restored{
+		LogStart: LogStart{Position: Position{Index: 10, Term: 1}},
+		Entries:  []Entry{{Index: 14, Term: 2}, {Index: 18, Term: 2}},
+		OnDisk:   17,
+	}
+
+	for at, want := range map[Position]bool{
+		{9, 1}:  false,
+		{10, 1}: true,
+		{13, 1}: true,
+		{13, 2}: false,
+		{14, 1}: false,
+		{14, 2}: true,
+		{16, 2}: true,
+		{18, 2}: true,
+		{19, 2}: false,
+	} {
+		if got := log.Holds(at); got != want {
+			t.Errorf("Holds(%v) = %v, want %v", at, got, want)
+		}
+	}
+}

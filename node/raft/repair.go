@@ -26,7 +26,8 @@ const snapshotTimeoutElections = 2
 // lost entry are known, so everything that only needs positions continues: votes, log matching, and acks up to the
 // commit index. Acks beyond it, applying and leading need the content and wait for it.
 type repair struct {
-	lost     []Index // ascending; content unknown (a Lost entry in the log) or not durable here yet
+	lost     []Index // ascending; the content is unknown, or not durable here yet
+	unknown  []Entry // ascending; the Lost entries, whose content is unknown. They may be older than the log in memory
 	repairs  []Entry // restored entries that the log writer has not been given yet
 	repaired uint64  // number of restored entries whose content is durable, since the start
 
@@ -47,13 +48,14 @@ type repair struct {
 }
 
 // findLost records which of the restored entries are lost.
-func (c *Core) findLost() {
+func (c *Core) findLost(restored []Entry) {
 	c.repair.pendingRequests = map[MemberID]RepairRequest{}
 	c.repair.streaming = map[MemberID]bool{}
 
-	for i := range c.log.entries {
-		if c.log.entries[i].Lost() {
-			c.repair.lost = append(c.repair.lost, c.log.entries[i].Index)
+	for _, e := range restored {
+		if e.Lost() {
+			c.repair.lost = append(c.repair.lost, e.Index)
+			c.repair.unknown = append(c.repair.unknown, e)
 		}
 	}
 	if lost := c.repair.lost; len(lost) > 0 {
@@ -75,10 +77,8 @@ func (c *Core) intact() bool { return len(c.repair.lost) == 0 && !c.rebuilding()
 func (c *Core) firstUnknown() Index { return c.unknownAfter(0) }
 
 func (c *Core) unknownAfter(i Index) Index {
-	for _, l := range c.repair.lost {
-		if l > i && c.log.at(l).Lost() {
-			return l
-		}
+	if n, _ := slices.BinarySearchFunc(c.repair.unknown, i+1, compareIndex); n < len(c.repair.unknown) {
+		return c.repair.unknown[n].Index
 	}
 	return 0
 }
@@ -144,7 +144,7 @@ func (c *Core) requestEntries(peer MemberID) {
 	}
 
 	to := from
-	for to < c.log.last.Index && to-from < maxRepairRun-1 && c.log.at(to+1).Lost() {
+	for to-from < maxRepairRun-1 && c.unknownAfter(to) == to+1 {
 		to++
 	}
 
@@ -278,8 +278,7 @@ func (c *Core) repairEntries(entries []Entry) bool {
 
 	repaired := false
 	for _, e := range entries {
-		if _, ok := slices.BinarySearch(c.repair.lost, e.Index); ok && c.log.repair(e) {
-			c.repair.repairs = append(c.repair.repairs, e)
+		if c.repairEntry(e) {
 			repaired = true
 		}
 	}
@@ -291,6 +290,24 @@ func (c *Core) repairEntries(entries []Entry) bool {
 	}
 
 	return repaired
+}
+
+// repairEntry restores the content of one entry. It returns false if e is not the entry that was lost at its index.
+func (c *Core) repairEntry(e Entry) bool {
+	r := &c.repair
+	n, found := slices.BinarySearchFunc(r.unknown, e.Index, compareIndex)
+	if !found {
+		return false
+	}
+
+	same := r.unknown[n].Term == e.Term && r.unknown[n].Sum == e.Sum
+	if !same || e.Check() != nil || !c.log.repair(e) {
+		return false
+	}
+
+	r.unknown = slices.Delete(r.unknown, n, n+1)
+	r.repairs = append(r.repairs, e)
+	return true
 }
 
 func compareIndex(e Entry, i Index) int { return cmp.Compare(e.Index, i) }
@@ -312,6 +329,7 @@ func (c *Core) countRepaired(entries []Entry) {
 func (c *Core) forgetLost(from, to Index) {
 	within := func(i Index) bool { return i >= from && i <= to }
 	c.repair.lost = slices.DeleteFunc(c.repair.lost, within)
+	c.repair.unknown = slices.DeleteFunc(c.repair.unknown, func(e Entry) bool { return within(e.Index) })
 	c.repair.repairs = slices.DeleteFunc(c.repair.repairs, func(e Entry) bool { return within(e.Index) })
 }
 

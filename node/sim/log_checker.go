@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"raftsman.dev/node/disk/wal"
@@ -83,10 +84,27 @@ func (l *durableLog) compact(start raft.Index) {
 // durableLogOf returns the copy of a log as it was found on disk.
 func durableLogOf(found raft.Restored) durableLog {
 	log := durableLog{start: found.LogStart.Position.Index, hard: found.Hard}
-	for _, e := range found.Entries {
+	for before, e := range withPredecessors(found) {
+		for log.end() < before.Index {
+			log.entries = append(log.entries, logEntry{term: before.Term})
+		}
 		log.entries = append(log.entries, logEntry{term: e.Term, lost: e.Lost()})
 	}
 	return log
+}
+
+// withPredecessors returns the listed entries of a restored log, each with the position before it. The entry at that
+// position may be a command that has stayed on disk.
+func withPredecessors(found raft.Restored) iter.Seq2[raft.Position, raft.Entry] {
+	return func(yield func(raft.Position, raft.Entry) bool) {
+		term := found.LogStart.Position.Term
+		for _, e := range found.Entries {
+			if !yield(raft.Position{Index: e.Index - 1, Term: term}, e) {
+				return
+			}
+			term = e.Term
+		}
+	}
 }
 
 // checkWrite checks what one run of the log writer has changed. It is called before any message that relies on the

@@ -50,7 +50,9 @@ func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 	if err := c.checkRestored(h, found); err != nil {
 		c.w.fail("member %d boot %d: %w", h.id, h.boot, err)
 	}
-	c.rules.Wrote(h.id, found.LogStart.Position, found.Entries)
+	for before, e := range withPredecessors(found) {
+		c.rules.Wrote(h.id, before, []raft.Entry{e})
+	}
 
 	before := s.log
 	s.log = durableLogOf(found)

@@ -183,8 +183,8 @@ func (s *Stopped) catchUp(logDir string, salt uint64) (err error) {
 	if err := checkNoGap(storeEnd, restored.LogStart.Position); err != nil {
 		return err
 	}
-	if !logContinues(restored, storeEnd) {
-		return nil
+	if !restored.Holds(storeEnd) {
+		return nil // a snapshot has replaced the store, and the member stopped before it restarted its log
 	}
 	if storeEnd.Index == 0 && len(restored.Entries) == 0 {
 		return fmt.Errorf("the member has not received any data yet: %w", kv.ErrCorrupt)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"raftsman.dev/node/disk/datadir"
@@ -135,14 +134,15 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	}
 
 	storeEnd := covered.Position
-	logStart := restored.LogStart.Position
-	if err := checkNoGap(storeEnd, logStart); err != nil {
+	if err := checkNoGap(storeEnd, restored.LogStart.Position); err != nil {
 		return err
 	}
 
-	continues := logContinues(restored, storeEnd)
+	// The log lacks the position of the store if the member has stopped between the switch to a snapshot and the
+	// restart of its log, or if FromSurvivor was interrupted after Detach. No entry of such a log may be applied.
+	continues := restored.Holds(storeEnd)
 	if !continues { // the new log begins after both
-		logEnd := logStart.Index + raft.Index(len(restored.Entries))
+		logEnd := restored.Last().Index
 		restored.Entries = nil
 		restored.LogStart.Position = raft.Position{Index: max(logEnd, storeEnd.Index), Term: storeEnd.Term}
 	}
@@ -220,16 +220,6 @@ func checkNoGap(storeEnd, logStart raft.Position) error {
 			"only another member has the entries between them: %w", storeEnd.Index, logStart.Index, kv.ErrCorrupt)
 	}
 	return nil
-}
-
-// logContinues reports whether the log contains the position of the store. It does not if the member has stopped
-// between the switch to a snapshot and the restart of its log, or if FromSurvivor was interrupted after Detach. No
-// entry of such a log may be applied.
-func logContinues(log raft.Restored, store raft.Position) bool {
-	if store == log.LogStart.Position {
-		return true
-	}
-	return slices.ContainsFunc(log.Entries, func(e raft.Entry) bool { return e.Position() == store })
 }
 
 // spanBytes is about how much of the log is read at once.

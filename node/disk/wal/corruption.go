@@ -135,6 +135,7 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 			r.write, h.number-1, r.write)
 	}
 
+	r.index.closeRun()
 	if err := r.applySummary(later); err != nil {
 		return later.seg.corruption(later.offset, "%v", err)
 	}
@@ -164,12 +165,12 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 // forgetEntries makes all entries so far unknown, and the end of the log too.
 func (r *replay) forgetEntries() {
 	if r.salvaging {
-		r.fragments = append(r.fragments, fragment{entries: r.entries, runs: r.index.runs, commit: r.hard.Commit})
+		r.fragments = append(r.fragments, fragment{entries: r.known.all(), runs: r.index.runs, commit: r.hard.Commit})
 	}
 
 	r.index = index{}
 	r.lastIndex = unknownEnd
-	r.replace(0, nil)
+	r.known = replayedEntries{}
 }
 
 // applySummary repeats what a damaged write did to the log, without the content: its entries become lost entries.

@@ -168,6 +168,12 @@
 //  5. A later entry never needs an older segment than an earlier entry. So the first entry decides which segments a
 //     compaction may remove.
 //
+// # Memory
+//
+// A log may be many times larger than the memory of its member, so nothing in memory grows with the number of its
+// commands. All readers go through a segment in small windows (segment.go). Open returns only the newest commands, also
+// after a compaction or damage (replayed.go). The index has one item for about 100 KiB of the log (read.go).
+//
 // # Versions
 //
 // Open rejects a segment of another version if its header verifies as one of that version. A new version has a new last

@@ -122,17 +122,12 @@ func pad(b []byte) []byte {
 // readRecord verifies the record at the start of b, which was read from p in a log with that salt. size includes the
 // padding.
 func readRecord(b []byte, p location, salt uint64) (kind byte, body []byte, size int, ok bool) {
-	if len(b) < recordHeaderSize {
-		return 0, nil, 0, false
-	}
-
-	// A client can compute a checksum for the place of its value. Only the salt tells a record from such an imitation.
-	if binary.LittleEndian.Uint64(b[kindOffset:])>>8 != salt {
+	if !beginsRecord(b, salt) {
 		return 0, nil, 0, false
 	}
 
 	n := int(binary.LittleEndian.Uint32(b))
-	if !isKind(b[kindOffset]) || n < 0 || n > len(b)-recordHeaderSize {
+	if n < 0 || n > len(b)-recordHeaderSize {
 		return 0, nil, 0, false
 	}
 
@@ -141,6 +136,17 @@ func readRecord(b []byte, p location, salt uint64) (kind byte, body []byte, size
 		return 0, nil, 0, false
 	}
 	return b[kindOffset], record[recordHeaderSize:], min(padded(len(record)), len(b)), true
+}
+
+// beginsRecord reports whether b begins with the header of a record in a log with that salt. The length and the
+// checksum in that header are not verified.
+func beginsRecord(b []byte, salt uint64) bool {
+	if len(b) < recordHeaderSize || !isKind(b[kindOffset]) {
+		return false
+	}
+
+	// A client can compute a checksum for the place of its value. Only the salt tells a record from such an imitation.
+	return binary.LittleEndian.Uint64(b[kindOffset:])>>8 == salt
 }
 
 // isKind reports whether a byte is the kind of a record. Zero is not, so the unused rest of a segment holds no record.

@@ -2,9 +2,9 @@ package wal
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
-	"math"
-	"path/filepath"
+	"iter"
 
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
@@ -31,23 +31,35 @@ type RecordInfo struct {
 // Inspect calls show for every record of all segments, in order. It changes nothing and does not decide whether the log
 // is usable: Open does that. The log must not be open. It returns the first error of show or of the file system.
 // salt is Options.Salt. With another one, all records show as damaged.
-func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) error {
+func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) (err error) {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil {
 		return fmt.Errorf("log %s: %w", dir, err)
 	}
 
+	r := &replay{l: newReader(fsys, dir, salt)}
+	defer func() { err = errors.Join(err, r.l.Close()) }()
+
 	for _, number := range numbers {
-		name := segmentName(number)
-		b, err := vfs.ReadFile(fsys, filepath.Join(dir, name), math.MaxInt64)
-		if err != nil {
-			return fmt.Errorf("read segment %s: %w", name, err)
+		s := &segment{replay: r, number: number, salt: r.l.opts.Salt}
+		if err := s.open(); err != nil {
+			return fmt.Errorf("read segment %s: %w", segmentName(number), err)
 		}
-		for _, info := range inspectSegment(number, b, fitSalt(salt)) {
-			info.Segment = name
+		if reason := s.unreadableReason(0); reason != "" {
+			return fmt.Errorf("read segment %s: %s", segmentName(number), reason)
+		}
+
+		for info := range s.inspect() {
+			info.Segment = segmentName(number)
+			if r.readErr != nil {
+				break
+			}
 			if err := show(info); err != nil {
 				return err
 			}
+		}
+		if r.readErr != nil {
+			return r.readErr
 		}
 	}
 
@@ -58,76 +70,93 @@ func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) 
 // read a log whose Options.Salt is lost. A member must not use it: it would accept the log of any other member.
 func RecoverSalt(fsys vfs.FS, dir string) uint64 {
 	numbers, _ := listSegments(fsys, dir) // Open and Inspect report what is unreadable
+
+	r := &replay{l: newReader(fsys, dir, 0)}
+	defer r.l.Close()
+
 	for _, number := range numbers {
-		b, _ := vfs.ReadFile(fsys, filepath.Join(dir, segmentName(number)), math.MaxInt64)
-		if h, ok, _ := readSegmentHeader(b, number); ok {
+		s := &segment{replay: r, number: number}
+		if s.open() != nil {
+			continue
+		}
+		if h, ok, _ := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), number); ok {
 			return h.salt
 		}
 	}
 	return 0
 }
 
-// inspectSegment checks every aligned offset of one segment for a record.
-func inspectSegment(number uint64, b []byte, salt uint64) (all []RecordInfo) {
-	if _, ok, _ := readSegmentHeader(b, number); !ok {
-		all = append(all, RecordInfo{Bytes: min(segmentHeaderSize, int64(len(b))), Kind: kindDamaged})
-	}
+// inspect checks every aligned offset of the segment for a record.
+func (s *segment) inspect() iter.Seq[RecordInfo] {
+	return func(yield func(RecordInfo) bool) {
+		_, ok, _ := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), s.number)
+		if !ok && !yield(RecordInfo{Bytes: min(segmentHeaderSize, s.size), Kind: kindDamaged}) {
+			return
+		}
 
-	names := [...]string{
-		kindHead:    "head",
-		kindHard:    "hard",
-		kindEntries: "entries",
-		kindRestart: "restart",
-		kindCut:     "cut",
-		kindFill:    "fill",
-		kindNext:    "next",
-	}
-
-	var (
-		write    uint64 // the number of the last head
-		writeEnd int64  // the offset at which that write ends
-		bad      int64  // the first offset of a damaged range
-	)
-	for at := int64(segmentHeaderSize); at < int64(len(b)); {
-		kind, body, n, ok := readRecord(b[at:], location{number, at}, salt)
-		if !ok {
-			if bad == 0 && len(bytes.Trim(b[at:min(at+align, int64(len(b)))], "\x00")) > 0 {
-				bad = at
+		var (
+			write    uint64 // the number of the last head
+			writeEnd int64  // the offset at which that write ends
+			bad      int64  // the first offset of a damaged range
+		)
+		for at := int64(segmentHeaderSize); at < s.size; {
+			kind, body, n, ok := s.record(at, s.size)
+			if !ok {
+				if bad == 0 && !s.isZero(at, min(align, s.size-at)) {
+					bad = at
+				}
+				at += align
+				continue
 			}
-			at += align
-			continue
+
+			if bad != 0 && !yield(RecordInfo{Offset: bad, Bytes: at - bad, Kind: kindDamaged}) {
+				return
+			}
+			bad = 0
+
+			info := RecordInfo{Offset: at, Bytes: int64(n), Kind: kindNames[kind]}
+			switch kind {
+			case kindHead:
+				if h, ok := readHead(body); ok {
+					write = h.number
+					writeEnd = at + int64(h.size)
+					info.Durable = h.durable
+				}
+			case kindEntries:
+				if entries, _, _ := decodeEntries(body); len(entries) > 0 {
+					info.First, info.Last = entries[0].Index, entries[len(entries)-1].Index
+				}
+			}
+
+			if at < writeEnd {
+				info.Write = write
+			}
+			if !yield(info) {
+				return
+			}
+			at += int64(n)
 		}
 
 		if bad != 0 {
-			all = append(all, RecordInfo{Offset: bad, Bytes: at - bad, Kind: kindDamaged})
-			bad = 0
+			yield(RecordInfo{Offset: bad, Bytes: s.size - bad, Kind: kindDamaged})
 		}
-
-		info := RecordInfo{Offset: at, Bytes: int64(n), Kind: names[kind]}
-		switch kind {
-		case kindHead:
-			if h, ok := readHead(body); ok {
-				write = h.number
-				writeEnd = at + int64(h.size)
-				info.Durable = h.durable
-			}
-		case kindEntries:
-			if entries, _, _ := decodeEntries(body); len(entries) > 0 {
-				info.First, info.Last = entries[0].Index, entries[len(entries)-1].Index
-			}
-		}
-
-		if at < writeEnd {
-			info.Write = write
-		}
-		all = append(all, info)
-		at += int64(n)
 	}
+}
 
-	if bad != 0 {
-		all = append(all, RecordInfo{Offset: bad, Bytes: int64(len(b)) - bad, Kind: kindDamaged})
-	}
-	return all
+// isZero reports whether the n bytes at an offset are all zero. They must be within the segment.
+func (s *segment) isZero(at, n int64) bool {
+	return len(bytes.Trim(s.bytesAt(at, n)[:n], "\x00")) == 0
+}
+
+// kindNames are the values of RecordInfo.Kind for the kinds of records.
+var kindNames = [...]string{
+	kindHead:    "head",
+	kindHard:    "hard",
+	kindEntries: "entries",
+	kindRestart: "restart",
+	kindCut:     "cut",
+	kindFill:    "fill",
+	kindNext:    "next",
 }
 
 // kindDamaged is the RecordInfo.Kind of a range without a valid record.

@@ -17,6 +17,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// DefaultKeepBytes is the default of Options.KeepBytes. The offline commands use it, and must fit into the memory of
+// the smallest member.
+const DefaultKeepBytes = 1 << 20
+
 // Options configure a log. Covered is the durable state of the store.
 type Options struct {
 	// SegmentBytes is the size of a segment. A write that does not fit gets a larger segment. Default 64 MiB.
@@ -33,8 +37,8 @@ type Options struct {
 	// Covered is the position that the store holds durably, the zero value if it is empty. Entries at or before it are
 	// not needed: if some of them are damaged, Open cuts the log there.
 	Covered raft.LogStart
-	// KeepBytes bounds the payload of committed entries that Open returns, so that its memory use does not grow with
-	// the log. Older entries are returned without payload (raft.Restored.OnDisk). Default 32 MiB.
+	// KeepBytes bounds the payload of the committed commands that Open holds, so that its memory use does not grow with
+	// the log. Older commands stay on disk (raft.Restored.OnDisk). The default is DefaultKeepBytes.
 	KeepBytes int
 	// Clock times the syncs for the metrics. It may be nil.
 	Clock metrics.Clock

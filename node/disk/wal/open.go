@@ -25,7 +25,7 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 
 	opts.Salt = fitSalt(opts.Salt)
 	opts.SegmentBytes = cmp.Or(opts.SegmentBytes, 64<<20)
-	opts.KeepBytes = cmp.Or(opts.KeepBytes, 32<<20)
+	opts.KeepBytes = cmp.Or(opts.KeepBytes, DefaultKeepBytes)
 	l := &Log{
 		opts:      opts,
 		syncs:     metrics.NewHistogram(metrics.DiskBounds()),
@@ -152,21 +152,22 @@ func (r *replay) checkStart() (startRepair, error) {
 func (r *replay) repairAtStore() (startRepair, error) {
 	covered := r.l.opts.Covered.Position
 	from := r.firstKnown()
+	first := r.known.first()
 
 	switch {
 	case covered.Index > r.lastIndex:
 		return restartAtStore, nil
-	case covered.Index >= from && r.entries[covered.Index-from].Term == covered.Term:
+	case covered.Index >= from && r.known.atOrBefore(covered.Index).Term == covered.Term:
 		return cutAtStore, nil
 	case covered.Index >= from:
 		return restartAtStore, nil
 	case covered == r.start.Position: // only the membership is unknown, and the cut records it
 		return cutAtStore, nil
-	case len(r.entries) == 0:
+	case first == nil:
 		return restartAtStore, nil
-	case r.entries[0].Term == covered.Term || r.hard.Commit >= covered.Index:
+	case first.Term == covered.Term || r.hard.Commit >= covered.Index:
 		return cutAtStore, nil
-	case r.entries[0].Term < covered.Term:
+	case first.Term < covered.Term:
 		return restartAtStore, nil
 	default:
 		return keepStart, r.unknownErr
@@ -175,7 +176,7 @@ func (r *replay) repairAtStore() (startRepair, error) {
 
 // lostUpTo reports whether an entry after the log start and up to index is lost.
 func (r *replay) lostUpTo(index raft.Index) bool {
-	return slices.ContainsFunc(r.entries, func(e raft.Entry) bool {
+	return slices.ContainsFunc(r.known.all(), func(e raft.Entry) bool {
 		return e.Lost() && e.Index > r.start.Position.Index && e.Index <= index
 	})
 }
@@ -278,7 +279,7 @@ func (r *replay) writeFirst(repair startRepair) error {
 	case repair == cutAtStore:
 		err = l.compact(l.opts.Covered)
 	case repair == restartAtStore:
-		r.replace(0, nil)
+		r.known = replayedEntries{}
 		err = l.restartAt(l.opts.Covered)
 	case r.tornHead != nil || r.write == firstWriteNumber: // the latter completes an interrupted create
 		err = l.writeHead(true)
@@ -325,14 +326,20 @@ func (l *Log) replaceTornWrite(torn *laterHead) error {
 // restored returns the content of the log after the first write.
 func (r *replay) restored() raft.Restored {
 	l := r.l
-	for len(r.entries) > 0 && r.entries[0].Index <= l.start.Position.Index {
-		r.entries = r.entries[1:]
-	}
+	entries := r.known.all()
+	entries = entries[countUpTo(entries, l.start.Position.Index):]
+
 	l.mu.stats = Stats{TornBytes: r.tornBytes}
-	for _, e := range r.entries {
+	for _, e := range entries {
 		if e.Lost() {
 			l.mu.stats.Lost++
 		}
 	}
-	return raft.Restored{LogStart: l.start, Hard: l.hard, Entries: slices.Clip(r.entries), OnDisk: r.onDisk}
+
+	return raft.Restored{
+		LogStart: l.start,
+		Hard:     l.hard,
+		Entries:  slices.Clip(entries),
+		OnDisk:   r.known.onDisk(),
+	}
 }

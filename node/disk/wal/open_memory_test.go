@@ -2,6 +2,10 @@ package wal
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"reflect"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -31,52 +35,241 @@ func (f recordedFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// TestOpenNeedsLittleMemory: Open reads a log of many times KeepBytes in small parts, and returns only the newest
-// committed commands with their payload. Read returns the others.
-func TestOpenNeedsLittleMemory(t *testing.T) {
-	const (
-		entries   = 200
-		payload   = 20_000
-		keep      = 100_000
-		committed = 180
-	)
+// agedLog describes a log in which each write has one command, and commits the command before it.
+type agedLog struct {
+	entries      raft.Index
+	payloadBytes int
+	segmentBytes int64
+	compactTo    raft.Index // 0 for no compaction
+}
+
+// entry returns the entry at an index. A term has 70 entries.
+func (a agedLog) entry(i raft.Index) raft.Entry {
+	payload := make([]byte, a.payloadBytes)
+	_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), byte(i >> 16)}).Read(payload)
+
+	e := raft.Entry{Index: i, Term: raft.Term(1 + i/70), Kind: raft.EntryCommand, Payload: payload}
+	e.Seal()
+	return e
+}
+
+// write writes the log to a new disk, and closes it.
+func (a agedLog) write(t *testing.T) *vfstest.Mem {
+	t.Helper()
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true, Salt: testSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: a.segmentBytes, Create: true, Salt: testSalt})
 	must(t, err)
-	for i := range raft.Index(entries) {
-		e := raft.Entry{Index: i + 1, Term: 1, Kind: raft.EntryCommand, Payload: bytes.Repeat([]byte{byte(i)}, payload)}
-		e.Seal()
-		must(t, l.Append([]raft.Batch{
-			{Hard: &raft.HardState{Term: 1, Commit: min(i, committed)}, Entries: []raft.Entry{e}},
+
+	for i := raft.Index(1); i <= a.entries; i++ {
+		e := a.entry(i)
+		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: e.Term, Commit: i - 1}, Entries: []raft.Entry{e}}}))
+	}
+	if a.compactTo > 0 {
+		must(t, l.Compact(startAt(a.entry(a.compactTo).Position())))
+	}
+
+	must(t, l.Seal(), l.Close())
+	return disk
+}
+
+// damage changes the bytes of the segment that holds an entry. at is the offset of the entry's payload.
+func (a agedLog) damage(t *testing.T, disk *vfstest.Mem, i raft.Index, change func(b []byte, at int)) {
+	t.Helper()
+	names, err := disk.List("log")
+	must(t, err)
+
+	for _, name := range names {
+		must(t, disk.Corrupt("log/"+name, func(b []byte) []byte {
+			if at := bytes.Index(b, a.entry(i).Payload); at >= 0 {
+				change(b, at)
+			}
+			return b
 		}))
 	}
-	must(t, l.Seal(), l.Close())
+}
 
-	fs := &readRecorder{FS: disk}
-	l, got, err := Open(fs, "log", Options{KeepBytes: keep, Salt: testSalt})
-	must(t, err)
-	defer l.Close()
-	if most := int64(windowBytes + pageBytes); fs.largest.Load() > most {
-		t.Errorf("read %d bytes at once, want at most %d", fs.largest.Load(), most)
+func flipPayloadBit(b []byte, at int) { b[at] ^= 1 }
+
+// requireSmall checks that a restored log holds at most keepBytes of committed commands, and at most that many entries.
+func requireSmall(t *testing.T, log raft.Restored, keepBytes, entries int) {
+	t.Helper()
+	committed := log.Entries[:countUpTo(log.Entries, log.Hard.Commit)]
+	if held := raft.PayloadBytes(committed); held > keepBytes {
+		t.Errorf("the restored log holds %d bytes of committed commands, want at most %d", held, keepBytes)
 	}
-	if len(got.Entries) != entries || got.OnDisk == 0 || got.OnDisk > committed {
-		t.Fatalf("found %d entries, up to index %d without payload; want %d, up to at most %d",
-			len(got.Entries), got.OnDisk, entries, committed)
+	if len(log.Entries) > entries {
+		t.Errorf("the restored log lists %d entries, want at most %d", len(log.Entries), entries)
 	}
-	held := 0
-	for _, e := range got.Entries {
-		held += len(e.Payload)
-		if (e.Index > got.OnDisk) != (len(e.Payload) == payload) {
-			t.Errorf("entry %d has %d bytes of payload, but %d is the last index without payload",
-				e.Index, len(e.Payload), got.OnDisk)
+}
+
+// requireEntries checks that the restored log has the terms, and the log the content, of all entries after an index.
+func (a agedLog) requireEntries(t *testing.T, l *Log, restored raft.Restored, after raft.Index) {
+	t.Helper()
+	for i := after + 1; i <= a.entries; {
+		span, err := l.Read(i, 1<<20)
+		must(t, err)
+		if len(span.Entries) == 0 {
+			t.Fatalf("the log ends before entry %d, want %d entries", i, a.entries)
+		}
+
+		for _, got := range span.Entries {
+			if want := a.entry(i); !reflect.DeepEqual(got, want) {
+				t.Fatalf("read entry %v with checksum %x, want %v with %x",
+					got.Position(), got.Sum, want.Position(), want.Sum)
+			}
+			if !restored.Holds(got.Position()) {
+				t.Fatalf("the restored log lacks entry %v", got.Position())
+			}
+			i++
 		}
 	}
-	if most := keep + (entries-committed+1)*payload; held > most {
-		t.Errorf("Open returned %d bytes of payload, want at most %d", held, most)
+}
+
+// TestOpenNeedsLittleMemory opens logs of 40 times KeepBytes. After a compaction, the first head describes an entry of
+// a removed segment, which looks like a lost entry until the log start is known.
+func TestOpenNeedsLittleMemory(t *testing.T) {
+	const keep = 100_000
+	for name, test := range map[string]struct {
+		compactTo raft.Index
+		damaged   raft.Index
+	}{
+		"whole":                 {},
+		"compacted":             {compactTo: 60},
+		"damaged":               {damaged: 10},
+		"compacted and damaged": {compactTo: 60, damaged: 65},
+	} {
+		t.Run(name, func(t *testing.T) {
+			aged := agedLog{entries: 200, payloadBytes: 20_000, segmentBytes: 1 << 20, compactTo: test.compactTo}
+			disk := aged.write(t)
+			if test.damaged != 0 {
+				aged.damage(t, disk, test.damaged, flipPayloadBit)
+			}
+
+			l, restored, err := Open(disk, "log", Options{KeepBytes: keep, Salt: testSalt})
+			must(t, err)
+			requireSmall(t, restored, keep, 20)
+
+			if test.damaged != 0 {
+				i := slices.IndexFunc(restored.Entries, raft.Entry.Lost)
+				if i < 0 || restored.Entries[i].Index != test.damaged {
+					t.Fatalf("the restored log does not list entry %d as its first lost entry", test.damaged)
+				}
+				must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{aged.entry(test.damaged)}}}))
+			}
+			must(t, l.Close())
+
+			// The fill is at the end of the log, long after the replay has dropped the entries around the lost entry.
+			l, restored, err = Open(disk, "log", Options{KeepBytes: keep, Salt: testSalt})
+			must(t, err)
+			defer l.Close()
+
+			requireSmall(t, restored, keep, 20)
+			if held := raft.PayloadBytes(restored.Entries[:countUpTo(restored.Entries, restored.OnDisk)]); held != 0 {
+				t.Errorf("the entries up to OnDisk hold %d bytes, want none", held)
+			}
+			if slices.ContainsFunc(restored.Entries, raft.Entry.Lost) {
+				t.Error("the restored log has a lost entry after the repair, want none")
+			}
+			aged.requireEntries(t, l, restored, test.compactTo)
+		})
 	}
-	span, err := l.Read(got.OnDisk, 1)
+}
+
+// TestSmallWritesNeedLittleMemory: a log that is kept for an absent member can have millions of small writes. Neither
+// the running log nor Open may need memory for each of them.
+func TestSmallWritesNeedLittleMemory(t *testing.T) {
+	const keep = 1000
+	aged := agedLog{entries: 7000, payloadBytes: 20, segmentBytes: 1 << 20}
+
+	l, restored, err := Open(aged.write(t), "log", Options{KeepBytes: keep, Salt: testSalt})
 	must(t, err)
-	if e := span.Entries[0]; e.Check() != nil || e.Sum != got.Entries[got.OnDisk-1].Sum {
-		t.Errorf("entry %d is read as %v: %v", got.OnDisk, e.Position(), e.Check())
+	defer l.Close()
+
+	requireSmall(t, restored, keep, 300) // two entries of each of 100 terms, and the newest entries
+	aged.requireEntries(t, l, restored, 0)
+
+	for i := aged.entries + 1; i <= aged.entries+1000; i++ {
+		e := aged.entry(i)
+		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: e.Term}, Entries: []raft.Entry{e}}}))
 	}
+	if got, most := len(l.mu.runs), 20; got > most {
+		t.Errorf("the index of 8,000 writes has %d runs, want at most %d", got, most)
+	}
+}
+
+// TestRunEndsAtDamage: a run must not span a damaged write without entries, because Read would fail on it.
+func TestRunEndsAtDamage(t *testing.T) {
+	aged := agedLog{entries: 1, payloadBytes: 20, segmentBytes: 1 << 20}
+	disk := aged.write(t)
+
+	l, _, err := Open(disk, "log", Options{Salt: testSalt})
+	must(t, err)
+	voteAt := l.offset
+	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Vote: 2}}}))
+	must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{aged.entry(2)}}}), l.Seal(), l.Close())
+	aged.damage(t, disk, 1, func(b []byte, _ int) { b[voteAt+checksumOffset] ^= 1 })
+
+	l, restored, err := Open(disk, "log", Options{Salt: testSalt})
+	must(t, err)
+	defer l.Close()
+
+	aged.entries = 2
+	aged.requireEntries(t, l, restored, 0)
+}
+
+// TestSegmentsAreReadInSmallParts: no reader loads a whole segment. After damage, Open searches the values of clients
+// for heads, and must trust neither the lengths that it finds there nor a damaged length of a real head.
+func TestSegmentsAreReadInSmallParts(t *testing.T) {
+	const payloadBytes = 100_000
+	aged := agedLog{entries: 100, payloadBytes: payloadBytes, segmentBytes: 16 << 20}
+	disk := aged.write(t)
+
+	// Both lengths are 8 MiB, which fits into the segment.
+	aged.damage(t, disk, 3, func(b []byte, at int) {
+		imitation := b[padded(at):]
+		binary.LittleEndian.PutUint32(imitation, 8<<20)
+		imitation[kindOffset] = kindHead
+	})
+	aged.damage(t, disk, 6, func(b []byte, at int) {
+		nextHead := b[padded(at+payloadBytes):]
+		binary.LittleEndian.PutUint32(nextHead, 8<<20)
+	})
+
+	for name, read := range map[string]func(vfs.FS) error{
+		"Open": func(fsys vfs.FS) error {
+			l, _, err := Open(fsys, "log", Options{Salt: testSalt})
+			if err != nil {
+				return err
+			}
+			return l.Close()
+		},
+		"Salvage": func(fsys vfs.FS) error {
+			remains, err := Salvage(fsys, "log", testSalt, raft.Position{})
+			if err != nil {
+				return err
+			}
+			return remains.Close()
+		},
+		"Inspect": func(fsys vfs.FS) error {
+			return Inspect(fsys, "log", RecoverSalt(fsys, "log"), func(RecordInfo) error { return nil })
+		},
+	} {
+		recorder := &readRecorder{FS: disk.Clone()}
+		must(t, read(recorder))
+
+		if got, most := recorder.largest.Load(), int64(windowBytes+pageBytes); got > most {
+			t.Errorf("%s read %d bytes at once, want at most %d", name, got, most)
+		}
+	}
+}
+
+// TestLargeRecord: a record beyond largeRecordBytes is verified in parts, and then read.
+func TestLargeRecord(t *testing.T) {
+	aged := agedLog{entries: 2, payloadBytes: largeRecordBytes + 12345, segmentBytes: 16 << 20}
+
+	l, restored, err := Open(aged.write(t), "log", Options{Salt: testSalt})
+	must(t, err)
+	defer l.Close()
+
+	aged.requireEntries(t, l, restored, 0)
 }

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -9,27 +10,33 @@ import (
 )
 
 // index says where the entries of a log are stored. Records are never rewritten, so a run may cover only a part of its
-// record:
+// records:
 //
-//	on disk    record A: 1 2 3 4    record B: 3 4 5, of a new leader
-//	runs       1 to 2 in A          3 to 5 in B
+//	on disk    record A: 1 2    record B: 3 4    record C: 4 5, of a new leader
+//	runs       1 to 3 in A and B                 4 to 5 in C
 type index struct {
 	start raft.Position // the log start
 	runs  []run         // in order of index, without a gap
 }
 
-// run is the location of a gap-free range of entries: a part of one record, or one lost entry.
+// run is the location of a gap-free range of entries: consecutive records of one segment, one fill, or one lost entry.
 type run struct {
 	first, last raft.Index
 	segment     uint64
-	offset      int64       // of the first entry
+	offset      int64       // of the first record; for a fill, of the entry inside its record
 	bytes       uint32      // from offset on, including the entries after last that were replaced
 	fill        bool        // the run is one entry that was lost, and is stored in a fill
+	closed      bool        // damaged bytes follow the run, so it must not grow
 	lost        *raft.Entry // index, term and checksum of a lost entry; else nil
 	// origin is the oldest segment that must be kept as long as the run is needed. For a fill this is the segment with
 	// the lost entry's summary, because the fill applies only to an entry that is found lost there.
 	origin uint64
 }
+
+// maxRunBytes is the size up to which a run grows by further records. Read loads a whole run to return one of its
+// entries. A run takes 56 bytes of memory, so the index of a log of 10 GB takes less than 10 MB. With a run for each
+// record it would take 1 GB if every write had one small entry.
+const maxRunBytes = 128 << 10
 
 // runOf returns the run of consecutive entries, from a record of that kind, that are stored at a location.
 func runOf(kind byte, entries []raft.Entry, at location, bytes int) run {
@@ -44,6 +51,29 @@ func runOf(kind byte, entries []raft.Entry, at location, bytes int) run {
 	}
 }
 
+// inRecords reports whether the run consists of whole records of entries.
+func (r *run) inRecords() bool { return !r.fill && r.lost == nil }
+
+// extend adds the run that follows r in the log to r, and reports whether that was possible.
+func (r *run) extend(next run) bool {
+	bytes := next.offset + int64(next.bytes) - r.offset
+	adjacent := r.inRecords() && next.inRecords() && !r.closed && r.segment == next.segment
+	if !adjacent || bytes > maxRunBytes {
+		return false
+	}
+
+	r.last = next.last
+	r.bytes = uint32(bytes)
+	return true
+}
+
+// closeRun makes the next entries begin a run of their own.
+func (x *index) closeRun() {
+	if n := len(x.runs); n > 0 {
+		x.runs[n-1].closed = true
+	}
+}
+
 // add adds a run. A fill replaces one lost entry. Any other run replaces everything from its first index on.
 func (x *index) add(r run) {
 	at := x.find(r.first)
@@ -53,10 +83,16 @@ func (x *index) add(r run) {
 		return
 	}
 
+	// Only a run that replaces nothing may join the run before it, so that no index occurs twice in one run.
+	replacesNothing := at == len(x.runs)
+	if replacesNothing && at > 0 && x.runs[at-1].extend(r) {
+		return
+	}
+
 	// A run that is replaced in part keeps its beginning, unless that is compacted: of the entries 15 to 24 in a log
 	// that starts after 18, a new entry 19 leaves nothing.
 	replacesAll := r.first == x.start.Index+1
-	if !replacesAll && at < len(x.runs) && x.runs[at].first < r.first {
+	if !replacesAll && !replacesNothing && x.runs[at].first < r.first {
 		x.runs[at].last = r.first - 1
 		at++
 	}
@@ -144,7 +180,7 @@ func (l *Log) readRun(r run) ([]raft.Entry, error) {
 		return nil, fmt.Errorf("read %d bytes at %d of segment %s: %w", r.bytes, r.offset, l.path(r.segment), err)
 	}
 
-	entries, rest, err := decodeEntries(b)
+	entries, rest, err := l.decodeRun(r, b)
 	if err != nil {
 		return nil, &CorruptionError{
 			File:   segmentName(r.segment),
@@ -155,6 +191,32 @@ func (l *Log) readRun(r run) ([]raft.Entry, error) {
 
 	// Later writes have replaced the entries after the end of the run.
 	return slices.DeleteFunc(entries, func(e raft.Entry) bool { return e.Index > r.last }), nil
+}
+
+// decodeRun decodes the bytes of a run. It skips the records between the entries, such as heads and hard states. After
+// an error rest begins with the record or the entry that is invalid.
+func (l *Log) decodeRun(r run, b []byte) (entries []raft.Entry, rest []byte, err error) {
+	if r.fill {
+		return decodeEntries(b)
+	}
+
+	for rest = b; len(rest) > 0; {
+		at := location{r.segment, r.offset + int64(len(b)-len(rest))}
+		kind, body, size, ok := readRecord(rest, at, l.opts.Salt)
+		if !ok {
+			return nil, rest, errors.New("the record fails verification")
+		}
+
+		if kind == kindEntries {
+			more, _, err := decodeEntries(body)
+			if err != nil {
+				return nil, rest, err
+			}
+			entries = append(entries, more...)
+		}
+		rest = rest[size:]
+	}
+	return entries, nil, nil
 }
 
 // EndOfSegment returns the highest index up to limit after which a new segment begins, so that a compaction up to there

@@ -32,9 +32,7 @@ type replay struct {
 	// The state before the current write, whose number is state.write.
 	state
 	index             index
-	entries           []raft.Entry // from firstKnown to lastIndex
-	heldBytes         int          // payload of entries, in bytes
-	onDisk            raft.Index   // commands up to this index have no payload, see dropPayloads
+	known             replayedEntries // from firstKnown to lastIndex
 	membershipUnknown bool         // the position of start is known, its membership is not
 	unknownErr        error        // why entries or the membership are unknown; Open returns it if they are needed
 
@@ -63,7 +61,12 @@ type replay struct {
 }
 
 // firstKnown returns the index of the first known entry, or lastIndex+1 if no entry is known.
-func (r *replay) firstKnown() raft.Index { return r.lastIndex + 1 - raft.Index(len(r.entries)) }
+func (r *replay) firstKnown() raft.Index {
+	if first := r.known.first(); first != nil {
+		return first.Index
+	}
+	return r.lastIndex + 1
+}
 
 // nextFirstWrite returns the number of the first write of the next segment, or unknownWrite.
 func (r *replay) nextFirstWrite() uint64 {
@@ -117,6 +120,7 @@ func (r *replay) run() error {
 		if done, err := r.advance(); done || err != nil {
 			return err
 		}
+		r.known.shrink(r.hard.Commit, r.l.opts.KeepBytes)
 	}
 }
 
@@ -165,7 +169,6 @@ func (r *replay) step() (done bool, err error) {
 		if err := r.applyWrite(h, records); err != nil {
 			return true, err
 		}
-		r.dropPayloads()
 		if h.durable == h.number-1 {
 			r.unproven = r.offset
 		}
@@ -245,49 +248,7 @@ func (r *replay) restart(start raft.LogStart) {
 	r.start, r.membershipUnknown = start, false
 	r.index, r.lastIndex = index{}, start.Position.Index
 	r.fragments = nil
-	r.replace(0, nil)
-}
-
-// replace replaces the entries from position n of the slice on.
-func (r *replay) replace(n int, by []raft.Entry) {
-	r.heldBytes += payloadBytes(by) - payloadBytes(r.entries[n:])
-	if n == 0 {
-		r.entries, r.onDisk = by, 0
-		return
-	}
-	r.onDisk = min(r.onDisk, r.entries[n-1].Index)
-	r.entries = append(r.entries[:n], by...)
-}
-
-func payloadBytes(entries []raft.Entry) int {
-	n := 0
-	for i := range entries {
-		n += len(entries[i].Payload)
-	}
-	return n
-}
-
-// dropPayloads drops the payload of the oldest committed commands while more than KeepBytes are in memory. These
-// entries cannot be replaced any more, and Read finds them on disk. It stops before a lost entry, whose content must be
-// fetched from a peer first.
-func (r *replay) dropPayloads() {
-	if r.heldBytes <= r.l.opts.KeepBytes {
-		return
-	}
-
-	from := r.firstKnown()
-	committed := min(r.hard.Commit, r.lastIndex)
-	for next := max(r.onDisk+1, from); next <= committed && r.heldBytes > r.l.opts.KeepBytes; next++ {
-		e := &r.entries[next-from]
-		if e.Lost() && !r.salvaging {
-			return
-		}
-		if e.Kind == raft.EntryCommand {
-			r.heldBytes -= len(e.Payload)
-			e.Payload = nil
-		}
-		r.onDisk = next
-	}
+	r.known = replayedEntries{}
 }
 
 // decodeEntries decodes the body of a record of entries or fills. After an error rest begins with the entry that is
@@ -319,23 +280,21 @@ func (r *replay) applyEntries(rec record) error {
 		return err
 	}
 	r.summary = appendSummary(r.summary, &raft.Batch{Entries: entries})
-	return r.addEntries(entries, runOf(rec.kind, entries, location{r.seg.number, rec.offset}, len(rec.body)))
+	at := location{r.seg.number, rec.offset - recordHeaderSize}
+	return r.addEntries(entries, runOf(rec.kind, entries, at, recordHeaderSize+len(rec.body)))
 }
 
 // addEntries adds entries to the log. They replace everything from their first index on.
 func (r *replay) addEntries(entries []raft.Entry, at run) error {
-	first, from := entries[0].Index, r.firstKnown()
+	first := entries[0].Index
 	switch {
 	case first == 0 || (first > r.lastIndex+1 && r.lastIndex != unknownEnd):
 		return fmt.Errorf("entry %d does not follow entry %d", first, r.lastIndex)
 	case first <= r.start.Position.Index:
 		return fmt.Errorf("entry %d is before the log start %d", first, r.start.Position.Index)
-	case first <= from: // nothing known remains, and the entries from first on are known again
-		r.replace(0, entries)
-	default:
-		r.replace(int(first-from), entries)
 	}
 
+	r.known.add(entries)
 	r.lastIndex = at.last
 	r.index.add(at)
 	return nil
@@ -355,9 +314,7 @@ func (r *replay) applyFills(rec record) error {
 		if err := r.checkFill(e.Position(), e.Sum); err != nil {
 			return err
 		}
-		if from := r.firstKnown(); e.Index >= from && r.entries[e.Index-from].Lost() {
-			r.entries[e.Index-from] = e
-			r.heldBytes += len(e.Payload)
+		if r.known.fill(e) {
 			r.index.add(runOf(rec.kind, fills[i:i+1], at, e.Size()))
 		}
 		at.offset += int64(e.Size())
@@ -374,7 +331,7 @@ func (r *replay) checkFill(at raft.Position, sum uint32) error {
 	if at.Index > r.lastIndex {
 		return fmt.Errorf("fill of entry %v, but the log ends at %d", at, r.lastIndex)
 	}
-	if e := r.entries[at.Index-r.firstKnown()]; e.Term != at.Term || e.Sum != sum {
+	if e := r.known.at(at.Index); e != nil && (e.Term != at.Term || e.Sum != sum) {
 		return fmt.Errorf("fill of entry %v with checksum %08x, but the log has %v with %08x",
 			at, sum, e.Position(), e.Sum)
 	}

@@ -15,7 +15,8 @@ import (
 // Remains is the readable part of a log that may be damaged. It serves to export data. A member must not run on it,
 // because it may lack votes and entries that the member has acknowledged.
 type Remains struct {
-	// Restored describes the log. Its entries are in order, but may have gaps and may lack their payload.
+	// Restored describes the log. Its entries are in order, but have gaps where writes are unreadable, and committed
+	// commands are left out or lack their payload. After returns the complete entries.
 	Restored raft.Restored
 	// LastIndex is the index at which the log ends, whether that entry is readable or not. It is 0 if the log has no
 	// entries for the store, or if EndUnknown is set.
@@ -29,7 +30,7 @@ type Remains struct {
 	runs []run
 }
 
-// fragment is a gap-free range of entries that is followed by unreadable writes.
+// fragment is a range of known entries that is followed by unreadable writes.
 type fragment struct {
 	entries []raft.Entry
 	runs    []run
@@ -47,12 +48,7 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 		return nil, fmt.Errorf("log %s: %w", dir, ErrMissing)
 	}
 
-	l := &Log{
-		opts:      Options{Salt: fitSalt(salt)},
-		directory: directory{fs: fsys, dir: dir},
-	}
-	l.mu.segments = map[uint64]vfs.File{}
-
+	l := newReader(fsys, dir, salt)
 	r := &replay{l: l, numbers: numbers, salvaging: true}
 	err = r.run()
 	if r.readErr != nil || (err != nil && !errors.Is(err, ErrCorrupt)) {
@@ -60,7 +56,7 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 	}
 
 	remains := &Remains{
-		Restored:   raft.Restored{LogStart: r.start, Hard: r.hard, Entries: r.entries},
+		Restored:   raft.Restored{LogStart: r.start, Hard: r.hard, Entries: r.known.all()},
 		LastIndex:  r.lastIndex,
 		EndUnknown: err != nil,
 		log:        l,
@@ -76,6 +72,16 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 		remains.TornBytes = r.seg.endFrom(r.offset) - r.offset
 	}
 	return remains, nil
+}
+
+// newReader returns a Log that only holds the open files of a replay. It cannot be written.
+func newReader(fsys vfs.FS, dir string, salt uint64) *Log {
+	l := &Log{
+		opts:      Options{Salt: fitSalt(salt)},
+		directory: directory{fs: fsys, dir: dir},
+	}
+	l.mu.segments = map[uint64]vfs.File{}
+	return l
 }
 
 // prepend adds those entries of a fragment that the unreadable writes cannot have replaced.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"slices"
 	"syscall"
@@ -179,18 +180,36 @@ func (s *segment) unreadableReason(from int64) string {
 // record verifies the record at offset at, which must end at or before end. size includes the padding.
 func (s *segment) record(at, end int64) (kind byte, body []byte, size int, ok bool) {
 	b := s.bytesAt(at, recordHeaderSize)
-	if b == nil || at+recordHeaderSize > end {
+	if at+recordHeaderSize > end || !beginsRecord(b, s.salt) {
 		return 0, nil, 0, false
 	}
 
-	// The length is not verified yet, so it is bounded before it decides how much is read.
+	// The length is not verified yet. One flipped bit in it must not make the member read a whole segment into memory.
 	n := recordHeaderSize + int64(binary.LittleEndian.Uint32(b))
-	if !isKind(b[kindOffset]) || at+n > end {
+	if at+n > end || (n > largeRecordBytes && !s.checksumMatches(at, n)) {
 		return 0, nil, 0, false
 	}
 
 	n = min(padded(n), end-at)
 	return readRecord(s.bytesAt(at, n)[:n], location{s.number, at}, s.salt)
+}
+
+// largeRecordBytes is the size beyond which a record is verified before it is read into memory. Such records are rare,
+// because they need an entry of more than a megabyte, so reading them twice costs little.
+const largeRecordBytes = 2 * maxRecordBytes
+
+// checksumMatches verifies the checksum of the record of n bytes at an offset, one window at a time.
+func (s *segment) checksumMatches(at, n int64) bool {
+	header := s.bytesAt(at, recordHeaderSize)[:recordHeaderSize]
+	sum := checksum(location{s.number, at}, header)
+
+	for from, end := at+recordHeaderSize, at+n; from < end; {
+		b := s.scan(from, 1)
+		b = b[:min(int64(len(b)), end-from)]
+		sum = crc32.Update(sum, castagnoli(), b)
+		from += int64(len(b))
+	}
+	return sum == binary.LittleEndian.Uint32(header[checksumOffset:])
 }
 
 // headAt decodes the head record at an offset. size is the size of this record with padding. h is zero if there is

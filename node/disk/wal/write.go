@@ -39,8 +39,8 @@ func (w *pendingWrite) add(kind byte, body func([]byte) []byte) {
 	w.b = closeRecord(body(openRecord(w.b, kind, w.salt)), start, w.location(start))
 }
 
-// addEntries appends entries or fills as records of bounded size. A record of entries is one run. Each fill is a run of
-// its own, because it replaces one lost entry.
+// addEntries appends entries or fills as records of bounded size. A record of entries is one run, which the index may
+// join with the run before it. Each fill is a run of its own, because it replaces one lost entry.
 func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	for len(entries) > 0 {
 		start, n := len(w.b), 0
@@ -56,7 +56,7 @@ func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 		}
 
 		if kind == kindEntries {
-			w.runs = append(w.runs, runOf(kind, entries[:n], w.location(body), len(w.b)-body))
+			w.runs = append(w.runs, runOf(kind, entries[:n], w.location(start), len(w.b)-start))
 		}
 
 		w.b = closeRecord(w.b, start, w.location(start))

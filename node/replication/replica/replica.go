@@ -176,7 +176,7 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 	if at.Index < found.LogStart.Position.Index {
 		return found, StoreBehindLog(found.LogStart, applied)
 	}
-	if continuesFrom(found, at) {
+	if found.Holds(at) {
 		return found, nil
 	}
 
@@ -196,16 +196,6 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 	}
 	found.LogStart, found.Entries = start, nil
 	return found, nil
-}
-
-// continuesFrom reports whether a log begins at a position or holds the entry there. The position is not before the
-// start of the log.
-func continuesFrom(log raft.Restored, at raft.Position) bool {
-	offset := at.Index - log.LogStart.Position.Index
-	if offset == 0 {
-		return true
-	}
-	return offset <= raft.Index(len(log.Entries)) && log.Entries[offset-1].Term == at.Term
 }
 
 // LogStartOf returns the start of a log that begins where the store ends. It is also the start of a snapshot of that

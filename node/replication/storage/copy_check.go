@@ -17,13 +17,6 @@ type CopyError struct {
 func (e *CopyError) Error() string { return e.err.Error() }
 func (e *CopyError) Unwrap() error { return e.err }
 
-func lastPosition(log raft.Restored) raft.Position {
-	if len(log.Entries) == 0 {
-		return log.LogStart.Position
-	}
-	return log.Entries[len(log.Entries)-1].Position()
-}
-
 // openUnlessCopy opens log and store, and records where the member runs. It rejects a copied directory before this
 // member sends any message. The error for a copy replaces other errors of log and store. See "Copies" in the package
 // documentation.
@@ -36,7 +29,7 @@ func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 	restored, err := d.openStoreAndLog()
 	announced := err == nil && d.membershipHasAddress(restored)
 	if !announced && !d.isOriginal(recorded) {
-		return raft.Restored{}, &CopyError{Last: lastPosition(restored), err: d.copyError(recorded)}
+		return raft.Restored{}, &CopyError{Last: restored.Last(), err: d.copyError(recorded)}
 	}
 	if err != nil {
 		return restored, err

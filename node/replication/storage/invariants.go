@@ -4,13 +4,33 @@ import (
 	"cmp"
 	"fmt"
 
+	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 )
 
 // CheckInvariants returns the first invariant that the results of Open violate, including the log's own invariants. It
 // must be called before the store applies an entry.
 func (d *Disk) CheckInvariants(log raft.Restored) error {
-	return cmp.Or(d.Log.CheckInvariants(), checkStorePosition(raft.Index(d.Store.Applied().Index), log))
+	return cmp.Or(
+		d.Log.CheckInvariants(),
+		checkStorePosition(raft.Index(d.Store.Applied().Index), log),
+		checkHeldBytes(log, cmp.Or(d.cfg.KeepBytes, wal.DefaultKeepBytes)),
+	)
+}
+
+// checkHeldBytes returns an error if the committed commands of a restored log take more than limit bytes of memory.
+func checkHeldBytes(log raft.Restored, limit int) error {
+	held := 0
+	for _, e := range log.Entries {
+		if e.Kind == raft.EntryCommand && e.Index <= log.Hard.Commit {
+			held += len(e.Payload)
+		}
+	}
+
+	if held > limit {
+		return fmt.Errorf("the start holds %d bytes of committed commands in memory, but the limit is %d", held, limit)
+	}
+	return nil
 }
 
 func checkStorePosition(applied raft.Index, log raft.Restored) error {

@@ -24,3 +24,21 @@ func TestPositionsOfTheStore(t *testing.T) {
 		}
 	}
 }
+
+func TestHeldBytes(t *testing.T) {
+	log := raft.Restored{
+		Hard: raft.HardState{Commit: 2},
+		Entries: []raft.Entry{
+			{Index: 1, Kind: raft.EntryMembership, Payload: make([]byte, 100)},
+			{Index: 2, Kind: raft.EntryCommand, Payload: make([]byte, 10)},
+			{Index: 3, Kind: raft.EntryCommand, Payload: make([]byte, 100)},
+		},
+	}
+
+	if err := checkHeldBytes(log, 10); err != nil {
+		t.Errorf("10 committed bytes with a limit of 10: got %v, want no error", err)
+	}
+	if err := checkHeldBytes(log, 9); err == nil {
+		t.Error("10 committed bytes with a limit of 9: got no error")
+	}
+}

@@ -26,6 +26,7 @@
 //
 //  1. The store is empty, or reaches the start of the log. Otherwise it would skip entries.
 //  2. Every lost entry comes after the position of the store.
+//  3. The committed commands that are in memory take at most Config.KeepBytes, however long or damaged the log is.
 //
 // # Disk space
 //
@@ -210,7 +211,7 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	if torn := log.Stats().TornBytes; torn > 0 {
 		d.cfg.Logger.Info("dropped an incomplete write at the end of the log: this is normal after a crash or "+
 			"a power loss; otherwise check the disk",
-			"bytes", torn, "index", uint64(restored.LogStart.Position.Index)+uint64(len(restored.Entries)))
+			"bytes", torn, "index", uint64(restored.Last().Index))
 	}
 
 	if damage == nil {

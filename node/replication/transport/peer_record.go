@@ -25,7 +25,7 @@ func DiskStateOf(boot raft.Boot, found raft.Restored) DiskState {
 	return DiskState{
 		Boot: boot,
 		Term: found.Hard.Term,
-		Last: found.LogStart.Position.Index + raft.Index(len(found.Entries)),
+		Last: found.Last().Index,
 	}
 }
 
