@@ -173,7 +173,7 @@ func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
 	f.Var((*millisecondsFlag)(&o.cfg.HeartbeatInterval), "heartbeat-interval",
 		"interval between leader heartbeats (default 100)")
 	f.Uint64Var(&o.cfg.KeepEntries, "snapshot-catchup-entries", 0,
-		"number of applied entries to keep in the log for slow followers (default 10000)")
+		"number of applied entries to keep in the log for slow followers, unless they are large (default 10000)")
 	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0,
 		"combined rate limit for all snapshots that this member sends to its peers (default: none)")
 }

@@ -32,6 +32,7 @@ func (c *Core) heartbeat(p *progress) {
 		StateHash:  at,
 		Diverged:   diverged,
 		Replicated: c.Replicated(),
+		Compacted:  c.CompactedByLeader(),
 	})
 	p.sentCommit = max(p.sentCommit, commit)
 }
@@ -44,6 +45,7 @@ func (c *Core) handleHeartbeat(from MemberID, b Heartbeat) {
 	c.setClusterSpace(b.Space)
 	if !b.NoReply {
 		c.replicated = b.Replicated
+		c.leaderCompacted = b.Compacted
 		c.send(from, HeartbeatReply{
 			Read:      b.Read,
 			Space:     c.space,

@@ -62,11 +62,12 @@ type Core struct {
 	stepDowns          uint64
 	lastStepDownReason string
 
-	space        Space // free space of this member's own disk
-	clusterSpace Space // which commands the leader accepts, as last received or decided
-	replicated   Index // Heartbeat.Replicated, as last received
-	stateCheck   stateCheck
-	placement    placement
+	space           Space // free space of this member's own disk
+	clusterSpace    Space // which commands the leader accepts, as last received or decided
+	replicated      Index // Heartbeat.Replicated, as last received
+	leaderCompacted Index // Heartbeat.Compacted, as last received
+	stateCheck      stateCheck
+	placement       placement
 
 	repair repair
 	out    Output

@@ -74,6 +74,16 @@ func (c *Core) Compacted(start LogStart) {
 	}
 }
 
+// CompactedByLeader returns the index up to which the leader has compacted its log, as far as this member knows. The
+// leader keeps the later entries for members that lag or are down. A follower that keeps them too can continue to serve
+// those members if it becomes the leader.
+func (c *Core) CompactedByLeader() Index {
+	if c.role == RoleLeader {
+		return c.log.start.Position.Index
+	}
+	return c.leaderCompacted
+}
+
 // compact makes the log begin after start.
 func (c *Core) compact(start LogStart) {
 	c.forgetLost(0, start.Position.Index)

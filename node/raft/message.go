@@ -53,8 +53,8 @@ type AppendReply struct {
 // Heartbeat keeps followers from campaigning and carries the commit index. Read is the newest read round that an answer
 // confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the
 // leader compares with the checksums of its peers. If Diverged is set, the receiver's state differs at StateHash, which
-// then has the majority's checksum. A NoReply heartbeat carries only Commit and Space, and
-// a receiver in the same term does not answer it. Replicated is Core.Replicated, or 0 with NoReply.
+// then has the majority's checksum. Replicated is Core.Replicated, and Compacted is Core.CompactedByLeader. A NoReply
+// heartbeat carries only Commit and Space, and a receiver in the same term does not answer it.
 type Heartbeat struct {
 	Commit     Index
 	Read       uint64
@@ -63,6 +63,7 @@ type Heartbeat struct {
 	Diverged   bool
 	NoReply    bool
 	Replicated Index
+	Compacted  Index
 }
 
 // HeartbeatReply copies Read from the heartbeat. It reports the free space of the sender's disk, and the sender's own

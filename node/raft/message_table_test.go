@@ -115,6 +115,7 @@ func declaredInputs() map[string]bool {
 	for method := range reflect.TypeFor[*Core]().Methods() {
 		inputs[method.Name] = !slices.Contains([]string{
 			"Tick", "Step", "Take", "BasicStatus", "Replicated", "Status", "Membership", "LogStartAt", "Answer",
+			"CompactedByLeader",
 		}, method.Name)
 	}
 	maps.DeleteFunc(inputs, func(_ string, isInput bool) bool { return !isInput })

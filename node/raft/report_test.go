@@ -151,7 +151,7 @@ func (in *fuzzInput) body(l *harness) Body {
 	all := []Body{
 		VoteRequest{x, y, n, at}, VoteReply{x, y, l.Core.campaign}, Append{at, Index(n), entries},
 		AppendReply{Index(n), x, at},
-		Heartbeat{at.Index, n, Space{x, y}, hash, x, y, Index(n)},
+		Heartbeat{at.Index, n, Space{x, y}, hash, x, y, Index(n), at.Index},
 		HeartbeatReply{n, Space{x, y}, hash, int(n)}, TimeoutNow{},
 		Forward{[]Proposal{{n, x, !x, []byte("p")}}}, ForwardRefused{[]uint64{n}, Refusal(n)}, ReadRequest{n},
 		ReadReply{70, at.Index, Refusal(n)},

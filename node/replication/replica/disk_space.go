@@ -15,11 +15,11 @@ func (r *Replica) ReportSpace(s raft.Space) {
 
 // ReportLogRoom reports how many segments the log may have without bringing the disk close to being low on space. Until
 // the first call there is no such bound.
+//
+// The owner calls it periodically. So the log also shrinks in an idle cluster, after an absent member has caught up.
 func (r *Replica) ReportLogRoom(segments int) {
 	r.logRoom = segments
-	if !r.logHasRoom() {
-		r.maybeCompactLog()
-	}
+	r.maybeCompactLog()
 }
 
 // logHasRoom reports whether the disk can afford the log at its present size.

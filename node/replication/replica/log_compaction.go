@@ -7,6 +7,19 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// Every byte of the log takes disk space on each member, and is read at each start. So the log keeps applied entries
+// only for members that may lack them. These are the bounds with the default settings and segments of 64 MiB:
+//
+//	all members are up to date             10,000 to 20,000 entries, but at most 256 MiB
+//	a member lags or receives a snapshot   what it lacks, up to 2 GiB or the size of the store, whichever is more
+//	a member is down                       the same, but more than 10,000 entries only up to the size of the store
+//	the disk is short of space             see disk_space.go
+
+// ordinarySegments is how many segments the log keeps at most while no member is known to need them. The newest one may
+// be almost empty, and the other three cover a few seconds of the heaviest load: the time that a new leader needs to
+// find out where its followers are.
+const ordinarySegments = 4
+
 // maybeCompactLog starts a compaction of the log if one is due.
 func (r *Replica) maybeCompactLog() {
 	// Only one operation at a time moves the start of the log, and a snapshot moves it too. A compaction must also not
@@ -36,7 +49,7 @@ const attemptsPerKeepEntries = 4
 
 // compactionPoint returns the index up to which the log is compacted now, or an index below first if nothing is to be
 // compacted. With enough disk space that happens once twice KeepEntries have been applied since the start of the log,
-// and for the segments beyond keepSegments: few large entries can fill those.
+// and whenever there are excess segments: few large entries can fill those.
 func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	if !r.logHasRoom() {
 		return r.compactionPointWithoutRoom()
@@ -53,13 +66,23 @@ func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	return min(r.applied-keep, r.compactionLimit())
 }
 
-// endOfExcessSegments returns the last index of the applied segments beyond keepSegments, or 0.
+// endOfExcessSegments returns the last index of the applied segments that the log does not keep, or 0. These are the
+// segments beyond keepSegments, and the segments beyond ordinarySegments that no member needs.
 func (r *Replica) endOfExcessSegments() raft.Index {
-	keep := r.keepSegments()
-	if r.log.Stats().Segments <= keep {
+	segments := r.log.Stats().Segments
+	if most := r.keepSegments(); segments > most {
+		return r.log.EndOfSegment(r.applied, most)
+	}
+	if segments <= ordinarySegments {
 		return 0
 	}
-	return r.log.EndOfSegment(r.applied, keep)
+
+	// Only the leader knows what the other members need, so a follower keeps what the leader keeps.
+	limit := r.compactionLimit()
+	if r.core.BasicStatus().Role != raft.RoleLeader {
+		limit = min(limit, r.core.CompactedByLeader())
+	}
+	return r.log.EndOfSegment(limit, ordinarySegments)
 }
 
 // snapshotPeer is a peer that receives a snapshot, and from where on it will need the log.
@@ -129,8 +152,9 @@ func (r *Replica) compactionLimit() raft.Index {
 
 // keepsLogFor reports whether the leader keeps the entries that a follower lacks.
 //
-// For a follower that is down it keeps them while the log is smaller than the store: until then the entries are less to
-// send than a snapshot. With a store of 10 GB, a follower that has missed a million small writes gets 100 MB.
+// For a follower that is down it keeps KeepEntries entries, and more while the log is smaller than the store: until
+// then the entries are less to send than a snapshot. With a store of 10 GB, a follower that has missed a million small
+// writes gets 100 MB.
 func (r *Replica) keepsLogFor(p raft.Progress) bool {
 	if p.Mode == raft.ModeSnapshot {
 		return false
@@ -139,8 +163,11 @@ func (r *Replica) keepsLogFor(p raft.Progress) bool {
 		return r.logHasRoom() || !r.lagsBeyondReserve(p.Match)
 	}
 
-	needsSnapshot := p.Match != 0 && p.Match+1 < r.core.BasicStatus().First // 0: unknown to this leader
-	return !needsSnapshot && r.logHasRoom() && r.log.Stats().Segments <= r.storeSegments()
+	compacted := r.core.BasicStatus().First - 1
+	needsSnapshot := p.Match != 0 && p.Match < compacted // 0: unknown to this leader
+	lacksFewEntries := r.applied <= max(p.Match, compacted)+raft.Index(r.tuning.KeepEntries)
+	smallerThanStore := r.log.Stats().Segments <= r.storeSegments()
+	return !needsSnapshot && r.logHasRoom() && (lacksFewEntries || smallerThanStore)
 }
 
 // keepSegments returns how many segments the log keeps for other members at most: KeepSegments, or the size of the

@@ -48,6 +48,14 @@ func (w *world) putWithoutTicks(h *host, key string) {
 	w.t.Fatalf("%s is not answered", key)
 }
 
+// putWithHeartbeat is putWithoutTicks, after a tick of the leader.
+func (w *world) putWithHeartbeat(leader *host, key string) {
+	w.t.Helper()
+	leader.replica.Tick()
+	leader.replica.Pump()
+	w.putWithoutTicks(leader, key)
+}
+
 // TestLogIsCompacted: the log is compacted once it has twice KeepEntries applied entries, and then keeps
 // KeepEntries.
 func TestLogIsCompacted(t *testing.T) {
@@ -70,20 +78,28 @@ func TestLogIsCompacted(t *testing.T) {
 	}
 }
 
-// TestLogOfLargeEntriesIsCompacted: the log stays within KeepSegments, however few entries they hold.
+// TestLogOfLargeEntriesIsCompacted: while all members are up to date, their logs stay within ordinarySegments, however
+// few entries those hold and however large the store is.
 func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
-	const segments = 4
-	w, l := singleMember(t, 21, Tuning{KeepEntries: 10_000, KeepSegments: segments})
+	w := newCluster(t, 21, 3, Tuning{KeepEntries: 10_000})
+	l := w.leader()
+	for _, h := range w.hosts {
+		h.replica.ReportStoreSize(1000 * h.wal.SegmentBytes())
+	}
 
-	for i := 0; l.replica.BasicStatus().First < 500; i++ {
-		w.putWithoutTicks(l, fmt.Sprint("k", i%50))
-		if got := l.wal.Stats().Segments; got > segments+1 {
-			t.Fatalf("the log has %d segments after write %d, want at most %d and a new one", got, i, segments)
+	for i := range 2000 {
+		w.putWithHeartbeat(l, fmt.Sprint("k", i%50))
+
+		// A follower's segments end at other entries than the leader's, so it may need one more.
+		for id, h := range w.hosts {
+			if got, most := h.wal.Stats().Segments, ordinarySegments+2; got > most {
+				t.Fatalf("member %v has %d segments after write %d, want at most %d", id, got, i, most)
+			}
 		}
 	}
 
-	if got := l.wal.Stats().Segments; got < segments {
-		t.Errorf("the log keeps %d segments, want %d", got, segments)
+	if got := l.wal.Stats().Segments; got < ordinarySegments {
+		t.Errorf("the leader keeps %d segments, want %d", got, ordinarySegments)
 	}
 }
 

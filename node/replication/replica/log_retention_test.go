@@ -139,3 +139,41 @@ func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 		}
 	}
 }
+
+// TestLargeEntriesAreKeptForAMemberThatIsDown: the leader and the other follower both keep what an absent member lacks,
+// although their logs exceed ordinarySegments and the size of the store. Once it has caught up, the logs shrink without
+// a further write.
+func TestLargeEntriesAreKeptForAMemberThatIsDown(t *testing.T) {
+	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10_000})
+	l := w.leader()
+	w.putWithHeartbeat(l, "first")
+
+	down := w.hosts[w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]]
+	w.partitioned[down.id] = true
+	last := down.replica.BasicStatus().Last
+	w.until("a leader that misses the follower", func() bool {
+		return slices.ContainsFunc(l.replica.Status().Progress, func(p raft.Progress) bool { return !p.Active })
+	})
+
+	for range 1500 {
+		w.putWithHeartbeat(l, "k")
+	}
+	if got := l.wal.Stats().Segments; got < 2*ordinarySegments {
+		t.Fatalf("the leader has %d segments, want at least %d", got, 2*ordinarySegments)
+	}
+	for id, h := range w.hosts {
+		if first := h.replica.BasicStatus().First; first > last+1 {
+			t.Errorf("the log of member %v begins at %d, want at most %d", id, first, last+1)
+		}
+	}
+
+	w.partitioned[down.id] = false
+	w.until("logs of the ordinary size on all members", func() bool {
+		shrunk := down.replica.Applied() == l.replica.Applied()
+		for _, h := range w.hosts {
+			h.replica.ReportLogRoom(1000)
+			shrunk = shrunk && h.wal.Stats().Segments <= ordinarySegments+1
+		}
+		return shrunk
+	})
+}

@@ -37,11 +37,11 @@ type Tuning struct {
 	// further entries, see raft.Core.Backlogged. Default 64 MiB.
 	MaxApplyBacklogBytes int
 	// KeepEntries is how many applied entries the log keeps although no follower is known to need them. It is compacted
-	// when it has twice as many. Default 10000.
+	// when it has twice as many, or earlier if it exceeds ordinarySegments. Default 10000.
 	KeepEntries uint64
-	// KeepSegments bounds the size of the log, in segments, that is kept for followers that lag or receive a snapshot.
-	// Beyond it they may need a snapshot, or a second snapshot. If the store is larger, its size is the bound. Default
-	// 32, which is 2 GiB.
+	// KeepSegments bounds the size of the log, in segments, that is kept for followers that lag, are down or receive a
+	// snapshot. Beyond it they may need a snapshot, or a second snapshot. If the store is larger, its size is the
+	// bound. Default 32, which is 2 GiB.
 	KeepSegments int
 	// SnapshotTicks is how long the log is kept for a peer after its snapshot stream has ended or failed. Default 3000.
 	SnapshotTicks uint64

@@ -190,7 +190,8 @@
 //	2     VoteReply         Pre, Granted, Campaign
 //	3     Append            Prev [Index, Term], Commit
 //	4     AppendReply       Match, Rejected, Hint [Index, Term]
-//	5     Heartbeat         Commit, Read, Space [Low, Out], StateHash [Index, Sum], Diverged, NoReply, Replicated
+//	5     Heartbeat         Commit, Read, Space [Low, Out], StateHash [Index, Sum], Diverged, NoReply, Replicated,
+//	                        Compacted
 //	6     HeartbeatReply    Read, Space [Low, Out], StateHash [Index, Sum], Delay
 //	7     TimeoutNow
 //	8     Forward           Proposals [[Ref, Grows, Repairs, Payload], ...]

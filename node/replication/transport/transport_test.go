@@ -153,7 +153,7 @@ func bodies() []raft.Body {
 		raft.VoteReply{Granted: true, Campaign: 4},
 		raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6, Entries: []raft.Entry{e}},
 		raft.AppendReply{Rejected: true, Match: 7, Hint: raft.Position{Index: 3, Term: 1}},
-		raft.Heartbeat{Commit: 6, Read: 9, Replicated: 4},
+		raft.Heartbeat{Commit: 6, Read: 9, Replicated: 4, Compacted: 2},
 		raft.Heartbeat{
 			Commit:    6,
 			Space:     raft.Space{Low: true},
