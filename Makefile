@@ -349,33 +349,20 @@ test-all: ## run the nightly tests: full length, all seeds, about 3 hours (root)
 
 ##@ Tests with Raftsman as the datastore of Kubernetes
 
-## FOR=20m  OBJECTS=10000: a single round with this many objects
-.PHONY: kubestore
-kubestore: ## create, list, watch and delete objects while leaders are killed (root)
-	@hack/scripts/kubestore.sh failover
-
-## SYSTEM=raftsman|etcd  NODES=1000  PODS=1000 (a multiple of 20)
-## FOR=45m (10m on etcd; growth is checked from 30m)  OUT=hack/e2e/out/large
-.PHONY: kubestore-large
-kubestore-large: ## roll Deployments on simulated nodes while members fail; compare with etcd
-	@hack/scripts/kubestore.sh large
-
-.PHONY: kubestore-migration
-kubestore-migration: ## migrate an API server from etcd to Raftsman and back (root)
-	@hack/scripts/kubestore.sh migration
-
+## SUITE=failover   (default) use objects while leaders are killed (root)
+##                  FOR=20m  OBJECTS=10000: a single round with this many
+## SUITE=large      roll Deployments on simulated nodes while members fail
+##                  SYSTEM=raftsman|etcd  OUT=hack/e2e/out/large
+##                  NODES=1000  PODS=1000 (a multiple of 20)
+##                  FOR=45m (10m on etcd; growth is checked from 30m)
+## SUITE=migration  migrate from etcd to Raftsman and back (root)
+## SUITE=small      age members with 128 MiB, and restart all of them (root)
+## SUITE=start      start with 20,000 Pods and 100 CRDs on small members (root)
+## SUITE=tenants    share one cluster between two API servers, as Kamaji does
 ## KUBERNETES=1.37
-.PHONY: kubestore-start
-kubestore-start: ## start an API server with 20,000 Pods and 100 CRDs on small members (root)
-	@hack/scripts/kubestore.sh start
-
-.PHONY: kubestore-small
-kubestore-small: ## run a small API server on members with 128 MiB for 11 minutes (root)
-	@hack/scripts/kubestore.sh small
-
-.PHONY: kubestore-tenants
-kubestore-tenants: ## run two API servers as tenants of one cluster, as Kamaji does
-	@hack/scripts/kubestore.sh tenants
+.PHONY: kubestore
+kubestore: ## run a Kubernetes API server on Raftsman
+	@hack/scripts/kubestore.sh $(or $(SUITE),failover)
 
 ##@ Randomized tests (SEED=N repeats a run; a failure leaves its report in dist/searches)
 
@@ -439,44 +426,25 @@ fuzz: ## run every Go fuzz target of the main module
 mutants: ## check that the tests detect known bugs, planted one at a time
 	KUBERNETES=1.37 go run ./hack/mutants $(if $(RUN),-only '$(quoted_run)') $(FLAGS)
 
-##@ Benchmarks (FLAGS=--help lists the flags of the first six)
+##@ Benchmarks
 
-## SMOKE=1: 90 seconds instead of two hours
-## VOLUME=small|standard: on simulated network volumes (root)
+## SUITE=compare   (default) throughput, latency and CPU time
+##                 SMOKE=1: 90 seconds instead of two hours
+##                 VOLUME=small|standard: on simulated network volumes (root)
+## SUITE=small     the cost of a small or idle cluster
+## SUITE=kube      the workload of a kube-apiserver, with plots
+##                 SIZE=short|smoke  ENCRYPTED=yes: incompressible values
+## SUITE=sizing    the sizing guide's examples on simulated volumes (root)
+## SUITE=growth    one member with up to 20 GB and 10 million keys (root)
+## SUITE=capacity  check that a response may take a third of the memory (root)
+## SUITE=keys      startup, backup and restore with 500,000 and more keys
+##                 KEYS=10000000: the larger number; needs 5 GB in TMPDIR
+## SUITE=operator  one operator with many RaftClusters and simulated members
+##                 CLUSTERS=100  IDLE=10m
+## FLAGS=--help lists the flags of the first six suites
 .PHONY: bench
-bench: ## compare throughput, latency and CPU time with etcd
-	@hack/scripts/bench.sh compare $(FLAGS)
-
-.PHONY: bench-small
-bench-small: ## compare the cost of a small or idle cluster with etcd
-	@hack/scripts/bench.sh small $(FLAGS)
-
-.PHONY: bench-sizing
-bench-sizing: ## measure the sizing guide's examples on simulated network volumes (root)
-	@hack/scripts/bench.sh sizing $(FLAGS)
-
-## SIZE=short|smoke  ENCRYPTED=yes: incompressible values
-.PHONY: bench-kube
-bench-kube: ## compare with etcd on the workload of a kube-apiserver, with plots
-	@hack/scripts/bench.sh kube $(FLAGS)
-
-.PHONY: bench-growth
-bench-growth: ## measure one member with up to 20 GB and 10 million keys (root)
-	@hack/scripts/bench.sh growth $(FLAGS)
-
-.PHONY: bench-capacity
-bench-capacity: ## check that responses of a third of the memory are served (root)
-	@hack/scripts/bench.sh capacity $(FLAGS)
-
-## KEYS=2000000: the larger number; the default needs 5 GB in TMPDIR
-.PHONY: bench-keys
-bench-keys: ## measure startup, backup and restore with 500,000 and 10 million keys
-	@hack/scripts/bench.sh keys $(FLAGS)
-
-## CLUSTERS=100  IDLE=10m
-.PHONY: bench-operator
-bench-operator: ## measure one operator with many RaftClusters and simulated members
-	@hack/scripts/bench.sh operator $(FLAGS)
+bench: ## measure performance; the first three suites compare it with etcd's
+	@hack/scripts/bench.sh $(or $(SUITE),compare) $(FLAGS)
 
 ## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200
 ## RECORD=all|missing: record the results of etcd

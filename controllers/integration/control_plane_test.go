@@ -3,7 +3,7 @@
 // Package integration tests the whole operator on a real API server: etcd, kube-apiserver and kube-controller-manager
 // run as child processes on loopback. The operator under test is the real manager with its real role, and only the
 // members are simulated. TestManyClusters runs the operator's program in its own process with many RaftClusters and
-// measures it: `make bench-operator`. The package contains only tests.
+// measures it: `make bench SUITE=operator`. The package contains only tests.
 package integration
 
 import (

@@ -22,7 +22,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// The flags that `make bench-operator` sets. The defaults are for `make test`: few clusters and a short idle phase.
+// The flags that `make bench SUITE=operator` sets. The defaults are for `make test`: few clusters and a short idle
+// phase.
 var (
 	scaleClusters = flag.Int("scale.clusters", 5, "number of RaftClusters that one operator process manages")
 	scaleP99      = flag.Duration(

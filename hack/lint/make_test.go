@@ -65,6 +65,28 @@ func TestMakeHelp(t *testing.T) {
 	}
 }
 
+// TestSuitesAreListed: the help lists all suites of a target, and so does the error for an unknown suite.
+func TestSuitesAreListed(t *testing.T) {
+	help := runMake(t, "help")
+	for target, suites := range makeSuites(t) {
+		options := regexp.MustCompile(`(?m)^  ` + target + ` .*\n(   .*\n)*`).FindString(help)
+		for _, suite := range suites {
+			if !strings.Contains(options, " SUITE="+suite+" ") {
+				t.Errorf("make help does not list SUITE=%s below %s", suite, target)
+			}
+		}
+
+		out, err := makeCommand(t, target, "SUITE=typo").CombinedOutput()
+		if err == nil {
+			t.Errorf("make %s SUITE=typo succeeded, want an error", target)
+		}
+		want := "unknown SUITE=typo: choose one of " + strings.Join(suites, ", ") + "\n"
+		if !strings.Contains(string(out), want) {
+			t.Errorf("make %s SUITE=typo printed %q, want %q", target, out, want)
+		}
+	}
+}
+
 // TestRunOnlyFilters: each target either passes RUN on as a filter, or rejects it. No target silently ignores it.
 func TestRunOnlyFilters(t *testing.T) {
 	for _, target := range makeTargets(t) {

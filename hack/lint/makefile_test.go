@@ -30,7 +30,32 @@ func makeTargets(t *testing.T) []string {
 	return names
 }
 
-// TestNamedTargetsExist: the documentation, comments and messages name only targets that the Makefile has.
+// makeSuites returns the values of SUITE for each target that has this option, beginning with the default. They are the
+// cases of the target's script.
+func makeSuites(t *testing.T) map[string][]string {
+	t.Helper()
+	recipe := regexp.MustCompile(`(?m)^([a-z0-9-]+):.*\n\t@(\S+) \$\(or \$\(SUITE\),(\w+)\)`)
+	label := regexp.MustCompile(`(?m)^  ([a-z0-9-]+)\)`)
+
+	suites := map[string][]string{}
+	for _, m := range recipe.FindAllStringSubmatch(readRootFile(t, "Makefile"), -1) {
+		target, script := m[1], m[2]
+		byDefault := m[3]
+		for _, c := range label.FindAllStringSubmatch(readRootFile(t, script), -1) {
+			suites[target] = append(suites[target], c[1])
+		}
+		if slices.Index(suites[target], byDefault) != 0 {
+			t.Fatalf("the cases of %s are %q, want the default %s first", script, suites[target], byDefault)
+		}
+	}
+
+	if len(suites) == 0 {
+		t.Fatalf("no recipe of the Makefile matches %s", recipe)
+	}
+	return suites
+}
+
+// TestNamedTargetsExist: the documentation, comments and messages name only targets and suites that the Makefile has.
 func TestNamedTargetsExist(t *testing.T) {
 	texts := documents(t)
 	for _, file := range sources(t) {
@@ -38,11 +63,19 @@ func TestNamedTargetsExist(t *testing.T) {
 	}
 
 	targets := makeTargets(t)
+	suites := makeSuites(t)
 	named := regexp.MustCompile("(?:`|`sudo |run |replay: )make ([a-z][a-z0-9-]*)")
+	namedSuite := regexp.MustCompile(`make ([a-z0-9-]+) SUITE=([a-z0-9-]+)`)
 	for file, text := range texts {
 		for _, m := range named.FindAllStringSubmatch(text, -1) {
 			if !slices.Contains(targets, m[1]) {
 				t.Errorf("%s names the target %s, which the Makefile does not have", file, m[1])
+			}
+		}
+
+		for _, m := range namedSuite.FindAllStringSubmatch(text, -1) {
+			if !slices.Contains(suites[m[1]], m[2]) {
+				t.Errorf("%s names SUITE=%s of the target %s, want one of %q", file, m[2], m[1], suites[m[1]])
 			}
 		}
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs one measurement: hack/scripts/bench.sh NAME [FLAG ...]. The flags go to the program that measures.
+# Runs one measurement: hack/scripts/bench.sh SUITE [FLAG ...]. The flags go to the program that measures.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -18,7 +18,7 @@ name=${1:-}
 shift || true
 
 if [[ -n ${VOLUME:-} && $name != compare && $name != sizing ]]; then
-  echo "VOLUME does not apply to make bench-$name: leave it out" >&2
+  echo "VOLUME does not apply to make bench SUITE=$name: leave it out" >&2
   exit 2
 fi
 
@@ -70,7 +70,7 @@ case $name in
     ;;
 
   *)
-    echo "unknown benchmark $name: see make help" >&2
+    echo "unknown SUITE=$name: choose one of compare, sizing, small, kube, growth, capacity, keys, operator" >&2
     exit 2
     ;;
 esac

@@ -45,7 +45,7 @@ case ${1:-} in
     ;;
 
   *)
-    echo "unknown test ${1:-}: see make help" >&2
+    echo "unknown SUITE=${1:-}: choose one of failover, large, migration, small, start, tenants" >&2
     exit 2
     ;;
 esac

@@ -8,7 +8,7 @@
 // # How to run
 //
 //	make bench                          builds everything; five pairs of all rows, about two hours
-//	make bench-small                    three pairs of the rows for a small cluster, about 55 minutes
+//	make bench SUITE=small              three pairs of the rows for a small cluster, about 55 minutes
 //	make bench SMOKE=1                  one short pair with few keys, about 90 s: checks that it works
 //	make bench FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench FLAGS='--parts mutex,list --pairs 1 --measure 2s'
@@ -68,7 +68,7 @@
 //	       caught up when an event arrives within 100 ms of the response to its write
 //	late1g the same with a GOMEMLIMIT of 1 GiB for each member of Raftsman, which enlarges its caches
 //
-// The last five parts are a small cluster (bench-small). The first four measure its CPU time and memory.
+// The last five parts are a small cluster (SUITE=small). The first four measure its CPU time and memory.
 //
 //	idle    no keys and no requests, for 20 s
 //	steady  2,000 keys of 4 KB and 80 puts a second, for two minutes
@@ -109,7 +109,7 @@
 //	make bench VOLUME=standard           3,000 operations and 125 MiB a second at 1 ms
 //	make bench VOLUME=small FLAGS='--parts one,many --round-trip 0 --file-system xfs'
 //	make bench VOLUME=standard FLAGS='--parts watch --system raftsman --pairs 1'
-//	make bench-sizing                    the first three examples of the sizing guide, on standard volumes
+//	make bench SUITE=sizing              the first three examples of the sizing guide, on standard volumes
 //
 // Each member has a simulated volume (members.Volume) with ext4 or XFS, and a round trip of 1 ms to the others. The
 // volumes share the cores with the members, and keep up to 4 GiB each in memory. They have no limits while the data of
@@ -137,12 +137,12 @@
 //
 // # The work of a kube-apiserver
 //
-//	make bench-kube                      three pairs with ten minutes at the highest rate; about 90 minutes
-//	make bench-kube SIZE=short           one pair with one minute at the highest rate; about 9 minutes
-//	make bench-kube SIZE=smoke           1,000 Pods and a few seconds for each part: checks that it works
-//	make bench-kube ENCRYPTED=yes        values that do not compress; the bars stay the same
-//	make bench-kube SIZE=short FLAGS='--before FILE --etcd='
-//	make bench-kube SIZE=short FLAGS='--system raftsman --parts highest --profiles DIR'
+//	make bench SUITE=kube                three pairs with ten minutes at the highest rate; about 90 minutes
+//	make bench SUITE=kube SIZE=short     one pair with one minute at the highest rate; about 9 minutes
+//	make bench SUITE=kube SIZE=smoke     1,000 Pods and a few seconds for each part: checks that it works
+//	make bench SUITE=kube ENCRYPTED=yes  values that do not compress; the bars stay the same
+//	make bench SUITE=kube SIZE=short FLAGS='--before FILE --etcd='
+//	make bench SUITE=kube SIZE=short FLAGS='--system raftsman --parts highest --profiles DIR'
 //
 // docs/concepts/performance.md describes the workload, the parts and the figures; `bench kube --help` lists the flags.
 // --parts selects parts, of which all but "small" share one cluster that is loaded once. If a part fails, the others
@@ -153,8 +153,8 @@
 //
 // # Growth
 //
-//	make bench-growth                    needs root and 27 GB of disk; about 20 minutes
-//	make bench-growth FLAGS='--gigabytes 2 --keys 1000000'
+//	make bench SUITE=growth              needs root and 27 GB of disk; about 20 minutes
+//	make bench SUITE=growth FLAGS='--gigabytes 2 --keys 1000000'
 //
 // This fills one member of Raftsman that is limited to 2 GiB, including its page cache, with 1, 5 and 20 GB of Pods,
 // and then another with 0.5, 2.5 and 10 million keys of 256 bytes. At each size it measures reads of a random key,

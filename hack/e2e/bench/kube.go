@@ -141,9 +141,9 @@ func (o *kubeOptions) check() error {
 	case o.before != "" && o.system != "both":
 		return errors.New("--before cannot be combined with --system: --etcd= leaves etcd out")
 	case withEtcd && o.etcd == "":
-		return errors.New("--etcd is missing: run make bench-kube, or add --system raftsman")
+		return errors.New("--etcd is missing: run make bench SUITE=kube, or add --system raftsman")
 	case o.takes("snapshot") && (o.etcdctl == "" || (withEtcd && o.etcdutl == "")):
-		return errors.New("the part snapshot needs --etcdctl, and for etcd --etcdutl: run make bench-kube")
+		return errors.New("the part snapshot needs --etcdctl, and for etcd --etcdutl: run make bench SUITE=kube")
 	case withEtcd && o.profiles != "":
 		return errors.New("--profiles needs --system raftsman, or --before without --etcd")
 	case o.takes("fixed") && !o.takes("highest") && o.rate <= 0:

@@ -48,7 +48,7 @@
 //
 // # Capacity
 //
-// `make bench-capacity` tests the other side of the same defences: a member serves responses of a third of its
+// `make bench SUITE=capacity` tests the other side of the same defences: a member serves responses of a third of its
 // memory, and names the limit above that.
 //
 // Each row is a legitimate request (capacity_rows.go), sent over TLS to a member with default settings and a memory
@@ -56,7 +56,7 @@
 // minute, without a retry. Half as large again, it may also be refused with an error that names the limit; watchers get
 // etcd's "too many requests". No member may exit.
 //
-// The flags, as in `make bench-capacity FLAGS='--memory 256'`:
+// The flags, as in `make bench SUITE=capacity FLAGS='--memory 256'`:
 //
 //	--only 'delete|revoke'  only the rows whose names match
 //	--memory 256            only this limit, in MiB

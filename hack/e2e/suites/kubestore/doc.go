@@ -4,18 +4,19 @@
 // features of etcd 3.7 that older versions lack: streamed ranges and progress requests. The package has only tests. Run
 // them with `make kubestore`, as root on Linux.
 //
-// `make kubestore-migration` moves an API server from etcd to Raftsman under the same load, and back, with the
+// `make kubestore SUITE=migration` moves an API server from etcd to Raftsman under the same load, and back, with the
 // commands of docs/guides/standalone-migration.md.
 //
-// `make kubestore-start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100 CRDs,
-// and checks that it fills its caches.
+// `make kubestore SUITE=start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100
+// CRDs, and checks that it fills its caches.
 //
-// `make kubestore-small` does the same with 128 MiB, 1,000 Pods and 20 CRDs, and then updates Pods for 11 minutes.
+// `make kubestore SUITE=small` does the same with 128 MiB, 1,000 Pods and 20 CRDs, and then updates Pods for
+// 11 minutes.
 //
-// `make kubestore-tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji.
-// One of them loses all its keys, and gets them back with `raftsman revert`. It does not need root.
+// `make kubestore SUITE=tenants` runs two API servers as tenants of one cluster, with the calls and the flags of
+// Kamaji. One of them loses all its keys, and gets them back with `raftsman revert`. It does not need root.
 //
-// `make kubestore-large` runs an API server, a controller manager and a scheduler with 1,000 nodes that kwok
+// `make kubestore SUITE=large` runs an API server, a controller manager and a scheduler with 1,000 nodes that kwok
 // simulates, first on Raftsman with its archive, then on etcd. Deployments roll, nine leaders are killed, and a member
 // is replaced (large_faults_test.go). The members' memory, goroutines, open files and disk must level off
 // (large_growth_test.go), and a restore at the end must equal every member. The samples, tables and plots are written

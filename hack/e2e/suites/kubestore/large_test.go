@@ -44,7 +44,7 @@ type largeCluster struct {
 func TestLargeCluster(t *testing.T) {
 	binary := os.Getenv(envLarge)
 	if binary == "" {
-		t.Skip("NOT RUN: this test needs Linux and an hour: run `make kubestore-large`")
+		t.Skip("NOT RUN: this test needs Linux and an hour: run `make kubestore SUITE=large`")
 	}
 
 	durations := map[string]time.Duration{"raftsman": 45 * time.Minute, "etcd": 10 * time.Minute}

@@ -49,7 +49,7 @@ type migration struct {
 func TestMigration(t *testing.T) {
 	binary := os.Getenv(envMigration)
 	if binary == "" {
-		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-migration`")
+		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore SUITE=migration`")
 	}
 	page, err := docpage.Commands("../../../../docs/guides/standalone-migration.md")
 	there, back := page["Example: a kube-apiserver"], page["Roll back to etcd"]

@@ -19,7 +19,7 @@ const envSmall = "RAFTSMAN_KUBESTORE_SMALL"
 func TestSmallCluster(t *testing.T) {
 	binary := os.Getenv(envSmall)
 	if binary == "" {
-		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-small`")
+		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore SUITE=small`")
 	}
 
 	s := startFilled(t, binary, storeSize{memory: 128 << 20, pods: 1000, crds: 20})

@@ -57,7 +57,7 @@ type filledStore struct {
 func TestLargeStart(t *testing.T) {
 	binary := os.Getenv(envStart)
 	if binary == "" {
-		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-start`")
+		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore SUITE=start`")
 	}
 
 	s := startFilled(t, binary, storeSize{memory: 512 << 20, pods: 20_000, crds: 100})

@@ -64,7 +64,7 @@ func (x tenant) prefix() string { return "/" + x.name + "/" }
 func TestTenants(t *testing.T) {
 	binary := os.Getenv(envTenants)
 	if binary == "" {
-		t.Skip("NOT RUN: this test starts two API servers: run `make kubestore-tenants`")
+		t.Skip("NOT RUN: this test starts two API servers: run `make kubestore SUITE=tenants`")
 	}
 
 	k := newKamaji(t, binary)
