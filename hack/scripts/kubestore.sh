@@ -36,7 +36,7 @@ case ${1:-} in
 
   small)
     build
-    RAFTSMAN_KUBESTORE_SMALL=$raftsman run_tests -timeout 30m -run TestSmallCluster
+    RAFTSMAN_KUBESTORE_SMALL=$raftsman run_tests -timeout 45m -run TestSmallCluster
     ;;
 
   tenants)
@@ -45,7 +45,7 @@ case ${1:-} in
     ;;
 
   *)
-    echo "unknown SUITE=${1:-}: choose one of failover, large, migration, small, start, tenants" >&2
+    echo "unknown SUITE=${1:-}: choose one of failover, large, migration, start, small, tenants" >&2
     exit 2
     ;;
 esac

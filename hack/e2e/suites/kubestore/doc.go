@@ -10,8 +10,9 @@
 // `make kubestore SUITE=start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100
 // CRDs, and checks that it fills its caches.
 //
-// `make kubestore SUITE=small` does the same with 128 MiB, 1,000 Pods and 20 CRDs, and then updates Pods for
-// 11 minutes.
+// `make kubestore SUITE=small` does the same with 128 MiB, 1,000 Pods and 20 CRDs, and then updates Pods until
+// each member has compacted its log twice and the API server has compacted the history, which takes about 12 minutes.
+// Finally it restarts all members. None may be OOM-killed, no object may be lost, and the API server must work again.
 //
 // `make kubestore SUITE=tenants` runs two API servers as tenants of one cluster, with the calls and the flags of
 // Kamaji. One of them loses all its keys, and gets them back with `raftsman revert`. It does not need root.

@@ -50,6 +50,8 @@ type filledStore struct {
 	group *members.Limited
 	kv    pb.KVClient
 	core  coreclient.CoreV1Interface
+
+	watchChecks int // calls of checkWatches, each of which needs new objects
 }
 
 // TestLargeStart starts an API server on a store that has many Pods and CRDs, in members with little memory. The API
@@ -93,11 +95,16 @@ func startFilled(t *testing.T, binary string, size storeSize) *filledStore {
 // checkCaches checks that the caches follow the store, and have done so since the start.
 func (s *filledStore) checkCaches() {
 	s.checkWatches()
+	s.awaitReady()
+	s.checkMetrics()
+}
+
+// awaitReady waits until the API server reports that it and its store are ready.
+func (s *filledStore) awaitReady() {
 	s.await("the API server is ready", func(ctx context.Context) error {
 		_, err := get(ctx, s.web, s.url+"/readyz")
 		return err
 	})
-	s.checkMetrics()
 }
 
 func (s *filledStore) must(err error) {
@@ -264,14 +271,18 @@ func (s *filledStore) startAPIServer() {
 
 // checkWatches checks that all caches follow the store at the same time.
 func (s *filledStore) checkWatches() {
-	s.must(s.putPod(s.t.Context(), s.size.pods))
+	pod := s.size.pods + s.watchChecks
+	custom := fmt.Sprint("later-", s.watchChecks)
+	s.watchChecks++
+
+	s.must(s.putPod(s.t.Context(), pod))
 	for n := range s.size.crds {
-		s.must(s.putCustom(s.t.Context(), n, "second"))
+		s.must(s.putCustom(s.t.Context(), n, custom))
 	}
 
-	s.awaitCached("/api/v1/pods", podName(s.size.pods))
+	s.awaitCached("/api/v1/pods", podName(pod))
 	for n := range s.size.crds {
-		s.awaitCached(fmt.Sprintf("/apis/%s/v1/%s", crdGroup, plural(n)), "second")
+		s.awaitCached(fmt.Sprintf("/apis/%s/v1/%s", crdGroup, plural(n)), custom)
 	}
 }
 
