@@ -334,7 +334,7 @@ test-cross: ## run the arm64 binary, and compile for macOS and Windows (qemu-use
 
 .PHONY: test-all
 test-all: export RAFTSMAN_ALL_SEEDS := 1
-test-all: ## run the nightly tests: full length, all seeds, about 3 hours (root)
+test-all: ## run the suites in full length with all seeds, about 3 hours (root)
 	$(MAKE) test test-integration test-tools test-clients test-storage
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
 	$(MAKE) docs test-clients-extra test-page test-monitoring test-devcluster

@@ -78,11 +78,11 @@ func TestSuitesAreListed(t *testing.T) {
 
 		out, err := makeCommand(t, target, "SUITE=typo").CombinedOutput()
 		if err == nil {
-			t.Errorf("make %s SUITE=typo succeeded, want an error", target)
+			t.Errorf("make %s with an unknown suite succeeded, want an error", target)
 		}
 		want := "unknown SUITE=typo: choose one of " + strings.Join(suites, ", ") + "\n"
 		if !strings.Contains(string(out), want) {
-			t.Errorf("make %s SUITE=typo printed %q, want %q", target, out, want)
+			t.Errorf("make %s with an unknown suite printed %q, want %q", target, out, want)
 		}
 	}
 }
@@ -102,8 +102,7 @@ func TestRunOnlyFilters(t *testing.T) {
 
 // TestNightlyRunCoversCI: .ci/run only samples the slow suites, so `make test-all` must run each of its suites.
 func TestNightlyRunCoversCI(t *testing.T) {
-	recipe := regexp.MustCompile(`(?m)^test-all:.*\n(\t.*\n)+`).FindString(readRootFile(t, "Makefile"))
-	nightly := strings.Fields(recipe)
+	nightly := strings.Fields(testAllRecipe(t))
 
 	for _, m := range regexp.MustCompile(`(?m)^stage (\S+)`).FindAllStringSubmatch(readRootFile(t, ".ci/run"), -1) {
 		if m[1] != "verify" && !slices.Contains(nightly, m[1]) {

@@ -1,0 +1,80 @@
+# Runs all tests and all searches for bugs in full length, each search with new seeds. Many of them need root and
+# Debian 12, so they run in a privileged container. hack/lint checks that no test target is missing from the workflows.
+name: scheduled
+
+on:
+  schedule:
+    - cron: "43 1 * * 1-6"
+    - cron: "43 1 * * 0" # with the mutants
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  make:
+    name: make ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        target:
+          - test-all
+          - test-snapshots
+          - sim FOR=1h
+          - sim-members FOR=1h
+          - backup-model
+          - fuzz-planner
+          - diff
+          - fuzz FOR=2m
+          - hostile
+          - partial-failures
+          - torture RUN=ageing
+          - kubestore SUITE=failover
+          - kubestore SUITE=large
+          - kubestore SUITE=migration
+          - kubestore SUITE=small
+          - kubestore SUITE=start
+          - kubestore SUITE=tenants
+          - bench SUITE=capacity
+          - mutants
+        # The planted bugs are the same in every run, so once a week is enough.
+        exclude:
+          - target: ${{ github.event.schedule == '43 1 * * 1-6' && 'mutants' || 'none' }}
+    container:
+      image: debian:12
+      # The development cluster creates control groups, and its containerd cannot keep images on the container's overlay.
+      options: --privileged --cgroupns host --volume /var/lib/raftsman-tests:/tmp
+    steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends bzip2 ca-certificates curl g++ git make npm
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # The workspace belongs to the runner's user, and git rejects the repositories of other users.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      # With micromamba, Helm and Kubernetes 1.34 come prebuilt.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      # This limit is below the job's, so that a search that hangs still leaves its report.
+      - run: make ${{ matrix.target }}
+        timeout-minutes: 340
+      # The fuzz targets and diff write a failing input into a testdata directory. The files are packed because an
+      # artifact does not allow all file names.
+      - name: Pack the reports, logs and failing inputs
+        if: failure() || cancelled()
+        run: |
+          git ls-files -z --others -- dist/searches hack/e2e/out '*/testdata/*' |
+            tar --create --gzip --file reports.tar.gz --null --files-from -
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@v4
+        with:
+          name: reports of ${{ matrix.target }}
+          path: reports.tar.gz
+          overwrite: true # the job may be run again
