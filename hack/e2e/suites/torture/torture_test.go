@@ -66,6 +66,7 @@ var scenarios = []struct {
 		true,
 	},
 	{"leases: none expires early and none is lost while leaders are killed and paused", leasesKept, true},
+	{"bulk load: the log stays small, and grows only for a member that is down", bulkLoad, false},
 	{"leader frozen: clients of followers keep their leases, and no lock has two holders", leaderFrozen, true},
 
 	// The faults of disks again, on ext4 with a journal. The machine's own file system may have none.
