@@ -26,8 +26,8 @@ import (
 
 var keyCounts = flag.String("keys", "500000", "numbers of keys for BenchmarkManyKeys, separated by commas")
 
-// BenchmarkManyKeys shows whether the costs of a member with 512 MiB grow faster than its keys. `make bench-keys`
-// runs it. For each number of keys it reports:
+// BenchmarkManyKeys shows whether the costs of a member with 512 MiB grow faster than its keys.
+// `make bench SUITE=keys` runs it. For each number of keys it reports:
 //
 //	ready-ms        from the start of the member until it is ready
 //	first-page-ms   from then until it has answered a range of all keys, with a limit of 500 and their count
