@@ -48,8 +48,9 @@ search = $(CURDIR)/hack/scripts/search.sh $(DIST)/searches/$@ $(call quote,make 
 quote = '$(subst ','\'',$(1))'
 search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL CYCLES SOAK SYSTEM TRIALS PARALLEL RECORD
 given_options = $(strip $(foreach o,$(search_options),$(if $(value $(o)),$(o)=$(call quote,$(value $(o))))))
+random_seed = $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
 # One seed determines each of these searches. It is drawn here, so that it is known however the search ends.
-fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(shell echo $$((RANDOM * 32768 + RANDOM + 1))))
+fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(random_seed))
 
 # The packages of the member and the operator that start goroutines.
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
@@ -380,9 +381,9 @@ sim-members: ## simulate complete members and their clients, with faults and res
 
 ## SEEDS=1000
 .PHONY: backup-model
-backup-model: ## compare backups, the archive and restores with a model, for 10,000 seeds
+backup-model: ## compare backups, the archive and restores with a model, for 10,000 new seeds
 	$(search) $(GO_TEST) ./node/backup -count=1 -run '^TestModel$$' -timeout 0 \
-		$(if $(SEED),-v -model.seed $(SEED),-model.seeds $(or $(SEEDS),10000))
+		$(if $(SEED),-v -model.seed $(SEED),-model.from $(random_seed) -model.seeds $(or $(SEEDS),10000))
 
 ## N=10000
 .PHONY: fuzz-planner

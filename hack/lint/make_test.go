@@ -149,6 +149,19 @@ func TestFailedSearchesEndWithReplay(t *testing.T) {
 	}
 }
 
+// TestSearchesGetNewSeeds: a search that began at the same seed every night would find nothing new. The searches that
+// are not listed here choose their seeds in Go.
+func TestSearchesGetNewSeeds(t *testing.T) {
+	seedFlag := regexp.MustCompile(`(?:\.from|[.-]seed) (\d+)`)
+	for _, target := range []string{"backup-model", "diff", "fuzz-planner", "hostile", "torture"} {
+		first := seedFlag.FindString(runMake(t, "--dry-run", target))
+		second := seedFlag.FindString(runMake(t, "--dry-run", target))
+		if first == second {
+			t.Errorf("two runs of make %s both have the seed %q, want different seeds", target, first)
+		}
+	}
+}
+
 // TestMakeReadsVersion: the Makefile finds the version in the source, and tags the image as the chart expects.
 func TestMakeReadsVersion(t *testing.T) {
 	tag := regexp.MustCompile(`--tag \S+:(\S+)`).FindStringSubmatch(runMake(t, "--dry-run", "image"))

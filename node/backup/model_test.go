@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ import (
 
 var (
 	modelSeeds = flag.Uint64("model.seeds", uint64(seeds.Count(200)), "number of seeds of TestModel")
+	modelFrom  = flag.Uint64("model.from", 1, "first seed of TestModel; the others follow")
 	modelSeed  = flag.Uint64("model.seed", 0, "run only this seed of TestModel, and print its steps")
 )
 
@@ -84,10 +86,10 @@ func seedsToRun() []uint64 {
 
 	var list []uint64
 	for i := range *modelSeeds {
-		list = append(list, i+1)
+		list = append(list, *modelFrom+i)
 	}
 	for _, seed := range earlierFailures {
-		if seed > *modelSeeds {
+		if !slices.Contains(list, seed) {
 			list = append(list, seed)
 		}
 	}
