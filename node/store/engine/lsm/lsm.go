@@ -110,6 +110,14 @@ func level0Threshold(memTableBytes uint64) int {
 	return thresholdPerFlush * int(min(max(flushes, minLevel0Flushes), maxLevel0Flushes))
 }
 
+// manifestsPerMemTable is the size of a memtable divided by the size at which Pebble begins a new manifest.
+//
+// While Pebble opens a database, it holds every table that the manifest has ever listed in memory, which takes several
+// times the size of the file. With its default of 128 MiB, a small member that had written some tens of gigabytes since
+// its last start could not start again. A large database does not rotate too often: Pebble also waits until the
+// manifest has recorded as many changes as there are tables.
+const manifestsPerMemTable = 16
+
 // options returns the Pebble options that all databases share.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
@@ -117,6 +125,7 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 		Comparer:                    newComparer(),
 		DisableWAL:                  true,
 		MemTableSize:                e.opts.MemTableBytes,
+		MaxManifestFileSize:         int64(e.opts.MemTableBytes / manifestsPerMemTable),
 		MaxOpenFiles:                e.opts.OpenFiles,
 		MemTableStopWritesThreshold: 4,
 		L0CompactionThreshold:       level0Threshold(e.opts.MemTableBytes),

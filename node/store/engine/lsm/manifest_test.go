@@ -1,0 +1,54 @@
+package lsm
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestOpenAfterLongUptimeNeedsLittleMemory: the data stays the same, so the memory for opening the database must not
+// depend on the number of flushes since it was last opened.
+func TestOpenAfterLongUptimeNeedsLittleMemory(t *testing.T) {
+	const (
+		flushes = 1000
+		kinds   = 8 // each flush writes one table for each
+	)
+
+	disk := vfs.NewMem()
+	d := openOn(t, disk)
+	for range flushes {
+		for kind := range byte(kinds) {
+			if err := d.Set([]byte{kind, 'k'}, nil, pebble.NoSync); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := d.Flush(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	// The first start replaces the manifest, so the second start shows what the data itself needs.
+	old := bytesAllocatedByOpen(t, disk)
+	young := bytesAllocatedByOpen(t, disk)
+	if want := young + int64(d.e.opts.MemTableBytes); old > want {
+		t.Errorf("the start after %d flushes allocates %d bytes and the next one %d, want at most %d",
+			flushes, old, young, want)
+	}
+}
+
+func bytesAllocatedByOpen(t *testing.T, disk vfs.FS) int64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	d := openOn(t, disk)
+	runtime.ReadMemStats(&after)
+
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return int64(after.TotalAlloc - before.TotalAlloc)
+}
