@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,10 @@ import (
 
 // maxMarks is how many marks a member keeps: enough for six hours.
 const maxMarks = 6 * 60 * 60
+
+// maxEarlierAuthBytes bounds the memory of the earlier users and roles that only marks refer to. Each change copies the
+// list of users, so adding 1,500 users at one per second would otherwise hold 90 MB for six hours.
+const maxEarlierAuthBytes = 4 << 20
 
 // mark is a format.Mark in memory.
 type mark struct {
@@ -34,21 +39,41 @@ type markLog struct {
 	next  int
 	// latest is the latest time of any mark.
 	latest int64
+	// earlierAuthBytes is the memory of the marks' users and roles, except those of the newest mark.
+	earlierAuthBytes int
 }
 
-// add numbers and appends a mark, and drops the oldest one if there are too many.
+// add numbers and appends a mark. It drops the oldest marks if there are too many, or if they hold too much memory.
 func (l *markLog) add(m mark) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if len(l.marks) >= maxMarks {
-		l.marks = l.marks[1:]
+	if n := len(l.marks); n > 0 && l.marks[n-1].auth != m.auth {
+		l.earlierAuthBytes += l.marks[n-1].auth.MemoryBytes()
 	}
+
 	m.number = l.next
 	m.repeated = m.time <= l.latest
 	l.next++
 	l.latest = max(l.latest, m.time)
 	l.marks = append(l.marks, m)
+
+	for len(l.marks) > maxMarks || l.earlierAuthBytes > maxEarlierAuthBytes {
+		l.dropOldest()
+	}
+}
+
+// dropOldest drops the oldest of at least two marks.
+func (l *markLog) dropOldest() {
+	users := l.marks[0].auth
+	l.marks = l.marks[1:]
+	if users == l.marks[0].auth {
+		return
+	}
+
+	// The array still refers to the dropped users. It cannot be cleared, because the uploader may be reading it.
+	l.marks = slices.Clone(l.marks)
+	l.earlierAuthBytes -= users.MemoryBytes()
 }
 
 // from returns the marks from a number on. They are never modified.

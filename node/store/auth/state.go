@@ -67,6 +67,25 @@ func New() *State { return &State{revision: 1} }
 // IsNew reports whether the state has never changed.
 func (s *State) IsNew() bool { return s.revision == 1 }
 
+// MemoryBytes estimates the memory of the state's lists, which a change copies. Names, hashes and keys do not count,
+// because successive states share them.
+func (s *State) MemoryBytes() int {
+	const (
+		entryBytes      = 96  // a User or a Role
+		grantBytes      = 16  // one of the roles of a user
+		permissionBytes = 160 // a Permission, with a range for reading and one for writing
+	)
+
+	bytes := entryBytes * (1 + len(s.users) + len(s.roles))
+	for _, u := range s.users {
+		bytes += grantBytes * len(u.Roles)
+	}
+	for _, r := range s.roles {
+		bytes += permissionBytes * len(r.Permissions)
+	}
+	return bytes
+}
+
 // Revision is 1 plus the number of changes. As in etcd, Enable does not count.
 func (s *State) Revision() uint64 { return s.revision }
 
