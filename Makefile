@@ -46,7 +46,7 @@ run_flag = $(if $(value RUN),-run '$(quoted_run)')
 # $(search) COMMAND runs a search for bugs. After a failure it keeps the output, and says how to replay it.
 search = $(CURDIR)/hack/scripts/search.sh $(DIST)/searches/$@ $(call quote,make $@ $(given_options))
 quote = '$(subst ','\'',$(1))'
-search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL CYCLES SOAK SYSTEM TRIALS PARALLEL RECORD
+search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL SHORT CYCLES SOAK SYSTEM TRIALS PARALLEL RECORD
 given_options = $(strip $(foreach o,$(search_options),$(if $(value $(o)),$(o)=$(call quote,$(value $(o))))))
 random_seed = $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
 # One seed determines each of these searches. It is drawn here, so that it is known however the search ends.
@@ -401,12 +401,12 @@ diff: build bin/devcluster ## send the same random requests to etcd and Raftsman
 		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/fuzz/diff/testdata \
 		--seed $(SEED) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
-## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
+## RUN=PATTERN  ALL=yes  SHORT=yes  CYCLES=200  SOAK=10m
 .PHONY: torture
 torture: build ## kill members, cut their power, and damage, hang and fill their disks (root)
 	cd hack/e2e/suites/torture && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 60m \
-		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
-		-torture.seed $(SEED) $(if $(SOAK),-torture.soak $(SOAK))
+		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) -torture.seed $(SEED) \
+		$(if $(SHORT),,$(if $(ALL)$(RUN),-torture.all)) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
 .PHONY: hostile

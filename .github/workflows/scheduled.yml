@@ -30,7 +30,6 @@ jobs:
           - fuzz FOR=2m
           - hostile
           - partial-failures
-          - torture RUN=ageing
           - kubestore SUITE=failover
           - kubestore SUITE=large
           - kubestore SUITE=migration

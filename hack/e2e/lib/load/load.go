@@ -3,6 +3,8 @@
 //
 // The writers together write at a constant rate, alternately to a new key and to registers that all writers share.
 // Readers read both. Every attempt has the same short time limit. The plan determines how long an operation is retried.
+//
+// Ledger and Leases are loads for long runs. They check the store as they go, and record no history.
 package load
 
 import (
@@ -128,6 +130,9 @@ func Disconnect(all []*clientv3.Client) error {
 	return errors.Join(errs...)
 }
 
+// DialOptions returns the options with which the clients of the plan connect.
+func (p Plan) DialOptions() []grpc.DialOption { return append(p.redial(), p.TLS.DialOptions()...) }
+
 // redial returns the options for reconnecting to an unreachable member.
 func (p Plan) redial() []grpc.DialOption {
 	if p.Redial == 0 {
@@ -146,7 +151,7 @@ func Start(p Plan) (*Run, error) {
 		return nil, err
 	}
 
-	clients, err := Connect(p.Endpoints, p.Writers+p.Readers, append(p.redial(), p.TLS.DialOptions()...)...)
+	clients, err := Connect(p.Endpoints, p.Writers+p.Readers, p.DialOptions()...)
 	if err != nil {
 		return nil, err
 	}
@@ -304,18 +309,21 @@ func Classify(err error) history.Outcome {
 		return history.OK
 	}
 
-	code := status.Code(err)
-	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		code = known.Code()
-	}
-
-	switch code {
+	switch codeOf(err) {
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange, codes.NotFound, codes.Unimplemented,
 		codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted:
 		return history.Failed
 	}
 
 	return history.Unknown
+}
+
+// codeOf returns the gRPC code of an error of the official client.
+func codeOf(err error) codes.Code {
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		return known.Code()
+	}
+	return status.Code(err)
 }
 
 // Stats are the current statistics of a run. Times are relative to its start.

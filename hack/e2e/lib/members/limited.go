@@ -265,6 +265,16 @@ func (l *Limited) Anonymous() (most uint64, err error) {
 	return most, nil
 }
 
+// CheckNoOOM returns an error if the kernel has ever killed a member for lack of memory.
+func (l *Limited) CheckNoOOM() (err error) {
+	for i, c := range l.cgroups {
+		if killed := c.CheckNoOOM(); killed != nil {
+			err = errors.Join(err, fmt.Errorf("member %s: %w", l.Members[i].Name, killed))
+		}
+	}
+	return err
+}
+
 // Close kills the members, and removes their volumes, control groups and data.
 func (l *Limited) Close() error {
 	errs := []error{l.Kill()}

@@ -77,6 +77,35 @@ func (g *Group) MemberMemory(i int) (uint64, error) {
 	return s.RssAnon, err
 }
 
+// Usage describes the resources of one member's process.
+type Usage struct {
+	// Anonymous is its current memory that is not backed by files, in bytes.
+	Anonymous uint64
+	OpenFiles int
+	// CPU and ReadBytes are totals since its start. ReadBytes includes the page cache and the network.
+	CPU       time.Duration
+	ReadBytes uint64
+}
+
+// Usage measures the process of member i. It fails if the process has exited.
+func (g *Group) Usage(i int) (Usage, error) {
+	p, err := procfs.NewProc(g.pids[i])
+	if err != nil {
+		return Usage{}, err
+	}
+
+	status, statusErr := p.NewStatus()
+	stat, statErr := p.Stat()
+	io, ioErr := p.IO()
+	files, filesErr := p.FileDescriptorsLen()
+	return Usage{
+		Anonymous: status.RssAnon,
+		OpenFiles: files,
+		CPU:       time.Duration(stat.CPUTime() * float64(time.Second)),
+		ReadBytes: io.RChar,
+	}, errors.Join(statusErr, statErr, ioErr, filesErr)
+}
+
 // ProgramMemory returns the most resident pages of mapped files that any member has, in bytes. In members without data
 // these are the pages of the program, which they share.
 func (g *Group) ProgramMemory() (bytes uint64, err error) {
@@ -231,6 +260,27 @@ func (c *Cgroup) Anonymous() (uint64, error) {
 		return 0, fmt.Errorf("no anonymous memory in memory.stat of %s", c.dir)
 	}
 	return strconv.ParseUint(string(line[1]), 10, 64)
+}
+
+// CheckNoOOM returns an error if the kernel has killed a process of the group for lack of memory, or if that is
+// unknown. A nil group has no such process.
+func (c *Cgroup) CheckNoOOM() error {
+	if c == nil {
+		return nil
+	}
+
+	text, err := os.ReadFile(filepath.Join(c.dir, "memory.events"))
+	if errors.Is(err, fs.ErrNotExist) { // version 1
+		text, err = os.ReadFile(filepath.Join(c.dir, "memory.oom_control"))
+	}
+	if err != nil {
+		return fmt.Errorf("read the OOM kills of a control group: %w", err)
+	}
+
+	if !regexp.MustCompile(`(?m)^oom_kill 0$`).Match(text) {
+		return errors.New("the process was OOM-killed")
+	}
+	return nil
 }
 
 // Remove removes the group. It retries, because processes that were killed may still be exiting.

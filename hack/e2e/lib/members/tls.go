@@ -4,12 +4,14 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"time"
 
 	"google.golang.org/grpc/credentials"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node/server/certs"
 )
@@ -58,6 +60,12 @@ func rootFiles(dir string) certs.Files {
 
 // RootFiles returns the credentials of the user root, for a group with TLS.
 func (g *Group) RootFiles() certs.Files { return rootFiles(g.Dir) }
+
+// AdminClient returns a client with the operator's certificate, for the admin ports of a group with TLS.
+func (g *Group) AdminClient() (admin.Client, error) {
+	config, err := certs.OperatorConfig(certs.CredentialFiles(filepath.Join(tlsDir(g.Dir), certs.DirOperator)))
+	return admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: config}}}, err
+}
 
 // ClientTLS issues a client certificate with a Common Name for a group with TLS, and returns the settings of its
 // holder. The name need not be the name of a user.

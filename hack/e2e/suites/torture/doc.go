@@ -33,10 +33,53 @@
 //
 // The table, the logs and the raw counts of each row (counts.json) are written below hack/e2e/out.
 //
+// # Old clusters
+//
+// A member behaves differently once it has crossed a threshold of size, count or time, and a bug there may show only at
+// the next start. So `make torture RUN=ageing` lets three members with default settings and 128 MiB of memory grow old.
+// Their load has TLS, watches, leases and an archive, and only intervals of time are scaled. One "age" is about 23,000
+// writes of 256 bytes, 10 KB and 500 KB. At a random point of each age, members are stopped, killed or replaced, or the
+// offline commands run on a copy under the same limit. No process may be OOM-killed, nothing may be lost, and memory,
+// disk space, open files and the cost of a start must level off.
+//
+// The scenario observes these thresholds, and continues until it has crossed each of them three times:
+//
+//	the log is compacted          at 20,000 entries, or at a fifth segment
+//	a log segment begins          at 64 MiB
+//	tables are merged             after two to six flushes; a second level exists from 71 MiB of tables
+//	the manifest is rotated       at a sixteenth of a memtable, which is 83 KiB
+//	history is purged             after the retention period (scaled)
+//	the store is checked          every six hours (scaled)
+//	state hashes are compared     continuously; a member keeps the newest 65,536
+//	an archive segment ends       at 4 MiB
+//	a base backup is taken        after 256 MiB of events, or twice the size of the last one
+//	the archive is pruned         with each scheduled backup
+//	a member is replaced          which leaves a former member behind
+//
+// An ordinary load does not reach the following thresholds within minutes, so other tests cross them. The tests in
+// package directories lower the limit or use virtual time where the real value would take too long.
+//
+//	the log grows for an absent member    up to the size of the store  RUN=bulk
+//	the store has a third level           from 711 MiB of tables       RUN=bulk
+//	free disk space is low                an eighth of the volume      RUN='disk full'
+//	the store is rewritten                128 MiB and half is unused   node/integration
+//	a lease's remaining time is saved     every five minutes           node/store/lease
+//	former members are forgotten          1,024 peers, 2,048 boots     node/replication/transport, node/raft
+//	tokens are evicted                    16,384                       node/server/login
+//	the archive's marks are dropped       six hours, 4 MiB of users    node/backup/archive
+//	a listing skips old segments          2,000                        node/backup/archive
+//	the leader prunes the archive         eight days                   node/backup/archive
+//	the operator renews certificates      after 60 of 90 days          controllers/cluster/authority
+//	the operator deletes RaftBackups      30 complete, 3 failed        controllers/backup
+//	the status forgets earlier clusters   8                            controllers/cluster/act
+//
+// When you add a threshold, add it to one of these lists, with a test that crosses it and then restarts.
+//
 // # Options of make torture
 //
-//	ALL=yes     all scenarios, not only the short ones
-//	RUN=log     the scenarios whose names match this regular expression
+//	ALL=yes     all scenarios, not only the short ones; the ageing scenario takes ten minutes instead of one
+//	RUN=log     the scenarios whose names match this regular expression, as with ALL=yes
+//	SHORT=yes   with RUN: only the short scenarios, and the short form of the ageing scenario
 //	CYCLES=200  how often all members are killed or lose power, or a leader is stopped (default 10)
 //	SOAK=10m    run greedy clients for this long
 //	SEED=N      repeat the run with this seed

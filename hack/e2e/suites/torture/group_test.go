@@ -33,6 +33,8 @@ type group struct {
 	flags   []string // for every member
 	admin   admin.Client
 	loads   int // number of loads started so far
+	// commandMemory is the control group in which command runs the binary; nil for the test's group.
+	commandMemory *members.Cgroup
 	// heals end faults of disks, and unmounts unmount them after the members have exited.
 	heals    []func()
 	unmounts []func() error
@@ -171,14 +173,23 @@ func (g *group) ready(members ...*member) {
 // equal waits until all members have applied the same index, and checks that their states are equal.
 func (g *group) equal() {
 	g.t.Helper()
+	requireEqualStates(g.t, len(g.members), func(ctx context.Context, i int) (admin.Status, error) {
+		return g.members[i].status(ctx, admin.StatusOptions{Hash: true})
+	})
+}
+
+// requireEqualStates is equal for n members. hashed returns the status of member i with the hash of its state.
+func requireEqualStates(t *testing.T, n int, hashed func(ctx context.Context, i int) (admin.Status, error)) {
+	t.Helper()
 	var all []admin.Status
 
-	g.until("all members have applied the same index", func(ctx context.Context) error {
+	patiently := members.Wait{Limit: waitLimit}
+	patiently.Require(t, "all members have applied the same index", func(ctx context.Context) error {
 		all = nil
-		for _, m := range g.members {
-			s, err := m.status(ctx, admin.StatusOptions{Hash: true})
+		for i := range n {
+			s, err := hashed(ctx, i)
 			if err != nil {
-				return fmt.Errorf("%s: %w", m.Name, err)
+				return fmt.Errorf("member %d: %w", i, err)
 			}
 			all = append(all, s)
 		}
@@ -191,7 +202,7 @@ func (g *group) equal() {
 
 	for _, s := range all {
 		if s.StateHash == "" || s.StateHash != all[0].StateHash || s.Revision != all[0].Revision {
-			g.t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d",
+			t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d",
 				s.HashIndex, s.Name, s.StateHash, s.Revision, all[0].Name, all[0].StateHash, all[0].Revision)
 		}
 	}

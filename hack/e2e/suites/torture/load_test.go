@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"testing"
 	"time"
 
 	"raftsman.dev/hack/e2e/lib/history"
@@ -23,15 +24,12 @@ type running struct {
 	g *group
 }
 
-// load starts a recorded load on all members. It uses few clients, and new registers every few seconds, so that even
-// the history of a long run can be checked.
-func (g *group) load() running {
-	g.t.Helper()
-	g.loads++
-
-	r, err := load.Start(load.Plan{
-		Endpoints:       g.endpoints(),
-		Prefix:          fmt.Sprintf("torture/%d", g.loads),
+// recordedPlan uses few clients, and new registers every few seconds, so that even the history of a long run can be
+// checked.
+func recordedPlan(endpoints []string, prefix string) load.Plan {
+	return load.Plan{
+		Endpoints:       endpoints,
+		Prefix:          prefix,
 		Writers:         5,
 		Readers:         3,
 		WritesPerSecond: 150,
@@ -40,21 +38,29 @@ func (g *group) load() running {
 		RegisterLife:    4 * time.Second,
 		Redial:          200 * time.Millisecond,
 		Seed:            1,
-	})
+	}
+}
+
+// load starts a recorded load on all members.
+func (g *group) load() running {
+	g.t.Helper()
+	g.loads++
+
+	r, err := load.Start(recordedPlan(g.endpoints(), fmt.Sprintf("torture/%d", g.loads)))
 	if err != nil {
 		g.t.Fatal(err)
 	}
 
 	x := running{r, g}
-	g.t.Cleanup(x.abandon)
+	g.t.Cleanup(func() { abandon(g.t, r) })
 	x.more(50)
 	return x
 }
 
 // abandon ends the load of a failed test. It does nothing if the test has passed, because then the load has been
 // stopped.
-func (r running) abandon() {
-	if !r.g.t.Failed() {
+func abandon(t *testing.T, r *load.Run) {
+	if !t.Failed() {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -78,19 +84,25 @@ func (r running) more(n int) {
 // stop ends the load and checks its history.
 func (r running) stop() history.Figures {
 	r.g.t.Helper()
-	ctx, cancel := context.WithTimeout(r.g.t.Context(), waitLimit)
+	return stopAndCheck(r.g.t, r.Run)
+}
+
+// stopAndCheck ends a load and checks its history.
+func stopAndCheck(t *testing.T, r *load.Run) history.Figures {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 
 	result, err := r.Stop(ctx)
 	if err != nil {
-		r.g.t.Fatal(err)
+		t.Fatal(err)
 	}
 
 	figures := result.History.Figures(result.Length)
 	began := time.Now()
 	err = errors.Join(result.History.CheckLinearizable(judgment), result.History.CheckKept(result.Final))
 	if err != nil {
-		r.g.t.Errorf("%v\nthe history is %s", err, keep(result))
+		t.Errorf("%v\nthe history is %s", err, keep(result))
 	}
 
 	say("torture:   %v in %v, checked in %v",

@@ -27,7 +27,7 @@ var asked = flags{
 	cycles: flag.Int("torture.cycles", 10, "how often all members are killed or lose power, or a leader is stopped"),
 	seed:   flag.Uint64("torture.seed", 0, "seed for the times and places of faults; 0 means random"),
 	soak:   flag.Duration("torture.soak", 30*time.Second, "duration of the load with greedy clients"),
-	all:    flag.Bool("torture.all", false, "run every scenario, not only the short ones"),
+	all:    flag.Bool("torture.all", false, "run every scenario in its full form, not only the short ones"),
 }
 
 // The environment variables for the binary under test and for the directory of the inner process.
@@ -68,6 +68,7 @@ var scenarios = []struct {
 	{"leases: none expires early and none is lost while leaders are killed and paused", leasesKept, true},
 	{"bulk load: the log stays small, and grows only for a member that is down", bulkLoad, false},
 	{"leader frozen: clients of followers keep their leases, and no lock has two holders", leaderFrozen, true},
+	{"ageing: old members with 128 MiB each restart, lose nothing, and fit the offline commands", ageing, true},
 
 	// The faults of disks again, on ext4 with a journal. The machine's own file system may have none.
 	{"with a journal: all killed", onJournal(allKilled), true},

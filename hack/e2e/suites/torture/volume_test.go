@@ -4,6 +4,7 @@ package torture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -107,8 +108,9 @@ func (g *group) startAll() {
 // command runs the binary under test, and returns its output.
 func (g *group) command(args ...string) string {
 	g.t.Helper()
-	out, err := exec.CommandContext(g.t.Context(), os.Getenv(envBinary), args...).CombinedOutput()
-	if err != nil {
+	command := g.commandMemory.Command(append([]string{os.Getenv(envBinary)}, args...))
+	out, err := exec.CommandContext(g.t.Context(), command[0], command[1:]...).CombinedOutput()
+	if err := errors.Join(g.commandMemory.CheckNoOOM(), err); err != nil {
 		g.t.Fatalf("raftsman %v: %v\n%s", args, err, out)
 	}
 	return string(out)
