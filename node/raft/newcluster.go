@@ -1,40 +1,6 @@
 package raft
 
-import (
-	"fmt"
-	"slices"
-)
-
-// Last returns the position of the last entry of the log, or of its start if it has no entry.
-func (r Restored) Last() Position {
-	if len(r.Entries) == 0 {
-		return r.LogStart.Position
-	}
-	return r.Entries[len(r.Entries)-1].Position()
-}
-
-// Holds reports whether the log has the entry at a position, or begins there.
-func (r Restored) Holds(at Position) bool {
-	if at.Index < r.LogStart.Position.Index || at.Index > r.Last().Index {
-		return false
-	}
-
-	term := r.LogStart.Position.Term
-	if n, _ := slices.BinarySearchFunc(r.Entries, at.Index+1, compareIndex); n > 0 {
-		term = r.Entries[n-1].Term
-	}
-	return term == at.Term
-}
-
-// Membership returns the membership in force at the end of the log. The error matches ErrMalformed.
-func (r Restored) Membership() (Membership, error) {
-	for i := len(r.Entries) - 1; i >= 0; i-- {
-		if e := r.Entries[i]; e.Kind == EntryMembership {
-			return DecodeMembership(e.Payload)
-		}
-	}
-	return r.LogStart.Membership, nil
-}
+import "fmt"
 
 // BootstrapBatch returns the first batch of a new cluster, which its first member writes into its empty log: term 1
 // with a vote for itself, and one committed entry that makes it the only voter.

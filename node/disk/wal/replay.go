@@ -33,8 +33,8 @@ type replay struct {
 	state
 	index             index
 	known             replayedEntries // from firstKnown to lastIndex
-	membershipUnknown bool         // the position of start is known, its membership is not
-	unknownErr        error        // why entries or the membership are unknown; Open returns it if they are needed
+	membershipUnknown bool            // the position of start is known, its membership is not
+	unknownErr        error           // why entries or the membership are unknown; Open returns it if they are needed
 
 	// The position of the current write. At the end it is the position of the next write.
 	i         int      // index of seg in numbers
