@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -82,11 +83,16 @@ func (c *Catalog) Place(head Head) Placement {
 	return c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) })
 }
 
+// maxUnverifiedNumber is the highest branch number that a writer takes over from objects that it cannot verify. A
+// forged number must leave room for later branches. But no real cluster may reach the limit: its numbers would begin
+// again at 1, and a catalog has only the branches with the highest numbers, so a restore would return an older state.
+const maxUnverifiedNumber = 1 << 30
+
 // place continues the newest branch if there is only one, and if it fits.
 func (c *Catalog) place(fits func(*Branch) bool) Placement {
 	// After a change of the signing key the numbers go on. Forged objects can influence nothing else here.
 	if c.unverified != nil {
-		if p := c.unverified.place(fits); p.Number <= maxBranches {
+		if p := c.unverified.place(fits); p.Number <= maxUnverifiedNumber {
 			return Placement{Number: p.Number, Diverged: p.Diverged}
 		}
 	}
@@ -174,7 +180,13 @@ func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[stri
 			b.recordEnd(ends)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(unverified)) {
+
+	// If not all ends fit, the oldest are left out. The backups of their successors have recorded them, whereas only
+	// this backup can record the branch that has ended last. Without that record both would look like the newest.
+	newestFirst := slices.SortedFunc(maps.Keys(unverified), func(a, b string) int {
+		return cmp.Or(unverified[b].Time.Compare(unverified[a].Time), cmp.Compare(a, b))
+	})
+	for _, id := range newestFirst {
 		if _, verified := ends[id]; verified || len(ends) >= format.MaxReplaced {
 			continue
 		}

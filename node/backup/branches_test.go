@@ -1,0 +1,138 @@
+package backup_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+)
+
+// TestManyRollbacks: a cluster has three times as many branches as a catalog holds, and none was pruned. Each further
+// backup becomes the newest state, also the first one with another signing key.
+func TestManyRollbacks(t *testing.T) {
+	t.Parallel()
+	const oldBranches = 3 * 256
+	sameCluster := func(int) uint64 { return 1 }
+	r := nodetest.NewRepository(t)
+	reader := r.Repository
+	signWithNewKey := func() {
+		public, private, err := ed25519.GenerateKey(nil)
+		nodetest.NoError(t, err)
+		r.Keys.SigningKey = private
+		reader.Keys.PublicKeys = append(reader.Keys.PublicKeys, public)
+	}
+
+	signWithNewKey()
+	addBranches(t, r, oldBranches, sameCluster)
+	m, state := backUpBranch(t, r, oldBranches+1, sameCluster)
+	requireNewest(t, reader, m, state)
+
+	signWithNewKey()
+	m, state = backUpBranch(t, r, oldBranches+2, sameCluster)
+	requireNewest(t, reader, m, state)
+}
+
+// TestManyRestores: a lineage has more clusters than a manifest can record. The next backup becomes the newest state.
+func TestManyRestores(t *testing.T) {
+	t.Parallel()
+	const oldBranches = format.MaxReplaced + 8
+	newCluster := func(branch int) uint64 { return uint64(branch) }
+	r := nodetest.NewRepository(t)
+
+	addBranches(t, r, oldBranches, newCluster)
+	m, state := backUpBranch(t, r, oldBranches+1, newCluster)
+	requireNewest(t, r.Repository, m, state)
+}
+
+// backUpBranch backs up a store whose only write names the branch, and returns the manifest and the store's state.
+func backUpBranch(
+	t *testing.T, r nodetest.Repository, branch int, cluster func(branch int) uint64,
+) (format.Manifest, string) {
+	store := newStore(t)
+	name := fmt.Sprint("branch-", branch)
+	put := command.Op{Put: &command.PutRequest{Key: []byte("k"), Value: []byte(name)}}
+	for i, c := range []command.Command{{Open: true}, {Txn: command.Txn{Success: []command.Op{put}}}} {
+		index := uint64(i + 1)
+		c.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
+		_, err := store.Apply([]kv.Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
+		nodetest.NoError(t, err)
+	}
+	if branch > 1 {
+		nodetest.NoError(t, store.AddAncestor(cluster(branch-1)))
+	}
+
+	source := backup.StoreSource{
+		Store:     store,
+		Cluster:   fmt.Sprintf("%016x", cluster(branch)),
+		SortBytes: 1 << 20,
+		Barrier:   func(context.Context) error { return nil },
+	}
+	return r.MustCreate(backup.Request{Name: name, Source: source}), nodetest.DescribeStore(t, store)
+}
+
+// addBranches fills a repository with successive branches. All but the first have a copy of the first backup: real
+// backups would take minutes, because each reads all earlier manifests. A copy records only the branch before it.
+func addBranches(t *testing.T, r nodetest.Repository, count int, cluster func(branch int) uint64) {
+	first, _ := backUpBranch(t, r, 1, cluster)
+	data, err := os.ReadFile(filepath.Join(r.Dir, first.DataPath()))
+	nodetest.NoError(t, err)
+	write := func(object string, content []byte) {
+		path := filepath.Join(r.Dir, object)
+		nodetest.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		nodetest.WriteFile(t, path, content)
+	}
+
+	previous := first
+	for branch := 2; branch <= count; branch++ {
+		m := first
+		m.ClusterID = fmt.Sprintf("%016x", cluster(branch))
+		m.Name = fmt.Sprint("branch-", branch)
+		m.Data = r.Keys.NewDataName(m.Name)
+		m.Position = format.PositionAt(kv.Revision(first.Revision), uint64(branch)) // each branch has another write
+		m.Started = previous.Started.Add(time.Nanosecond)
+		m.Replaces = map[string]format.End{previous.BranchID(): previous.BranchEnd()}
+		if m.ClusterID == previous.ClusterID {
+			m.Branch = branch
+		} else {
+			m.Ancestors = []string{previous.ClusterID}
+		}
+
+		text, err := r.Keys.EncodeManifest(m)
+		nodetest.NoError(t, err)
+		write(m.DataPath(), data)
+		write(format.ManifestPath(m.ClusterID, m.Name), text)
+		previous = m
+	}
+}
+
+// requireNewest checks that a default restore returns the state of a backup, and that the list agrees.
+func requireNewest(t *testing.T, r catalog.Repository, m format.Manifest, want string) {
+	t.Helper()
+	into := nodetest.NewMemoryLoader(t)
+	if _, err := restore.Into(t.Context(), r, into, restore.Request{}); err != nil {
+		t.Fatalf("restore after %s: got %v, want no error", m.Name, err)
+	}
+	if got := nodetest.DescribeStore(t, into.Store); got != want {
+		t.Fatalf("restore after %s: got %s, want %s", m.Name, got, want)
+	}
+
+	all, err := r.Catalogs(t.Context())
+	nodetest.NoError(t, err)
+	lineage := catalog.Lineages(all)[0]
+	branches := all[len(all)-1].Branches
+	last := branches[len(branches)-1]
+	if got := lineage.DescribeBranch(last); last.ID != m.BranchID() || got != "the newest" {
+		t.Errorf("the list ends with %s as %q, want %s as the newest", last.ID, got, m.BranchID())
+	}
+}
