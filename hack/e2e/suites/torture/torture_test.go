@@ -67,6 +67,7 @@ var scenarios = []struct {
 	},
 	{"leases: none expires early and none is lost while leaders are killed and paused", leasesKept, true},
 	{"bulk load: the log stays small, and grows only for a member that is down", bulkLoad, false},
+	{"many leases: with 128 MiB members hold the default limit, restart, and receive snapshots", allLeasesHeld, false},
 	{"leader frozen: clients of followers keep their leases, and no lock has two holders", leaderFrozen, true},
 	{"ageing: old members with 128 MiB each restart, lose nothing, and fit the offline commands", ageing, true},
 
