@@ -19,7 +19,6 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/config"
-	"raftsman.dev/node/config/memorylimit"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 )
@@ -321,14 +320,6 @@ func printAll(cmd *cobra.Command, label string, sentences []string) {
 	}
 }
 
-// limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit
-// is unknown.
-func limitGarbage() {
-	if limit, err := memorylimit.Measure(); err == nil {
-		limit.Apply()
-	}
-}
-
 // asJob makes run the action of a command that the operator may run in a Job. run's context ends with a signal to stop.
 func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {
 	var file string
@@ -337,7 +328,6 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		keepPrivate()
-		limitGarbage()
 		ctx, stop := untilInterrupted(cmd)
 		defer stop()
 

@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/release"
+	"raftsman.dev/node/config/memorylimit"
 )
 
 func main() {
@@ -78,6 +79,7 @@ func newRootCommand() *cobra.Command {
 func withSubcommands(root *cobra.Command) *cobra.Command {
 	root.SilenceUsage = true
 	root.SilenceErrors = true
+	root.PersistentPreRun = limitGarbage
 
 	help.AddCommands(root, "Server",
 		newNodeCommand(),
@@ -105,6 +107,19 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image; `make image` builds it")
 	help.Install(root)
 	return root
+}
+
+// limitGarbage makes the garbage collector of a command respect the memory limit of its container. A command also works
+// if the limit is unknown.
+func limitGarbage(cmd *cobra.Command, _ []string) {
+	// A member sets the limit itself, and would take an existing one for GOMEMLIMIT.
+	if isMember := cmd.Name() == "node" || !cmd.HasParent(); isMember {
+		return
+	}
+
+	if limit, err := memorylimit.Measure(); err == nil {
+		limit.Apply()
+	}
 }
 
 // noArguments rejects arguments of commands that accept only flags.

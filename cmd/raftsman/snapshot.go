@@ -65,7 +65,6 @@ Start the member with ` + "`raftsman node`" + `, and add more members with empty
 			}
 
 			keepPrivate()
-			limitGarbage()
 			ctx, stop := untilInterrupted(cmd) // so that an unpacked file is deleted
 			defer stop()
 

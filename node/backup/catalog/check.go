@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/progress"
@@ -148,6 +149,8 @@ type checkedObject struct {
 	bytes       int64
 	stored      time.Time
 	suspect     bool
+	// memoryBytes is how much of the object read holds in memory.
+	memoryBytes int64
 	read        func(context.Context, *progress.Meter) error
 }
 
@@ -210,6 +213,7 @@ func (r Repository) segmentObject(s format.Segment) checkedObject {
 		bytes:       int64(s.Bytes),
 		stored:      s.Stored,
 		suspect:     s.Suspect,
+		memoryBytes: int64(s.Bytes),
 		read:        read,
 	}
 }
@@ -242,13 +246,16 @@ func (r Repository) readAll(ctx context.Context, objects []checkedObject, totalB
 	defer meter.Done()
 
 	lost := make([]error, len(objects))
+	memory := semaphore.NewWeighted(readAheadBytes)
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelReads)
 	for i, o := range objects {
 		reads.Go(func() error {
-			if ctx.Err() != nil {
-				return ctx.Err()
+			bytes := min(o.memoryBytes, readAheadBytes)
+			if err := memory.Acquire(ctx, bytes); err != nil {
+				return err
 			}
+			defer memory.Release(bytes)
 
 			err := o.read(ctx, meter)
 			if IsLost(err) {

@@ -99,7 +99,8 @@ func (r Repository) OpenSegment(f format.FetchedSegment, visit format.SegmentVis
 	return nil
 }
 
-// readAheadBytes bounds the size of the segments that a replay holds in memory, unless a single one is larger.
+// readAheadBytes bounds the size of the segments that a replay or a check holds in memory, unless a single one is
+// larger.
 const readAheadBytes = 12 << 20
 
 // FetchAll yields segments in order, each with the error of fetch. It reads ahead, up to parallelReads segments

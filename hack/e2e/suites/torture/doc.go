@@ -63,10 +63,13 @@
 //	the store has a third level           from 711 MiB of tables       RUN=bulk
 //	free disk space is low                an eighth of the volume      RUN='disk full'
 //	the store is rewritten                128 MiB and half is unused   node/integration
+//	no more leases are granted            200,000                      RUN='many leases'
 //	a lease's remaining time is saved     every five minutes           node/store/lease
 //	former members are forgotten          1,024 peers, 2,048 boots     node/replication/transport, node/raft
 //	tokens are evicted                    16,384                       node/server/login
 //	the archive's marks are dropped       six hours, 4 MiB of users    node/backup/archive
+//	many small segments need a backup     20,000                       node/backup/archive
+//	a listing skips old branches          256, and 512 in a manifest   node/backup
 //	a listing skips old segments          2,000                        node/backup/archive
 //	the leader prunes the archive         eight days                   node/backup/archive
 //	the operator renews certificates      after 60 of 90 days          controllers/cluster/authority

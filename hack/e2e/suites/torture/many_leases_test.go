@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -77,15 +75,12 @@ func allLeasesHeld(t *testing.T) {
 	}
 	r.stop()
 
-	restored := newEmptyGroup(t, members.ReserveFor(t), 1)
-	m := restored.members[0]
-	m.limitMemory(smallMemory)
+	restored := newTool(t)
 	location := t.TempDir()
-	m.runLimited("backup", "create", "--to="+location, "--endpoints="+strings.Join(g.endpoints(), ","))
+	restored.command("backup", "create", "--to="+location, "--endpoints="+strings.Join(g.endpoints(), ","))
 	g.requireAllLeases("backed up")
 
-	m.runLimited("restore", "--from="+location, "--data-dir="+m.Dir, "--name="+m.Name,
-		"--initial-advertise-peer-urls=http://"+m.Peer)
+	restored.members[0].restore(location, restored.members[0].Dir)
 	restored.startAll()
 	restored.requireAllLeases("restored")
 }
@@ -151,14 +146,5 @@ func (g *group) requireAllLeases(stage string) {
 		if _, err := c.KeepAliveOnce(ctx, list.Leases[i].ID); err != nil {
 			g.t.Fatalf("%s: renew lease %d: got %v, want no error", stage, list.Leases[i].ID, err)
 		}
-	}
-}
-
-// runLimited runs the binary under test within the memory limit of a member that is not running.
-func (m *member) runLimited(args ...string) {
-	m.g.t.Helper()
-	command := m.memory.Command(append([]string{os.Getenv(envBinary)}, args...))
-	if out, err := exec.CommandContext(m.g.t.Context(), command[0], command[1:]...).CombinedOutput(); err != nil {
-		m.g.t.Fatalf("raftsman %v: %v\n%s", args, err, out)
 	}
 }
