@@ -27,9 +27,10 @@ func (w *world) choosePolicy(seed uint64) {
 	}
 
 	w.policy = archive.Policy{
-		MinReplayBytes: 120,
-		KeepFor:        promisedPeriod + restoreTime,
-		PruneInterval:  7 * time.Second,
+		MaxReplaySegments: archive.DefaultPolicy().MaxReplaySegments,
+		MinReplayBytes:    120,
+		KeepFor:           promisedPeriod + restoreTime,
+		PruneInterval:     7 * time.Second,
 	}
 	if w.volumeBytes > 0 {
 		w.policy.MinReplayBytes = 6 * bulkyValueBytes

@@ -1,11 +1,15 @@
-package archive
+package archive_test
 
 import (
 	"fmt"
 	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 )
 
 func liveHeapBytes() int64 {
@@ -16,33 +20,34 @@ func liveHeapBytes() int64 {
 }
 
 // TestMarksHoldFewEarlierUsers: an administrator adds one user in each second, so each mark has its own list of users.
+// A follower must not keep all of these lists, but it must keep the recent marks in case it becomes the leader.
 func TestMarksHoldFewEarlierUsers(t *testing.T) {
-	const seconds = 1500
+	const (
+		users          = 1000
+		maxGrowthBytes = 20 << 20 // including the store's memtables
+	)
 
-	var log markLog
-	users := auth.New()
-	before := liveHeapBytes()
-	for second := range int64(seconds) {
-		var err error
-		users, err = users.Apply(&auth.Change{Op: auth.AddUser, User: fmt.Sprint("user-", second), NoPassword: true})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(5 * uploadInterval)
+		m.term.Store(0)
+
+		before := liveHeapBytes()
+		for i := range users {
+			add := auth.Change{Op: auth.AddUser, User: fmt.Sprint("user-", i), NoPassword: true}
+			m.apply(command.Command{Auth: &add})
+			advance(time.Second)
 		}
-		log.add(mark{time: second, auth: users})
-	}
+		if got := liveHeapBytes() - before; got > maxGrowthBytes {
+			t.Errorf("the heap has grown by %d bytes, want at most %d", got, maxGrowthBytes)
+		}
 
-	if got, want := liveHeapBytes()-before, int64(2*maxEarlierAuthBytes); got > want {
-		t.Errorf("the marks hold %d bytes, want at most %d", got, want)
-	}
-	if got, want := len(log.from(0)), 20; got < want {
-		t.Errorf("the log has %d marks, want at least %d", got, want)
-	}
-
-	// Without further changes, the marks cover the usual time again.
-	for second := range int64(2 * maxMarks) {
-		log.add(mark{time: seconds + second, auth: users})
-	}
-	if got := len(log.from(0)); got != maxMarks {
-		t.Errorf("the log has %d marks, want %d", got, maxMarks)
-	}
+		elected := time.Now()
+		m.term.Store(2)
+		advance(5 * uploadInterval)
+		if _, ok := m.marks(elected)[-30]; !ok {
+			t.Error("the archive has no mark from 30 s before the election, want one")
+		}
+	})
 }

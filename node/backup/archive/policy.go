@@ -17,6 +17,9 @@ type Policy struct {
 	// MinReplayBytes. All sizes are without compression.
 	ReplayFactor   int64
 	MinReplayBytes int64
+	// A backup is also due when more than MaxReplaySegments segments follow the newest backup. That bounds the requests
+	// of a restore and the memory of a listing.
+	MaxReplaySegments int
 	// KeepFor is how long a state stays restorable if the cluster has no scheduled backups.
 	KeepFor       time.Duration
 	PruneInterval time.Duration
@@ -29,19 +32,17 @@ func DefaultPolicy() Policy {
 		ReplayFactor: 2,
 		// Otherwise a small, busy store would be backed up every few seconds.
 		MinReplayBytes: 256 << 20,
+		// With the default interval, a cluster with a daily backup stays below this.
+		MaxReplaySegments: 20_000,
 		// A week is promised. The further day lets a restore of its first second finish.
 		KeepFor:       (7 + 1) * 24 * time.Hour,
 		PruneInterval: time.Hour,
 	}
 }
 
-// maxReplaySegments is the number of segments after the newest backup from which the leader takes another backup. It
-// bounds the requests of a restore and the memory of a listing. With the default interval, a daily backup prevents it.
-const maxReplaySegments = 20_000
-
 // isTooLong reports whether a replay makes a backup due.
 func (p Policy) isTooLong(r catalog.Replay) bool {
-	return r.Segments > maxReplaySegments || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
+	return r.Segments > p.MaxReplaySegments || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
 }
 
 // needsBackupToPrune reports whether the leaders have taken no backup of a branch for KeepFor, because it has few

@@ -26,7 +26,12 @@ import (
 
 // smallPolicy makes a backup due after 10 KiB, whatever the size of the store.
 func smallPolicy() archive.Policy {
-	return archive.Policy{MinReplayBytes: 10 << 10, KeepFor: time.Hour, PruneInterval: time.Minute}
+	return archive.Policy{
+		MinReplayBytes:    10 << 10,
+		MaxReplaySegments: archive.DefaultPolicy().MaxReplaySegments,
+		KeepFor:           time.Hour,
+		PruneInterval:     time.Minute,
+	}
 }
 
 // startLeader starts a leader with a policy, and waits for its first backup.
@@ -281,5 +286,30 @@ func TestLeaderPrunes(t *testing.T) {
 			t.Errorf("after pruning the status is %+v", status)
 		}
 		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(-policy.KeepFor).Truncate(time.Second)))
+	})
+}
+
+// TestManySmallSegments: their number makes a backup due, although they are too small for that. Each leader continues
+// the count of the previous one.
+func TestManySmallSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		policy := archive.DefaultPolicy()
+		policy.MaxReplaySegments = 10
+		m := startLeader(t, nodetest.NewRepository(t), policy)
+
+		for write := range 60 {
+			m.term.Store(uint64(1 + write/4))
+			m.put("v", "k")
+			advance(2 * uploadInterval)
+
+			// One more segment makes the backup due, and the next one may be uploaded before it has begun.
+			if got, want := m.branch().Replay().Segments, policy.MaxReplaySegments+2; got > want {
+				t.Fatalf("after %d writes a restore replays %d segments, want at most %d", write+1, got, want)
+			}
+		}
+
+		if got, want := len(m.branch().Backups), 4; got < want {
+			t.Errorf("the archive has %d backups, want at least %d", got, want)
+		}
 	})
 }

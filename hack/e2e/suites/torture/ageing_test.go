@@ -342,7 +342,8 @@ func (c *agedCluster) stop(signal syscall.Signal, some ...int) {
 			case <-c.Process(i).Ended():
 			}
 
-			if state, _ := c.Process(i).State(); signal == syscall.SIGTERM && !c.Process(i).Succeeded() {
+			if signal == syscall.SIGTERM && !c.Process(i).Succeeded() {
+				state, _ := c.Process(i).State()
 				return errors.New(state)
 			}
 			return nil
