@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-logr/logr/funcr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -133,6 +135,44 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 	_, err = c.client().MemberPromote(t.Context(), promotion)
 	nodetest.NoError(t, err)
 	c.awaitListedVoter(id)
+}
+
+// An old cluster sends a snapshot to a new member, whose log stays empty for as long as that takes.
+func TestSlowFirstSnapshotIsNoObstacle(t *testing.T) {
+	inVirtualTime(t, testSlowFirstSnapshotIsNoObstacle)
+}
+
+func testSlowFirstSnapshotIsNoObstacle(t *testing.T) {
+	c := growingCluster{nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a"), t}
+	client := c.KV("a")
+	nodetest.Eventually(t, "a compacted log", func() error {
+		for range 100 {
+			nodetest.Put(t, client, rand.Text(), rand.Text())
+		}
+		if first := c.Status("a").First; first <= 1 {
+			return fmt.Errorf("the log begins at %d", first)
+		}
+		return nil
+	})
+
+	cfg := c.NewConfig("b")
+	cfg.JoinOnly = true
+	cfg.InitialCluster = membership.InitialCluster{
+		{Name: "a", Address: c.Config("a").ListenPeer},
+		{Name: "b", Address: cfg.ListenPeer},
+	}
+	cfg.Log = funcr.New(func(_, line string) {
+		if strings.Contains(line, "waits for its leader to connect") {
+			t.Errorf("the new member logs %s, want no warning", line)
+		}
+	}, funcr.Options{})
+
+	c.Network.SetLink("a", "b", memnet.Link{BytesPerSecond: 4000})
+	id := c.add(cfg.ListenPeer, false)
+	c.takeID(cfg)
+	c.Restart("b")
+	c.awaitListedVoter(id)
+	c.AwaitSnapshots("b", 1)
 }
 
 // On etcd, a cluster of one has no quorum after this request.

@@ -187,6 +187,8 @@ func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	hasJoined := b.service.Local.Cluster() != 0
 
 	switch {
+	case isMember && b.service.Runner.Status().Leader != 0:
+		return &obstacle{} // the leader has connected, and may be sending a large snapshot
 	case len(newest.membership.Members) == 0:
 		return b.explainLostFounder(seen)
 	case !newest.HasLeader:
