@@ -401,7 +401,8 @@ diff: build bin/devcluster ## send the same random requests to etcd and Raftsman
 		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/fuzz/diff/testdata \
 		--seed $(SEED) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
-## RUN=PATTERN  ALL=yes  SHORT=yes  CYCLES=200  SOAK=10m
+## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
+## RUN=ageing: old clusters, for 10 minutes, or 2 with SHORT=yes
 .PHONY: torture
 torture: build ## kill members, cut their power, and damage, hang and fill their disks (root)
 	cd hack/e2e/suites/torture && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 60m \

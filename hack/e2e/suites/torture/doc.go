@@ -80,7 +80,7 @@
 //
 // # Options of make torture
 //
-//	ALL=yes     all scenarios, not only the short ones; the ageing scenario takes ten minutes instead of one
+//	ALL=yes     all scenarios, not only the short ones; the ageing scenario takes ten minutes instead of two
 //	RUN=log     the scenarios whose names match this regular expression, as with ALL=yes
 //	SHORT=yes   with RUN: only the short scenarios, and the short form of the ageing scenario
 //	CYCLES=200  how often all members are killed or lose power, or a leader is stopped (default 10)
