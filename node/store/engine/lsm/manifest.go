@@ -94,14 +94,19 @@ func chunkBytes(block []byte) int {
 	return chunkHeaderBytes + int(binary.LittleEndian.Uint16(block[4:]))
 }
 
-// isValidChunk verifies the first chunk. Its checksum is LevelDB's masked CRC-32C of type and payload.
+// isValidChunk verifies the first chunk. Its checksum covers the type and the payload.
 func isValidChunk(block []byte) bool {
-	const maskRotation, maskDelta = 17, 0xa282ead8
 	end := chunkBytes(block)
 	if end > len(block) {
 		return false
 	}
 
-	sum := crc32.Checksum(block[chunkHeaderBytes-1:end], crc32.MakeTable(crc32.Castagnoli))
-	return bits.RotateLeft32(sum, maskRotation)+maskDelta == binary.LittleEndian.Uint32(block)
+	return maskedChecksum(block[chunkHeaderBytes-1:end]) == binary.LittleEndian.Uint32(block)
+}
+
+// maskedChecksum is LevelDB's masked CRC-32C, which Pebble uses in manifests and tables.
+func maskedChecksum(b []byte) uint32 {
+	const maskRotation, maskDelta = 17, 0xa282ead8
+	sum := crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
+	return bits.RotateLeft32(sum, maskRotation) + maskDelta
 }

@@ -3,6 +3,7 @@ package lsm
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -178,12 +179,12 @@ func (r *Remains) separators(path string) (keys [][]byte) {
 		}
 
 		for _, handle := range layout.Index {
-			content := make([]byte, handle.Length) // blocks are not compressed
+			content := make([]byte, handle.Length+block.TrailerLen) // blocks are not compressed
 			var index colblk.IndexIter
 			if _, err := file.ReadAt(content, int64(handle.Offset)); err != nil {
 				return err
 			}
-			if err := index.Init(table.Comparer, content, block.NoTransforms); err != nil {
+			if err := index.Init(table.Comparer, content[:handle.Length], block.NoTransforms); err != nil {
 				return err
 			}
 			for ok := index.First(); ok; ok = index.Next() {
@@ -240,13 +241,33 @@ func (f remainsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	return remainsFile{file}, nil
 }
 
+// Pebble reads each block of a table with one call, together with a trailer that ends with the block's checksum. Any
+// read of more than largeBlockBytes is such a block.
+const (
+	largeBlockBytes    = 8 << 10
+	blockChecksumBytes = 4
+)
+
+// errDamagedBlock is the error for a large block that fails verification.
+var errDamagedBlock = errors.New("a block has a wrong checksum")
+
 type remainsFile struct{ vfs.File }
 
+// ReadAt verifies a large block before Pebble does. To improve its error message, Pebble would search for a flipped bit
+// by computing the checksum up to 327,680 more times, which takes half a minute for a value of 1.4 MB.
 func (f remainsFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
 	if errors.Is(err, syscall.EIO) {
 		clear(b[n:])
-		return len(b), nil
+		n, err = len(b), nil
 	}
-	return n, err
+	if err != nil || len(b) <= largeBlockBytes {
+		return n, err
+	}
+
+	end := len(b) - blockChecksumBytes
+	if maskedChecksum(b[:end]) != binary.LittleEndian.Uint32(b[end:]) {
+		return 0, errors.Join(errDamagedBlock, pebble.ErrCorruption)
+	}
+	return n, nil
 }

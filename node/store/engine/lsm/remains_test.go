@@ -1,0 +1,69 @@
+package lsm
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestDamagedLargeValue: only the damaged value is lost, and its block never reaches Pebble's slow search for a flipped
+// bit. The long keys make the index of the table a large block too.
+func TestDamagedLargeValue(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const names = "abcde"
+
+	d := openOn(t, vfs.Default)
+	for _, name := range names {
+		key := "v" + strings.Repeat("k", 4000) + string(name)
+		if err := d.Set([]byte(key), bytes.Repeat([]byte{byte(name)}, 50_000), pebble.NoSync); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(d.Flush(), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	damageValue(t, "cccccccc")
+
+	remains, err := OpenRemains("store", Options{FS: vfs.Default, MemTableBytes: 1 << 20, Logger: pebble.DefaultLogger})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer remains.Close()
+
+	var got []string
+	row := func(_, value []byte) error {
+		got = append(got, string(value[:1]))
+		return nil
+	}
+	err = remains.Rows('v', row, func([]byte) { got = append(got, "gap") })
+	if want := []string{"a", "b", "gap", "d", "e"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("the rows are %v with the error %v, want %v", got, err, want)
+	}
+
+	if _, damage, _ := remains.read([]byte("v"), []byte("w"), row); !errors.Is(damage, errDamagedBlock) {
+		t.Errorf("the damage is %v, want %v", damage, errDamagedBlock)
+	}
+}
+
+// damageValue changes the first occurrence of a text in each table of the directory store.
+func damageValue(t *testing.T, text string) {
+	tables, _ := filepath.Glob("store/*/*.sst")
+	for _, table := range tables {
+		content, err := os.ReadFile(table)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		content = bytes.Replace(content, []byte(text), make([]byte, len(text)), 1)
+		if err := os.WriteFile(table, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
