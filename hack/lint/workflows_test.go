@@ -27,8 +27,8 @@ var manualTargets = map[string]string{
 
 const needsQuietMachine = "it measures time, and the figures of a shared runner cannot be compared"
 
-// TestWorkflowsRunAllTests: a test that nobody runs is no evidence. So a workflow runs every test target and each of
-// its suites, unless manualTargets says why not.
+// TestWorkflowsRunAllTests checks that a workflow runs every test target and each of its suites, unless manualTargets
+// lists it with a reason.
 func TestWorkflowsRunAllTests(t *testing.T) {
 	tests := testTargets(t)
 	automatic := targetsOfWorkflows(t)
