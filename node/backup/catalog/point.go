@@ -76,9 +76,9 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	case len(fitting) == 0 && p.Backup != "" && !slices.ContainsFunc(scope, hasBackup):
 		return nil, fmt.Errorf("%s has no backup %s that can be used: %w",
 			r.Store, p.Backup, whyUnusable(all, p.Backup))
-	case len(fitting) == 0 && r.Now().Sub(p.Time).Abs() < idleDelay:
-		return nil, fmt.Errorf("%s does not have the requested time yet, and an idle cluster uploads only once a "+
-			"minute: try again in a minute, or choose one of these: %s", r.Store, describe(scope))
+	case len(fitting) == 0 && r.mayStillArchive(scope, p.Time):
+		return nil, fmt.Errorf("%s does not have the requested time yet: an idle cluster uploads only once a minute, "+
+			"so try again in a minute if the cluster is running, or choose one of these: %s", r.Store, describe(scope))
 	case len(fitting) == 0:
 		return nil, fmt.Errorf("%s does not have the requested time or revision: choose one of these: %s",
 			r.Store, describe(scope))
@@ -87,6 +87,16 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 			r.Store, chooseBranch, describe(fitting))
 	}
 	return fitting[0], nil
+}
+
+// mayStillArchive reports whether a later upload can add a time to one of the branches. A time from before their
+// beginning is never added, for example if the earlier objects were deleted.
+func (r Repository) mayStillArchive(branches []*Branch, at time.Time) bool {
+	beganEarlier := func(b *Branch) bool {
+		_, began := b.Beginning()
+		return !began.After(at)
+	}
+	return r.Now().Sub(at).Abs() < idleDelay && slices.ContainsFunc(branches, beganEarlier)
 }
 
 // wasAbandonedAt reports whether another cluster had taken the branch's place at the time of a point. Members that were

@@ -67,6 +67,19 @@ func TestRoute(t *testing.T) {
 	})
 }
 
+// TestRouteToARecentTime checks that the error recommends waiting only for a time that an upload can still add.
+func TestRouteToARecentTime(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 100, time.Minute) // it has started in second 100
+	f.segment(101, 120, at(101, 110), at(102, 120))
+	f.Clock = func() time.Time { return format.Second(130) }
+
+	f.wantRoutes(map[Point]string{
+		{Time: format.Second(120)}: "try again in a minute if the cluster is running",
+		{Time: format.Second(90)}:  "does not have the requested time or revision",
+	})
+}
+
 // TestRouteAfterARollback: the newest state is in the later branch, although the abandoned one has higher revisions.
 func TestRouteAfterARollback(t *testing.T) {
 	f := newFixture(t)
