@@ -22,6 +22,7 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Scratch:      m.disk.Space.Scratch(),
 		Barrier:      m.runner.Barrier,
 		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
+		HasLeader:    func() bool { return m.runner.Status().Leader != 0 },
 		Failed:       m.hasFailed.Load,
 		Cluster:      func() string { return local.Cluster().String() },
 		Abandoned:    m.abandonedClusters(),

@@ -104,6 +104,7 @@ func (m *Member) adminNode() adminport.Member {
 		Readiness:      m.readiness,
 		Transport:      m.transport,
 		Archive:        m.archiver.Status,
+		ArchiveEnd:     m.archiver.End,
 		Damage:         m.repair.Problem,
 		BeginMigration: m.beginMigration,
 	}

@@ -39,6 +39,15 @@ type Archive struct {
 	Notice string `json:"notice,omitempty"`
 }
 
+// ArchiveEnd is what a member without a leader has read from the archive's location. It shows whether a recovery from
+// that member would discard archived writes.
+type ArchiveEnd struct {
+	// Revision is the newest archived revision; 0 if the archive is empty or cannot be read.
+	Revision int64 `json:"revision,omitempty"`
+	// Problem says why the archive cannot be read.
+	Problem string `json:"problem,omitempty"`
+}
+
 // MigrateRequest makes the unjoined member MemberID copy another cluster, and then become the first member of cluster
 // ClusterID. It can be repeated with another CutOver or Source.
 type MigrateRequest struct {

@@ -127,6 +127,8 @@ type Status struct {
 	Access *AccessStatus `json:"access,omitempty"`
 	// Archive is set on a leader that archives changes.
 	Archive *Archive `json:"archive,omitempty"`
+	// ArchiveEnd is set on a member that has an archive and no leader, once it has tried to read the archive.
+	ArchiveEnd *ArchiveEnd `json:"archiveEnd,omitempty"`
 	// Migration is set while an unjoined member copies another cluster.
 	Migration *Migration `json:"migration,omitempty"`
 }

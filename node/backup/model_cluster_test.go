@@ -144,6 +144,7 @@ func (m *modelMember) forArchiver(index int) archive.Member {
 		Reserve:      func(context.Context) (int, func(), error) { return 1 << 20, func() {}, nil },
 		Barrier:      m.barrier,
 		LeaderTerm:   func() uint64 { return c.termOf(index) },
+		HasLeader:    func() bool { return true },
 		Failed:       c.killed.Load,
 		Cluster:      func() string { return c.cluster },
 		Abandoned:    c.abandoned,

@@ -387,6 +387,34 @@ func TestBackupsNameAbandonedClusters(t *testing.T) {
 	manual.CheckRestore(restore.Request{}, live.LeaderState())
 }
 
+// TestSurvivorReportsNewerArchive checks that a member without a leader reports the writes that the others have archived
+// in its absence. A recovery from that member would discard them.
+func TestSurvivorReportsNewerArchive(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	cluster.Bootstrap(archiveTo(nodetest.NewRepository(t)), "a", "b", "c")
+	awaitArchived(t, cluster)
+
+	survivor := cluster.Follower()
+	if end := cluster.Status(survivor).ArchiveEnd; end != nil {
+		t.Errorf("ArchiveEnd of a member with a leader = %+v, want nil", end)
+	}
+
+	cluster.Stop(survivor)
+	nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "only in the archive")
+	awaitArchived(t, cluster)
+	want := admin.ArchiveEnd{Revision: cluster.Status(cluster.Leader()).Revision}
+	cluster.StopLeaderLast()
+
+	cluster.Restart(survivor)
+	nodetest.Eventually(t, "the end of the archive", func() error {
+		if got := cluster.Status(survivor).ArchiveEnd; got == nil || *got != want {
+			return fmt.Errorf("ArchiveEnd = %+v, want %+v", got, want)
+		}
+		return nil
+	})
+}
+
 // TestArchiveAtStop stops all members long before the next upload is due.
 func TestArchiveAtStop(t *testing.T) {
 	t.Parallel()

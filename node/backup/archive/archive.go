@@ -24,6 +24,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -69,6 +70,8 @@ type Member struct {
 	Barrier func(context.Context) error
 	// LeaderTerm returns the term in which the member leads, or 0.
 	LeaderTerm func() uint64
+	// HasLeader reports whether the member leads, or follows a leader.
+	HasLeader func() bool
 	// Failed reports whether the member stops because of an error. Its store may be damaged then.
 	Failed func() bool
 	// Cluster returns the cluster ID.
@@ -94,6 +97,8 @@ type Archiver struct {
 	retention retention
 	boundary  boundary
 	verdicts  catalog.Verdicts
+	// end is the last result of readEnd since the member has lost its leader.
+	end atomic.Pointer[admin.ArchiveEnd]
 
 	mu struct {
 		sync.Mutex
@@ -136,6 +141,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	background.Go(func() { a.recordMarks(ctx) })
 	background.Go(func() { a.retention.enforceBound(ctx) })
 	background.Go(func() { a.pruneRegularly(ctx) })
+	background.Go(func() { a.readEndWhileLeaderless(ctx) })
 
 	var nextLookup time.Time
 	var last *uploader

@@ -98,6 +98,7 @@ func startSoloWith(t *testing.T, repository nodetest.Repository, cfg archive.Con
 		Reserve:      m.reserve,
 		Barrier:      m.barrier,
 		LeaderTerm:   m.term.Load,
+		HasLeader:    func() bool { return true },
 		Failed:       func() bool { return false },
 		Cluster:      func() string { return clusterID },
 		Clock:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
@@ -736,6 +737,7 @@ func TestPanicLeavesRun(t *testing.T) {
 			Store:      m.store,
 			Barrier:    m.barrier,
 			Clock:      time.Now,
+			HasLeader:  func() bool { return true },
 			LeaderTerm: func() uint64 { panic("a bug") },
 		})
 

@@ -55,6 +55,8 @@ type Member struct {
 	Transport  *transport.Transport
 	// Archive returns the state of the archive; nil if the member does not upload one.
 	Archive func() *admin.Archive
+	// ArchiveEnd returns admin.Status.ArchiveEnd.
+	ArchiveEnd func() *admin.ArchiveEnd
 	// Damage returns admin.Status.Damage.
 	Damage func() string
 	// BeginMigration stops the member for a migration.
@@ -124,6 +126,7 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	st.Open = store.OpenToClients()
 	st.Access = accessStatus(store.Auth())
 	st.Archive = m.Archive()
+	st.ArchiveEnd = m.ArchiveEnd()
 	st.Damage = m.Damage()
 
 	stats := m.Runner.Stats()
