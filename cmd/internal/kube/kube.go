@@ -33,8 +33,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// fieldOwner is the field manager of the plugin's changes.
-const fieldOwner = client.FieldOwner("kubectl-raft")
+// fieldOwner is the field manager of the plugin's changes. It must not begin with "kubectl": Flux takes over the fields
+// of all such managers, and would then remove a request for a restore or a recovery because Git does not have it.
+const fieldOwner = client.FieldOwner("raftsman-plugin")
 
 // Client is the connection to one namespace of a Kubernetes cluster.
 type Client struct {
