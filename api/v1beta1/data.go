@@ -421,6 +421,11 @@ type RecoverySpec struct {
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=set
 	Abandon []ObjectName `json:"abandon"`
+	// AcceptDataLoss permits a recovery that discards writes which may still exist, either on the volume of a member
+	// that does not answer or in the archive. Without it, the operator rejects such a recovery. It does not override
+	// the check for nodes that are not ready.
+	// +optional
+	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 	// Confirm approves the recovery. Set it to the value of status.recovery.plan. The operator proceeds only while the
 	// two values match.
 	// +optional

@@ -14,8 +14,14 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
+// recoverOptions are the flags of `kubectl raft recover`.
+type recoverOptions struct {
+	confirmed      bool
+	acceptDataLoss bool
+}
+
 func (p plugin) newRecoverCommand() *cobra.Command {
-	var confirmed bool
+	var o recoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover NAME",
 		Short: "Recover from quorum loss using the data of one surviving member",
@@ -25,15 +31,20 @@ The command lists the members, proposes the survivor with the newest log, report
 be lost, and asks for confirmation. The operator then rebuilds the cluster from that survivor.
 If a recovery is already in progress, the command follows it.
 
-If the other members can still return with their volumes, wait for them instead: no write is lost.`,
+If the other members can still return with their volumes, wait for them instead: no write is lost.
+The recovery is rejected while a member's node is not ready, unless that node has the taint
+node.kubernetes.io/out-of-service. It is also rejected if the archive or the volume of a member that
+does not answer may have later writes than the survivor, unless you set --accept-data-loss.`,
 		Example: "  kubectl raft recover demo",
 		Args:    takes(1, 1),
 	}
-	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVarP(&o.confirmed, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&o.acceptDataLoss, "accept-data-loss", false,
+		"recover even if the archive or a member that does not answer may have later writes")
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
 		if !c.Status.Recovery.InProgress() {
-			if err := beginRecovery(cmd, c, confirmed); err != nil {
+			if err := o.begin(cmd, c); err != nil {
 				return err
 			}
 		}
@@ -41,15 +52,15 @@ If the other members can still return with their volumes, wait for them instead:
 	})
 }
 
-// beginRecovery does everything before the operator takes over.
-func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err error) {
+// begin does everything before the operator takes over.
+func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	progress := progressOf(cmd, c.Name)
 	if err := c.AwaitLostQuorum(ctx, progress); err != nil {
 		return err
 	}
 
-	fmt.Fprintf(out, "%s has no quorum.\n\n", c.Name)
+	fmt.Fprintf(out, "The operator cannot reach a quorum of %s.\n\n", c.Name)
 	describeMembers(out, c.Status.Members, time.Now())
 
 	// A cause such as a bad image can be fixed without a recovery.
@@ -65,15 +76,17 @@ func beginRecovery(cmd *cobra.Command, c kube.Cluster, confirmed bool) (err erro
 		}
 	}()
 
-	survivor, err := c.PlanRecovery(ctx, progress)
+	survivor, err := c.PlanRecovery(ctx, o.acceptDataLoss, progress)
 	if err != nil {
 		return fmt.Errorf("%s is unchanged: %w", c.Name, err)
 	}
-	describeRecovery(out, c, survivor)
+	fmt.Fprintf(out, "%s has the newest usable log. The other members will join it without their old data.\n",
+		survivor.Name)
+	fmt.Fprintf(out, "Possible data loss: %s.\n", c.Status.Recovery.MayBeLost)
 	fmt.Fprintln(out, "If a majority can still return with their volumes, answer no and wait: then no write is lost.")
 
 	question := fmt.Sprintf("Recover %s in namespace %s from %s?", c.Name, c.Namespace, survivor.Name)
-	if !confirmed && !output.Confirm(cmd, question) {
+	if !o.confirmed && !output.Confirm(cmd, question) {
 		return fmt.Errorf("%s is unchanged: canceled at the confirmation prompt (--yes skips the prompt)", c.Name)
 	}
 
@@ -152,31 +165,4 @@ func describeMembers(w io.Writer, members []api.MemberStatus, now time.Time) {
 
 	fmt.Fprintln(table)
 	_ = table.Flush() // like the other output, it has nowhere to report an error
-}
-
-// describeRecovery explains the operator's plan, and compares the survivor with the archive.
-func describeRecovery(w io.Writer, c kube.Cluster, survivor api.MemberStatus) {
-	fmt.Fprintf(w, "%s has the newest usable log. The other members will join it without their old data.\n",
-		survivor.Name)
-	fmt.Fprintf(w, "Possible data loss: %s.\n", c.Status.Recovery.MayBeLost)
-
-	// Only a leader reports the archive, so the status may lack the last uploads.
-	archive, _ := c.Archive()
-	revision := survivor.LastKnownState.Revision
-	readArchive := fmt.Sprintf("kubectl raft clone -n %s %s archived", c.Namespace, c.Name)
-
-	switch {
-	case !c.Archives():
-		fmt.Fprintf(w, "%s has no archive that could hold these writes.\n", c.Name)
-	case archive.Revision == 0:
-		fmt.Fprintln(w, "It is unknown whether the archive is newer. To find out:", readArchive)
-	case archive.Revision > revision:
-		fmt.Fprintf(w, "The archive is newer: it has revision %d, and %s has revision %d.\n",
-			archive.Revision, survivor.Name, revision)
-		fmt.Fprintln(w, "A restore may lose less data:", restoreCommand(c, ""))
-	default:
-		fmt.Fprintf(w, "At the leader's last report, the archive had revision %d, which is not newer than %s.\n",
-			archive.Revision, survivor.Name)
-		fmt.Fprintln(w, "To check for later uploads:", readArchive)
-	}
 }

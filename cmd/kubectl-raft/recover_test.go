@@ -21,7 +21,7 @@ func withoutQuorum(now time.Time) kube.Cluster {
 	lost.LastSeenTime = new(metav1.NewTime(now.Add(-2 * time.Minute)))
 
 	c := kube.Cluster{RaftCluster: &api.RaftCluster{}}
-	c.Status.Recovery = &api.RecoveryStatus{}
+	c.Status.Conditions = []metav1.Condition{{Type: api.ConditionAvailable, Status: metav1.ConditionFalse}}
 	c.Status.Members = []api.MemberStatus{
 		{Name: "demo-0", Role: api.RoleVoter, LastKnownState: state(2, 80)},
 		{Name: "demo-1", Role: api.RoleUnjoined, LastKnownState: state(0, 0)},
@@ -56,53 +56,39 @@ demo-4  -          -           -         does not answer
 	}
 }
 
-func TestSurvivorIsComparedWithArchive(t *testing.T) {
-	for revision, want := range map[int64]string{0: "It is unknown", 70: "is not newer", 71: "The archive is newer:"} {
-		c := withoutQuorum(time.Now())
-		c.Spec.Backup = &api.BackupSpec{}
-		c.Status.Archive = &api.ArchiveStatus{Revision: revision}
-
-		var out strings.Builder
-		describeRecovery(&out, c, c.Survivors()[0])
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("with revision %d in the archive, want %q in:\n%s", revision, want, &out)
-		}
-	}
-}
-
-// TestRestoreProtectsSurvivors checks that a restore discards newer writes only if the user has named an earlier state.
+// TestRestoreProtectsSurvivors checks that a restore discards writes that may still exist only if the user has named an
+// earlier state or has accepted the loss. The newest survivor has revision 80.
 func TestRestoreProtectsSurvivors(t *testing.T) {
-	for _, c := range []struct {
-		state    stateFlags
-		restored int64
-		// refusal is the end of the error; empty if the restore may go on.
+	const newer, silent = "has the newer revision", "demo-4 does not answer"
+	for _, tc := range []struct {
+		name      string
+		options   restoreOptions
+		restored  int64
+		allAnswer bool
+		// refusal is a part of the error; empty if the restore may go on.
 		refusal string
 	}{
-		{restored: 80},
-		{restored: 60, refusal: "--to-revision 60"},
-		{restored: 60, state: stateFlags{revision: 60}},
-		{restored: 60, state: stateFlags{branch: "b"}, refusal: "--to-revision 60 --branch b"},
-		{restored: 0, refusal: "--to-time, --to-revision or --backup"},
+		{name: "nothing is newer", restored: 80, allAnswer: true},
+		{name: "a newer survivor", restored: 60, allAnswer: true, refusal: newer},
+		{name: "an unknown revision", restored: 0, allAnswer: true, refusal: newer},
+		{name: "only a branch", restored: 60, options: restoreOptions{state: stateFlags{branch: "b"}}, refusal: newer},
+		{name: "a silent member", restored: 80, refusal: silent},
+		{name: "a named state", restored: 60, options: restoreOptions{state: stateFlags{revision: 60}}},
+		{name: "an accepted loss", restored: 60, options: restoreOptions{acceptDataLoss: true}},
 	} {
+		c := withoutQuorum(time.Now())
+		if tc.allAnswer {
+			c.Status.Members[5].Role = api.RoleUnjoined
+		}
 		cmd := &cobra.Command{}
 		cmd.SetErr(io.Discard)
-		o := restoreOptions{state: c.state}
 
-		err := o.checkSurvivors(cmd, withoutQuorum(time.Now()), c.restored)
-		if (err == nil) != (c.refusal == "") || (err != nil && !strings.HasSuffix(err.Error(), c.refusal)) {
-			t.Errorf("%+v: got %v", c, err)
+		err := tc.options.checkSurvivors(cmd, c, tc.restored)
+		if tc.refusal == "" && err != nil {
+			t.Errorf("%s: got %v, want no error", tc.name, err)
 		}
-	}
-}
-
-// TestRestoreProtectsStoppedMembers covers Pods that cannot start, for example with a bad image, on intact volumes.
-func TestRestoreProtectsStoppedMembers(t *testing.T) {
-	c := withoutQuorum(time.Now())
-	c.Status.Members[5].LastKnownState = &api.LastKnownState{Revision: 85}
-
-	var o restoreOptions
-	err := o.checkSurvivors(&cobra.Command{}, c, 80)
-	if err == nil || !strings.Contains(err.Error(), "demo-4 does not answer, but had the newer revision 85") {
-		t.Errorf("got %v", err)
+		if tc.refusal != "" && (err == nil || !strings.Contains(err.Error(), tc.refusal)) {
+			t.Errorf("%s: got %v, want an error with %q", tc.name, err, tc.refusal)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -209,6 +210,8 @@ type restoreOptions struct {
 	skipTrial  bool
 	skipBackup bool
 	cancel     bool
+	// acceptDataLoss permits a restore of the latest state although members may have later writes.
+	acceptDataLoss bool
 	// undo is the line that says how to undo the restore; empty if that is not possible.
 	undo string
 }
@@ -235,6 +238,8 @@ continues even if you interrupt the command.`,
 	f.BoolVarP(&o.confirmed, "yes", "y", false, "skip the confirmation prompt")
 	f.BoolVar(&o.skipTrial, "skip-trial", false, "skip the trial restore in a temporary clone")
 	f.BoolVar(&o.skipBackup, "skip-backup", false, "do not back up the current data before the restore")
+	f.BoolVar(&o.acceptDataLoss, "accept-data-loss", false,
+		"restore the latest backed-up state even if a member may have later writes")
 	f.BoolVar(&o.cancel, "cancel", false, "cancel the restore in progress and restart the old members")
 	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
 		cmd.MarkFlagsMutuallyExclusive("cancel", name)
@@ -300,11 +305,12 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 
 // review checks the restore, and asks for the confirmation. It completes to, so that it selects the confirmed state.
 func (o *restoreOptions) review(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) error {
-	// The operator checks again when it begins. This check only saves the user a trial that would be in vain.
-	if c.MayServe() {
-		if err := c.CheckRestore(cmd.Context(), to, progressOf(cmd, c.Name)); err != nil {
-			return err
-		}
+	// Both checks are repeated later. Here they only save the user a trial that would be in vain.
+	if err := c.CheckRestore(cmd.Context(), to, progressOf(cmd, c.Name)); err != nil {
+		return err
+	}
+	if silent := describeSilentMember(c); silent != "" && !o.acceptsLoss() {
+		return refuseLoss(silent)
 	}
 
 	if o.skipTrial {
@@ -394,45 +400,47 @@ func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored in
 	return nil
 }
 
+// acceptsLoss reports whether the user has chosen to lose later writes, with the flag or by naming an earlier state.
+func (o *restoreOptions) acceptsLoss() bool { return o.acceptDataLoss || o.state.namesState() }
+
 // checkSurvivors protects the writes that only the members of a cluster without a quorum have. No backup can save them.
 func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, restored int64) error {
-	newer := describeNewerData(c, restored)
-	if newer == "" {
-		// The operator's last figures of a member are some seconds older than its last write.
-		if silent := c.SilentMembers(); len(silent) > 0 && !c.MayServe() {
-			warn(cmd, silent[0].Name+" does not answer; if its volume has newer writes, the restore deletes them")
-		}
-		return nil
-	}
-
+	newer := cmp.Or(describeNewerSurvivor(c, restored), describeSilentMember(c))
 	switch {
-	case o.state.namesState():
-		warn(cmd, newer+"; the restore deletes it, and no backup can be taken without a quorum")
+	case newer == "":
 		return nil
-	case restored == 0:
-		return fmt.Errorf("%s\nTo discard it, select a state with --to-time, --to-revision or --backup", newer)
+	case !o.acceptsLoss():
+		return refuseLoss(newer)
 	}
 
-	named := stateFlags{revision: restored, branch: o.state.branch}
-	return fmt.Errorf("%s\nTo discard it: %s", newer, restoreCommand(c, named.String()))
+	warn(cmd, newer+"; the restore deletes that data, and no backup can be taken without a quorum")
+	return nil
 }
 
-// describeNewerData says which member is known to be ahead of a revision, and how to keep its data; empty if none is.
-func describeNewerData(c kube.Cluster, revision int64) string {
+func refuseLoss(newerData string) error {
+	return fmt.Errorf("%s\nTo discard that data, add --accept-data-loss", newerData)
+}
+
+// describeNewerSurvivor says which member is ahead of a revision, and how to keep its data; empty if none is.
+func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 	for _, m := range c.Survivors() {
 		if m.LastKnownState.Revision > revision {
 			return fmt.Sprintf("%s has the newer revision %d, which kubectl raft recover -n %s %s would keep",
 				m.Name, m.LastKnownState.Revision, c.Namespace, c.Name)
 		}
 	}
-
-	for _, m := range c.SilentMembers() {
-		if last := m.LastKnownState; last != nil && last.Revision > revision {
-			return fmt.Sprintf("%s does not answer, but had the newer revision %d, which you keep if you get its Pod "+
-				"running again: see kubectl raft status -n %s %s", m.Name, last.Revision, c.Namespace, c.Name)
-		}
-	}
 	return ""
+}
+
+// describeSilentMember names a member of a cluster without a quorum that does not answer; empty if there is none. Its
+// last known revision proves nothing, because it may have stored further writes after its last report.
+func describeSilentMember(c kube.Cluster) string {
+	silent := c.SilentMembers()
+	if len(silent) == 0 || c.MayServe() {
+		return ""
+	}
+	return fmt.Sprintf("%s does not answer, and its volume may have later writes than the backups, which you keep if "+
+		"you get its Pod running again: see kubectl raft status -n %s %s", silent[0].Name, c.Namespace, c.Name)
 }
 
 // prepareUndo takes a backup if the cluster serves now, and prints the command that undoes the restore.

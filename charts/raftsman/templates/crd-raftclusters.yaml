@@ -7768,6 +7768,12 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: set
+                  acceptDataLoss:
+                    description: |-
+                      AcceptDataLoss permits a recovery that discards writes which may still exist, either on the volume of a member
+                      that does not answer or in the archive. Without it, the operator rejects such a recovery. It does not override
+                      the check for nodes that are not ready.
+                    type: boolean
                   clusterID:
                     description: |-
                       ClusterID must match status.clusterID. The recovered cluster gets a new ID, so the request cannot be applied

@@ -66,13 +66,17 @@ func (c Cluster) recoverable() error {
 // PlanRecovery requests a recovery from the best survivor that the operator accepts, and returns that member. The plan
 // is then in c.Status.Recovery. No member changes before BeginRecovery. An error is the operator's refusal of the best
 // survivor, or comes from the API server. The caller must call RemoveRecoveryRequest unless the recovery begins.
-func (c Cluster) PlanRecovery(ctx context.Context, progress func(string)) (api.MemberStatus, error) {
+//
+// acceptDataLoss is api.RecoverySpec.AcceptDataLoss.
+func (c Cluster) PlanRecovery(
+	ctx context.Context, acceptDataLoss bool, progress func(string),
+) (api.MemberStatus, error) {
 	c.Spec.Recovery = nil // RemoveRecoveryRequest must not remove the request of another client
 
 	// The newest log may be on a damaged or full volume, which only the operator knows.
 	var refusal error
 	for _, survivor := range c.Survivors() {
-		err := c.planRecoveryFrom(ctx, survivor.Name, progress)
+		err := c.planRecoveryFrom(ctx, survivor.Name, acceptDataLoss, progress)
 		if !errors.Is(err, errRecoveryRefused) {
 			return survivor, err
 		}
@@ -84,11 +88,12 @@ func (c Cluster) PlanRecovery(ctx context.Context, progress func(string)) (api.M
 		"kubectl raft restore -n %s %s", c.Namespace, c.Name))
 }
 
-func (c Cluster) planRecoveryFrom(ctx context.Context, survivor string, progress func(string)) error {
+func (c Cluster) planRecoveryFrom(ctx context.Context, survivor string, acceptDataLoss bool, progress func(string)) error {
 	request := api.RecoverySpec{
-		ClusterID: api.ID(c.Status.ClusterID),
-		Survivor:  api.ObjectName(survivor),
-		Abandon:   []api.ObjectName{},
+		ClusterID:      api.ID(c.Status.ClusterID),
+		Survivor:       api.ObjectName(survivor),
+		Abandon:        []api.ObjectName{},
+		AcceptDataLoss: acceptDataLoss,
 	}
 	for _, m := range c.Status.Members {
 		// A Pod with a new volume is listed twice, with its old and its new member ID.
@@ -142,8 +147,8 @@ func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error
 		return err
 	}
 	if recovery == nil || recovery.Phase != api.PhaseComplete {
-		return errors.New("the operator has canceled the recovery: a quorum has returned, " +
-			"the survivor's volume claim was deleted, or another client has changed spec.recovery")
+		return errors.New("the operator has canceled the recovery before it changed any data: a member has returned, " +
+			"a node is not ready, the survivor's volume claim was deleted, or another client has changed spec.recovery")
 	}
 
 	return c.await(ctx, progress, func() (done bool, _ error) {

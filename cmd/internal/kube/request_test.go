@@ -50,7 +50,7 @@ func TestFailedRecoveryKeepsAnotherRequest(t *testing.T) {
 	spec := api.RaftClusterSpec{Recovery: &api.RecoverySpec{Survivor: "demo-1"}}
 	c := withStatus(t, spec, func() api.RaftClusterStatus { return api.RaftClusterStatus{} })
 
-	if _, err := c.PlanRecovery(t.Context(), ignoreProgress); err == nil {
+	if _, err := c.PlanRecovery(t.Context(), false, ignoreProgress); err == nil {
 		t.Fatal("a recovery was planned without a survivor")
 	}
 	if err := c.RemoveRecoveryRequest(t.Context()); err != nil {

@@ -139,6 +139,7 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	err := json.Unmarshal([]byte(end.Message), &result)
 	seen.Unreachable = result.Unreachable
 	seen.Failed = result.Permanent
+	seen.NoSuchState = result.Permanent
 	seen.FullVolumeBytes = result.FullVolumeBytes
 	if err == nil && result.Error != "" {
 		seen.Problem = result.Error

@@ -93,13 +93,13 @@ func (n *Nodes) read(ctx context.Context, name string, into client.Object) error
 }
 
 // lostSince reports whether Kubernetes has lost contact with the node of a Pod, and since when. The time is zero if it
-// is not known.
-func (n *Nodes) lostSince(ctx context.Context, pod *corev1.Pod) (time.Time, bool) {
+// is not known. outOfService reports that a person has declared the node as powered off.
+func (n *Nodes) lostSince(ctx context.Context, pod *corev1.Pod) (since time.Time, lost, outOfService bool) {
 	var node corev1.Node
 	if n == nil || n.read(ctx, pod.Spec.NodeName, &node) != nil {
-		return podTransition(pod), resource.LostByNode(pod)
+		return podTransition(pod), resource.LostByNode(pod), false
 	}
-	return nodeTransition(&node), !resource.NodeIsReady(&node)
+	return nodeTransition(&node), !resource.NodeIsReady(&node), isOutOfService(&node)
 }
 
 // volumeLostSince is lostSince for a Pod that is not scheduled. Kubernetes creates such a Pod when a lost node is
@@ -237,7 +237,7 @@ func (o Observer) nodeLoss(
 	var lost bool
 	switch {
 	case seen.Node != "" && suspicious:
-		since, lost = o.Nodes.lostSince(ctx, pod)
+		since, lost, seen.NodeOutOfService = o.Nodes.lostSince(ctx, pod)
 		seen.NodeNotReady = lost
 	case seen.Unscheduled && s.Want.ReplaceAfterNodeLoss > 0:
 		since, lost = o.Nodes.volumeLostSince(ctx, pod, s.claims[pod.Name], nodes)

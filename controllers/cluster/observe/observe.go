@@ -128,7 +128,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	o.placement(ctx, s)
 	o.Absences.record(key, s.Seen, time.Now())
 	o.blockedPods(ctx, s)
-	o.restoreObstacles(ctx, s)
+	o.preflight(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
 	return s, nil
 }

@@ -27,6 +27,7 @@ import (
 //     never two clusters that accept writes.
 //   - A confirmation acts once. The plan covers the RaftCluster's UID and the abandoned clusters, and every attempt
 //     ends with another abandoned cluster.
+//   - The restore does not begin while a silent node would keep it waiting, see checkPodsStop.
 //   - A cluster that may serve is stopped only if nothing is known to keep it down, see checkRestart.
 //   - From Running on, the steps follow from the status alone. Of the request, only cancel is read.
 
@@ -55,7 +56,12 @@ func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
 	}
 
 	p.Phase = api.PhasePlanned
-	p.Message = fmt.Sprintf("set spec.restoreInPlace.confirm to %q to stop all members and replace their data", p.Plan)
+	p.Message = fmt.Sprintf("set spec.restoreInPlace.confirm to %q to stop all members and replace their data; "+
+		"all writes after the requested state are lost", p.Plan)
+	if request.Confirm != "" && request.Confirm != p.Plan {
+		p.Message = "spec.restoreInPlace.confirm is not the current plan, " +
+			"because the request has changed or the value is mistyped: " + p.Message
+	}
 	if refusal := checkRestoreInPlace(want, seen); refusal != "" {
 		p.Phase, p.Message = api.PhaseRefused, refusal
 	}
@@ -87,6 +93,9 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 		}
 	}
 
+	if why := checkPodsStop(seen); why != "" {
+		return why
+	}
 	if why := checkRestart(want, seen); why != "" && seen.mayServe() {
 		return "the cluster is not stopped, because it could stay down: " + why
 	}
@@ -167,7 +176,9 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 
 	// A Pod that another client has started may have changed the volume, and a Job's Pod keeps a deleted claim.
 	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
-	tooSmall := j != nil && j.Key == run.key(want, claim) && !j.Succeeded && j.FullVolumeBytes > 0
+	unsuccessful := j != nil && j.Key == run.key(want, claim) && !j.Succeeded
+	tooSmall := unsuccessful && j.FullVolumeBytes > 0
+	lacksState := unsuccessful && j.NoSuchState && !j.Terminating
 	switch {
 	case j != nil && !j.Terminating && (!stopped || claim.Terminating):
 		return deleteJob(j, s)
@@ -187,6 +198,10 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 	case tooSmall:
 		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to discard the old data of %s, delete claim %s",
 			j.Problem, claim.Pod, claim.Name))
+	case lacksState:
+		// The request is fixed, and no member is running that could upload the state.
+		return failedRestore(s, "the backups do not have the requested state, so cancel the restore instead of "+
+			"waiting; Job "+j.Name+" reports: "+j.Problem)
 	}
 
 	if s, ok := runRestoreJob(want, seen, s, run); ok {
@@ -294,7 +309,8 @@ func cancelRestore(seen Observation, s Step) Step {
 	case stopping:
 		s, _ = s.wait("%s: waiting for the Pods to stop", s.Message)
 	default:
-		return enterPhase(s, status, api.PhaseCanceled, "the restore is canceled, and the old members start again")
+		return enterPhase(s, status, api.PhaseCanceled, "the restore is canceled, and the old members start again; "+
+			"to request another restore, replace spec.restoreInPlace")
 	}
 	return s
 }
@@ -366,7 +382,14 @@ func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreIn
 	}
 
 	p := requestedRestore(want, seen)
-	if p == nil && status != nil && status.Request != nil {
+	if status == nil || status.Request == nil {
+		return p
+	}
+
+	// The request of a canceled restore usually stays in the spec. A new plan for it would hide the cancellation, and
+	// a script that waits for the plan of its next request would take that plan for its own.
+	request := want.InPlace.Request
+	if p == nil || request.Confirm == status.Plan || request.Cancel == status.Plan {
 		return status
 	}
 	return p

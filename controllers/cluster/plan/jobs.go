@@ -27,6 +27,8 @@ type Job struct {
 	Problem string
 	// Unreachable reports that the last attempt could not list the backups.
 	Unreachable bool
+	// NoSuchState reports that the backups do not have exactly one state that matches the request.
+	NoSuchState bool
 	// FullVolumeBytes is the size of a file system that was too small for the last attempt; otherwise 0.
 	FullVolumeBytes int64
 	// Blocked says why Kubernetes does not run a Pod of the unfinished Job; empty if one runs or is about to.
@@ -75,7 +77,7 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 		return fmt.Sprintf("one node must reach both the backup volume and the volume of %s: if they are on "+
 			"different nodes or in different zones, delete the claim %s, which holds no data yet, "+
 			"and the operator creates a new one", run.Member, claim.Name)
-	case seen.Scheduling.BackupsElsewhere:
+	case seen.VolumeNodes.BackupsElsewhere:
 		return describeBackupsElsewhere(want)
 	}
 	return "the restore continues once that is corrected"

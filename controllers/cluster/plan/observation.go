@@ -126,8 +126,8 @@ type Observation struct {
 	MissingArchiveSecret string
 	// Job runs a restore or a recovery in progress; nil if there is none.
 	Job *Job
-	// Scheduling has the obstacles to an in-place restore.
-	Scheduling Scheduling
+	// VolumeNodes is observed for an in-place restore and for a recovery.
+	VolumeNodes VolumeNodes
 	// Blocking is set only if DependsOnOthers holds.
 	Blocking BlockingCluster
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
@@ -217,6 +217,9 @@ type Pod struct {
 	Unscheduled bool
 	// NodeNotReady reports that Kubernetes has lost contact with the node.
 	NodeNotReady bool
+	// NodeOutOfService reports that this node also has the out-of-service taint. Kubernetes then removes the Pod without
+	// waiting for the kubelet.
+	NodeOutOfService bool
 	// NodeLostFor is how long it has had a node that is gone or not ready; 0 if that is not known to be so. The node of
 	// a Pod that is not scheduled is the one that has its local volume.
 	NodeLostFor time.Duration

@@ -8,44 +8,41 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// A running Pod proves little about its successor: it keeps running on a cordoned node, and with a template that has
-// since been replaced by a broken one. An in-place restore replaces all Pods at once, so it checks these first:
+// A restore in place and a recovery both stop all Pods. Neither begins while a Pod is known not to stop, see
+// checkPodsStop.
 //
-//	for the restore               it needs
-//	the old Pods stop             their nodes are ready
-//	the Job runs                  a node that reaches the first volume and the backups
-//	the cluster opens             a working template, and a node for every desired member
-//	a cancellation ends it        nodes for the volumes of a majority
-//
-// The checks only protect clients that are being served. They never keep a cluster that is down from being restored.
+// A restore may also interrupt clients that are being served. A running Pod proves little about its successor: it keeps
+// running on a cordoned node, and with a template that has since been replaced by a broken one. So checkRestart looks
+// for anything that Kubernetes already reports against the new Pods. It does not predict the scheduler. If a new Pod
+// gets no node after all, the status quotes the scheduler, and says how to cancel the restore.
 
-// NodeProblem is the reason why a node accepts no new Pod of a member. A higher value is harder to fix.
+// NodeProblem is what a Node object reports against new Pods. A higher value is harder to fix.
 type NodeProblem int
 
 // The problems of a node.
 const (
-	NodeCordoned NodeProblem = iota + 1
-	NodeTainted
-	NodeNotSelected
+	NodeUsable NodeProblem = iota
+	NodeCordoned
 	NodeNotReady
-	NodeDeleted
+	// NodeOutOfService means that the node is not ready, and that a person has declared with the taint
+	// node.kubernetes.io/out-of-service that it is powered off.
+	NodeOutOfService
+	// NodeMissing means that no node matches the node affinity of a volume.
+	NodeMissing
 )
 
-// UnusableNode is a node that accepts no new Pod of a member. The zero value is none.
+// UnusableNode is a node that accepts no new Pods.
 type UnusableNode struct {
 	Problem NodeProblem
-	// Name is empty for NodeDeleted. Taint is the key of the taint for NodeTainted.
-	Name, Taint string
+	// Name is empty for NodeMissing.
+	Name string
 }
 
-// Scheduling is what the nodes reveal about new Pods. It is observed only if NeedsScheduling holds, and the operator
-// may read nodes. The zero value has no known obstacle.
-type Scheduling struct {
+// VolumeNodes is the state of the nodes that can reach the members' volumes. It is observed only if NeedsVolumeNodes
+// holds and the operator may read nodes. The zero value has no known obstacle.
+type VolumeNodes struct {
 	// Stranded has the members whose volume no usable node reaches, each with the node that is easiest to fix.
 	Stranded map[string]UnusableNode
-	// Missing is a node without which only Room of the desired members can be scheduled.
-	Missing UnusableNode
-	Room    int32
 	// BackupsElsewhere reports that no usable node reaches both the backup volume and the first member's volume.
 	BackupsElsewhere bool
 	// Problem is the error if the nodes or volumes could not be read.
@@ -57,20 +54,17 @@ func (n UnusableNode) describe() string {
 	switch n.Problem {
 	case NodeCordoned:
 		return fmt.Sprintf("node %s is cordoned: run kubectl uncordon %[1]s", n.Name)
-	case NodeTainted:
-		return fmt.Sprintf("node %s has a taint that the members do not tolerate: run kubectl taint node %[1]s %s-",
-			n.Name, n.Taint)
-	case NodeNotSelected:
-		return fmt.Sprintf("spec.podTemplate does not select node %s: correct it or the node's labels", n.Name)
 	case NodeNotReady:
 		return fmt.Sprintf("node %s is not ready: bring it back", n.Name)
+	case NodeOutOfService:
+		return fmt.Sprintf("node %s is out of service: bring it back and remove its taint", n.Name)
 	}
-	return "a required node does not exist: add that node"
+	return "no node matches the volume's node affinity: add such a node"
 }
 
 // describeStranded returns why no new Pod can use a claim, and the remedy; empty if no reason is known.
 func (o Observation) describeStranded(want Spec, c Claim) string {
-	node, stranded := o.Scheduling.Stranded[c.Pod]
+	node, stranded := o.VolumeNodes.Stranded[c.Pod]
 	if !stranded || c.Terminating {
 		return ""
 	}
@@ -83,16 +77,16 @@ func (o Observation) describeStranded(want Spec, c Claim) string {
 	return text
 }
 
-// describeBackupsElsewhere explains Scheduling.BackupsElsewhere.
+// describeBackupsElsewhere explains VolumeNodes.BackupsElsewhere.
 func describeBackupsElsewhere(want Spec) string {
 	return fmt.Sprintf("no schedulable node reaches both the backup volume and the volume of %s: "+
 		"copy the backups to a bucket or a shared volume, or restore them into a new cluster", want.Pod(0))
 }
 
-// NeedsScheduling reports whether the planner needs Observation.Scheduling.
-func (o Observation) NeedsScheduling(want Spec) bool {
+// NeedsVolumeNodes reports whether the planner needs Observation.VolumeNodes.
+func (o Observation) NeedsVolumeNodes(want Spec) bool {
 	jobIsBlocked := o.Persisted.InPlace.InProgress() && o.Job != nil && o.Job.Blocked != ""
-	return o.StatefulSet != nil && (jobIsBlocked || o.hasRestoreRequest(want))
+	return o.StatefulSet != nil && (jobIsBlocked || o.hasRestoreRequest(want) || requestsRecovery(want, o))
 }
 
 // hasRestoreRequest reports whether the spec requests an in-place restore of this cluster that has not begun.
@@ -101,20 +95,10 @@ func (o Observation) hasRestoreRequest(want Spec) bool {
 	return named != "" && named == o.Persisted.ClusterID && !o.Persisted.InPlace.InProgress()
 }
 
-// RestoreRecreations returns the dry runs that decide whether a request for an in-place restore is refused. They
-// cannot wait for a step, because a request gets its answer before it is confirmed.
-func (o Observation) RestoreRecreations(want Spec) []Recreation {
-	if o.StatefulSet == nil || !o.hasRestoreRequest(want) {
-		return nil
-	}
-
-	all := []Recreation{newPod(want.Pod(0))}
-	for _, c := range o.Claims {
-		if _, stranded := o.Scheduling.Stranded[c.Pod]; stranded {
-			all = append(all, newMember(c.Pod))
-		}
-	}
-	return all
+// RestoreRecreation returns the dry run that decides whether a request for an in-place restore is refused, if there is
+// such a request. The dry run cannot wait for a step, because a request gets its answer before it is confirmed.
+func (o Observation) RestoreRecreation(want Spec) (_ Recreation, needed bool) {
+	return newPod(want.Pod(0)), o.StatefulSet != nil && o.hasRestoreRequest(want)
 }
 
 // mayServe reports whether the cluster serves clients, or the operator cannot rule that out.
@@ -125,6 +109,22 @@ func (o Observation) mayServe() bool {
 	return o.verdict().Quorum != admin.QuorumLost
 }
 
+// checkPodsStop returns why a Pod would not stop; empty if no reason is known.
+//
+// Waiting for such a Pod would be worse than refusing. Its member may have newer data, and may even be serving clients
+// beyond a partition. The return of its node would end the wait, so the operation would discard that data at the very
+// moment at which it is available again.
+func checkPodsStop(seen Observation) string {
+	for _, p := range seen.Pods {
+		if p.NodeNotReady && !p.NodeOutOfService {
+			return fmt.Sprintf("node %s is not ready, so %s may still have its data, and may even be serving clients: "+
+				"bring the node back or, if it is permanently off, run "+
+				"kubectl taint node %[1]s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute", p.Node, p.Name)
+		}
+	}
+	return ""
+}
+
 // checkRestart returns why a cluster would stay down once its Pods are stopped for a restore; empty if no reason is
 // known.
 func checkRestart(want Spec, seen Observation) string {
@@ -132,18 +132,14 @@ func checkRestart(want Spec, seen Observation) string {
 		checkOldPods(want, seen),
 		checkTemplate(want, seen),
 		checkVolumes(want, seen),
-		checkNewPods(want, seen),
+		checkPendingPods(want, seen),
 	)
 }
 
-// checkOldPods finds a Pod that would not stop, or whose successor the operator could not add to the cluster.
+// checkOldPods finds a Pod whose deletion is stuck, or whose successor the operator could not add to the cluster.
 func checkOldPods(want Spec, seen Observation) string {
 	for _, p := range seen.Pods {
 		switch {
-		case p.NodeNotReady:
-			return fmt.Sprintf("Pod %s would not stop, because node %s is not ready: bring it back or, if it is "+
-				"powered off, run kubectl taint node %[2]s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
-				p.Name, p.Node)
 		case p.TerminatingReason != "":
 			return fmt.Sprintf("Pod %s does not stop: %s", p.Name, p.TerminatingReason)
 		case p.Ready && p.Report == nil && !p.Terminating && want.isDesired(p.Name):
@@ -170,61 +166,36 @@ func checkTemplate(want Spec, seen Observation) string {
 		image, want.Namespace, want.Name, proven)
 }
 
-// checkVolumes finds a volume that the restore or its cancellation needs, and that no new Pod could use.
+// checkVolumes finds a member's volume that no new Pod could use. The restore needs the first volume, and its
+// cancellation needs the others.
 func checkVolumes(want Spec, seen Observation) string {
-	voters := seen.StatefulSet.Replicas
-	if m := seen.Membership(); m != nil {
-		voters = int32(len(m.Voters()))
+	for _, c := range seen.Claims {
+		inUse := want.Ordinal(c.Pod) < max(want.Replicas, seen.StatefulSet.Replicas)
+		if why := seen.describeStranded(want, c); inUse && why != "" {
+			return why
+		}
 	}
 
-	remaining := voters
-	for _, c := range seen.Claims {
-		why := seen.describeStranded(want, c)
-		if why == "" {
+	if seen.VolumeNodes.BackupsElsewhere {
+		return describeBackupsElsewhere(want)
+	}
+	return seen.VolumeNodes.Problem
+}
+
+// checkPendingPods finds a desired member whose Pod Kubernetes does not create or does not schedule. A Pod that has a
+// node may fail because of its data, for which the restore is the remedy.
+func checkPendingPods(want Spec, seen Observation) string {
+	for _, blocked := range seen.Blocked {
+		p, exists := seen.pod(blocked.Name)
+		if !want.isDesired(blocked.Name) || (exists && !p.Unscheduled) {
 			continue
 		}
 
-		keepsVolume := c.Pod == want.Pod(0) || (want.isDesired(c.Pod) && !isReplaceable(seen, c))
-		if keepsVolume {
-			return why
+		text := fmt.Sprintf("Pod %s cannot run: %s; correct that", blocked.Name, blocked.Reason)
+		if lower := want.Ordinal(blocked.Name); lower > 0 {
+			text += "; or restore with fewer members after " + scaleCommand(want, lower)
 		}
-
-		if want.Ordinal(c.Pod) < seen.StatefulSet.Replicas {
-			remaining--
-		}
-		if remaining < quorum(int(voters)) {
-			return "if the restore failed, too few old members could start again: " + why
-		}
-	}
-
-	if seen.Scheduling.BackupsElsewhere {
-		return describeBackupsElsewhere(want)
-	}
-	return seen.Scheduling.Problem
-}
-
-// checkNewPods finds a desired member that would get no node, even with a new volume.
-func checkNewPods(want Spec, seen Observation) string {
-	orFewer := func(room int32) string {
-		if room == 0 {
-			return ""
-		}
-		return "; or restore with fewer members after " + scaleCommand(want, room)
-	}
-
-	if s := seen.Scheduling; s.Missing != (UnusableNode{}) {
-		return fmt.Sprintf("only %d of %d members could be scheduled, because %s%s",
-			s.Room, want.Replicas, s.Missing.describe(), orFewer(s.Room))
-	}
-
-	// A Pod that has a node may fail because of its data, for which the restore is the remedy.
-	for _, blocked := range seen.Blocked {
-		p, exists := seen.pod(blocked.Name)
-		_, getsNewVolume := seen.Scheduling.Stranded[blocked.Name] // checkVolumes has accepted it
-		if want.isDesired(blocked.Name) && (!exists || (p.Unscheduled && !getsNewVolume)) {
-			return fmt.Sprintf("Pod %s cannot run: %s; correct that%s",
-				blocked.Name, blocked.Reason, orFewer(want.Ordinal(blocked.Name)))
-		}
+		return text
 	}
 	return ""
 }

@@ -263,7 +263,7 @@ func TestRandomWorlds(t *testing.T) {
 		return // too few worlds to cover every fault and step
 	}
 
-	for _, f := range append(faults(), faultsOfRestore()...) {
+	for _, f := range slices.Concat(faults(), faultsOfRestore(), memberFailures(), eventsDuringRecovery()) {
 		if sum.faults[f.name] == 0 {
 			t.Errorf("no world had the fault: %s", f.name)
 		}
@@ -284,6 +284,7 @@ func TestRandomWorlds(t *testing.T) {
 		api.EventMemberAdded, api.EventMemberPromoted, api.EventMemberRemoved, api.EventMemberReplaced,
 		api.EventLeadershipTransferred, api.EventPodRolled, api.EventVolumeExpanded,
 		api.EventRestored, "restore Canceled", "restore on a new volume", "restore Refused",
+		api.EventRecovered, "recovery canceled", "recovery with an accepted loss",
 	} {
 		if sum.events[e] == 0 {
 			t.Errorf("no world recorded the event %s", e)

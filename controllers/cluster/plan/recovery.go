@@ -17,6 +17,7 @@ import (
 //   - The disks that answer cannot form a quorum, and the facts are the same in two observations several elections
 //     apart.
 //   - The survivor has the newest log of all usable disks, and a person has confirmed a plan for exactly these facts.
+//   - Writes that may still exist elsewhere are discarded only if that person has accepted it, see discardedCopies.
 //   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old members and
 //     new ones reject each other forever.
 //   - No Pod starts again before its template names the old cluster as abandoned. Otherwise old members that return
@@ -106,7 +107,14 @@ func checkRecovery(want Spec, seen Observation) string {
 			"check their logs and the network between them"
 	}
 
-	return cmp.Or(checkSurvivor(seen, survivor), checkOthers(seen, survivor), checkAbandon(want, m, survivor))
+	return cmp.Or(
+		checkPodsStop(seen),
+		checkSurvivor(seen, survivor),
+		checkReadyPods(seen),
+		checkNewerLogs(seen, survivor),
+		checkAbandon(want, m, survivor),
+		checkDiscardedCopies(want, seen, survivor),
+	)
 }
 
 // checkSurvivor returns why the volume of a member cannot become the new cluster; empty if it can.
@@ -126,13 +134,20 @@ func checkSurvivor(seen Observation, survivor Pod) string {
 	return ""
 }
 
-// checkOthers returns why another member rules out a recovery from the survivor; empty if none does.
-func checkOthers(seen Observation, survivor Pod) string {
+// checkReadyPods finds a member that may be serving clients although it does not answer the operator.
+func checkReadyPods(seen Observation) string {
 	for _, p := range seen.Pods {
 		if p.Report == nil && p.Ready && !p.Terminating {
 			return fmt.Sprintf("%s does not answer the operator, but Kubernetes reports it as ready, "+
 				"so it may serve clients with a quorum: stop it, or wait until it is no longer ready", p.Name)
 		}
+	}
+	return ""
+}
+
+// checkNewerLogs finds a member that would be a better survivor.
+func checkNewerLogs(seen Observation, survivor Pod) string {
+	for _, p := range seen.Pods {
 		if seen.isMember(p) && unusable(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
 			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, "+
 				"among equals, the highest lastIndex", p.Name, survivor.Name)
@@ -194,11 +209,11 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 
 	p := &api.RecoveryStatus{
 		Phase:      api.PhasePlanned,
-		Plan:       planHash(seen, members),
+		Plan:       planHash(seen, members, discardedCopies(want, seen, survivor)),
 		PlanTime:   statusTime(now),
 		Survivor:   survivor.Name,
 		SurvivorID: survivor.Report.MemberID,
-		MayBeLost:  describeLoss(seen, survivor, members),
+		MayBeLost:  describeLoss(want, seen, survivor, members),
 	}
 	for _, name := range members {
 		p.Evidence = append(p.Evidence, describeEvidence(seen, name))
@@ -212,9 +227,10 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	return p
 }
 
-// planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, and the
-// end of every log that answers. It does not cover terms and boots, which change while nothing is written.
-func planHash(seen Observation, members []string) string {
+// planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, the end
+// of every log that answers, and the discarded copies. It does not cover terms and boots, which change while nothing is
+// written.
+func planHash(seen Observation, members []string, copies []discardedCopy) string {
 	facts := []any{seen.Persisted.ClusterID}
 	for _, name := range members {
 		facts = append(facts, name)
@@ -222,21 +238,12 @@ func planHash(seen Observation, members []string) string {
 			facts = append(facts, pod.Report.MemberID, pod.Report.LastTerm, pod.Report.Last)
 		}
 	}
+	for _, c := range copies {
+		facts = append(facts, c.name)
+	}
+
 	// With the prefix, YAML never reads it as a number.
 	return fmt.Sprintf("plan-%.6x", sha256.Sum256(fmt.Appendln(nil, facts...)))
-}
-
-// describeLoss returns which writes a recovery loses, and which members are known to have had some of them.
-func describeLoss(seen Observation, survivor Pod, members []string) string {
-	text := fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged",
-		survivor.Report.Last, survivor.Name)
-	for _, name := range members {
-		last := seen.LastReports[name]
-		if last.Status != nil && compareLogs(last.Status, survivor.Report) > 0 {
-			text += fmt.Sprintf("; %s had entries up to %d", name, last.Last)
-		}
-	}
-	return text
 }
 
 // describeEvidence returns what is known about a member's disk, with its last report if it no longer answers.
@@ -276,22 +283,26 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	return s, seen.Available() || !requestsRecovery(want, seen)
 }
 
-// runRecovery stops the Pods and runs the Job. The spec can cancel it only until the Job exists: a survivor that is
-// half changed starts in neither cluster.
+// runRecovery stops the Pods and runs the Job. It can be canceled only until the Job exists: a survivor that is half
+// changed starts in neither cluster.
 func runRecovery(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.Recovery, seen.Job
-	withdrawn := want.Recovery == nil || want.Recovery.Confirm != status.Plan || seen.Available()
 	claim, exists := seen.claim(status.Survivor)
 	volumeGone := !exists || claim.Terminating
 	hasJob := j != nil && !j.Foreign
 	stopping := status.Phase == api.PhaseStopping
-	canceled := volumeGone || (withdrawn && stopping)
+
+	var canceled string
+	if volumeGone {
+		canceled = "the survivor's claim is deleted"
+	} else if stopping {
+		canceled = checkStopping(want, seen)
+	}
 
 	switch {
-	case !hasJob && canceled:
+	case !hasJob && canceled != "":
 		s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
-		s.Message = "the recovery is canceled: it is no longer confirmed, a quorum answers, " +
-			"or the survivor's claim is deleted"
+		s.Message = "the recovery is canceled: " + canceled
 		return s
 	case j != nil && j.Failed && volumeGone:
 		return deleteJob(j, s)
@@ -318,6 +329,27 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	s.Action = PatchStatus{Recovery: starting}
 	s.Message = fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, seen.Persisted.ClusterID)
 	return s
+}
+
+// checkStopping returns why a recovery that is stopping the Pods must not go on; empty if it may. The Pods then start
+// again, and a request that is still in the spec gets a new plan or a refusal.
+func checkStopping(want Spec, seen Observation) string {
+	status := seen.Persisted.Recovery
+	switch {
+	case want.Recovery == nil || want.Recovery.Confirm != status.Plan:
+		return "it is no longer confirmed"
+	case seen.Available():
+		return "a quorum answers"
+	}
+
+	// A member that returns may be too late for the plan, but early enough to save its writes.
+	survivor, _ := seen.pod(status.Survivor)
+	if seen.isMember(survivor) {
+		if why := checkNewerLogs(seen, survivor); why != "" {
+			return why
+		}
+	}
+	return checkPodsStop(seen)
 }
 
 // adoptAbandonedClusters puts the abandoned clusters back into a status that was lost. It precedes applyObjects, which

@@ -19,6 +19,7 @@ type recoveryCase struct {
 }
 
 // newRecoveryCase returns a valid request. Only db-0 and db-1 answer, and the survivor db-1 has the newer log.
+// The nodes of the other members are out of service.
 func newRecoveryCase() *recoveryCase {
 	c := &recoveryCase{
 		want: Spec{
@@ -47,6 +48,9 @@ func newRecoveryCase() *recoveryCase {
 		c.seen.Claims = append(c.seen.Claims, Claim{Name: "data-" + name, Pod: name})
 	}
 
+	lost := UnusableNode{Problem: NodeOutOfService, Name: "off"}
+	c.seen.VolumeNodes.Stranded = map[string]UnusableNode{"db-2": lost, "db-3": lost, "db-4": lost}
+
 	for n := range 2 {
 		c.seen.Pods[n].Report = &admin.Status{
 			MemberID:   fmt.Sprint("m", n),
@@ -70,6 +74,12 @@ func (c *recoveryCase) answer(n int) {
 	r := *c.report(0)
 	r.MemberID = fmt.Sprint("m", n)
 	c.seen.Pods[n].Report = &r
+}
+
+// archive gives the cluster an archive, of which the survivor reports the end.
+func (c *recoveryCase) archive(end *admin.ArchiveEnd) {
+	c.want.Archive = true
+	c.report(1).ArchiveEnd = end
 }
 
 // persist records the next step, which must enter a phase.
@@ -129,6 +139,14 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"corrupt survivor", "db-1 does not report", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
 		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) { c.answer(2) }},
 		{"a ready Pod does not answer", "it may serve clients", func(c *recoveryCase) { c.seen.Pods[3].Ready = true }},
+		{"a node is not ready", "may still have its data", func(c *recoveryCase) {
+			c.seen.Pods[3].NodeNotReady = true
+			c.want.Recovery.AcceptDataLoss = true
+		}},
+		{"a silent volume", "do not answer (db-3)", func(c *recoveryCase) { delete(c.seen.VolumeNodes.Stranded, "db-3") }},
+		{"a newer archive", "archive is newer", func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{Revision: 1}) }},
+		{"an unread archive", "has not read it yet", func(c *recoveryCase) { c.archive(nil) }},
+		{"an unreadable archive", "(denied)", func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{Problem: "denied"}) }},
 		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
 		{"damaged store", "its store is damaged", func(c *recoveryCase) { c.report(1).Damage = "a table" }},
 		{"no store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
@@ -177,7 +195,15 @@ func TestRecoveryHash(t *testing.T) {
 		{"the survivor's last index", true, func(c *recoveryCase) { c.report(1).Last++ }},
 		{"the survivor's last term", true, func(c *recoveryCase) { c.report(1).LastTerm++ }},
 		{"another log", true, func(c *recoveryCase) { c.report(0).Last++ }},
-		{"a member stops answering", true, func(c *recoveryCase) { c.seen.Pods[0].Report = nil }},
+		{"a member stops answering", true, func(c *recoveryCase) {
+			c.seen.Pods[0].Report = nil
+			c.want.Recovery.AcceptDataLoss = true
+		}},
+		{"an accepted archive that is newer", true, func(c *recoveryCase) {
+			c.archive(&admin.ArchiveEnd{Revision: 1})
+			c.want.Recovery.AcceptDataLoss = true
+		}},
+		{"an archive that is not newer", false, func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{}) }},
 		{"a newer log that is unusable", true, func(c *recoveryCase) { c.report(0).Last, c.report(0).Lost = 20, 1 }},
 		{"a majority of only the new voters", true, func(c *recoveryCase) {
 			m := c.report(0).Membership.Members
@@ -188,7 +214,7 @@ func TestRecoveryHash(t *testing.T) {
 		}},
 		{"an election", false, func(c *recoveryCase) { c.report(0).Term = 9 }},
 		{"a restart", false, func(c *recoveryCase) { c.report(1).Boot++ }},
-		{"a member with an empty volume", false, func(c *recoveryCase) {
+		{"a member with an empty volume", true, func(c *recoveryCase) {
 			c.seen.Pods[2].Report = &admin.Status{MemberID: "fresh", State: admin.StateUnjoined}
 		}},
 	} {
@@ -215,7 +241,7 @@ func TestRecoveryNamesLostEntries(t *testing.T) {
 		"db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now},
 	}
 	got := c.persist(t, api.PhasePlanned).MayBeLost
-	if !strings.Contains(got, "after entry 11") || !strings.HasSuffix(got, "db-2 had entries up to 15") {
+	if !strings.Contains(got, "after entry 11") || !strings.Contains(got, "db-2 had entries up to 15; members") {
 		t.Errorf("mayBeLost is %q", got)
 	}
 }
@@ -256,6 +282,8 @@ func TestRecoverySteps(t *testing.T) {
 			c.seen.Job = &Job{Foreign: true}
 		}},
 		{stopping, "withdrawn", dropped, withdraw},
+		{stopping, "a node is not ready", dropped, func(c *recoveryCase) { c.seen.Pods[0].NodeNotReady = true }},
+		{stopping, "a newer log returns", dropped, func(c *recoveryCase) { c.report(0).Last = 12 }},
 		{
 			stopping,
 			"withdrawn beside a foreign Job",

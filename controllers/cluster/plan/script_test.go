@@ -55,7 +55,7 @@ import (
 //	volumes fixed|expandable         whether volumes can be expanded
 //	copy disk=N from=N               copy the data of one disk to another
 //	replace disk=N                   request the replacement of the member of a disk
-//	restore-in-place [HOW]           request and confirm a restore; HOW is unconfirmed, failing or crowded
+//	restore-in-place [HOW]           request and confirm a restore; HOW is unconfirmed, failing, vanished or crowded
 //	cancel-restore                   cancel it
 //	restore-status                   print status.restoreInPlace
 //	cordon pod=N [network]           cordon the node of a Pod, whose volume is local by default
@@ -244,6 +244,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.claims[at].member, w.claims[at].cluster = w.claims[from].member, w.claims[from].cluster
 	case "restore-in-place":
 		w.jobsFail = d.HasArg("failing")
+		w.stateVanished = d.HasArg("vanished")
 		w.claims[0].crowded = d.HasArg("crowded")
 		w.confirmRestore()
 		if d.HasArg("unconfirmed") {

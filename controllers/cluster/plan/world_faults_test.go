@@ -17,7 +17,7 @@ type fault struct {
 
 // faults are drawn with equal probability. Those that are listed twice are more frequent.
 func faults() []fault {
-	return slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults())
+	return slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults())
 }
 
 func faultsWithoutRestores() []fault {

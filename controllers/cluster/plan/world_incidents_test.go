@@ -27,7 +27,6 @@ func obstacles() []fault {
 	return []fault{
 		{"a node is cordoned", (*world).cordon},
 		{"all nodes but the first are cordoned", (*world).cordonOthers},
-		{"too few nodes are schedulable", func(w *world, n int) bool { w.room = n; return true }},
 		{"a node is powered off, or on again", (*world).togglePower},
 		{"a bad image", (*world).breakImage},
 		{"a bad template", func(w *world, _ int) bool { w.template(w.id("r"), true); return true }},
@@ -44,7 +43,6 @@ func harmlessFaults() []fault {
 			w.claims[n].onNetwork = true
 			return w.cordon(n)
 		}},
-		{"the node of another member is cordoned", func(w *world, n int) bool { return n > 0 && w.cordon(n) }},
 		{"no node is left over", func(w *world, _ int) bool { w.room = int(w.want.Replicas); return true }},
 		{"a bad image has stopped all members", func(w *world, n int) bool {
 			w.breakImage(n)
@@ -100,33 +98,38 @@ func (c *claimState) isStranded() bool { return c.cordoned && !c.onNetwork }
 
 // canSchedule reports whether a new Pod with the claim of an ordinal gets a node.
 func (w *world) canSchedule(n int) bool {
-	return !w.claims[n].isStranded() && (w.room == 0 || n < w.room)
+	return !w.claims[n].isStranded() && !w.claims[n].outOfService && (w.room == 0 || n < w.room)
 }
 
-// observeScheduling adds to a snapshot what package observe finds out for a restore.
-func (w *world) observeScheduling(s *snapshot) {
-	if !s.seen.NeedsScheduling(s.want) {
+// observePreflight adds to a snapshot what package observe finds out for a restore or a recovery.
+func (w *world) observePreflight(s *snapshot) {
+	if r, needed := s.seen.RestoreRecreation(s.want); needed {
+		s.tryRecreation(r)
+	}
+	if !s.seen.NeedsVolumeNodes(s.want) {
 		return
 	}
 
-	seen := &s.seen.Scheduling
-	seen.Stranded = map[string]UnusableNode{}
+	stranded := map[string]UnusableNode{}
 	for n, c := range w.claims {
-		switch {
-		case c == nil:
-		case c.isLost():
-			seen.Stranded[w.names[n]] = UnusableNode{Problem: NodeNotReady, Name: c.node()}
-		case c.isStranded():
-			seen.Stranded[w.names[n]] = UnusableNode{Problem: NodeCordoned, Name: c.node()}
+		if c != nil && c.nodeProblem() != NodeUsable {
+			stranded[w.names[n]] = UnusableNode{Problem: c.nodeProblem(), Name: c.node()}
 		}
 	}
-	if w.room > 0 && w.room < int(w.want.Replicas) {
-		seen.Room, seen.Missing = int32(w.room), UnusableNode{Problem: NodeCordoned, Name: "spare"}
-	}
+	s.seen.VolumeNodes.Stranded = stranded
+}
 
-	for _, r := range s.seen.RestoreRecreations(s.want) {
-		s.tryRecreation(r)
+// nodeProblem returns what Kubernetes reports about the node of a volume.
+func (c *claimState) nodeProblem() NodeProblem {
+	switch {
+	case c.outOfService:
+		return NodeOutOfService
+	case c.beyondPartition, c.isLost() && !c.unnoticed:
+		return NodeNotReady
+	case c.isStranded():
+		return NodeCordoned
 	}
+	return NodeUsable
 }
 
 // runUntil runs the world without new faults until a condition holds, and reports whether it did in time.
@@ -176,8 +179,9 @@ func (w *world) restoreDuringIncident(int) bool {
 
 	refused := answer.Phase == api.PhaseRefused
 	isKnownDown := !served && !slices.Contains(w.unreachable[:], true)
+	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
 	switch {
-	case refused && (harmless || (isKnownDown && w.refusedKind != kindPod)):
+	case refused && (harmless || (isKnownDown && !hasSilentNode && w.refusedKind != kindPod)):
 		w.violation("a restore is refused without need: %s", answer.Message)
 	case refused == begun:
 		w.violation("the unconfirmed restore was %s, but has begun: %v", answer.Phase, begun)

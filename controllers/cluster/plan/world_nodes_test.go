@@ -5,6 +5,9 @@ import "time"
 // node returns the node of a volume. Each has its own.
 func (c *claimState) node() string { return "of-" + c.uid }
 
+// confirmsStop reports whether Kubernetes removes a deleted Pod on the node of a volume.
+func (c *claimState) confirmsStop() bool { return c.outOfService || !(c.isLost() || c.beyondPartition) }
+
 // togglePower powers the node of a Pod off, or on again.
 func (w *world) togglePower(n int) bool {
 	switch {

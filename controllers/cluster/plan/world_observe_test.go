@@ -83,7 +83,7 @@ func (w *world) observe() *snapshot {
 		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
 	}
 
-	if w.job != nil && w.persisted.InPlace.InProgress() {
+	if w.job != nil && w.persisted.stoppedForJob() {
 		s.seen.Job = new(w.job.Job)
 	}
 	w.observeVolumes(s)
@@ -101,7 +101,7 @@ func (w *world) observe() *snapshot {
 			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "Unschedulable"})
 		}
 	}
-	w.observeScheduling(s)
+	w.observePreflight(s)
 
 	return s
 }
@@ -124,8 +124,15 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		seen.Version = ""
 	}
 
-	if c.isLost() {
+	switch {
+	case c.beyondPartition:
 		seen.NodeNotReady = true
+		return seen
+	case c.unnoticed:
+		seen.Running = !p.unscheduled
+	case c.isLost():
+		seen.NodeNotReady = true
+		seen.NodeOutOfService = c.outOfService
 		seen.NodeLostFor = w.now.Sub(c.nodeLostAt)
 		seen.ForceDeleted = p.forceDeleted
 	}
@@ -170,6 +177,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		r.NoSpace = c.disk.Low && g.leader == c.member
 		r.Membership, r.Quorate = (*admin.Membership)(g.membership), g.leader != ""
 		w.reportHealth(r, n)
+		w.reportQuorumLoss(r, g, c)
 		if e, _ := g.membership.Find(c.member); e.Suffrage == admin.SuffrageLearner {
 			r.Role = admin.RoleLearner
 		}

@@ -12,6 +12,8 @@ type restoreState struct {
 	job *jobState
 	// jobsFail is true while every Job fails.
 	jobsFail bool
+	// stateVanished is true while the backups lack the requested state.
+	stateVanished bool
 	// requests are all that were ever confirmed, as Git or Helm's history would keep them.
 	requests []api.RestoreInPlaceSpec
 	// begun are the plans that the operator has begun.
@@ -22,9 +24,12 @@ type restoreState struct {
 	dataLost bool
 }
 
-// jobState is the Job of a restore.
+// jobState is the Job of a restore or a recovery.
 type jobState struct {
 	Job
+	// ordinal selects the volume on which it runs.
+	ordinal               int
+	recovers              bool
 	claim, cluster, image string
 }
 
@@ -194,33 +199,47 @@ func (w *world) restoreLostData() {
 
 // createJob performs RunJob.
 func (w *world) createJob(s Step, a RunJob) {
-	if w.job != nil || count(w.pods) > 0 || w.statefulSet == nil || w.statefulSet.Replicas > 0 || w.claims[0] == nil {
+	n := w.ordinal(a.Member)
+	if w.job != nil || count(w.pods) > 0 || w.statefulSet == nil || w.statefulSet.Replicas > 0 || w.claims[n] == nil {
 		return // package act rejects this, too
 	}
-	if !w.persisted.InPlace.Cancelable() {
-		w.violation("%s without a restore that has begun", s)
+
+	j := &jobState{
+		Job:     Job{Name: "db-restore", UID: w.id("job"), Key: a.Key},
+		ordinal: n,
+		claim:   w.claims[n].uid,
+		image:   a.Image,
+	}
+	switch {
+	case w.persisted.Recovery.InProgress():
+		j.Name = "db-recovery"
+		j.recovers = true
+		j.cluster = w.persisted.Recovery.NewClusterID
+	case w.persisted.InPlace.Cancelable():
+		j.cluster = w.persisted.InPlace.NewClusterID
+	default:
+		w.violation("%s without a restore or a recovery that has begun", s)
+		return
+	}
+	w.job = j
+}
+
+// runJob lets the Job end. A restore writes a standby with the only member of a new group.
+func (w *world) runJob() {
+	j := w.job
+	if j == nil {
 		return
 	}
 
-	w.job = &jobState{
-		Job:     Job{Name: "db-restore", UID: w.id("job"), Key: a.Key},
-		claim:   w.claims[0].uid,
-		image:   a.Image,
-		cluster: w.persisted.InPlace.NewClusterID,
-	}
-}
-
-// runJob lets the Job end. It writes a standby with the only member of a new group.
-func (w *world) runJob() {
-	j, c := w.job, w.claims[0]
+	c := w.claims[j.ordinal]
 	switch {
-	case j == nil || w.persisted.InPlace == nil || w.rng.IntN(2) == 0:
+	case (w.persisted.InPlace == nil && !j.recovers) || w.rng.IntN(2) == 0:
 	case j.Terminating:
 		w.job = nil
 	case j.Succeeded || j.Failed:
 	case c == nil || c.uid != j.claim || c.isLost() || c.isEmpty():
 		j.Blocked = "no volume"
-	case !w.canSchedule(0):
+	case !w.canSchedule(j.ordinal):
 		j.Blocked = "Unschedulable"
 	case isBroken(j.image):
 		j.Blocked = "ImagePullBackOff"
@@ -228,13 +247,19 @@ func (w *world) runJob() {
 		j.Blocked = ""
 		j.Problem = "the backup is damaged"
 		j.Failed = true
+	case w.stateVanished:
+		j.Problem = "the location does not have the requested time"
+		j.Failed = true
+		j.NoSuchState = true
 	case c.crowded:
 		j.Blocked = ""
 		j.Problem = "no space left"
 		j.FullVolumeBytes = c.capacity.Value()
 	default:
 		j.Job = Job{Name: j.Name, UID: j.UID, Key: j.Key, Succeeded: true}
-		if c.cluster != j.cluster {
+		if j.recovers {
+			w.runRecoveryJob(c, j.cluster)
+		} else if c.cluster != j.cluster {
 			w.writeStandby(c, j.cluster)
 		}
 	}
@@ -302,10 +327,7 @@ func (w *world) patchRestore(next *api.RestoreInPlaceStatus) {
 	w.tally.events["restore "+string(next.Phase)]++
 
 	if current, abandoned := next.Clusters(); current != "" {
-		others := slices.DeleteFunc(slices.Clone(w.persisted.AbandonedClusters),
-			func(id string) bool { return id == current || id == abandoned })
-		w.persisted.ClusterID, w.persisted.AbandonedClusters = current, append(others, abandoned)
-		w.template(w.id("r"), slices.Contains(w.badRevisions, w.revision))
+		w.switchCluster(current, abandoned)
 	}
 
 	if next.Phase == api.PhaseCleaningUp {
@@ -315,6 +337,14 @@ func (w *world) patchRestore(next *api.RestoreInPlaceStatus) {
 			w.violation("the way back is given up before the restored member has started")
 		}
 	}
+}
+
+// switchCluster makes one cluster the current one and abandons another, which changes the Pod template.
+func (w *world) switchCluster(current, abandoned string) {
+	others := slices.DeleteFunc(slices.Clone(w.persisted.AbandonedClusters),
+		func(id string) bool { return id == current || id == abandoned })
+	w.persisted.ClusterID, w.persisted.AbandonedClusters = current, append(others, abandoned)
+	w.template(w.id("r"), slices.Contains(w.badRevisions, w.revision))
 }
 
 // checkWayBack checks that the old group keeps the volumes of a quorum without a claim.
@@ -353,5 +383,5 @@ func (w *world) needsStatus() bool {
 		return c != nil && (len(c.standbys) > 0 || (c.cluster != "" && c.cluster != w.serving.id))
 	}
 	abandons := w.statefulSet != nil && slices.Contains(w.statefulSet.AbandonedClusters, w.serving.id)
-	return w.dataLost || abandons || (len(w.begun) > 0 && slices.ContainsFunc(w.claims[:], ofOtherGroup))
+	return w.dataLost || abandons || (len(w.begun)+len(w.replaced) > 0 && slices.ContainsFunc(w.claims[:], ofOtherGroup))
 }

@@ -117,6 +117,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	case SetMinAvailable:
 		w.setMinAvailable(a.MinAvailable)
 	case PatchStatus:
+		w.checkSilentNodes(at, s, a)
 		w.patchVersions(s, a)
 		w.patch(a)
 	case FinalizeUpgrade:
@@ -305,6 +306,9 @@ func (w *world) patch(p PatchStatus) {
 
 	if p.InPlace != nil {
 		w.patchRestore(p.InPlace)
+	}
+	if p.Recovery != nil {
+		w.patchRecovery(p.Recovery)
 	}
 	if p.AbandonedClusters != nil {
 		w.persisted.AbandonedClusters = p.AbandonedClusters

@@ -86,6 +86,7 @@ type world struct {
 	// already in use again.
 	garbageIterations int
 	restoreState
+	recoveryState
 	// violations are the violated invariants.
 	violations []string
 	tally      *tally
@@ -163,6 +164,7 @@ type claimState struct {
 	crowded  bool
 	// abandoned are the clusters in its annotation.
 	abandoned []string
+	quorumLossState
 }
 
 // group is a Raft group with a single consistent state. Memberships are replaced, never modified.
@@ -175,6 +177,8 @@ type group struct {
 	term               uint64
 	// minor is the cluster version 1.minor; 0 until the group is opened.
 	minor int
+	// revision is the last acknowledged write, and archived the last one in the archive.
+	revision, archived int64
 }
 
 // ids is a small set of member IDs.
@@ -263,6 +267,7 @@ func (w *world) tick() {
 	for _, g := range w.groups {
 		w.runGroup(g)
 	}
+	w.acknowledgeWrite()
 	w.checkOneCluster()
 }
 
@@ -332,7 +337,7 @@ func (w *world) runCollector() {
 
 func (w *world) runStatefulSet() {
 	for n, p := range w.pods {
-		if p != nil && p.terminating && (p.forceDeleted || !w.claims[n].isLost()) {
+		if p != nil && p.terminating && (p.forceDeleted || w.claims[n].confirmsStop()) {
 			w.pods[n] = nil
 		}
 	}
@@ -384,6 +389,10 @@ func (w *world) runStatefulSet() {
 // runMember starts the member of a Pod. It chooses an ID if it has none.
 func (w *world) runMember(n int32) {
 	p, c := w.pods[n], w.claims[n]
+	if c.beyondPartition {
+		return // its kubelet receives no changes
+	}
+
 	p.unscheduled = p.unscheduled && !w.canSchedule(int(n))
 	if p.unscheduled || p.brokenImage {
 		return
@@ -439,13 +448,18 @@ func (w *world) runMember(n int32) {
 
 // healthyMembers returns the IDs of the members that run with intact data. The result is valid until the next call.
 func (w *world) healthyMembers(g *group) ids {
+	partitioned := w.isPartitioned()
 	w.healthy = w.healthy[:0]
 	for n, p := range w.pods {
 		if p == nil {
 			continue
 		}
 		c := w.claims[n]
-		if p.running && !p.terminating && c.cluster == g.id && !c.corrupt && !c.removed {
+		runs := p.running && !p.terminating
+		if partitioned {
+			runs = c.beyondPartition
+		}
+		if runs && c.cluster == g.id && !c.corrupt && !c.removed {
 			w.healthy = append(w.healthy, c.member)
 		}
 	}
@@ -632,7 +646,7 @@ func (w *world) hasData(n int) bool {
 
 // ready reports whether Kubernetes takes a Pod for ready.
 func (w *world) ready(n int) bool {
-	return w.serves(n) && (w.unreadyRevision == "" || w.pods[n].revision != w.unreadyRevision)
+	return w.serves(n) && !w.isPartitioned() && (w.unreadyRevision == "" || w.pods[n].revision != w.unreadyRevision)
 }
 
 // serves reports whether the member of a Pod serves clients.

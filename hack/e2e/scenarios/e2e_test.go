@@ -95,6 +95,7 @@ func (s *suite) scenarios() []scenario {
 		},
 		{"restore in place: one command goes back to a second, and another undoes that", s.restoredInPlace, false},
 		{"restore in trouble: it fails and is canceled, and works with all volumes lost", s.restoreInTrouble, false},
+		{"restore in any placement: the scheduler decides where the Pods can run", s.restoreWithPlacementRules, false},
 		{"backup to a volume: it is restored by the name of its RaftBackup", s.backupToVolume, false},
 		{"disasters: one manifest restores the newest data after each of three lost namespaces", s.disasters, false},
 		{"branched backup: all volumes are rolled back, and a restore returns the new history", s.rolledBack, false},
@@ -107,6 +108,7 @@ func (s *suite) scenarios() []scenario {
 			s.recovered,
 			false,
 		},
+		{"recovery with silent nodes: it is rejected until they are back or out of service", s.silentNodes, false},
 		{"salvage: the only member is damaged, and the documented steps export its data", s.salvaged, false},
 		{
 			"data safety: one history through migration, backup, recovery and restore, while processes are killed",

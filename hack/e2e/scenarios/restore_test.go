@@ -188,6 +188,7 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 
 	// No clone has checked this time, and the archive does not have it.
 	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, "2020-01-01T00:00:00Z")
+	c.awaitRestorePhase(t, api.PhaseFailed, "so cancel the restore")
 	c.awaitRestorePhase(t, api.PhaseFailed, "--cancel")
 	failed := c.kubectl(t, "get", "-n", c.namespace, "raft/demo", "-o", "jsonpath={.spec.restoreInPlace}")
 	c.say("%s", c.runDocs(t, docCancelRestore))
@@ -198,7 +199,7 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 
 	// A sync from Git brings the confirmed request back.
 	c.patchSpec(t, "{restoreInPlace: "+failed+"}")
-	c.awaitRestorePhase(t, api.PhasePlanned, "set spec.restoreInPlace.confirm")
+	c.awaitRestorePhase(t, api.PhaseCanceled, "replace spec.restoreInPlace")
 
 	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, at)
 	c.awaitRestorePhase(t, api.PhaseComplete, "restored revision")
@@ -276,7 +277,8 @@ func (c cluster) awaitRestorePhase(t *testing.T, phase api.Phase, text string) {
 	t.Helper()
 	c.awaitState(t, "the restore is "+string(phase), func(live *api.RaftCluster) error {
 		status := live.Status.RestoreInPlace
-		if status == nil || status.Phase != phase || !strings.Contains(status.Message, text) {
+		isCurrent := live.Status.ObservedGeneration == live.Generation
+		if !isCurrent || status == nil || status.Phase != phase || !strings.Contains(status.Message, text) {
 			return fmt.Errorf("its status is %+v", status)
 		}
 		c.say("  %s", status.Message)

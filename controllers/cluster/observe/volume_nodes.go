@@ -1,0 +1,133 @@
+package observe
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/resource"
+)
+
+// preflight records what Kubernetes reports about the Pods that a restore or a recovery would have to start.
+//
+// It does not predict the scheduler's decisions. Those depend on admission, on other Pods and on the scheduler's
+// configuration, and a wrong prediction would refuse a restore that works.
+func (o Observer) preflight(ctx context.Context, s *Observation) {
+	if o.Nodes != nil && s.Seen.NeedsVolumeNodes(s.Want) {
+		// A missing permission lasts, and must not rule out every restore.
+		if err := o.volumeNodes(ctx, s); err != nil && !apierrors.IsForbidden(err) {
+			s.Seen.VolumeNodes.Problem = Truncate(fmt.Sprintf("cannot check the nodes: %v; try again", err), maxQuote)
+		}
+	}
+
+	if r, needed := s.Seen.RestoreRecreation(s.Want); needed {
+		o.tryRecreation(ctx, s, r)
+	}
+}
+
+// volumeNodes sets plan.Observation.VolumeNodes. Errors come from the API server.
+func (o Observer) volumeNodes(ctx context.Context, s *Observation) error {
+	list := &corev1.NodeList{}
+	if err := o.Live.List(ctx, list); err != nil || len(list.Items) == 0 {
+		return err
+	}
+
+	seen := &s.Seen.VolumeNodes
+	seen.Stranded = map[string]plan.UnusableNode{}
+	for _, c := range s.Seen.Claims {
+		reaching, err := o.nodesOfClaim(ctx, s.claims[c.Pod], list.Items)
+		if err != nil {
+			return err
+		}
+
+		if node, stranded := leastUnusable(reaching); stranded {
+			seen.Stranded[c.Pod] = node
+		} else if c.Pod == s.Want.Pod(0) && !c.Terminating {
+			if seen.BackupsElsewhere, err = o.backupsElsewhere(ctx, s, reaching); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// backupsElsewhere reports whether the restore reads a volume that no usable node among some nodes can reach.
+func (o Observer) backupsElsewhere(ctx context.Context, s *Observation, nodes []corev1.Node) (bool, error) {
+	from := s.Want.InPlace.Restore.Spec.From
+	if from == nil || from.Volume == nil {
+		return false, nil
+	}
+
+	claim := &corev1.PersistentVolumeClaim{}
+	key := client.ObjectKey{Namespace: s.Cluster.Namespace, Name: string(from.Volume.ClaimName)}
+	if err := o.Live.Get(ctx, key, claim); err != nil {
+		return false, err
+	}
+
+	reaching, err := o.nodesOfClaim(ctx, claim, nodes)
+	if err != nil {
+		return false, err
+	}
+	_, stranded := leastUnusable(reaching)
+	return stranded, nil
+}
+
+// nodesOfClaim returns those of some nodes that can reach the volume of a claim; all of them if it has no volume.
+func (o Observer) nodesOfClaim(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, nodes []corev1.Node,
+) ([]corev1.Node, error) {
+	if claim.Spec.VolumeName == "" {
+		return nodes, nil
+	}
+
+	volume := &corev1.PersistentVolume{}
+	if err := o.Nodes.read(ctx, claim.Spec.VolumeName, volume); err != nil {
+		return nodes, client.IgnoreNotFound(err)
+	}
+
+	all := map[string]labels.Set{}
+	for i := range nodes {
+		all[nodes[i].Name] = nodes[i].Labels
+	}
+	reaching := sets.New(nodesReaching(volume, all)...)
+	return slices.DeleteFunc(slices.Clone(nodes), func(n corev1.Node) bool { return !reaching.Has(n.Name) }), nil
+}
+
+// leastUnusable returns the node that is easiest to make usable. allUnusable is false if one of them is usable already.
+func leastUnusable(nodes []corev1.Node) (least plan.UnusableNode, allUnusable bool) {
+	least.Problem = plan.NodeMissing
+	for i := range nodes {
+		problem := nodeProblem(&nodes[i])
+		if problem < least.Problem {
+			least = plan.UnusableNode{Problem: problem, Name: nodes[i].Name}
+		}
+	}
+	return least, least.Problem != plan.NodeUsable
+}
+
+// nodeProblem returns what the Node object itself reports against new Pods.
+func nodeProblem(node *corev1.Node) plan.NodeProblem {
+	switch {
+	case isOutOfService(node):
+		return plan.NodeOutOfService
+	case !resource.NodeIsReady(node):
+		return plan.NodeNotReady
+	case node.Spec.Unschedulable:
+		return plan.NodeCordoned
+	}
+	return plan.NodeUsable
+}
+
+// isOutOfService reports whether a person has declared that a node is powered off (KEP-2268). Like Kubernetes, it
+// ignores the taint on a node that is ready.
+func isOutOfService(node *corev1.Node) bool {
+	declares := func(taint corev1.Taint) bool { return taint.Key == corev1.TaintNodeOutOfService }
+	return !resource.NodeIsReady(node) && slices.ContainsFunc(node.Spec.Taints, declares)
+}
