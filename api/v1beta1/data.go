@@ -203,9 +203,9 @@ type RestoreSpec struct {
 	// It is needed only if the location also has other clusters.
 	// +optional
 	SourceClusterID ID `json:"sourceClusterID,omitempty"`
-	// KeepRevision preserves the restored revision and the lease IDs. By default, the revision is raised, the history
-	// is compacted and leases get new IDs, so that clients discard later writes and locks. Enable it only if there were
-	// no writes after the restored state.
+	// KeepRevision preserves the restored revision, and lets clients renew their leases. By default, the revision is
+	// raised, the history is compacted and existing leases cannot be renewed, so that clients discard later writes and
+	// locks. Enable it only if there were no writes after the restored state.
 	// +optional
 	KeepRevision bool `json:"keepRevision,omitempty"`
 }

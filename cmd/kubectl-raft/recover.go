@@ -116,7 +116,7 @@ func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 	}
 
 	fmt.Fprintf(out, "%s is recovered, and has the new cluster ID %s.\n", c.Name, c.Status.ClusterID)
-	fmt.Fprintln(out, "Its revision was raised, and its leases have new IDs. Restart any kube-apiserver that uses it.")
+	fmt.Fprintln(out, "Its revision was raised, and old leases will expire. Restart any kube-apiserver that uses it.")
 	if !c.Archives() {
 		fmt.Fprintln(out, "We recommend that you take a backup now: see docs/guides/backup.md")
 	}

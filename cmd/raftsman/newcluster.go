@@ -33,8 +33,8 @@ are stopped. Otherwise you risk a split brain: the other members would continue 
 and both clusters would accept writes.
 
 The new cluster starts at a much higher revision and is compacted at that revision, so that watchers
-and caches discard writes that only the other members had. For the same reason, leases get new IDs,
-and clients must reacquire their locks.`,
+and caches discard writes that only the other members had. For the same reason, existing leases
+cannot be renewed, and clients must reacquire their locks.`,
 	}
 
 	f := cmd.Flags()

@@ -57,7 +57,7 @@ Start the member with ` + "`raftsman node`" + `, and add more members with empty
 	f.BoolVar(&o.request.OrEmpty, "or-empty", false,
 		"create an empty cluster if the location can be listed, and no cluster has written to it")
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
-		"preserve the revision and lease IDs; use only if there were no writes after the restored state")
+		"keep the revision and renewable leases; use only if there were no writes after the restored state")
 	f.StringVar(&o.request.Scratch, "download-dir", "",
 		"download directory for an etcd snapshot given with --file (default: --data-dir)")
 	f.Var(&o.cluster, "cluster-id",

@@ -507,7 +507,6 @@ func TestRevertFromACopy(t *testing.T) {
 	address := original.Member("a").ClientAddress()
 	s := revertStore{T: t, conn: original.Dial("a")}
 	original.PutLeased("a", "p/lock", 7)
-	original.PutLeased("a", "p/held", 8)
 	s.fill("p/", 5, "good")
 	want := s.contents()
 
@@ -527,9 +526,10 @@ func TestRevertFromACopy(t *testing.T) {
 		backups, cfg.DataDir, "http://"+cfg.ListenPeer), "")
 	restored.Start(cfg)
 	leases := pb.NewLeaseClient(restored.Dial("b"))
-	restored.AwaitReady("b")
-	revoke := &pb.LeaseRevokeRequest{ID: restored.LeaseOf("b", "p/lock")}
-	nodetest.Expect(t, nil)(leases.LeaseRevoke(t.Context(), revoke))
+	nodetest.Eventually(t, "the lease has ended in the copy", func() error {
+		_, err := leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7})
+		return err
+	})
 
 	line := "raftsman revert -y --prefix p/ --endpoints " + address + " --from "
 	fromCopy := line + fmt.Sprintf("%s --from-cacert %s --from-cert %s --from-key %s",
@@ -539,9 +539,6 @@ func TestRevertFromACopy(t *testing.T) {
 	out, err := execute(t.Context(), fromCopy)
 	if !errors.Is(err, output.ExitCode(2)) || !strings.Contains(out, `skipped "p/lock"`) {
 		t.Fatalf("%v; want exit code 2 for the lock in:\n%s", err, out)
-	}
-	if strings.Contains(out, "p/held") {
-		t.Errorf("a key is reported although only the restore has changed its lease ID:\n%s", out)
 	}
 	s.requireContents(want)
 	wantOutput(t, fromCopy+" --deleted-only", "nothing to revert")

@@ -44,9 +44,9 @@ compacted at its initial revision.
 
 The initial revision is higher than the revisions of any earlier cluster. This prevents revisions
 from being reused, and makes watchers and caches discard writes that were made after the snapshot.
-Leases get new IDs, so that no client keeps a lock that is missing from the snapshot. To preserve
-the revision and the lease IDs, set --bump-revision=0, but only if there were no writes after the
-snapshot.
+The imported leases cannot be renewed, so that no client keeps a lock that is missing from the
+snapshot. To preserve the revision and keep the leases renewable, set --bump-revision=0, but only if
+there were no writes after the snapshot.
 
 Start the member with ` + "`raftsman node`" + `, and add more members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {

@@ -84,8 +84,10 @@ func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 		return "reports another branch"
 	case done.SignaturesVerified != (w.signingKeyFile != ""):
 		return "misreports its signatures"
-	case !w.recordNewLeases(got):
-		return "has a lease ID that a client may hold"
+	case !got.hasLeasesOfKeys():
+		return "has the wrong leases"
+	case len(got.nonRenewable) != len(got.leases):
+		return "has a lease that can be renewed"
 	}
 
 	problem := "has a state that the cluster never had"
@@ -125,37 +127,22 @@ func (w *world) judgeIn(h *history, p catalog.Point, reported time.Time, got *st
 	return ""
 }
 
-// hasKeysOf reports whether the keys are equal except for their lease IDs. The same keys must share a lease, and the
-// lease must have its TTL. One that has ended before it was archived gets a minute.
 func (s *state) hasKeysOf(other *state) bool {
-	if s.revision != other.revision {
-		return false
-	}
-
-	oldIDs := map[int64]int64{}
-	newIDs := map[int64]int64{}
-	return maps.EqualFunc(s.keys, other.keys, func(got, want version) bool {
-		if got.lease == 0 || want.lease == 0 {
-			return got == want
-		}
-		if oldIDs[got.lease] == 0 && newIDs[want.lease] == 0 {
-			oldIDs[got.lease] = want.lease
-			newIDs[want.lease] = got.lease
-		}
-
-		ttl := s.leases[got.lease]
-		got.lease = oldIDs[got.lease]
-		return got == want && (ttl == other.leases[want.lease] || ttl == 60)
-	})
+	return s.revision == other.revision && maps.Equal(s.keys, other.keys)
 }
 
-// recordNewLeases records the lease IDs of a restored state, and reports whether no grant or restore has used them.
-func (w *world) recordNewLeases(s *state) bool {
-	for id := range s.leases {
-		if slices.Contains(w.leaseIDs, id) {
+// hasLeasesOfKeys reports whether all leases of keys exist, and whether all leases have their TTL. One that has ended
+// before it was archived gets a minute.
+func (s *state) hasLeasesOfKeys() bool {
+	for id, ttl := range s.leases {
+		if ttl != ttlOf(id) && ttl != 60 {
 			return false
 		}
-		w.leaseIDs = append(w.leaseIDs, id)
+	}
+	for _, v := range s.keys {
+		if v.lease != 0 && s.leases[v.lease] == 0 {
+			return false
+		}
 	}
 	return true
 }

@@ -19,6 +19,8 @@ type state struct {
 	keys     map[string]version
 	leases   map[int64]int64 // TTL by ID
 	roles    []string
+	// nonRenewable are the IDs of the leases that the cluster has begun with. No put can use them.
+	nonRenewable []int64
 }
 
 type version struct {
@@ -29,11 +31,12 @@ type version struct {
 // next returns a copy that begins now.
 func (s *state) next() *state {
 	return &state{
-		since:    time.Now(),
-		revision: s.revision,
-		keys:     maps.Clone(s.keys),
-		leases:   maps.Clone(s.leases),
-		roles:    slices.Clone(s.roles),
+		since:        time.Now(),
+		revision:     s.revision,
+		keys:         maps.Clone(s.keys),
+		leases:       maps.Clone(s.leases),
+		roles:        slices.Clone(s.roles),
+		nonRenewable: s.nonRenewable,
 	}
 }
 
@@ -83,6 +86,9 @@ func readState(store *kv.Store) (*state, error) {
 	}
 	err := view.Leases(func(l kv.Lease) bool {
 		s.leases[l.ID] = l.TTL
+		if l.NonRenewable {
+			s.nonRenewable = append(s.nonRenewable, l.ID)
+		}
 		return true
 	})
 	if err != nil {

@@ -36,7 +36,7 @@ const archiveInterval = 2 * time.Second
 //
 //   - Every restore has exactly a state that its cluster once had, at the revision and the time that it reports, or it
 //     is refused.
-//   - No restored lease has an ID that was ever granted, or that another restore has used.
+//   - No restored lease can be renewed.
 //   - Before the first fault none is refused. A quarter of the seeds have no faults.
 //   - While the leader reports a healthy archive and no object was harmed, its revision can be restored, and after
 //     a clean stop every write.
@@ -143,8 +143,6 @@ type world struct {
 	// backups are the cluster's backups that have not been pruned.
 	backups []format.Manifest
 	counter int64
-	// leaseIDs are all IDs that were ever granted or restored.
-	leaseIDs []int64
 	// restoresInPlace enables that step. abandoned is status.abandonedClusterIDs of the RaftCluster.
 	restoresInPlace bool
 	abandoned       []string
@@ -312,7 +310,6 @@ func (w *world) write(c *modelCluster) {
 	case dice == 1:
 		id := w.unique()
 		cmd.Grant = &kv.Lease{ID: id, TTL: ttlOf(id)}
-		w.leaseIDs = append(w.leaseIDs, id)
 	case dice == 2 && len(leases) > 0:
 		cmd.Revoke = &command.Revocation{Leases: []int64{pick(w, leases)}}
 	default:
@@ -322,7 +319,9 @@ func (w *world) write(c *modelCluster) {
 			if w.chance(4) {
 				op = command.Op{Delete: &command.DeleteRequest{Key: key}}
 			} else if len(leases) > 0 && w.chance(3) {
-				op.Put.Lease = pick(w, leases)
+				if id := pick(w, leases); !slices.Contains(c.last().nonRenewable, id) {
+					op.Put.Lease = id
+				}
 			}
 			cmd.Txn.Success = append(cmd.Txn.Success, op)
 		}

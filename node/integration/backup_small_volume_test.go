@@ -168,24 +168,19 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 	}
 }
 
-// TestNewLeaseIDsFitOnTheVolume: a restore and a recovery rewrite every key that has a lease, although the volume has
-// no room for a second copy of these keys.
-func TestNewLeaseIDsFitOnTheVolume(t *testing.T) {
+// TestRecoveryOnAFullVolume: a recovery needs no room for the keys of the leases that it makes non-renewable.
+func TestRecoveryOnAFullVolume(t *testing.T) {
 	t.Parallel()
-	const leases = 50
 	m := startSmallMember(t, time.Second)
-	for id := range int64(leases) {
-		m.cluster.PutLeased("a", "leased", id+1)
-	}
+	m.cluster.PutLeased("a", "leased", 7)
 	m.fill(65, func(key int) *pb.RequestOp {
 		op := m.putRandom(key, 400)
-		op.GetRequestPut().Lease = int64(key%leases + 1)
+		op.GetRequestPut().Lease = 7
 		return op
 	}, 100)
-	m.backUp()
 	want := m.cluster.LeaderState()
 
-	recovered := func(cfg *node.Config) {
+	m.cluster.RestartWith("a", func(cfg *node.Config) {
 		// The survivor has less free space than the sixteenth that an import keeps in reserve.
 		free, size, err := vfs.OS().Free(cfg.DataDir)
 		nodetest.NoError(t, err)
@@ -196,21 +191,13 @@ func TestNewLeaseIDsFitOnTheVolume(t *testing.T) {
 		survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}
 		nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
 		cfg.Archive = archive.Config{}
-	}
-	restored := func(cfg *node.Config) {
-		nodetest.NoError(t, os.RemoveAll(cfg.DataDir))
-		req := restore.Request{Target: nodetest.RestoreTarget(*cfg)}
-		nodetest.Expect(t, nil)(restore.Run(t.Context(), m.repository.Repository, req))
-	}
+	})
+	m.cluster.AwaitReady("a")
 
-	for _, rewrite := range []func(*node.Config){recovered, restored} {
-		m.cluster.RestartWith("a", rewrite)
-		m.cluster.AwaitReady("a")
-		if m.cluster.LeaderState() != want || m.cluster.LeaseOf("a", "leased") == leases {
-			t.Error("the keys have changed, or the lease IDs have not")
-		}
-		m.write(m.putRandom(0, 400))
+	if got := m.cluster.LeaderState(); got != want {
+		t.Errorf("state after the recovery = %.200s, want %.200s", got, want)
 	}
+	m.write(m.putRandom(0, 400))
 }
 
 // TestArchiveDoesNotWaitForItsInterval: the writes of one interval would be more than a small volume can retain.

@@ -60,7 +60,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 
 	leases := pb.NewLeaseClient(cluster.Dial("a"))
-	nodetest.Expect(t, nil)(leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: cluster.LeaseOf("a", "leased")}))
+	nodetest.Expect(t, nil)(leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
 	cluster.AwaitKeyCount("a", 1)
 
 	second := r.CheckRestore(restore.Request{}, want)

@@ -1,17 +1,23 @@
 package integration
 
 import (
+	"fmt"
 	"io"
 	"path/filepath"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // rollback gives the stopped member of a configuration a saved state, as a new cluster.
@@ -107,32 +113,213 @@ func TestLocksAfterARollback(t *testing.T) {
 	}
 }
 
-// TestLeaseIDsAfterARollback: a lease keeps its ID if the revision is kept. Otherwise each rollback gives it another
-// ID, even if the state and the new revision are the same.
-func TestLeaseIDsAfterARollback(t *testing.T) {
+// rollBackMember returns member a to a saved state.
+func rollBackMember(cluster *nodetest.Cluster, rollBack rollback, bump newcluster.Bump) {
+	cluster.RestartWith("a", func(cfg *node.Config) { rollBack(cfg, bump) })
+	cluster.AwaitReady("a")
+}
+
+// checkRenewable renews a lease through a member, and checks whether that succeeds.
+func checkRenewable(t *testing.T, cluster *nodetest.Cluster, name string, id int64, want bool) {
+	t.Helper()
+	if got := keepAlive(nodetest.Context(t), t, cluster, name, id) > 0; got != want {
+		t.Errorf("lease %d is renewable through member %s = %t, want %t", id, name, got, want)
+	}
+}
+
+// The client of the following two tests always chooses this lease ID.
+const chosenID = 77
+
+func grantChosenID(t *testing.T, cluster *nodetest.Cluster) (*pb.LeaseGrantResponse, error) {
+	const ttlSeconds = 5
+	request := &pb.LeaseGrantRequest{ID: chosenID, TTL: ttlSeconds}
+	return pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t), request)
+}
+
+// TestChosenLeaseIDAfterARollback: if the client could grant its ID again while the restored key job/4d exists, Lock
+// would return that key. The key would then expire although all renewals succeed, and the lock would have two holders.
+func TestChosenLeaseIDAfterARollback(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	lock := func(name string, lease int64) (*v3lockpb.LockResponse, error) {
+		request := &v3lockpb.LockRequest{Name: []byte(name), Lease: lease}
+		return v3lockpb.NewLockClient(cluster.Dial("a")).Lock(nodetest.Context(t), request)
+	}
+
+	nodetest.Expect(t, nil)(grantChosenID(t, cluster))
+	nodetest.Expect(t, nil)(lock("job", chosenID))
+	rollBackMember(cluster, saveAsSurvivor(t, cluster), newcluster.BumpByClock)
+
+	nodetest.Expect(t, rpctypes.ErrGRPCLeaseExist)(grantChosenID(t, cluster))
+	_, err := lock("other", chosenID)
+	checkUnknown(t, err, "etcdserver: requested lease not found")
+
+	// The client keeps trying to renew its lease, which must not delay the expiry.
+	nodetest.Eventually(t, "the expiry of the restored lease", func() error {
+		checkRenewable(t, cluster, "a", chosenID, false)
+		_, err := grantChosenID(t, cluster)
+		return err
+	})
+
+	cluster.AwaitKeyCount("a", 0)
+	checkRenewable(t, cluster, "a", chosenID, true)
+	nodetest.Expect(t, nil)(lock("job", chosenID))
+}
+
+// TestChosenSessionAfterARollback is TestChosenLeaseIDAfterARollback for etcd's concurrency package. Here the client
+// revokes the restored lease instead of waiting for its expiry.
+func TestChosenSessionAfterARollback(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	newSession := func() *concurrency.Session {
+		session, err := concurrency.NewSession(dialAll(t, cluster), concurrency.WithLease(chosenID))
+		nodetest.NoError(t, err)
+		t.Cleanup(session.Orphan)
+		return session
+	}
+
+	nodetest.Expect(t, nil)(grantChosenID(t, cluster))
+	nodetest.NoError(t, concurrency.NewMutex(newSession(), "job").Lock(nodetest.Context(t)))
+	rollBackMember(cluster, saveAsSurvivor(t, cluster), newcluster.BumpByClock)
+
+	ctx := nodetest.Context(t)
+	nodetest.Expect(t, rpctypes.ErrGRPCLeaseExist)(grantChosenID(t, cluster))
+	restored := newSession()
+	nodetest.Expect(t, rpctypes.ErrLeaseNotFound)(nil, concurrency.NewMutex(restored, "other").Lock(ctx))
+	select {
+	case <-restored.Done():
+	case <-ctx.Done():
+		t.Fatal("the session on the restored lease continues, want it to end")
+	}
+
+	// The lock stays with the restored lease, because its holder may still be using it.
+	rival, _ := newLock(t, dialAll(t, cluster))
+	nodetest.Expect(t, concurrency.ErrLocked)(nil, concurrency.NewMutex(rival, "job").TryLock(ctx))
+
+	nodetest.NoError(t, restored.Close())
+	nodetest.Expect(t, nil)(grantChosenID(t, cluster))
+	nodetest.NoError(t, concurrency.NewMutex(newSession(), "job").TryLock(ctx))
+	checkRenewable(t, cluster, "a", chosenID, true)
+	nodetest.Expect(t, concurrency.ErrLocked)(nil, concurrency.NewMutex(rival, "job").TryLock(ctx))
+}
+
+// TestLeasesAfterRepeatedRollbacks: only a raised revision makes leases non-renewable. A later rollback that keeps the
+// revision changes nothing, neither for these leases nor for newer ones.
+func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 	t.Parallel()
 	for name, save := range rollbacks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cluster := nodetest.StartCluster(t, nil, "a")
-			cluster.PutLeased("a", "k", 7)
-			rollBack := save(t, cluster)
+			cluster.PutLeased("a", "old", 7)
 
-			leaseAfter := func(bump newcluster.Bump) int64 {
-				cluster.RestartWith("a", func(cfg *node.Config) { rollBack(cfg, bump) })
-				cluster.AwaitReady("a")
-				return cluster.LeaseOf("a", "k")
-			}
+			rollBackMember(cluster, save(t, cluster), 1000)
+			checkRenewable(t, cluster, "a", 7, false)
+			cluster.PutLeased("a", "new", 8)
 
-			if kept := leaseAfter(0); kept != 7 {
-				t.Errorf("the revision was kept, but lease 7 is now %d", kept)
-			}
+			rollBackMember(cluster, save(t, cluster), 0)
+			checkRenewable(t, cluster, "a", 7, false)
+			checkRenewable(t, cluster, "a", 8, true)
 
-			first := leaseAfter(1000)
-			second := leaseAfter(1000)
-			if first == 7 || second == 7 || first == second {
-				t.Errorf("lease 7 has become %d, and in a second rollback %d", first, second)
-			}
+			rollBackMember(cluster, save(t, cluster), 1000)
+			checkRenewable(t, cluster, "a", 7, false)
+			checkRenewable(t, cluster, "a", 8, false)
+			cluster.AwaitKeyCount("a", 2)
 		})
 	}
+}
+
+// TestNonRenewableLeaseOnANewLeader: a member that has received the restored state as a snapshot does not renew the
+// lease either, also after a restart. It still reports the lease, so that an administrator can see what holds a lock.
+func TestNonRenewableLeaseOnANewLeader(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.PutLeased("a", "old", 7)
+	rollBackMember(cluster, saveAsSurvivor(t, cluster), 1000)
+	cluster.PutLeased("a", "new", 8)
+
+	cluster.Start(cluster.NewConfig("b"))
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+	cluster.AwaitSnapshots("b", 1)
+	cluster.AwaitEqual()
+
+	checkWithLeaderB := func() {
+		t.Helper()
+		nodetest.Eventually(t, "the leadership of b", func() error {
+			leader := cluster.Member(cluster.Leader())
+			if leader == cluster.Member("b") {
+				return nil
+			}
+			err := leader.Membership.MoveLeader(nodetest.Context(t), cluster.Member("b").Identity.Member)
+			return fmt.Errorf("a was the leader; result of the transfer: %w", err)
+		})
+
+		checkRenewable(t, cluster, "b", 7, false)
+		checkRenewable(t, cluster, "b", 8, true)
+	}
+	checkWithLeaderB()
+
+	cluster.Stop("b")
+	cluster.Restart("b")
+	cluster.AwaitReady("a", "b")
+	checkWithLeaderB()
+
+	lease, err := dialAll(t, cluster).TimeToLive(nodetest.Context(t), 7, clientv3.WithAttachedKeys())
+	nodetest.NoError(t, err)
+	if lease.TTL <= 0 || len(lease.Keys) != 1 {
+		t.Errorf("lease 7 has the TTL %d and the keys %q, want a positive TTL and one key", lease.TTL, lease.Keys)
+	}
+}
+
+// startWithRestoredLeases starts a cluster with the non-renewable leases 7 and 8. regrant replaces lease 8 with a
+// renewable lease that has the same ID.
+func startWithRestoredLeases(t *testing.T) (cluster *nodetest.Cluster, regrant func()) {
+	cluster = nodetest.StartCluster(t, nil, "a")
+	cluster.PutLeased("a", "x", 7)
+	cluster.PutLeased("a", "y", 8)
+	rollBackMember(cluster, saveAsSurvivor(t, cluster), 1000)
+
+	return cluster, func() {
+		nodetest.Expect(t, nil)(dialAll(t, cluster).Revoke(nodetest.Context(t), 8))
+		cluster.PutLeased("a", "y", 8)
+	}
+}
+
+// TestMigrationOfNonRenewableLeases: a lease stays non-renewable in the new cluster. However, a lease that has reused
+// its ID since the source's snapshot is renewable.
+func TestMigrationOfNonRenewableLeases(t *testing.T) {
+	t.Parallel()
+	source, regrant := startWithRestoredLeases(t)
+
+	to := newMigrationTarget(t)
+	steps := &migrationScript{whenReady: regrant}
+	config := etcdclient.Config{Endpoints: []string{clientEndpoint(source, "a")}}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), config, to))
+
+	to.start(config)
+	checkRenewable(t, to.cluster, "a", 7, false)
+	checkRenewable(t, to.cluster, "a", 8, true)
+}
+
+// TestArchiveOfNonRenewableLeases is TestMigrationOfNonRenewableLeases for a restore that replays the archive, and
+// keeps the revision.
+func TestArchiveOfNonRenewableLeases(t *testing.T) {
+	t.Parallel()
+	cluster, regrant := startWithRestoredLeases(t)
+	r := nodetest.NewRepository(t)
+	cluster.RestartWith("a", archiveTo(r))
+	cluster.AwaitReady("a")
+	awaitArchived(t, cluster)
+
+	regrant()
+	awaitArchived(t, cluster)
+
+	cluster.RestartWith("a", func(cfg *node.Config) {
+		cfg.DataDir = t.TempDir()
+		req := restore.Request{Target: nodetest.RestoreTarget(*cfg), KeepRevision: true}
+		nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
+	})
+	cluster.AwaitReady("a")
+	checkRenewable(t, cluster, "a", 7, false)
+	checkRenewable(t, cluster, "a", 8, true)
 }

@@ -106,7 +106,7 @@ func TestStoppedAfterASnapshot(t *testing.T) {
 	at := store.Applied()
 	at.Index = uint64(first.Index)
 	at.Term = uint64(first.Term) + 1
-	nodetest.NoError(t, errors.Join(store.Detach(at, kv.Raise{}), store.Close()))
+	nodetest.NoError(t, errors.Join(store.Detach(at, 0), store.Close()))
 
 	if _, state := readStopped(t, dataDir); state != want {
 		t.Errorf("\n have %s\n want %s", state, want)

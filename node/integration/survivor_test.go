@@ -198,7 +198,7 @@ func testNewClusterAfterASnapshot(t *testing.T) {
 		at := store.Applied()
 		at.Index = uint64(first.Index) + ahead
 		at.Term = uint64(first.Term) + 1
-		nodetest.NoError(t, errors.Join(store.Detach(at, kv.Raise{}), store.Close()))
+		nodetest.NoError(t, errors.Join(store.Detach(at, 0), store.Close()))
 
 		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}))
 		if now := cluster.Start(cfg).Disk.Store.Applied(); now.Index <= at.Index || now.Term <= at.Term {

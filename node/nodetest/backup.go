@@ -187,23 +187,20 @@ func RestoreTarget(cfg node.Config) newcluster.Target {
 	return newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}
 }
 
-// DescribeStore returns the keys of a store with their metadata, its leases, its users and its roles. It numbers
-// the leases from 1, because a restore changes their IDs but keeps their order.
+// DescribeStore returns the keys of a store with their metadata, its leases, its users and its roles.
 func DescribeStore(t testing.TB, store *kv.Store) string {
 	t.Helper()
 	var text strings.Builder
 	view := store.View()
 	defer view.Close()
 
-	numbers := map[int64]int{}
-	NoError(t, view.Leases(func(l kv.Lease) bool {
-		numbers[l.ID] = len(numbers) + 1
-		fmt.Fprintf(&text, "lease %d for %d s ", numbers[l.ID], l.TTL)
-		return true
-	}))
 	NoError(t, view.CurrentFrom(nil, func(k kv.KeyValue) bool {
 		fmt.Fprintf(&text, "%s=%s(c%d m%d v%d l%d) ",
-			k.Key, k.Value, k.CreateRevision, k.ModRevision, k.Version, numbers[k.Lease])
+			k.Key, k.Value, k.CreateRevision, k.ModRevision, k.Version, k.Lease)
+		return true
+	}))
+	NoError(t, view.Leases(func(l kv.Lease) bool {
+		fmt.Fprintf(&text, "lease %d for %d s ", l.ID, l.TTL)
 		return true
 	}))
 	for _, u := range store.Auth().Users() {

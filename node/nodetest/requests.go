@@ -58,17 +58,6 @@ func PutMany(t testing.TB, client pb.KVClient, n int) {
 	}
 }
 
-// LeaseOf returns the lease ID of a key, which must exist.
-func (c *Cluster) LeaseOf(name, key string) int64 {
-	c.t.Helper()
-	r, err := c.KV(name).Range(Context(c.t), &pb.RangeRequest{Key: []byte(key)})
-	NoError(c.t, err)
-	if len(r.Kvs) == 0 {
-		c.t.Fatalf("key %q does not exist", key)
-	}
-	return r.Kvs[0].Lease
-}
-
 // PutLeased grants a lease that outlasts the test, and attaches a key to it.
 func (c *Cluster) PutLeased(name, key string, lease int64) {
 	c.t.Helper()

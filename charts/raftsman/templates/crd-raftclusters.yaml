@@ -782,9 +782,9 @@ spec:
                         type: string
                       keepRevision:
                         description: |-
-                          KeepRevision preserves the restored revision and the lease IDs. By default, the revision is raised, the history
-                          is compacted and leases get new IDs, so that clients discard later writes and locks. Enable it only if there were
-                          no writes after the restored state.
+                          KeepRevision preserves the restored revision, and lets clients renew their leases. By default, the revision is
+                          raised, the history is compacted and existing leases cannot be renewed, so that clients discard later writes and
+                          locks. Enable it only if there were no writes after the restored state.
                         type: boolean
                       publicKeys:
                         description: |-

@@ -37,10 +37,7 @@ func sameContent(a, b *mvccpb.KeyValue) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-
-	// A restored copy has the same write under another lease ID.
-	renumbered := a.Lease != 0 && b.Lease != 0 && a.ModRevision == b.ModRevision
-	return (a.Lease == b.Lease || renumbered) && bytes.Equal(a.Value, b.Value)
+	return a.Lease == b.Lease && bytes.Equal(a.Value, b.Value)
 }
 
 // plan is a revert of target to a state of source. They are the same store unless --from is set.

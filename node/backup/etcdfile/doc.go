@@ -11,7 +11,8 @@
 //	bucket     key                              value
 //	key        revision; with "t" a deletion    mvccpb.KeyValue, only with the key for a deletion;
 //	                                            empty to mark a revision
-//	lease      ID                               fields 1 ID, 2 TTL, 3 remaining TTL
+//	lease      ID                               fields 1 ID, 2 TTL, 3 remaining TTL; only in Raftsman's
+//	                                            files: 1000, which is 1 for a non-renewable lease (kv.Lease)
 //	auth       "authEnabled"; "authRevision"    one byte; an integer
 //	authUsers  name                             authpb.User
 //	authRoles  name                             authpb.Role

@@ -61,7 +61,7 @@ func sample(t testing.TB, keys, maxValue int) state {
 		Contents: kv.Contents{
 			Revision: kv.Revision(keys + 5),
 			Auth:     permissions,
-			Leases:   []kv.Lease{{ID: 7, TTL: 60, RemainingTTL: 30}, {ID: -3, TTL: 5}},
+			Leases:   []kv.Lease{{ID: 7, TTL: 60, RemainingTTL: 30}, {ID: -3, TTL: 5, NonRenewable: true}},
 		},
 	}
 

@@ -71,11 +71,19 @@ func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
 // etcd's API module.
 func leaseFields(l *kv.Lease) []*int64 { return []*int64{&l.ID, &l.TTL, &l.RemainingTTL} }
 
+// nonRenewableField is the number of a field that Raftsman adds to the message of a non-renewable lease. etcd skips
+// fields that it does not know, and the number is far from those that etcd may add.
+const nonRenewableField = 1000
+
 func encodeLease(l kv.Lease) record {
 	var value []byte
 	for i, field := range leaseFields(&l) {
 		value = protowire.AppendTag(value, protowire.Number(i+1), protowire.VarintType)
 		value = protowire.AppendVarint(value, uint64(*field))
+	}
+	if l.NonRenewable {
+		value = protowire.AppendTag(value, nonRenewableField, protowire.VarintType)
+		value = protowire.AppendVarint(value, 1)
 	}
 	return record{key: binary.BigEndian.AppendUint64(nil, uint64(l.ID)), value: value}
 }
@@ -89,10 +97,14 @@ func decodeLease(b []byte) (l kv.Lease, ok bool) {
 			return l, false
 		}
 
-		known := kind == protowire.VarintType && int(number) <= len(fields)
-		if known {
+		if kind == protowire.VarintType {
 			value, _ := protowire.ConsumeVarint(b[protowire.SizeTag(number):])
-			*fields[number-1] = int64(value)
+			switch {
+			case int(number) <= len(fields):
+				*fields[number-1] = int64(value)
+			case number == nonRenewableField:
+				l.NonRenewable = value != 0
+			}
 		}
 		b = b[n:]
 	}

@@ -10,6 +10,9 @@
 // The member does not run before that, so none of its leases expires: the source's expiry arrives as deletions. The
 // only change to the source is the alarm that freezes it. After a failure Run removes that alarm, and the next Run
 // begins again. If the process dies instead, Release or the next Run removes it (unfreeze.go).
+//
+// A Raftsman source may have non-renewable leases from a recent restore. Its snapshot marks them, and kv.Loader keeps
+// the marks.
 package migrate
 
 import (

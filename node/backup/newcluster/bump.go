@@ -3,9 +3,6 @@ package newcluster
 import (
 	"fmt"
 	"time"
-
-	"raftsman.dev/node/disk/datadir"
-	"raftsman.dev/node/store/kv"
 )
 
 // MaxRevision is the greatest revision at which a new cluster may begin. Up to it, revisions are exact as numbers in
@@ -43,15 +40,6 @@ func (b Bump) Raise(known int64, now time.Time) (int64, error) {
 			"use a smaller increase or keep the revision, and restart all clients", known, int64(MaxRevision))
 	}
 	return raised, nil
-}
-
-// RaiseTo returns the kv.Raise to a revision. The new lease IDs have 63 random bits, like those that a member grants.
-// They need not be reproducible, because all other members receive the state from the first member.
-func RaiseTo(revision int64) kv.Raise {
-	return kv.Raise{
-		To:         kv.Revision(revision),
-		NewLeaseID: func() int64 { return max(1, int64(datadir.RandomID()>>1)) },
-	}
 }
 
 // microsecondsSince2026 is bounded, so that a wrong clock does not exhaust the revisions.

@@ -27,7 +27,7 @@ type Survivor struct {
 	// Cluster is the ID of the new cluster; 0 draws a random one.
 	Cluster raft.ClusterID
 	// Bump says how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
-	// write that only other members had, and leases get new IDs.
+	// write that only other members had, and the leases become non-renewable.
 	Bump Bump
 	// Warn, if not nil, receives what the new cluster may lack besides the writes of other members.
 	Warn func(text string)
@@ -104,12 +104,11 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	volume, err := openSurvivorVolume(s.DataDir, dir.Store())
+	store, err := kv.Open(dir.Store(), smallStore())
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, volume.close()) }()
-	store := volume.store
+	defer func() { err = errors.Join(err, store.Close()) }()
 
 	// A damaged store could not be sent to new members.
 	if err := store.Check(func(int) error { return nil }); err != nil {
@@ -178,7 +177,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := store.Detach(appliedAt(start), RaiseTo(raised)); err != nil {
+	if err := store.Detach(appliedAt(start), kv.Revision(raised)); err != nil {
 		return err
 	}
 

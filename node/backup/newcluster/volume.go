@@ -32,78 +32,32 @@ type volume struct {
 	dataDir string
 	space   *storage.Space
 	store   *kv.Store
-	// reserve is the second bound, in bytes. The third is half of it.
-	reserve int64
 
 	// running ends when the store fails, with that cause, or is closed.
 	running context.Context
 	stop    context.CancelCauseFunc
 }
 
-// measureVolume returns a volume without a store.
-func measureVolume(dataDir string) (*volume, error) {
-	v := &volume{dataDir: dataDir, space: storage.NewSpace(storage.Config{FS: vfs.OS(), Path: dataDir})}
+// openVolume creates the store in a directory below the data directory.
+func openVolume(t Target, storeDir string) (*volume, error) {
+	v := &volume{dataDir: t.DataDir, space: storage.NewSpace(storage.Config{FS: vfs.OS(), Path: t.DataDir})}
 	if _, err := v.space.Measure(); err != nil {
 		return nil, err
 	}
 
-	v.reserve = v.space.OutBound()
 	v.running, v.stop = context.WithCancelCause(context.Background())
-	return v, nil
-}
-
-// openVolume creates the store in a directory below the data directory.
-func openVolume(t Target, storeDir string) (*volume, error) {
-	v, err := measureVolume(t.DataDir)
-	if err != nil {
-		return nil, err
-	}
-
 	pebble := ondisk.Pebble{Options: smallStore(), Running: v.running, Failed: v.stop}
 	pebble.Options.MakeRoom = func(bytes int) error { return v.makeRoom(int64(bytes)) }
 	if t.Version != 0 {
 		pebble.Options.Versions = version.Range{Lowest: version.First, Highest: min(t.Version, version.Highest)}
 	}
 
+	var err error
 	if v.store, err = pebble.Open(storeDir, v.space); err != nil {
 		v.stop(err)
 		return nil, err
 	}
 	return v, nil
-}
-
-// openSurvivorVolume opens the store of a survivor. A recovery rewrites all keys that have a lease, so it must free the
-// space of their old rows as it goes.
-func openSurvivorVolume(dataDir, storeDir string) (*volume, error) {
-	v, err := measureVolume(dataDir)
-	if err != nil {
-		return nil, err
-	}
-
-	// Tables and compactions get the sizes that they had while the member ran. However, the store does not wait for
-	// free space as a member's does, because nothing else would free any.
-	options := smallStore()
-	options.DiskFull.ReserveBytes = uint64(v.space.FlushBound())
-	options.MemTableBytes = min(uint64(storage.SegmentBytes(v.space.Size())), options.MemTableBytes)
-	options.MakeRoom = func(bytes int) error { return v.makeRoomOrUseReserve(int64(bytes)) }
-	if v.store, err = kv.Open(storeDir, options); err != nil {
-		v.stop(err)
-		return nil, err
-	}
-	return v, nil
-}
-
-// makeRoomOrUseReserve is makeRoom for a survivor, whose volume may already be fuller than an import would leave it. It
-// lowers the reserve rather than fail.
-func (v *volume) makeRoomOrUseReserve(bytes int64) error {
-	err := v.makeRoom(bytes)
-
-	var lack *SpaceError
-	if errors.As(err, &lack) && lack.FreeBytes >= bytes {
-		v.reserve = (lack.FreeBytes - bytes) / 2
-		return nil
-	}
-	return err
 }
 
 func (v *volume) close() error {
@@ -125,7 +79,7 @@ const (
 func (v *volume) makeRoom(bytes int64) error {
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
-	if lack, err := v.lack(unflushed + max(compaction-v.reserve/2, 0)); err != nil || lack == nil {
+	if lack, err := v.lack(unflushed + max(compaction-v.space.FlushBound(), 0)); err != nil || lack == nil {
 		return err
 	}
 
@@ -158,7 +112,7 @@ func (v *volume) lack(bytes int64) (*SpaceError, error) {
 		return nil, err
 	}
 
-	needed := bytes + v.reserve
+	needed := bytes + v.space.OutBound()
 	if v.space.Free() >= needed {
 		return nil, nil
 	}

@@ -34,7 +34,8 @@ type Request struct {
 	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and if no backup or snapshot is
 	// found just above or below it. It does not apply to a File.
 	OrEmpty bool
-	// KeepRevision keeps the revision and the lease IDs. That is safe only if no write has followed the restored state.
+	// KeepRevision does not raise the revision, so leases stay renewable. That is safe only if no write has followed
+	// the restored state.
 	KeepRevision bool
 	// Scratch is the directory to which a File of etcd is downloaded. Default: the data directory. Nothing else needs a
 	// temporary file.
@@ -194,7 +195,7 @@ func (r restorer) restoreRoute(
 		done.Warnings = append(done.Warnings, warnUnverified(base))
 	}
 
-	completion.Raise = newcluster.RaiseTo(done.NewRevision)
+	completion.RaiseTo = kv.Revision(done.NewRevision)
 	completion.Ancestors = clusterNumbers(slices.Insert(slices.Clone(base.Ancestors), 0, base.ClusterID))
 	return done, into.Finish(completion)
 }
@@ -269,8 +270,8 @@ func (r restorer) importFile(
 	}
 
 	return done, into.Finish(kv.Completion{
-		Auth:   file.Contents.Auth,
-		Leases: file.Contents.Leases,
-		Raise:  newcluster.RaiseTo(done.NewRevision),
+		Auth:    file.Contents.Auth,
+		Leases:  file.Contents.Leases,
+		RaiseTo: kv.Revision(done.NewRevision),
 	})
 }

@@ -96,6 +96,9 @@ type Lease struct {
 	// Owner is the user that granted the lease. It is empty if authentication was disabled then, or if the lease was
 	// imported.
 	Owner string
+	// NonRenewable marks a lease from before a restore or a recovery that raised the revision. Renewals and puts fail
+	// as if it did not exist. It keeps its ID and its keys until it expires or is revoked.
+	NonRenewable bool
 }
 
 // IsInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.

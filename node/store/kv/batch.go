@@ -20,7 +20,6 @@ type batch struct {
 	leaseCounts leaseCounts // its changes to the store's
 	auth        *auth.State
 	origin      *Origin // set if the batch begins a new cluster
-	leaseMoves  []leaseMove
 	answerBytes int     // bytes of the responses to its entries
 	planner     planner // of the current transaction
 	row, buf    []byte  // scratch
@@ -42,7 +41,6 @@ func (b *batch) end() {
 	clear(b.windows)
 	b.answerBytes = 0
 	b.origin = nil
-	b.leaseMoves = nil
 }
 
 // maxBatchBytes is about how many bytes the writes and responses of a batch may take before it ends after the current
@@ -68,7 +66,6 @@ func (b *batch) fill(rows *engine.Writer) {
 		rows.Set(rowOrigin(), b.origin.append(nil))
 	}
 
-	b.fillLeaseMoves(rows)
 	b.fillLeases(rows)
 	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
 		key, w := rowWindow(origin), b.windows[origin]

@@ -252,12 +252,16 @@ func TestGoldenForms(t *testing.T) {
 		openToClients: true,
 	}
 
+	raised := m
+	raised.renewableFrom = 300
+
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	for name, form := range map[string]struct {
 		bytes []byte
 		want  string
 	}{
 		"applied row":      {m.append(nil), "0200ac0202054d0a01000000000000000000000000000104030201616263"},
+		"raised row":       {raised.append(nil), "0200ac0202054d0a010000000000000000000000000005ac0204030201616263"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
 		"lease":            {appendLease(nil, &Lease{ID: -2, TTL: 60, RemainingTTL: 7, Granted: 300}), "780eac02"},
 		"window row's key": {rowWindow(258), "6e0000000000000102"},

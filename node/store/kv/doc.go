@@ -18,7 +18,7 @@
 //	read.go, range.go          reads outside the log; limit, filters and order of a range; in chunks: stream.go
 //	import.go, generation.go   the snapshot of another member, and the switch to it
 //	restore.go                 Loader: fills an empty store from a backup or an etcd; limits.go checks the data first
-//	renumber.go                new lease IDs after a restore or a recovery
+//	raise.go                   the raised revision after a restore or a recovery, and non-renewable leases
 //	hash.go, state_hash.go     checksums that members compare; history_sum.go has the sums for backups
 //	damage.go, salvage.go      finding damage; copying what is readable
 //	disk_space.go, metrics.go  sizes and metrics
@@ -31,12 +31,11 @@
 //	V                    cluster version. It is the first row, so the receiver of a snapshot checks it first
 //	m a                  cluster version, list of the members with their versions as in package command,
 //	                     applied index and its term, configuration index, mvcc.State, flags (1): 1 open to clients,
-//	                     2 a list of alarms follows, each a member and a type (1); state hash (4), membership.
+//	                     2 a list of alarms follows, each a member and a type (1), 4 an index follows, and the
+//	                     leases that were granted before it are non-renewable; state hash (4), membership.
 //	                     Written with every commit
 //	m o                  origin of a cluster that did not begin empty: its first revision, the revision of its data
 //	                     before that, then the IDs of its ancestors
-//	m r <lease (8)>      the new ID (8) that the lease is about to get. This row exists only during a restore
-//	                     or a recovery, so no running member and no snapshot has it
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
 //	                     0 (s), index of the entry that granted it, name of its owner
 //	n <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word j

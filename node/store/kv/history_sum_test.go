@@ -104,8 +104,7 @@ func testOrigin(t *testing.T, g testEngine) {
 	defer mustClose(t, s)
 	applyCommands(t, s, putCommand("k", "v"))
 
-	raise := Raise{To: 1000}
-	err := errors.Join(s.AddAncestor(7), s.AddAncestor(8), s.AddAncestor(8), s.Detach(Applied{Index: 9}, raise))
+	err := errors.Join(s.AddAncestor(7), s.AddAncestor(8), s.AddAncestor(8), s.Detach(Applied{Index: 9}, 1000))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,7 +63,7 @@ func (b *batch) lease(id int64) (Lease, bool) {
 		return c.Lease, !c.Revoked
 	}
 	l, ok := b.s.leases[id]
-	return l, ok
+	return b.meta.markLease(l), ok
 }
 
 func (b *batch) setLease(l Lease, deleted bool) {

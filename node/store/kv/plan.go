@@ -102,7 +102,7 @@ func (p *planner) check(b *branch) (err error) {
 
 func (p *planner) checkPut(put *command.PutRequest) error {
 	if put.Lease != 0 {
-		if _, ok := p.b.lease(put.Lease); !ok {
+		if l, exists := p.b.lease(put.Lease); !exists || l.NonRenewable {
 			return fmt.Errorf("lease %016x: %w", uint64(put.Lease), ErrLeaseNotFound)
 		}
 	}
@@ -116,10 +116,17 @@ func (p *planner) checkPut(put *command.PutRequest) error {
 		return err
 	case !exists:
 		return ErrKeyNotFound
+	case put.IgnoreLease && p.isNonRenewable(kept.Lease):
+		return fmt.Errorf("lease %016x: %w", uint64(kept.Lease), ErrLeaseNotFound)
 	case put.IgnoreValue:
 		return p.addKept(kept.ValueBytes())
 	}
 	return nil
+}
+
+func (p *planner) isNonRenewable(lease int64) bool {
+	l, exists := p.b.lease(lease)
+	return exists && l.NonRenewable
 }
 
 // readAll reads what the operations of a branch return, and notes their writes.

@@ -36,6 +36,14 @@ type Loader struct {
 	pending      []KeyValue    // the events of the next revision that are not written yet
 	pendingBytes int           // memory of the deletions among them; see mvcc.RemovalBytes
 	partial      *txnExecution // of the next revision if some of its events are written; nil otherwise
+
+	// nonRenewable has the IDs of the leases that were non-renewable in the loaded Contents, and still are. Events do
+	// not record grants, but a put cannot use a non-renewable lease. So a put proves that the ID has a new lease:
+	//
+	//	Contents     x has the non-renewable lease 7
+	//	revision 8   delete x           lease 7 has ended
+	//	revision 9   put y, lease 7     its client has granted 7 again, and may renew it
+	nonRenewable map[int64]bool
 }
 
 // loadBatchBytes is the size from which a Loader commits its batch. It is well below the size of a memtable,
@@ -56,7 +64,13 @@ func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 		return nil, fmt.Errorf("store %s is not empty: it has applied entry %d", s.dir, s.meta.Index)
 	}
 
-	l := &Loader{b: &s.batch}
+	l := &Loader{b: &s.batch, nonRenewable: map[int64]bool{}}
+	for _, lease := range c.Leases {
+		if lease.NonRenewable {
+			l.nonRenewable[lease.ID] = true
+		}
+	}
+
 	l.b.begin()
 	l.b.meta.Applied = at
 	l.b.meta.version = s.opts.Versions.Highest // of a new cluster, which has nothing to go back to
@@ -188,6 +202,7 @@ func (l *Loader) Replay(kv KeyValue) error {
 		l.pendingBytes += mvcc.RemovalBytes(kv.Key)
 	}
 
+	delete(l.nonRenewable, kv.Lease)
 	l.pending = append(l.pending, kv)
 	return nil
 }
@@ -341,9 +356,12 @@ func (l *Loader) AttachedLeases() (ids []int64, err error) {
 // Completion is what a store needs besides its keys.
 type Completion struct {
 	Auth *auth.State
-	// Leases have distinct IDs, and include all that have keys. Their field Granted is ignored.
+	// Leases have distinct IDs, and include all that have keys. Their fields Granted and NonRenewable are ignored: the
+	// Loader knows from the Contents and the events which leases are non-renewable.
 	Leases []Lease
-	Raise  Raise
+	// RaiseTo raises the revision, compacts the store there, and makes all leases non-renewable (see raise.go). It has
+	// no effect unless it is above the newest revision.
+	RaiseTo Revision
 	// Ancestors are recorded in the store's Origin.
 	Ancestors []uint64
 	// Open opens the store to clients.
@@ -364,6 +382,11 @@ func (l *Loader) Finish(c Completion) error {
 	b, s := l.b, l.b.s
 	for _, lease := range c.Leases {
 		lease.Granted = b.meta.Index
+		if l.nonRenewable[lease.ID] { // it counts as granted before the first entry of the new log
+			lease.Granted = 0
+			b.meta.renewableFrom = 1
+		}
+
 		b.setLease(lease, false)
 		if len(b.leases.changes) < maxReusedLeases {
 			continue
@@ -382,13 +405,7 @@ func (l *Loader) Finish(c Completion) error {
 		b.auth = c.Auth
 	}
 	b.meta.openToClients = c.Open
-	if err := l.commitBatch(); err != nil {
-		return err
-	}
-
-	if err := l.beginCluster(c.Raise, c.Ancestors); err != nil {
-		return err
-	}
+	b.beginCluster(c.RaiseTo, c.Ancestors)
 	if err := l.commitBatch(); err != nil {
 		return err
 	}
@@ -396,55 +413,29 @@ func (l *Loader) Finish(c Completion) error {
 	return s.Flush()
 }
 
-// beginCluster applies a Raise, and records the origin of a new cluster. The batch must be empty, and the caller must
-// commit it.
-func (l *Loader) beginCluster(raise Raise, ancestors []uint64) error {
-	b := l.b
-	inherited := b.meta.Revision
-	if raise.To > inherited {
-		if err := l.renumberLeases(raise.NewLeaseID); err != nil {
-			return err
-		}
-		b.meta.Revision = raise.To
-		b.meta.Compacted = raise.To
-	}
-
-	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}
-	return nil
-}
-
 // AddAncestor makes a cluster the nearest ancestor in the store's Origin, durably. It prepares Detach, and has the same
 // caller and errors.
 func (s *Store) AddAncestor(cluster uint64) error {
-	return s.changeOrigin(func(b *batch, origin Origin) error {
+	return s.changeOrigin(func(b *batch, origin Origin) {
 		origin.Ancestors = slices.Compact(slices.Insert(origin.Ancestors, 0, cluster))
 		b.origin = &origin
-		return nil
 	})
 }
 
-// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. After
-// an error or a crash some leases may have new IDs, and Detach must be repeated before the store is used. Only the
-// applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt, or an error of the disk or of Options.MakeRoom.
-func (s *Store) Detach(at Applied, raise Raise) error {
-	return s.changeOrigin(func(b *batch, origin Origin) error {
-		l := Loader{b: b}
-		if err := l.finishLeaseMoves(); err != nil {
-			return err
-		}
-		if err := l.beginCluster(raise, origin.Ancestors); err != nil {
-			return err
-		}
-
+// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo
+// works as in a Completion, and requires that the position is not before the current one. Only the applying goroutine
+// may call Detach. It returns ErrClosed, ErrCorrupt or an error of the disk.
+func (s *Store) Detach(at Applied, raiseTo Revision) error {
+	return s.changeOrigin(func(b *batch, origin Origin) {
 		at.StateHash = b.meta.StateHash
 		at.Membership = bytes.Clone(at.Membership)
 		b.meta.Applied = at
-		return nil
+		b.beginCluster(raiseTo, origin.Ancestors)
 	})
 }
 
 // changeOrigin commits and flushes a batch that change has filled.
-func (s *Store) changeOrigin(change func(*batch, Origin) error) error {
+func (s *Store) changeOrigin(change func(*batch, Origin)) error {
 	if err := s.checkWritable(); err != nil {
 		return err
 	}
@@ -457,9 +448,7 @@ func (s *Store) changeOrigin(change func(*batch, Origin) error) error {
 	b.begin()
 	defer b.end()
 
-	if err := change(b, origin); err != nil {
-		return err
-	}
+	change(b, origin)
 	if err := s.commitBatch(b); err != nil {
 		return err
 	}

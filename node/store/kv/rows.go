@@ -34,8 +34,6 @@ func rowLease(dst []byte, id int64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefixLease), uint64(id))
 }
 
-func rowLeaseMove(id int64) []byte { return binary.BigEndian.AppendUint64([]byte("mr"), uint64(id)) }
-
 func appendLease(b []byte, l *Lease) []byte {
 	b = binary.AppendVarint(b, l.TTL)
 	b = binary.AppendVarint(b, l.RemainingTTL)
@@ -96,14 +94,16 @@ type meta struct {
 	members       []command.MemberVersions // immutable
 	openToClients bool
 	alarms        []command.Alarm // immutable
+	renewableFrom uint64          // leases that were granted before this log index are non-renewable; see raise.go
 }
 
 func newMeta() meta { return meta{State: mvcc.NewState(), version: version.First} }
 
 // The flags of the applied row.
 const (
-	flagOpen   = 1
-	flagAlarms = 2
+	flagOpen          = 1
+	flagAlarms        = 2
+	flagRenewableFrom = 4
 )
 
 // hashKey adds the result of one operation on a key to the state hash: the key and its version, or zeros if the key
@@ -135,9 +135,12 @@ func (m *meta) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, m.Term)
 	b = binary.AppendUvarint(b, m.ConfigIndex)
 	b = m.AppendTo(b)
-	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0))
+	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0, m.renewableFrom > 0))
 	if len(m.alarms) > 0 {
 		b = command.AppendAlarms(b, m.alarms)
+	}
+	if m.renewableFrom > 0 {
+		b = binary.AppendUvarint(b, m.renewableFrom)
 	}
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	return append(b, m.Membership...)
@@ -156,10 +159,13 @@ func decodeMeta(b []byte, supported version.Range) (meta, error) {
 	m.Term = d.Uvarint()
 	m.ConfigIndex = d.Uvarint()
 	m.State = mvcc.DecodeState(&d)
-	f := d.Flags(flagOpen | flagAlarms)
+	f := d.Flags(flagOpen | flagAlarms | flagRenewableFrom)
 	m.openToClients = f&flagOpen != 0
 	if f&flagAlarms != 0 {
 		m.alarms = command.DecodeAlarms(&d)
+	}
+	if f&flagRenewableFrom != 0 {
+		m.renewableFrom = d.Uvarint()
 	}
 	m.StateHash = d.Uint32()
 	m.Membership = bytes.Clone(d.Rest())

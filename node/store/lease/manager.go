@@ -287,8 +287,8 @@ func decisions(w Work, seen uint64) (all []Decision) {
 func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.timeouts.Election.Seconds())) }
 
 // Renew restarts the time of leases, with one read round for all. It returns for how many seconds each was granted, 0
-// if it does not exist. With an error it returns the results of the first leases. Errors: outcome.ErrNotLeader,
-// kv.ErrCorruptAlarm, outcome.ErrUnknown after a timeout, Barrier's errors, or the context's.
+// if it does not exist or is non-renewable. With an error it returns the results of the first leases. Errors:
+// outcome.ErrNotLeader, kv.ErrCorruptAlarm, outcome.ErrUnknown after a timeout, Barrier's errors, or the context's.
 func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err error) {
 	if m.log.LeaderTerm() == 0 {
 		return nil, outcome.ErrNotLeader

@@ -18,6 +18,11 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	case err != nil:
 		return 0, err
 
+	// A restore may have rolled back the keys of this lease. Its holder must give up its locks, and every client does
+	// that when its lease is gone. The lease is not extended, so that its keys expire although the holder retries.
+	case l.NonRenewable:
+		return 0, kv.ErrLeaseNotFound
+
 	// The revocation of an expiring lease may be in the log already, and would delete the lease whatever is promised
 	// here.
 	case l.is(expiring):

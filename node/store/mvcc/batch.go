@@ -16,10 +16,9 @@ type Batch struct {
 	attached   attachedKeys
 	counts     WriteCounts
 
-	deletionBytes   int // memory of the deletions since the last partial batch
-	reattachedBytes int // memory of the keys that Reattach has read, which no request bounds
-	lookup          lookup
-	buf             []byte // scratch
+	deletionBytes int // memory of the deletions since the last partial batch
+	lookup        lookup
+	buf           []byte // scratch
 }
 
 // WriteCounts are the numbers of a batch's writes.
@@ -58,7 +57,6 @@ func (b *Batch) dropWrites() {
 	b.valueBytes = 0
 	b.rows = b.rows[:0]
 	b.deletionBytes = 0
-	b.reattachedBytes = 0
 	if cap(b.rows) > maxScratchBytes {
 		b.rows = nil
 	}
@@ -70,7 +68,7 @@ const writeOverhead = 640
 
 // Bytes returns about how much memory the writes take.
 func (b *Batch) Bytes() int {
-	return len(b.rows) + b.valueBytes + b.reattachedBytes + writeOverhead*(len(b.writes.list)+len(b.writes.older))
+	return len(b.rows) + b.valueBytes + writeOverhead*(len(b.writes.list)+len(b.writes.older))
 }
 
 // Counts returns the numbers of writes since Begin.
@@ -115,21 +113,16 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 		b.counts.Puts++
 	}
 
-	b.addVersion(&kv, previous)
-	return event
-}
-
-// addVersion adds the row of a version to the batch.
-func (b *Batch) addVersion(kv *KeyValue, previous Meta) {
 	from := len(b.rows)
-	b.rows = AppendStored(b.rows, kv)
+	b.rows = AppendStored(b.rows, &kv)
 	b.writes.put(pending{
-		kv:     *kv,
+		kv:     kv,
 		hash:   b.s.opts.Hash(kv.Key),
 		from:   from,
 		to:     len(b.rows),
 		before: previous,
 	})
+	return event
 }
 
 // AwaitDiskSpace calls Options.MakeRoom for the writes of the batch. An open lookup would keep the tables on disk that

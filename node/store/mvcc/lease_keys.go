@@ -137,42 +137,6 @@ func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Me
 	return visitOwn(nil)
 }
 
-// Reattach replaces the lease IDs of the keys from start on. Once the batch has maxBytes, it returns the key at which
-// the next batch must continue. It returns nil after the last key.
-//
-// It scans all keys in order, so that a batch overlaps few tables. If it went lease by lease, each batch could overlap
-// all tables, and on a nearly full volume the whole store would be compacted again and again.
-//
-// It overwrites the newest versions without a new revision or an event, and does not rewrite separated values. The
-// history keeps the old lease. Therefore the store must have no readers until it is compacted at a later revision, and
-// the batch must have no other kind of write.
-func (b *Batch) Reattach(newIDs map[int64]int64, start []byte, maxBytes int) (next []byte, err error) {
-	err = NewReader(b.s.db).Scan(start, nil, func(kv KeyValue) error {
-		to, moves := newIDs[kv.Lease]
-		if !moves || kv.Lease == 0 {
-			return nil
-		}
-
-		key := bytes.Clone(kv.Key)
-		if b.Bytes() >= maxBytes {
-			next = key
-			return engine.ErrStop
-		}
-
-		previous := kv.Meta()
-		kv.Key = key
-		kv.Value = bytes.Clone(kv.Value)
-		kv.Lease = to
-		b.addVersion(&kv, previous)
-		b.reattachedBytes += reattachedRows * len(key)
-		return nil
-	})
-	return next, engine.WithoutStop(err)
-}
-
-// reattachedRows is the number of rows that Reattach writes for a key: its version, and its old and new attachment.
-const reattachedRows = 3
-
 // NewAttachedIter returns an iterator over the keys of the view's leases.
 func (v *View) NewAttachedIter() *AttachedIter { return &AttachedIter{r: v.snap, meter: v.meter} }
 

@@ -28,7 +28,7 @@ const rootPassword = "secret"
 
 // TestSnapshots moves a random history from each system to the other and back, with the commands of
 // docs/guides/snapshots.md. Keys with their metadata, leases, users and roles must stay equal, and the restored store
-// must continue at the right revision. Lease IDs change only when Raftsman raises the revision.
+// must continue at the right revision.
 func TestSnapshots(t *testing.T) {
 	p := need(t, etcd, "etcdctl", "etcdutl")
 	seed := cmp.Or(*asked.seed, rand.Uint64())
@@ -46,7 +46,6 @@ func TestSnapshots(t *testing.T) {
 				system string
 				bump   int64
 			}{{order[1], 0}, {order[0], 0}, {raftsman, 1_000_000_000}, {etcd, 1000}, {raftsman, 0}} {
-				oldLeases := s.leaseIDs()
 				file := s.save()
 				s.kill(s.members...)
 				s = newStore(t, p, step.system)
@@ -54,10 +53,6 @@ func TestSnapshots(t *testing.T) {
 				revision += step.bump
 				if got, at := s.digest(); got != want || at != revision {
 					t.Fatalf("%s at revision %d:\n%s\nwant revision %d:\n%s", step.system, at, got, revision, want)
-				}
-				keepsIDs := step.system == etcd || step.bump == 0
-				if got := s.leaseIDs(); slices.Equal(got, oldLeases) != keepsIDs {
-					t.Errorf("%s with a bump of %d has the leases %x after %x", step.system, step.bump, got, oldLeases)
 				}
 				if revision == last && s.eventsAt(last) != events {
 					t.Errorf("%s has other events at revision %d than the source", step.system, revision)
@@ -253,33 +248,18 @@ func (s *store) enableAuth() {
 	s.connect("root", rootPassword)
 }
 
-// leaseIDs returns the IDs of all leases in order.
-func (s *store) leaseIDs() (ids []clientv3.LeaseID) {
-	s.t.Helper()
-	r, err := s.client.Leases(s.t.Context())
-	s.must(err)
-
-	for _, l := range r.Leases {
-		ids = append(ids, l.ID)
-	}
-	slices.Sort(ids)
-	return ids
-}
-
 // digest returns the revision, and a text with a checksum of all keys and their metadata, and with all leases, users
-// and roles. It identifies a lease by its position in leaseIDs.
+// and roles.
 func (s *store) digest() (text string, revision int64) {
 	s.t.Helper()
 	ctx, c := s.t.Context(), s.client
-	leases := s.leaseIDs()
 	sum, keys := sha256.New(), 0
 	for from, more := "\x00", true; more; {
 		r, err := c.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithLimit(50_000))
 		s.must(err)
 		for _, kv := range r.Kvs {
-			lease := slices.Index(leases, clientv3.LeaseID(kv.Lease))
 			fmt.Fprintf(sum, "%q %d %d %d %d %d %s",
-				kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version, lease, len(kv.Value), kv.Value)
+				kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease, len(kv.Value), kv.Value)
 			from = string(kv.Key) + "\x00"
 		}
 		keys = keys + len(r.Kvs)
@@ -288,11 +268,13 @@ func (s *store) digest() (text string, revision int64) {
 	}
 
 	lines := []string{fmt.Sprintf("%d keys with the sum %x", keys, sum.Sum(nil))}
-	for i, id := range leases {
-		r, err := c.TimeToLive(ctx, id, clientv3.WithAttachedKeys())
+	leases, err := c.Leases(ctx)
+	s.must(err)
+	for _, l := range leases.Leases {
+		r, err := c.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
 		s.must(err)
 		slices.SortFunc(r.Keys, slices.Compare)
-		lines = append(lines, fmt.Sprintf("lease %d of %d s: %q", i, r.GrantedTTL, r.Keys))
+		lines = append(lines, fmt.Sprintf("lease %x of %d s: %q", l.ID, r.GrantedTTL, r.Keys))
 	}
 
 	users, err := c.UserList(ctx)

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/hack/e2e/lib/members"
 )
 
-// checkRestore restores the newest state into a new member, and compares its keys, values, revisions and leases with
+// checkRestore restores the newest state into a new member, and compares its keys, values, revisions and lease IDs with
 // every member of the store. All reads name a revision, because Events go on expiring on both sides.
 func (c *largeCluster) checkRestore() {
 	m := members.ReserveFor(c.t).Members(c.t.TempDir())[0]
@@ -40,10 +40,8 @@ func (c *largeCluster) checkRestore() {
 		c.t.Fatalf("the restore has only %d keys", len(restored))
 	}
 
-	numberLeases(restored)
 	for i, conn := range c.conns {
 		stored := c.readAll(conn, revision)
-		numberLeases(stored)
 		if len(stored) != len(restored) {
 			c.t.Fatalf("m%d has %d keys, the restore has %d", i, len(stored), len(restored))
 		}
@@ -56,17 +54,6 @@ func (c *largeCluster) checkRestore() {
 
 	c.result.RestoredKeys = len(restored)
 	c.say("after %v: the restore equals all members in %d keys", time.Since(began).Round(time.Second), len(restored))
-}
-
-// numberLeases replaces the lease IDs, which a restore changes, by numbers in the order of their first keys.
-func numberLeases(kvs []*mvccpb.KeyValue) {
-	numbers := map[int64]int64{0: 0}
-	for _, kv := range kvs {
-		if _, seen := numbers[kv.Lease]; !seen {
-			numbers[kv.Lease] = int64(len(numbers))
-		}
-		kv.Lease = numbers[kv.Lease]
-	}
 }
 
 // restoreArchive starts a member from Raftsman's archive, and returns the raised revision at which it has the state.
