@@ -170,6 +170,8 @@ type JobResult struct {
 	NewRevision int64 `json:"newRevision,omitempty"`
 	// Time is the time of the restored state; zero if it is unknown.
 	Time time.Time `json:"time,omitzero"`
+	// Salvage says that the restored or verified backup was salvaged from a damaged member, and what it lacks.
+	Salvage string `json:"salvage,omitempty"`
 	// Unused describes newer data at the location that a restore did not use, in at most 5 short sentences.
 	Unused []string `json:"unused,omitempty"`
 	// SignaturesVerified says that a restore had public keys, and used only objects that they verify.

@@ -350,6 +350,10 @@ type RestoreStatus struct {
 	// SignaturesVerified is true if the restore has used only objects that its public keys verify.
 	// +optional
 	SignaturesVerified *bool `json:"signaturesVerified,omitempty"`
+	// Salvage is set if the backup was salvaged from a damaged member. It says whether the restored state ever existed,
+	// and what it lacks.
+	// +optional
+	Salvage string `json:"salvage,omitempty"`
 	// Unused describes newer data in the backup location that was not restored.
 	// +optional
 	// +listType=atomic

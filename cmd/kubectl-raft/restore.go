@@ -175,7 +175,14 @@ func describeClone(ctx context.Context, w io.Writer, original, clone kube.Cluste
 	}
 	fmt.Fprintf(w, ".\n  branch: %s\n", r.Branch)
 	fmt.Fprintf(w, "  keys: %s; now in %s: %s\n", countKeys(ctx, clone), original.Name, countKeys(ctx, original))
+	describeCaveats(w, r)
+}
 
+// describeCaveats says what a person should know before relying on a restored state.
+func describeCaveats(w io.Writer, r *api.RestoreStatus) {
+	if r.Salvage != "" {
+		fmt.Fprintln(w, "  warning:", r.Salvage)
+	}
 	for _, unused := range r.Unused {
 		fmt.Fprintln(w, "  not restored:", unused)
 	}
@@ -372,8 +379,9 @@ func (o *restoreOptions) confirmWithoutTrial(cmd *cobra.Command, c kube.Cluster,
 		revision = archive.Revision
 	}
 
-	warn(cmd, fmt.Sprintf("this command has not checked that the backups contain this state. If the restore fails, "+
-		"%s stays down until you run: %s", c.Name, restoreCommand(c, " --cancel")))
+	warn(cmd, fmt.Sprintf("this command has not checked that the backups contain this state, or whether it comes "+
+		"from a salvaged backup. If the restore fails, %s stays down until you run: %s",
+		c.Name, restoreCommand(c, " --cancel")))
 	return o.confirm(cmd, c, revision)
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,8 +44,8 @@ func newBackupCreateCommand() *cobra.Command {
 a manifest.
 
 Use --data-dir to back up a stopped member instead. This works without a quorum and does not modify
-the data directory. If the directory is damaged, add --salvage to back up the readable data and list
-what could not be read.
+the data directory. If the directory is damaged, add --salvage to back up the data up to the first
+gap in the log, and to list what is missing. The backup is then marked as salvaged.
 
 To apply a retention policy, combine --schedule with --keep or --keep-for. After the backup, the
 command deletes older backups of the same schedule, including the backups of clusters that this
@@ -200,14 +201,14 @@ func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error
 		return newcluster.OpenStopped(o.dataDir, os.TempDir())
 	}
 
-	losses := 0
+	listsKeys := false
 	member, err := newcluster.Salvage(o.dataDir, os.TempDir(), func(loss kv.Loss) {
-		losses++
+		listsKeys = listsKeys || loss.Text == ""
 		fmt.Fprintln(out, loss)
 	})
-	if err == nil && losses > 0 {
-		member.Warnings = append(member.Warnings, fmt.Sprintf("the backup is incomplete: save the lines that begin "+
-			"with lost or uncertain (%d), because this list is not stored in the backup", losses))
+	if err == nil && listsKeys {
+		member.Warnings = append(member.Warnings,
+			"save the lines that begin with lost or uncertain, because the backup does not record the key names")
 	}
 	return member, err
 }
@@ -222,6 +223,7 @@ func (o *createOptions) createFromDirectory(
 	}
 	defer member.Close()
 
+	o.request.Salvage = member.Salvage
 	o.request.Source = backup.StoreSource{
 		Store:     member.Store,
 		Cluster:   member.Identity.Cluster.String(),
@@ -233,6 +235,10 @@ func (o *createOptions) createFromDirectory(
 	created, err := backup.Create(ctx, r, o.request)
 	if err != nil && member.Store.Damage() != nil {
 		err = fmt.Errorf("%w; %s", err, newcluster.SalvageAdvice("raftsman", o.dataDir))
+	}
+
+	if member.Salvage != nil {
+		return created, slices.Insert(member.Warnings, 0, created.DescribeSalvage()), err
 	}
 
 	name := cmp.Or(member.Identity.Name, "the member")

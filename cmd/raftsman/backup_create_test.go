@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 )
 
 // TestSalvage follows docs/guides/damaged-data.md: a backup of a store with one bad value fails and names --salvage.
-// That lists the key, and its backup restores all others.
+// That lists the key, and its backup restores all others. Every command that shows the backup mentions the loss.
 func TestSalvage(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "bad", "flipped"+string(nodetest.Incompressible(5000)))
@@ -31,14 +32,31 @@ func TestSalvage(t *testing.T) {
 	create := "raftsman backup create --to " + location + " --data-dir " + cfg.DataDir
 	wantError(t, create, "--salvage")
 	out, err := execute(t.Context(), create+" --salvage --verify")
-	if err != nil || !strings.Contains(out, `lost: key "bad"`) || strings.Contains(out, old.Cluster.String()) {
-		t.Fatalf("salvage: error %v, want the lost key and not the old cluster's ID in:\n%s", err, out)
+	if err != nil || !strings.Contains(out, `lost: key "bad"`) || strings.Contains(out, old.Cluster.String()+"/") {
+		t.Fatalf("salvage: error %v, want the lost key, and a path without the old cluster's ID in:\n%s", err, out)
 	}
 
+	loss := "of cluster " + old.Cluster.String() +
+		", and has a state that may never have existed; it lacks the keys whose values are lost (1)"
+	wantOutput := func(command string, texts ...string) {
+		out, err := execute(t.Context(), "raftsman "+command+" --from "+location)
+		for _, text := range texts {
+			if err != nil || !strings.Contains(out, text) {
+				t.Errorf("%s: error %v, want %q in:\n%s", command, err, text, out)
+			}
+		}
+	}
+	wantOutput("backup list", loss, "  salvaged  ")
+	wantOutput("backup verify", loss)
+
 	cfg.DataDir = t.TempDir()
-	_, err = execute(t.Context(), "raftsman restore --from "+location+" --data-dir "+cfg.DataDir+
-		" --name a --initial-advertise-peer-urls http://"+cfg.ListenPeer)
-	nodetest.NoError(t, err)
+	resultFile := filepath.Join(t.TempDir(), "result")
+	wantOutput("restore --data-dir "+cfg.DataDir+" --result-file "+resultFile+
+		" --name a --initial-advertise-peer-urls http://"+cfg.ListenPeer, loss)
+	if result, err := os.ReadFile(resultFile); !strings.Contains(string(result), loss) {
+		t.Errorf("the result for the operator is %s (error %v), want %q", result, err, loss)
+	}
+
 	cluster.Start(cfg)
 	cluster.AwaitKeyCount("a", 1)
 }

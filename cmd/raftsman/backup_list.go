@@ -126,7 +126,23 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 			schedule = "(archive)"
 		}
 		fmt.Fprintf(out, "    %s\t%s\t%d\t%d\t%v\t%v\t%v\t%v\t%s\n", m.Name, formatTime(m.Started), m.Revision, m.Bytes,
-			m.Intact(), len(m.Recipients) > 0, m.Signed(), m.Verified, schedule)
+			describeIntact(m), len(m.Recipients) > 0, m.Signed(), m.Verified, schedule)
+		printSalvage(out, "    ", m.DescribeSalvage())
+	}
+}
+
+// describeIntact returns the column INTACT. A salvaged backup must not look like a complete one.
+func describeIntact(m format.Manifest) string {
+	if m.Intact() && m.Salvage != nil {
+		return "salvaged"
+	}
+	return fmt.Sprint(m.Intact())
+}
+
+// printSalvage prints the result of Manifest.DescribeSalvage, unless it is empty.
+func printSalvage(out io.Writer, indent, description string) {
+	if description != "" {
+		fmt.Fprintf(out, "%swarning: %s\n", indent, description)
 	}
 }
 
@@ -187,7 +203,13 @@ command fails if anything is missing or damaged. Use --backup to verify a single
 			fmt.Fprintf(out, "the archive can be replayed from that backup to revision %d of %s\n",
 				v.Restored.Revision, formatTime(v.Restored.Time))
 		}
+		printSalvage(out, "", m.DescribeSalvage())
 		warnIfUnverified(cmd, r)
-		return admin.JobResult{Location: r.Location(m), Revision: v.Restored.Revision, Verified: true}, nil
+		return admin.JobResult{
+			Location: r.Location(m),
+			Revision: v.Restored.Revision,
+			Verified: true,
+			Salvage:  m.DescribeSalvage(),
+		}, nil
 	})
 }

@@ -110,6 +110,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		Time:               done.Time,
 		NewRevision:        done.NewRevision,
 		SignaturesVerified: done.SignaturesVerified,
+		Salvage:            done.Salvage,
 		Unused:             shorten(done.Unused, 5),
 		Warnings:           shorten(done.Warnings, 3),
 	}, nil
@@ -124,10 +125,14 @@ func printRestored(cmd *cobra.Command, done restore.Result) {
 		fmt.Fprintln(out, "the location has no backups, so the new cluster is empty")
 	case done.Branch == "":
 		fmt.Fprintf(out, "restored the state of revision %d; a snapshot file does not record its time\n", done.Revision)
+	case done.Salvage != "" && done.Time.IsZero():
+		fmt.Fprintf(out, "restored the state of revision %d of branch %s; its time is unknown\n",
+			done.Revision, done.Branch)
 	default:
 		fmt.Fprintf(out, "restored the state of revision %d of branch %s, as of %s\n",
 			done.Revision, done.Branch, formatTime(done.Time))
 	}
+	printSalvage(out, "", done.Salvage)
 
 	if done.SignaturesVerified {
 		fmt.Fprintln(out, "all signatures are verified")

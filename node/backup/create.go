@@ -23,6 +23,8 @@ type Request struct {
 	Source Source
 	// Name, RequestID, Schedule and Program are copied to the manifest.
 	Name, RequestID, Schedule, Program string
+	// Salvage is copied to the manifest too. It must be set if the source is a salvaged store.
+	Salvage *format.Salvage
 	// VerifyIn is a directory in which the backup is restored and compared before its manifest is written; "" skips
 	// that.
 	VerifyIn string
@@ -94,6 +96,7 @@ func (r creator) newManifest(req Request, cluster, member string) format.Manifes
 		Schedule:   req.Schedule,
 		Member:     member,
 		Program:    req.Program,
+		Salvage:    req.Salvage,
 		Data:       r.Keys.NewDataName(req.Name),
 		Recipients: r.Keys.Recipients,
 		Signer:     r.Keys.PublicKey(),

@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
@@ -26,12 +27,31 @@ type crashedMember struct {
 	t    *testing.T
 	dir  string
 	want map[string]string
+	// states has the keys at each revision at which a salvage may stop.
+	states map[kv.Revision]map[string]string
+}
+
+// recordMember returns the model of a cluster's only member, which is called a and has no keys yet.
+func recordMember(t *testing.T, cluster *nodetest.Cluster) *crashedMember {
+	m := &crashedMember{
+		t:      t,
+		dir:    cluster.Config("a").DataDir,
+		want:   map[string]string{},
+		states: map[kv.Revision]map[string]string{},
+	}
+	m.record(cluster)
+	return m
+}
+
+// record notes that the member has the keys m.want at its current revision.
+func (m *crashedMember) record(cluster *nodetest.Cluster) {
+	m.states[cluster.Member("a").Disk.Store.Revision()] = maps.Clone(m.want)
 }
 
 // newCrashedMember writes the directory. If purge is set, its history lacks the first writes.
 func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 	cluster := nodetest.StartCluster(t, nil, "a")
-	m := &crashedMember{t: t, dir: cluster.Config("a").DataDir, want: map[string]string{}}
+	m := recordMember(t, cluster)
 
 	// A new cluster has a new log, which cannot rebuild the store.
 	cluster.Stop("a")
@@ -61,6 +81,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		for part := range slices.Chunk(ops, 100) {
 			nodetest.Expect(t, nil)(client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: part}))
 		}
+		m.record(cluster)
 	}
 
 	write(1, "first")
@@ -78,6 +99,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		m.want["key-302"] = fmt.Sprint(i, strings.Repeat(".", 400))
 		nodetest.Put(t, client, "key-302", m.want["key-302"])
 	}
+	m.record(cluster)
 	cluster.Restart("a") // flushes
 
 	write(101, "unflushed")
@@ -86,35 +108,62 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 	return m
 }
 
-// salvage returns the losses, and how many keys are left out. It checks that every difference is reported.
-func (m *crashedMember) salvage(what string) (losses []kv.Loss, missing int) {
+// salvageResult is what a salvage has returned and reported.
+type salvageResult struct {
+	format.Salvage
+	losses []kv.Loss
+	keys   map[string]string
+	// missing is the number of keys that the cluster had at the salvaged revision, but the result lacks.
+	missing int
+}
+
+// salvage checks that the result is a state that existed or says that it is not, and that it reports every difference
+// from the last state.
+func (m *crashedMember) salvage(what string) (r salvageResult) {
 	m.t.Helper()
 	scratch := m.t.TempDir()
-	stopped, err := newcluster.Salvage(m.dir, scratch, func(l kv.Loss) { losses = append(losses, l) })
+	stopped, err := newcluster.Salvage(m.dir, scratch, func(l kv.Loss) { r.losses = append(r.losses, l) })
 	if err != nil {
 		m.t.Fatalf("%s: salvage: %v", what, err)
 	}
 
-	got := map[string]string{}
+	r.Salvage = *stopped.Salvage
+	r.keys = map[string]string{}
 	view := stopped.Store.View()
+	revision := view.Revision()
 	err = view.CurrentFrom(nil, func(k kv.KeyValue) bool {
-		got[string(k.Key)] = string(k.Value)
+		r.keys[string(k.Key)] = string(k.Value)
 		return true
 	})
 	nodetest.NoError(m.t, errors.Join(err, view.Close(), stopped.Close()))
 	wantNoFiles(m.t, scratch)
 
-	for _, key := range slices.Concat(slices.Collect(maps.Keys(got)), slices.Collect(maps.Keys(m.want))) {
-		value, present := got[key]
-		if !present {
-			missing++
-		}
-		explained := slices.ContainsFunc(losses, func(l kv.Loss) bool { return explainsLoss(l, []byte(key), present) })
-		if value != m.want[key] && !explained {
-			m.t.Fatalf("%s: %s is %.10q, not %.10q; the losses are %v", what, key, value, m.want[key], losses)
+	state, existed := m.states[revision]
+	if !existed {
+		m.t.Fatalf("%s: got revision %d, want one of %v", what, revision, slices.Sorted(maps.Keys(m.states)))
+	}
+	for key, value := range r.keys {
+		if value != state[key] {
+			m.t.Fatalf("%s: %s is %.10q, want %.10q as at revision %d", what, key, value, state[key], revision)
 		}
 	}
-	return losses, missing
+
+	r.missing = len(state) - len(r.keys)
+	if r.missing > 0 && !r.Inconsistent {
+		m.t.Fatalf("%s: %d keys are missing, and got %+v, want Inconsistent", what, r.missing, r.Salvage)
+	}
+	if !maps.Equal(r.keys, m.want) && len(r.Lacks) == 0 {
+		m.t.Fatalf("%s: revision %d is not the last state, and got %+v, want Lacks", what, revision, r.Salvage)
+	}
+
+	for _, key := range slices.Concat(slices.Collect(maps.Keys(r.keys)), slices.Collect(maps.Keys(m.want))) {
+		value, present := r.keys[key]
+		explains := func(l kv.Loss) bool { return explainsLoss(l, []byte(key), present) }
+		if value != m.want[key] && !slices.ContainsFunc(r.losses, explains) {
+			m.t.Fatalf("%s: %s is %.10q, want %.10q or a report among %v", what, key, value, m.want[key], r.losses)
+		}
+	}
+	return r
 }
 
 // explainsLoss reports whether a loss permits that a key is absent, or is present with another value.
@@ -127,7 +176,7 @@ func explainsLoss(l kv.Loss, key []byte, present bool) bool {
 	case kv.UncertainKeys:
 		return bytes.Equal(key, l.Key)
 	}
-	return strings.Contains(l.Text, "any key")
+	return l.Kind == kv.LostEntries
 }
 
 // whileMissing calls f while a file or directory is missing.
@@ -154,8 +203,8 @@ func TestSalvageOfEveryTable(t *testing.T) {
 				if kind != 'k' && kind != 'v' {
 					mayMiss = 0
 				}
-				if losses, missing := m.salvage(what); missing > mayMiss {
-					t.Errorf("%s: %d keys are missing: %v", what, missing, losses)
+				if r := m.salvage(what); r.missing > mayMiss {
+					t.Errorf("%s: %d keys are missing, want at most %d: %v", what, r.missing, mayMiss, r.losses)
 				}
 			}
 			flipped := func(offset, mayMiss int) {
@@ -188,8 +237,7 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 		const blockBytes = 4 << 10
 		for offset := int(info.Size()) - 1000; offset > 0; offset -= blockBytes {
 			nodetest.FlipBit(t, path, offset)
-			losses, _ := m.salvage(fmt.Sprint(path, " at ", offset))
-			reported += len(losses)
+			reported += len(m.salvage(fmt.Sprint(path, " at ", offset)).losses)
 			nodetest.FlipBit(t, path, offset)
 		}
 	}
@@ -204,8 +252,8 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, false)
 	wantAll := func(what string) {
-		if losses, missing := m.salvage(what); len(losses) > 0 || missing > 0 {
-			t.Errorf("%s: %d keys are missing: %v", what, missing, losses)
+		if r := m.salvage(what); len(r.losses) > 0 || len(r.Lacks) > 0 || r.Inconsistent {
+			t.Errorf("%s: got %+v and %v, want no loss", what, r.Salvage, r.losses)
 		}
 	}
 
@@ -244,15 +292,15 @@ func TestSalvageOfTheLog(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, true)
 	wantReport := func(what, text string) {
-		if losses, missing := m.salvage(what); !strings.Contains(fmt.Sprint(losses), text) || missing > 1 {
-			t.Errorf("%s: %d keys are missing: %v", what, missing, losses)
+		if r := m.salvage(what); !strings.Contains(fmt.Sprint(r.losses), text) || r.Inconsistent {
+			t.Errorf("%s: got %+v and %v, want a state that existed and %q", what, r.Salvage, r.losses, text)
 		}
 	}
 
 	whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no log", "lost: the log") })
 	whileMissing(t, filepath.Join(m.dir, "identity"), func() { // it holds the salt of the log
-		if losses, missing := m.salvage("no identity"); len(losses) > 0 || missing > 0 {
-			t.Errorf("no identity: %d keys are missing, want none and no losses: %v", missing, losses)
+		if r := m.salvage("no identity"); len(r.losses) > 0 || r.Cluster != "" {
+			t.Errorf("no identity: got %+v and %v, want no loss and no cluster ID", r.Salvage, r.losses)
 		}
 		whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no identity and no log", "lost: the log") })
 	})
@@ -260,19 +308,20 @@ func TestSalvageOfTheLog(t *testing.T) {
 	wantReport("a lost entry", "lost: entries")
 }
 
-// TestSalvageOfEveryLogBlock: a damaged block costs only the writes in it, even if the store has never been flushed.
+// TestSalvageOfEveryLogBlock: the writes before a damaged block are kept, even if the store has never been flushed.
 func TestSalvageOfEveryLogBlock(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
 	const puts, blockBytes = 80, 4 << 10
 
 	cluster := nodetest.StartCluster(t, nil, "a")
-	m := &crashedMember{t: t, dir: cluster.Config("a").DataDir, want: map[string]string{}}
+	m := recordMember(t, cluster)
 	client := cluster.KV("a")
 	for i := range puts {
 		key := fmt.Sprintf("key-%03d", i)
 		m.want[key] = "value"
 		nodetest.Put(t, client, key, "value")
+		m.record(cluster)
 	}
 	cluster.Crash("a")
 
@@ -281,11 +330,16 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	intact, err := os.ReadFile(segments[0])
 	nodetest.NoError(t, err)
 
-	check := func(what string, content, destroyed []byte, report string) {
+	check := func(what string, content []byte, damagedFrom int, report string) {
 		nodetest.WriteFile(t, segments[0], content)
-		mayMiss := bytes.Count(destroyed, []byte("key-")) + 2 // at each end, one more write may reach into the range
-		if losses, missing := m.salvage(what); missing > mayMiss || !strings.Contains(fmt.Sprint(losses), report) {
-			t.Errorf("%s: %d keys are missing, want at most %d and %q: %v", what, missing, mayMiss, report, losses)
+		r := m.salvage(what)
+
+		before := bytes.Count(intact[:damagedFrom], []byte("key-")) - 1 // the last write may reach into the damage
+		if len(r.keys) < before || r.Inconsistent {
+			t.Errorf("%s: got %d keys and %+v, want a state with at least %d", what, len(r.keys), r.Salvage, before)
+		}
+		if !strings.Contains(fmt.Sprint(r.losses), report) {
+			t.Errorf("%s: got the losses %v, want %q", what, r.losses, report)
 		}
 	}
 
@@ -294,9 +348,9 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	for at := 0; at+blockBytes < end; at += blockBytes {
 		zeroed := bytes.Clone(intact)
 		clear(zeroed[at:][:blockBytes])
-		check(fmt.Sprint("zeros at ", at), zeroed, intact[at:][:blockBytes], "lost: entries")
+		check(fmt.Sprint("zeros at ", at), zeroed, at, "lost: entries")
 	}
-	check("truncated", intact[:end/2], intact[end/2:], "lost: any entries after")
+	check("truncated", intact[:end/2], end/2, "lost: any entries after")
 
 	// Garbage over the last writes cannot be told from an interrupted write, so it is only a warning.
 	for _, zeroedBytes := range []int{0, blockBytes} {
@@ -309,6 +363,9 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 		nodetest.NoError(t, err)
 		if !strings.Contains(fmt.Sprint(stopped.Warnings), "unreadable bytes") {
 			t.Errorf("with %d zeroed bytes, no warning names the end of the log: %q", zeroedBytes, stopped.Warnings)
+		}
+		if lacks := stopped.Salvage.Lacks; !strings.Contains(fmt.Sprint(lacks), "unreadable bytes") {
+			t.Errorf("with %d zeroed bytes, Lacks = %q, want the end of the log", zeroedBytes, lacks)
 		}
 		nodetest.NoError(t, stopped.Close())
 	}

@@ -9220,6 +9220,11 @@ spec:
                     description: Revision is the revision of the restored state.
                     format: int64
                     type: integer
+                  salvage:
+                    description: |-
+                      Salvage is set if the backup was salvaged from a damaged member. It says whether the restored state ever existed,
+                      and what it lacks.
+                    type: string
                   signaturesVerified:
                     description: SignaturesVerified is true if the restore has used
                       only objects that its public keys verify.
@@ -9381,6 +9386,11 @@ spec:
                     description: Revision is the revision of the restored state.
                     format: int64
                     type: integer
+                  salvage:
+                    description: |-
+                      Salvage is set if the backup was salvaged from a damaged member. It says whether the restored state ever existed,
+                      and what it lacks.
+                    type: string
                   signaturesVerified:
                     description: SignaturesVerified is true if the restore has used
                       only objects that its public keys verify.

@@ -140,12 +140,16 @@ func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
 	return sameTarget && !schedule.Spec.Suspend && schedule.Spec.Keep != api.KeepSpec{}
 }
 
-// checkRestore says if the cluster has begun with data that may be forged. That is a note, because nothing could ever
-// clear a warning.
+// checkRestore says if the cluster has begun with data that is salvaged or may be forged. That is a note, because
+// nothing could ever clear a warning.
 func (c Cluster) checkRestore(s *status.Cluster) {
 	r := c.Status.Restore
 	if inPlace := c.Status.RestoreInPlace; inPlace != nil && inPlace.Phase == api.PhaseComplete {
 		r = &inPlace.RestoreStatus
+	}
+
+	if r != nil && r.Salvage != "" {
+		s.Add(topicRestore, status.Note, "", "the restored %s", r.Salvage)
 	}
 
 	switch {

@@ -275,6 +275,9 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		{`note +.*restored without verifying signatures`, nil, func(w *world) {
 			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
 		}},
+		{`note +.*the restored backup b was salvaged`, nil, func(w *world) {
+			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, Salvage: "backup b was salvaged"}
+		}},
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
 		{`no operator Pod is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
 		{`no operator in namespace mistyped`, status.ExitWarning, func(w *world) {

@@ -116,6 +116,9 @@ func restoredMessage(r api.RestoreStatus) string {
 		fmt.Sprint("the cluster continues at revision ", r.NewRevision),
 	}
 
+	if r.Salvage != "" { // it comes first, because an event may cut off the end of the message
+		parts = slices.Insert(parts, 0, r.Salvage)
+	}
 	if r.SignaturesVerified == nil || !*r.SignaturesVerified {
 		parts = append(parts, "signatures were not verified")
 	}
@@ -222,6 +225,7 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 		Revision:     r.Revision,
 		Branch:       r.Branch,
 		NewRevision:  r.NewRevision,
+		Salvage:      r.Salvage,
 		Unused:       r.Unused,
 		Warnings:     r.Warnings,
 	}

@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -190,5 +191,18 @@ func TestUnfinishedRestoreJob(t *testing.T) {
 		if !strings.Contains(step.Message, text) || (status.Message != "") != (job.Problem != "") {
 			t.Errorf("want %q, got %q, and %q in status.restore", text, step.Message, status.Message)
 		}
+	}
+}
+
+// TestRestoreOfASalvagedBackup: the status and the event say what the backup lacks.
+func TestRestoreOfASalvagedBackup(t *testing.T) {
+	const salvage = "backup b was salvaged"
+	status := restoredStatus(admin.JobResult{Location: "s3://one/b.db", Salvage: salvage})
+
+	if status.Salvage != salvage {
+		t.Errorf("Salvage = %q, want %q", status.Salvage, salvage)
+	}
+	if message := restoredMessage(*status); !strings.HasPrefix(message, salvage) {
+		t.Errorf("the message is %q, want it to begin with %q", message, salvage)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"raftsman.dev/api/admin"
@@ -39,5 +40,8 @@ func (s *suite) salvaged(t *testing.T) {
 	restored.checkAfterGuide(t)
 	if !restored.keys(t, "kept")["kept"] {
 		t.Error("the export lacks the key")
+	}
+	if got := restored.get(t).Status.Restore.Salvage; !strings.Contains(got, "was salvaged") {
+		t.Errorf("status.restore.salvage is %q, want it to say that the backup was salvaged", got)
 	}
 }

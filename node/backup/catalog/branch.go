@@ -280,7 +280,21 @@ func (b *Branch) String() string {
 	for _, r := range ranges {
 		texts = append(texts, r.String())
 	}
-	return fmt.Sprintf("branch %s has %s", b.ID, strings.Join(texts, " and "))
+
+	text := fmt.Sprintf("branch %s has %s", b.ID, strings.Join(texts, " and "))
+	if s := b.Salvage(); s != nil {
+		text += ", salvaged with " + s.Summary()
+	}
+	return text
+}
+
+// Salvage returns what the branch lacks if it consists of a salvaged backup, and otherwise nil. A salvaged backup has a
+// cluster ID that no member uses, so its branch has no other objects.
+func (b *Branch) Salvage() *format.Salvage {
+	if len(b.Backups) == 0 {
+		return nil
+	}
+	return b.Backups[0].Salvage
 }
 
 // String names the revisions and the times.

@@ -101,3 +101,50 @@ func TestPruneAnAbandonedCluster(t *testing.T) {
 	live.prune(live.add("z", "own", 120, 0), 1)
 	old.wantBackups("")
 }
+
+// TestAlternativesToASalvagedBackup: the damaged cluster's branch, which ends at revision 12, is reported only if it may
+// have more.
+func TestAlternativesToASalvagedBackup(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		salvage  format.Salvage
+		revision int64
+		want     int
+	}{
+		{"behind the archive", format.Salvage{Cluster: testCluster}, 11, 1},
+		{"up to date", format.Salvage{Cluster: testCluster}, 12, 0},
+		{"ahead, but with lost keys", format.Salvage{Cluster: testCluster, Inconsistent: true}, 20, 1},
+		{"without an identity", format.Salvage{}, 11, 1},
+		{"of another cluster", format.Salvage{Cluster: thirdCluster}, 11, 0},
+	} {
+		damaged := newFixture(t)
+		damaged.add("a", "", 10, day)
+		damaged.segment(11, 12, at(20, 12))
+		salvaged := damaged.unrelated(otherCluster)
+		salvaged.salvage = &c.salvage
+		salvaged.add("s", "", c.revision, 0)
+
+		way, err := damaged.FindRoute(t.Context(), Point{Backup: "s"})
+		must(t, err)
+		if unused := way.Unused(way.Time, way.AuthVersion); len(unused) != c.want {
+			t.Errorf("%s: got the notes %q, want %d", c.name, unused, c.want)
+		}
+	}
+}
+
+// TestSalvagedBackupReplacesNothing: neither it nor a cluster that is restored from it displaces the damaged cluster.
+func TestSalvagedBackupReplacesNothing(t *testing.T) {
+	damaged := newFixture(t)
+	damaged.add("a", "own", 10, 9*day)
+	salvaged := damaged.unrelated(otherCluster)
+	salvaged.salvage = &format.Salvage{Cluster: testCluster, Inconsistent: true}
+	salvaged.add("s", "", 20, 3*day)
+	damaged.wantRoutes(map[Point]string{{}: "salvaged with", {Cluster: testCluster}: "c1-1: a+0=10"})
+
+	restored := salvaged.restoredAs(thirdCluster)
+	restored.salvage = nil
+	restored.add("x", "own", 100, day)
+	restored.prune(restored.add("y", "own", 110, 0), 1)
+	damaged.wantBackups("a")
+	salvaged.wantBackups("s")
+}

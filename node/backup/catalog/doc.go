@@ -22,6 +22,9 @@
 // the old cluster for good, because a member that was cut off may upload its last writes much later. A point that names
 // such a branch still restores it. The leader reports any other cluster that is in the way (default.go).
 //
+// A salvaged backup (format.Salvage) has a new cluster ID and no ancestors, so it begins a lineage of its own. It
+// replaces no branch, and no archive continues it. If the location also has the damaged cluster, a person must choose.
+//
 // # The choice of a backup
 //
 // The backup with the highest revision is not always the right one. It may belong to an abandoned history, and the

@@ -47,6 +47,7 @@ type fixture struct {
 	abandoned    []string
 	predecessors []string
 	replaces     map[string]format.End
+	salvage      *format.Salvage
 	// divergedAt is the last revision that the history has in common with the first branch; 0 is all.
 	divergedAt int64
 }
@@ -190,6 +191,7 @@ func (f fixture) add(name, schedule string, revision int64, age time.Duration) f
 		Abandoned:    f.abandoned,
 		Predecessors: f.predecessors,
 		Replaces:     f.replaces,
+		Salvage:      f.salvage,
 		Data:         name + "-x.db.zst",
 		Bytes:        int64(len(data)),
 		SHA256:       fmt.Sprintf("%x", sha256.Sum256([]byte(data))),

@@ -96,6 +96,9 @@ func (l Lineage) DescribeBranch(b *Branch) string {
 	if replacement := replacementOf(b, all); replacement != nil {
 		return "replaced by branch " + replacement.ID
 	}
+	if s := b.Salvage(); s != nil {
+		return "salvaged with " + s.Summary()
+	}
 	if len(unreplaced(all)) > 1 {
 		return "one of several that were written at the same time"
 	}

@@ -11,7 +11,7 @@ import (
 // Unused describes the data of the lineage that is or may be newer than the restored state, which has a time and a
 // version of its users and roles.
 func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
-	var notes []string
+	notes := way.alternativesToSalvage()
 	end := way.Branch.End
 	switch {
 	case end.Revision > way.Revision:
@@ -56,6 +56,27 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 		if revision, began := c.Branches[0].Beginning(); revision >= way.Revision && began.After(end.Time) {
 			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this cluster",
 				c.Cluster, format.Time(began)))
+		}
+	}
+	return notes
+}
+
+// alternativesToSalvage describes the branches that may be a better choice than a salvaged backup: those of the damaged
+// cluster and its successors that reach a higher revision, or all of them if the salvaged state may never have existed.
+// They are in another lineage, so nothing else reports them. A person must know about them before a restore in place,
+// because they expire like any other replaced branch afterwards.
+func (way *Route) alternativesToSalvage() (notes []string) {
+	salvage := way.Branch.Salvage()
+	if salvage == nil {
+		return nil
+	}
+
+	related := slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
+		return c.lineage == way.catalog.lineage || !c.isInLineageOf(salvage.Cluster)
+	})
+	for _, b := range unreplaced(branchesOf(related)) {
+		if salvage.Inconsistent || b.End.Revision > way.Revision {
+			notes = append(notes, fmt.Sprintf("%v, and may have data that the salvaged backup lacks", b))
 		}
 	}
 	return notes

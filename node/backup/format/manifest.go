@@ -42,7 +42,8 @@ type Manifest struct {
 	Member  string `json:"member"`
 	Program string `json:"program"`
 
-	// Position and AuthVersion describe the snapshot. It has all writes that were acknowledged before Started.
+	// Position and AuthVersion describe the snapshot. It has all writes that were acknowledged before Started,
+	// unless Salvage says otherwise.
 	Position
 	AuthVersion uint64    `json:"authVersion"`
 	Started     time.Time `json:"started"`
@@ -74,6 +75,8 @@ type Manifest struct {
 	Recipients []string `json:"recipients,omitempty"`
 	// Verified says that the backup was restored and compared before the manifest was written.
 	Verified bool `json:"verified,omitempty"`
+	// Salvage is set if the snapshot has only the readable data of a damaged member.
+	Salvage *Salvage `json:"salvage,omitempty"`
 
 	// Signer is the public key that the seal names; nil if the manifest is not signed.
 	Signer ed25519.PublicKey `json:"-"`

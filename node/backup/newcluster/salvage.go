@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
@@ -15,11 +17,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Salvage is OpenStopped for a data directory that may be damaged in any part. It returns what is readable, and calls
-// report for everything else; see kv.Salvager. scratch needs space for the log and the store.
+// Salvage is OpenStopped for a data directory that may be damaged in any part. It applies the log up to the first gap,
+// and calls report for everything that the result lacks; see kv.Salvager. Stopped.Salvage sums up these reports.
+// scratch needs space for the log and the store.
 //
-// The result may be a state that the cluster never had. So its Identity has a new cluster ID and no ancestors: no
-// restore takes it for a state of the old cluster, or replays that cluster's archive on it.
+// If the store is damaged, the result may be a state that the cluster never had. So its Identity has a new cluster ID
+// and no ancestors: no restore prefers it to the old cluster's backups or replays that cluster's archive on it, and it
+// causes none of them to be pruned.
 //
 // The error matches kv.ErrCorrupt if the store cannot be opened at all. Others come from OpenStopped.
 func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
@@ -29,13 +33,63 @@ func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
 	}
 	defer dir.Close()
 
-	s := &Stopped{Identity: dir.Identity()}
+	s := &Stopped{Identity: dir.Identity(), Salvage: &format.Salvage{}}
+	if s.Identity.Cluster != 0 {
+		s.Salvage.Cluster = s.Identity.Cluster.String()
+	}
 	s.Identity.Cluster = raft.ClusterID(datadir.RandomID())
-	if err := s.salvage(dir, scratch, report); err != nil {
+
+	losses := &lossCounter{record: s.Salvage, next: report}
+	if err := s.salvage(dir, scratch, losses.report); err != nil {
 		err = explainStopped(err, dataDir, scratch, "use the data directory of another member, or restore a backup")
 		return nil, errors.Join(err, s.Close())
 	}
+
+	losses.finish()
+	s.Salvage.Uncommitted = s.Uncommitted
 	return s, nil
+}
+
+// lossCounter records the losses of the store for the manifest, and passes all losses on. It only counts the lost keys,
+// because their number has no bound and their names may be secret.
+type lossCounter struct {
+	record *format.Salvage
+	next   func(kv.Loss)
+
+	values, ranges int
+	others         []string
+}
+
+func (c *lossCounter) report(loss kv.Loss) {
+	switch loss.Kind {
+	case kv.LostValue:
+		c.values++
+	case kv.LostKeys:
+		c.ranges++
+	case kv.LostOther:
+		c.others = append(c.others, loss.Text)
+	}
+	c.next(loss)
+}
+
+// finish puts the losses of the store before the losses of the log, because they are the more serious ones.
+func (c *lossCounter) finish() {
+	var lacks []string
+	if c.values > 0 {
+		lacks = append(lacks, fmt.Sprintf("the keys whose values are lost (%d)", c.values))
+	}
+	if c.ranges > 0 {
+		lacks = append(lacks, fmt.Sprintf("an unknown number of keys in lost key ranges (%d)", c.ranges))
+	}
+	lacks = append(lacks, c.others...)
+
+	c.record.Inconsistent = len(lacks) > 0
+	c.record.Lacks = append(lacks, c.record.Lacks...)
+}
+
+// lack records for the manifest that later writes are missing.
+func (s *Stopped) lack(text string, args ...any) {
+	s.Salvage.Lacks = append(s.Salvage.Lacks, fmt.Sprintf(text, args...))
 }
 
 func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)) (err error) {
@@ -64,7 +118,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return s.catchUp(logDir, salt)
 	}
 
-	from, err := s.chooseStore(dir)
+	from, err := s.chooseStore(dir, report)
 	if err != nil {
 		return err
 	}
@@ -75,10 +129,11 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 
 	logErr := wal.ErrCorrupt // without the salt, no record can be verified
 	if salt != 0 {
-		logErr = s.salvageLog(salvager, dir.Log(), salt)
+		logErr = s.salvageLog(salvager, dir.Log(), salt, report)
 	}
 	if errors.Is(logErr, wal.ErrCorrupt) || errors.Is(logErr, wal.ErrMissing) || errors.Is(logErr, syscall.EIO) {
-		report(kv.Loss{Kind: kv.LostOther, Text: withoutLog(dir.Log())})
+		report(kv.Loss{Kind: kv.LostEntries, Text: withoutLog(dir.Log())})
+		s.lack("any writes that were only in the lost log")
 		logErr = nil
 	}
 	if logErr != nil {
@@ -112,6 +167,7 @@ func (s *Stopped) warnOfTornEnd(bytes int64) {
 	if bytes > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the log ends with %d unreadable bytes: this is harmless if a "+
 			"crash interrupted a write, but if the disk damaged them, the latest writes are missing", bytes))
+		s.lack("any writes in the %d unreadable bytes at the end of the log", bytes)
 	}
 }
 
@@ -127,7 +183,7 @@ func checkWholeLog(logDir string, salt uint64) (tornBytes int64, whole bool) {
 }
 
 // chooseStore returns the directory of the store that has the member's data: the quarantined one, if there is one.
-func (s *Stopped) chooseStore(dir *datadir.Dir) (path string, err error) {
+func (s *Stopped) chooseStore(dir *datadir.Dir, report func(kv.Loss)) (path string, err error) {
 	// A store whose state differs from the majority's is readable, so only its mark tells.
 	reason, err := dir.StoreDamage()
 	if err != nil {
@@ -135,6 +191,9 @@ func (s *Stopped) chooseStore(dir *datadir.Dir) (path string, err error) {
 	}
 	if reason != "" {
 		s.Warnings = append(s.Warnings, "the member has marked its store as damaged: "+reason)
+	}
+	if storage.IsDivergence(reason) {
+		report(kv.Loss{Kind: kv.LostOther, Text: "the state of the majority, from which this member had diverged"})
 	}
 
 	path = dir.Store()
@@ -148,39 +207,70 @@ func (s *Stopped) chooseStore(dir *datadir.Dir) (path string, err error) {
 	return path, s.noteTimeOfStore(path)
 }
 
-// salvageLog applies the readable entries that the store lacks, and reports the others.
-func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64) (err error) {
-	applied := to.Position()
-	storeEnd := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
+// salvageLog passes the readable entries that the store lacks to the salvager, and records which were not applied.
+func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report func(kv.Loss)) (err error) {
+	stored, known := to.Position()
+	storeEnd := raft.Position{Index: raft.Index(stored.Index), Term: raft.Term(stored.Term)}
 	log, err := wal.Salvage(vfs.ReadOnlyOS(), logDir, salt, storeEnd)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-
 	s.warnOfTornEnd(log.TornBytes)
-	s.Uncommitted, err = countUncommitted(log.Restored, storeEnd.Index, s.Identity.Member)
-	if err != nil {
-		return err
+
+	after := storeEnd.Index
+	if !known { // any entry of the log may be missing from the store
+		after = log.Restored.LogStart.Position.Index
+	}
+	end, readErr := readRemains(log, after, to, report)
+
+	applied, _ := to.Position()
+	last := raft.Index(applied.Index)
+	switch {
+	case !known: // the salvager has reported that it applies no entry
+	case log.EndUnknown:
+		s.lack("any later writes (the log after entry %d)", last)
+	case last < end:
+		s.lack("the later writes (log entries %d to %d)", last+1, end)
 	}
 
-	start := max(storeEnd.Index, log.Restored.LogStart.Position.Index)
-	to.Skip(uint64(start))
+	included := log.Restored
+	included.Entries = slices.DeleteFunc(slices.Clone(included.Entries), func(e raft.Entry) bool {
+		return e.Index > last
+	})
+	s.Uncommitted, err = countUncommitted(included, storeEnd.Index, s.Identity.Member)
+	return errors.Join(readErr, err)
+}
+
+// readRemains passes the readable entries after an index to the salvager, and reports the gaps between them. It returns
+// the last index that the log is known to have had.
+func readRemains(log *wal.Remains, after raft.Index, to *kv.Salvager, report func(kv.Loss)) (raft.Index, error) {
+	reportLost := func(entries string) {
+		report(kv.Loss{Kind: kv.LostEntries, Text: entries + " of the log; they " + lostEntryEffects})
+	}
+	reportGapUpTo := func(last raft.Index) {
+		if after < last {
+			reportLost(fmt.Sprintf("entries %d to %d", after+1, last))
+		}
+	}
+
+	start := max(after, log.Restored.LogStart.Position.Index)
 	for e, err := range log.After(start) {
 		if err != nil {
-			return err
+			return after, err
 		}
 
-		to.Skip(uint64(e.Index - 1))
+		reportGapUpTo(e.Index - 1)
+		after = e.Index
 		if err := to.Apply(storeEntry(e)); err != nil {
-			return fmt.Errorf("apply entry %v: %w", e.Position(), err)
+			return after, fmt.Errorf("apply entry %v: %w", e.Position(), err)
 		}
 	}
 
+	end := max(after, start, log.LastIndex)
+	reportGapUpTo(end)
 	if log.EndUnknown {
-		to.SkipRest()
-	} else {
-		to.Skip(uint64(max(start, log.LastIndex)))
+		reportLost(fmt.Sprintf("any entries after %d", end))
 	}
-	return nil
+	return end, nil
 }

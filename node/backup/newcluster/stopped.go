@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
@@ -32,6 +33,8 @@ type Stopped struct {
 	Uncommitted int
 	// Warnings say what else Store may lack.
 	Warnings []string
+	// Salvage is set only by the function Salvage. A backup of Store must record it.
+	Salvage *format.Salvage
 
 	copyDir string
 }
@@ -77,10 +80,13 @@ func IsDamage(err error) bool {
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
+// lostEntryEffects tells a user what unreadable entries of the log may have done.
+const lostEntryEffects = "may have created, changed or deleted any key, lease, user or role, or enabled authentication"
+
 // withoutLog says what a state lacks that comes from the store alone.
 func withoutLog(logDir string) string {
 	return fmt.Sprintf("the log %s, with any writes that the store had not flushed: "+
-		"usually none after a regular stop, but after a crash these %s", logDir, kv.LostEntryEffects)
+		"usually none after a regular stop, but after a crash these %s", logDir, lostEntryEffects)
 }
 
 // explainStopped adds the directory and the remedy to an error. forDamage is the remedy if data is damaged.

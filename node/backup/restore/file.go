@@ -103,8 +103,24 @@ func (r restorer) restoreFile(ctx context.Context, into Loader, req Request) (Re
 	}
 	done, err := r.importFile(ctx, into, file, req.bump())
 	done.Source = r.URL(req.File)
+	done.noteSalvage(r.manifestOfFile(ctx, req.File))
 	done.Warnings = append(done.Warnings, "a snapshot file has no signature that could be verified")
 	return done, err
+}
+
+// manifestOfFile returns the manifest of the backup whose snapshot is a file in the repository. It returns the zero
+// value if there is none. It ignores errors, because restoring the file is the remedy for an unusable manifest.
+func (r restorer) manifestOfFile(ctx context.Context, object string) format.Manifest {
+	cluster, _, _ := strings.Cut(object, "/")
+	if !format.IsClusterID(cluster) {
+		return format.Manifest{}
+	}
+
+	m, err := r.ReadManifest(ctx, cluster, format.BackupOfData(path.Base(object)))
+	if err != nil || m.DataPath() != object {
+		return format.Manifest{}
+	}
+	return m
 }
 
 // openObject checks a snapshot file in the repository. It reads a file of Raftsman as a stream, and downloads any other

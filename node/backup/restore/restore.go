@@ -64,12 +64,14 @@ type Result struct {
 	Branch   string
 	Revision int64
 	// Time is the time of the state, by the old cluster's clock: it has all writes that were acknowledged before. It is
-	// zero for a file.
+	// zero for a file, and for a salvaged backup that lacks writes.
 	Time time.Time
 	// NewRevision is the first revision of the new cluster.
 	NewRevision int64
 	// SignaturesVerified says that a trusted key has signed everything that was used.
 	SignaturesVerified bool
+	// Salvage says that the backup was salvaged, and what it lacks; "" for any other backup.
+	Salvage string
 	// Unused describes the data of the repository that is or may be newer than the state. Warnings describe what else a
 	// person should know. Each is a sentence.
 	Unused, Warnings []string
@@ -190,6 +192,7 @@ func (r restorer) restoreRoute(
 
 	done.Source = r.Location(base)
 	done.Time = reached.Time
+	done.noteSalvage(base)
 	done.Unused = way.Unused(reached.Time, reached.AuthVersion)
 	if !done.SignaturesVerified {
 		done.Warnings = append(done.Warnings, warnUnverified(base))
@@ -198,6 +201,15 @@ func (r restorer) restoreRoute(
 	completion.RaiseTo = kv.Revision(done.NewRevision)
 	completion.Ancestors = clusterNumbers(slices.Insert(slices.Clone(base.Ancestors), 0, base.ClusterID))
 	return done, into.Finish(completion)
+}
+
+// noteSalvage records whether a restore began with a salvaged backup. The time of such a backup is the time of the
+// damaged member's last write, so it does not describe a state that lacks writes.
+func (done *Result) noteSalvage(base format.Manifest) {
+	done.Salvage = base.DescribeSalvage()
+	if base.Salvage != nil && len(base.Salvage.Lacks) > 0 {
+		done.Time = time.Time{}
+	}
 }
 
 func warnUnverified(base format.Manifest) string {

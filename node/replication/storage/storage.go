@@ -67,6 +67,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/go-logr/logr"
 
@@ -311,7 +312,13 @@ func RecordDamage(dir *datadir.Dir, err error) error {
 // RecordDivergence records that the store's state differs from the majority's, so that the next start replaces the
 // store. It returns the recorded reason, and an error if it cannot record it.
 func RecordDivergence(dir *datadir.Dir, d raft.Divergence) (reason, err error) {
-	reason = fmt.Errorf("the state at index %d has the checksum %08x, but %08x on the majority of members",
+	reason = fmt.Errorf("the state at index %d has the checksum %08x, but %08x"+divergenceSuffix,
 		d.Index, d.Own, d.Majority)
 	return reason, dir.MarkStoreDamaged(reason.Error())
 }
+
+// divergenceSuffix is stored in data directories, so it must not change.
+const divergenceSuffix = " on the majority of members"
+
+// IsDivergence reports whether the reason in a store's damage mark comes from RecordDivergence.
+func IsDivergence(reason string) bool { return strings.HasSuffix(reason, divergenceSuffix) }

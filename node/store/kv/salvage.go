@@ -18,7 +18,7 @@ type Loss struct {
 	Kind LossKind
 	// Key and End are the keys of the loss: see its kind.
 	Key, End []byte
-	// Text describes a loss of kind LostOther.
+	// Text describes a loss of kind LostOther or LostEntries. It contains no key.
 	Text string
 }
 
@@ -30,10 +30,12 @@ const (
 	LostValue LossKind = iota
 	// LostKeys: any keys after Key and before End may be left out, and their names are unknown. nil is no bound.
 	LostKeys
-	// UncertainKeys: a write to etcd's range of Key and End may have had another outcome in the cluster.
-	UncertainKeys
-	// LostOther: see Text.
+	// LostOther: a part of the state other than keys is unreadable; see Text.
 	LostOther
+	// LostEntries: entries of the log are unreadable; see Text.
+	LostEntries
+	// UncertainKeys: an entry that was not applied may have written to etcd's range of Key and End.
+	UncertainKeys
 )
 
 // String describes the loss in one line.
@@ -56,18 +58,34 @@ func (l Loss) String() string {
 // Salvager builds a new store from what is readable of a damaged one and of its log. The new store has no history and
 // no origin, and serves only to be exported.
 //
-// Invariant: a key that no reported Loss covers has exactly the version that it had in the cluster, or is absent as it
-// was there. An older version never takes the place of an unreadable one.
+// A command has the outcome that it had in the cluster only if it is applied to the same state. Here entry 8 is
+// unreadable, and a client has made entry 10 depend on the revision that entry 9 received:
+//
+//	entry                        in the cluster   if 8 were skipped
+//	8   put a                    a@20
+//	9   put b                    b@21             b@20
+//	10  if b is at 21, put c     c@22             the comparison fails
+//	11  put d                    d@23             d@21
+//
+// The cluster never had d without c. Unreadable rows of the store have the same effect, because a command may compare a
+// missing key, or use a missing lease. So the Salvager applies entries only while nothing that they may depend on is
+// missing. Of the remaining entries, it only reports the keys.
+//
+// Invariant: every key in the new store has the version that it had in the cluster at Position. A key that existed then
+// is absent only if a reported Loss covers it. An older version never takes the place of an unreadable one.
 type Salvager struct {
 	store  *Store
 	report func(Loss)
 
 	meta          meta
 	knowsPosition bool // the applied row is readable
+	leasesLost    bool
 	// inexact is set once the new store lacks something on which the outcome of any command may depend. A lost value
 	// is not such a case: its version stays until Finish, and only a command that reads the value fails.
-	inexact   bool
-	uncertain map[[2]string]bool // ranges that were reported
+	inexact bool
+
+	uncertain      map[[2]string]bool // ranges that were reported recently
+	uncertainBytes int
 
 	rows      engine.Writer
 	rowsBytes int
@@ -140,9 +158,9 @@ func (s *Salvager) commit() error {
 }
 
 // lose reports a loss on which later commands may depend.
-func (s *Salvager) lose(format string, args ...any) {
+func (s *Salvager) lose(text string) {
 	s.inexact = true
-	s.report(Loss{Kind: LostOther, Text: fmt.Sprintf(format, args...)})
+	s.report(Loss{Kind: LostOther, Text: text})
 }
 
 // readVersion reads the cluster version from row V, in case the applied row is lost.
@@ -165,7 +183,7 @@ func (s *Salvager) readMeta(from *lsm.Remains) error {
 	}, func([]byte) { s.knowsPosition = found })
 
 	if !s.knowsPosition {
-		s.lose("the store's revision and its position in the log")
+		s.lose("the store's revision and its position in the log, and thus all writes that the store had not flushed")
 	}
 	return err
 }
@@ -255,7 +273,9 @@ func (s *Salvager) fillGaps(from *lsm.Remains, gaps []Loss) error {
 		return mvcc.EachEventOf(block, copyEvent)
 	}, noteGap)
 
-	complete := s.knowsPosition && s.meta.Purged < 1 && intactFrom == nil
+	// Purged does not show whether the history is complete. A restored store has no events for the keys of its backup,
+	// even before its first purge. However, it is compacted from the start.
+	complete := s.knowsPosition && s.meta.Compacted <= 1 && intactFrom == nil
 	if err != nil || complete {
 		return err
 	}
@@ -275,16 +295,16 @@ func (l Loss) encloses(key []byte) bool {
 // copyOtherRows copies values, leases, users and deduplication windows.
 func (s *Salvager) copyOtherRows(from *lsm.Remains) error {
 	var usersLost bool
-	inexact := func([]byte) { s.inexact = true }
 	err := errors.Join(
 		from.Rows(mvcc.KindValue, s.set, func([]byte) {}), // Finish reports those that are needed
-		from.Rows(prefixLease, s.set, inexact),            // and so does attachKeys
-		from.Rows(prefixWindow, s.set, inexact),
+		from.Rows(prefixLease, s.set, func([]byte) { s.leasesLost = true }),
 		from.Rows(prefixAuth, s.set, func([]byte) { usersLost = true }),
+		// A backup has no windows, so it lacks nothing. But a duplicate in the log would be applied a second time.
+		from.Rows(prefixWindow, s.set, func([]byte) { s.inexact = true }),
 	)
 
 	if usersLost {
-		s.lose("users and roles; authentication may be disabled after a restore")
+		s.lose("users and roles (authentication may be disabled after a restore)")
 	}
 	return err
 }
@@ -301,7 +321,7 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 		return err
 	}
 
-	return mvcc.NewReader(db).Scan(nil, nil, func(kv KeyValue) error {
+	err = mvcc.NewReader(db).Scan(nil, nil, func(kv KeyValue) error {
 		if kv.Lease == 0 {
 			return nil
 		}
@@ -310,73 +330,102 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 			lease := Lease{ID: kv.Lease, TTL: salvagedTTL}
 			leases[lease.ID] = lease
 			s.rows.Set(rowLease(nil, lease.ID), appendLease(nil, &lease))
-			s.lose("the time to live of lease %016x; it is now %d s", uint64(lease.ID), lease.TTL)
+			s.leasesLost = true
 		}
 		return s.set(mvcc.AttachedRow(nil, kv.Lease, kv.Key), nil)
 	})
-}
 
-// Position returns the new store's position in the log. If that is lost, it is zero, and the caller applies all entries
-// that it has: the deduplication windows reject the commands that the state contains already.
-func (s *Salvager) Position() Applied { return s.store.meta.Applied }
-
-// LostEntryEffects tells a user what unreadable entries of the log may have done.
-const LostEntryEffects = "may have created, changed or deleted any key, lease, user or role, or enabled authentication"
-
-// Skip reports that the entries after the position, up to an index, are unreadable.
-func (s *Salvager) Skip(upTo uint64) {
-	if first := s.store.meta.Index + 1; s.knowsPosition && first <= upTo {
-		s.lose("entries %d to %d of the log; they %s", first, upTo, LostEntryEffects)
+	if s.leasesLost {
+		s.lose(fmt.Sprintf("leases (those with keys were recreated with a TTL of %d s)", salvagedTTL))
 	}
-	s.store.meta.Index = upTo
-	s.knowsPosition = true
+	return err
 }
 
-// SkipRest reports that the log is unreadable after the position, and that its end is unknown.
-func (s *Salvager) SkipRest() {
-	s.lose("any entries after %d of the log; they %s", s.store.meta.Index, LostEntryEffects)
-}
+// Position returns the last entry that the new store has applied. If the damaged store's position is unreadable, it is
+// zero and not known.
+func (s *Salvager) Position() (at Applied, known bool) { return s.store.meta.Applied, s.knowsPosition }
 
-// Apply applies the next entry. If its outcome may depend on something that is lost, Apply reports all keys that it
-// may write. That holds for all later entries too, because revisions may differ from then on. Errors come from
-// Store.Apply, except for ErrCorrupt.
+// Apply applies an entry if it directly follows Position, and if its outcome depends on nothing that is lost. Otherwise
+// it reports the keys that the entry may write. Position then stays where it is, so no later entry is applied either.
+// Errors come from Store.Apply, except for ErrCorrupt.
 func (s *Salvager) Apply(e Entry) error {
-	results, err := s.store.Apply([]Entry{e}, 0, nil)
-	switch {
-	case errors.Is(err, ErrCorrupt):
-		s.inexact = true
-		s.store.meta.Index = e.Index
-	case err != nil:
-		return err
-	case results[0].Duplicate:
-		return nil
-	}
-	if !s.inexact || e.Command == nil {
-		return nil
+	if s.inexact || e.Index != s.store.meta.Index+1 {
+		return s.reportWrites(e)
 	}
 
+	_, err := s.store.Apply([]Entry{e}, 0, nil)
+	if errors.Is(err, ErrCorrupt) { // the command needs a lost value
+		return s.reportWrites(e)
+	}
+	return err
+}
+
+// reportWrites reports the keys that an entry may write. It includes both branches of a transaction, because the result
+// of the comparisons is unknown.
+func (s *Salvager) reportWrites(e Entry) error {
+	if e.Command == nil {
+		return nil
+	}
 	c, err := command.Decode(e.Command)
 	if err != nil {
 		return err
 	}
+
+	if c.Revoke != nil {
+		return s.reportLeaseKeys(c.Revoke.Leases)
+	}
 	c.Txn.All(func(op *command.Op) bool {
 		switch {
 		case op.Put != nil:
-			s.doubt(op.Put.Key, nil)
+			s.reportUncertain(op.Put.Key, nil)
 		case op.Delete != nil:
-			s.doubt(op.Delete.Key, op.Delete.End)
+			s.reportUncertain(op.Delete.Key, op.Delete.End)
 		}
 		return true
 	})
 	return nil
 }
 
-// doubt reports a range as uncertain, once.
-func (s *Salvager) doubt(key, end []byte) {
-	if name := [2]string{string(key), string(end)}; !s.uncertain[name] {
-		s.uncertain[name] = true
-		s.report(Loss{Kind: UncertainKeys, Key: bytes.Clone(key), End: bytes.Clone(end)})
+// reportLeaseKeys reports the keys that the revocation of some leases deletes. Keys that were attached after Position
+// have been reported with their puts.
+func (s *Salvager) reportLeaseKeys(leases []int64) error {
+	view := s.store.View()
+	defer view.Close()
+
+	for _, id := range leases {
+		err := view.LeaseKeys(id, func(key []byte) bool {
+			s.reportUncertain(key, nil)
+			return true
+		})
+		if err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// A log may write more keys than fit into memory. So a Salvager forgets the ranges that it has reported once they take
+// maxUncertainBytes, and may then report them again. uncertainOverhead is the memory of a range without its keys.
+const (
+	maxUncertainBytes = 8 << 20
+	uncertainOverhead = 64
+)
+
+// reportUncertain reports a range, unless it was reported recently.
+func (s *Salvager) reportUncertain(key, end []byte) {
+	name := [2]string{string(key), string(end)}
+	if s.uncertain[name] {
+		return
+	}
+
+	if s.uncertainBytes >= maxUncertainBytes {
+		clear(s.uncertain)
+		s.uncertainBytes = 0
+	}
+	s.uncertain[name] = true
+	s.uncertainBytes += len(key) + len(end) + uncertainOverhead
+
+	s.report(Loss{Kind: UncertainKeys, Key: bytes.Clone(key), End: bytes.Clone(end)})
 }
 
 // Finish removes and reports the keys whose values are lost, and returns the new store. Errors come from the disk;

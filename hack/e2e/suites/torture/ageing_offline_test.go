@@ -202,7 +202,10 @@ func (s stoppedCopy) salvage(g *group) {
 	}
 
 	location := g.t.TempDir()
-	g.command("backup", "create", "--salvage", "--data-dir="+s.dir, "--to="+location)
+	out := g.command("backup", "create", "--salvage", "--data-dir="+s.dir, "--to="+location)
+	if strings.Contains(out, "lost: ") || strings.Contains(out, "uncertain: ") {
+		g.t.Errorf("got the report:\n%s\nwant no loss, because a gap before the store's position stops nothing", out)
+	}
 	g.members[0].restore(location, g.members[0].Dir)
 	s.checkResult(g)
 }

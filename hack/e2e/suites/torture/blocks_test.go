@@ -91,7 +91,7 @@ func (g *volumeGroup) writeUntilExit(m *member) {
 }
 
 // blockDamaged damages 4 KiB in the log of a cluster's only member, whose store has not flushed these writes. A backup
-// with --salvage must have all writes before and after that block, and report the others.
+// with --salvage must have exactly the writes before that block, and report the others.
 func blockDamaged(t *testing.T) {
 	const puts, damagedPut = 300, 250
 
@@ -117,17 +117,21 @@ func blockDamaged(t *testing.T) {
 				}
 			}
 
-			// At each end of the block, one more write may reach into it.
-			inBlock := bytes.Count(log[offset:][:blockBytes], []byte("key/")) + 2
-			missing := puts - len(got)
-			if missing == 0 || missing > inBlock {
-				t.Fatalf("the backup lacks %d of %d keys, want 1 to %d:\n%s", missing, puts, inBlock, out)
+			// The last write that begins before the block may reach into it.
+			before := bytes.Count(log[:offset], []byte("key/"))
+			if len(got) < before-1 || len(got) > before {
+				t.Fatalf("the backup has %d of %d keys, want %d or one less:\n%s", len(got), puts, before, out)
 			}
 
 			var first, last int
 			_, report, _ := strings.Cut(out, "lost: entries ")
-			if _, err := fmt.Sscanf(report, "%d to %d", &first, &last); err != nil || last-first+1 < missing {
-				t.Errorf("the output does not report the %d missing writes:\n%s", missing, out)
+			_, err := fmt.Sscanf(report, "%d to %d", &first, &last)
+			reported := last - first + 1 + strings.Count(out, "uncertain: key ")
+			if missing := puts - len(got); err != nil || reported < missing {
+				t.Errorf("the output reports %d writes, want the %d missing ones:\n%s", reported, missing, out)
+			}
+			if list := g.command("backup", "list", "--from="+location); !strings.Contains(list, "an earlier state") {
+				t.Errorf("got the list:\n%s\nwant a salvaged backup with an earlier state", list)
 			}
 			say("torture: block %s: salvaged %d of %d keys; entries %d to %d reported as lost",
 				damage, len(got), puts, first, last)

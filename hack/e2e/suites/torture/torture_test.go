@@ -84,7 +84,7 @@ var scenarios = []struct {
 	{"volume: the archive survives power cuts", powerCutsWithArchive, true},
 	{"volume: an in-place restore survives a power cut at each flush", powerCutsInRestore, true},
 	{"volume: a failed write is not trusted after a restart", writeFails, true},
-	{"volume: salvage loses only the writes in a damaged block", blockDamaged, true},
+	{"volume: salvage keeps the writes before a damaged block", blockDamaged, true},
 }
 
 // TestMain runs the tests in a child process with its own mount and process namespaces, which end with it.

@@ -1,0 +1,18 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// TestTrialShowsASalvage checks the text that precedes the confirmation of a restore.
+func TestTrialShowsASalvage(t *testing.T) {
+	var out strings.Builder
+	describeCaveats(&out, &api.RestoreStatus{Salvage: "backup b was salvaged", Unused: []string{"branch x"}})
+
+	if want := "  warning: backup b was salvaged\n  not restored: branch x\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
+	}
+}

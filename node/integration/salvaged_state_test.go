@@ -1,0 +1,281 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
+)
+
+// bank transfers amounts between accounts. Each transfer compares revisions, as the API server and etcd's STM do, so it
+// has another outcome if an earlier write or one of its accounts is missing.
+type bank struct {
+	*crashedMember
+	cluster   *nodetest.Cluster
+	rng       *rand.Rand
+	revisions map[string]int64
+	transfers int
+}
+
+const bankAccounts = 40
+
+func accountKey(i int) string { return fmt.Sprintf("account-%02d", i) }
+
+func newBank(t *testing.T) *bank {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	b := &bank{
+		crashedMember: recordMember(t, cluster),
+		cluster:       cluster,
+		rng:           rand.New(rand.NewPCG(1, 2)),
+		revisions:     map[string]int64{},
+	}
+
+	for i := range bankAccounts {
+		b.write(nil, map[string]string{accountKey(i): "100"})
+	}
+	return b
+}
+
+// write puts some keys in one transaction, which compares the revisions of some keys.
+func (b *bank) write(compared []string, puts map[string]string) {
+	txn := &pb.TxnRequest{}
+	for _, key := range compared {
+		txn.Compare = append(txn.Compare, &pb.Compare{
+			Key:         []byte(key),
+			Target:      pb.Compare_MOD,
+			TargetUnion: &pb.Compare_ModRevision{ModRevision: b.revisions[key]},
+		})
+	}
+	for key, value := range puts {
+		txn.Success = append(txn.Success, nodetest.OpPut(key, value))
+	}
+
+	done, err := b.cluster.KV("a").Txn(nodetest.Context(b.t), txn)
+	if err != nil || !done.Succeeded {
+		b.t.Fatalf("transaction: got %v and error %v, want success", done, err)
+	}
+
+	for key, value := range puts {
+		b.want[key] = value
+		b.revisions[key] = done.Header.Revision
+	}
+	b.record(b.cluster)
+}
+
+func (b *bank) transfer(count int) {
+	for range count {
+		pair := b.rng.Perm(bankAccounts)
+		from, to := accountKey(pair[0]), accountKey(pair[1])
+		plus := func(key string, amount int) string {
+			balance, _ := strconv.Atoi(b.want[key])
+			return strconv.Itoa(balance + amount)
+		}
+
+		b.write([]string{from, to}, map[string]string{
+			from: plus(from, -1),
+			to:   plus(to, 1),
+
+			fmt.Sprintf("transfer-%03d", b.transfers): "done",
+		})
+		b.transfers++
+	}
+}
+
+// zeroLogBlock overwrites the block of the log that contains a text.
+func zeroLogBlock(t *testing.T, dataDir, text string) {
+	const blockBytes = 4 << 10
+	segments, err := filepath.Glob(filepath.Join(dataDir, nodetest.LogFiles))
+	nodetest.NoError(t, err)
+	log, err := os.ReadFile(segments[0])
+	nodetest.NoError(t, err)
+
+	clear(log[bytes.Index(log, []byte(text))/blockBytes*blockBytes:][:blockBytes])
+	nodetest.WriteFile(t, segments[0], log)
+}
+
+// backUpSalvaged salvages a data directory into the backup "salvaged". It returns its state as DescribeStore does.
+func backUpSalvaged(t *testing.T, r nodetest.Repository, dataDir string) (format.Manifest, string) {
+	member, err := newcluster.Salvage(dataDir, t.TempDir(), func(kv.Loss) {})
+	nodetest.NoError(t, err)
+	defer member.Close()
+
+	m := r.MustCreate(backup.Request{
+		Name:    "salvaged",
+		Salvage: member.Salvage,
+		Source: backup.StoreSource{
+			Store:     member.Store,
+			Cluster:   member.Identity.Cluster.String(),
+			SortBytes: 1 << 20,
+			StoppedAt: member.LastWrite,
+		},
+	})
+	return m, nodetest.DescribeStore(t, member.Store)
+}
+
+func wantContains(t *testing.T, what, got string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(got, part) {
+			t.Errorf("%s is %q, want it to contain %q", what, got, part)
+		}
+	}
+}
+
+// TestSalvageStopsAtAGapInTheLog zeroes one block in the middle of the transfers.
+func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	b.cluster.PutLeased("a", "leased", 7)
+	b.want["leased"] = ""
+	b.record(b.cluster)
+	b.transfer(120)
+
+	leases := pb.NewLeaseClient(b.cluster.Dial("a"))
+	nodetest.Expect(t, nil)(leases.LeaseRevoke(nodetest.Context(t), &pb.LeaseRevokeRequest{ID: 7}))
+	delete(b.want, "leased")
+	b.write(nil, map[string]string{"unconditional": "v"})
+
+	r := nodetest.NewRepository(t)
+	intact := r.MustCreate(b.cluster.BackupRequest("intact"))
+	b.cluster.Crash("a")
+	zeroLogBlock(t, b.dir, "transfer-060")
+
+	result := b.salvage("one zeroed block")
+	if result.Inconsistent || result.keys["transfer-020"] == "" {
+		t.Errorf("got %d keys and %+v, want the state before the block", len(result.keys), result.Salvage)
+	}
+	wantContains(t, "the report", fmt.Sprint(result.losses),
+		"lost: entries", `uncertain: key "transfer-119"`, `uncertain: key "leased"`)
+
+	// The salvaged backup is the newest one, but must not take the place of the backup that has more.
+	m, state := backUpSalvaged(t, r, b.dir)
+	r.CheckRestoreFails(restore.Request{}, "salvaged with an earlier state that existed")
+
+	done := r.CheckRestore(restore.Request{Point: catalog.Point{Backup: "salvaged"}}, state)
+	wantContains(t, "Salvage", done.Salvage, intact.ClusterID, "an earlier state that existed", "log entries")
+	wantContains(t, "Unused", fmt.Sprint(done.Unused), intact.BranchID())
+	if !done.Time.IsZero() {
+		t.Errorf("Time = %v, want none: the state lacks earlier writes", done.Time)
+	}
+
+	if file := r.CheckRestore(restore.Request{File: m.DataPath()}, state); file.Salvage != done.Salvage {
+		t.Errorf("restored as a file, Salvage = %q, want %q", file.Salvage, done.Salvage)
+	}
+}
+
+// TestSalvageAppliesNothingToLostKeys: the transfers in the log compare accounts that the damaged store lacks.
+func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+
+	// A new cluster has a new log, which cannot rebuild the store. Neither can a compacted history.
+	b.cluster.Stop("a")
+	survivor := newcluster.Survivor{DataDir: b.dir, PeerAddress: b.cluster.Config("a").ListenPeer}
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+	b.cluster.Restart("a")
+	compaction := &pb.CompactionRequest{Revision: b.cluster.Status("a").Revision, Physical: true}
+	nodetest.Expect(t, nil)(b.cluster.KV("a").Compact(nodetest.Context(t), compaction))
+	b.cluster.Restart("a") // flushes
+
+	b.transfer(5)
+	b.write(nil, map[string]string{"unconditional": "v"})
+	b.cluster.Crash("a")
+	for _, table := range nodetest.Tables(t, b.dir)['k'] {
+		nodetest.FlipBit(t, table, 0)
+	}
+
+	result := b.salvage("lost keys")
+	wantContains(t, "the report", fmt.Sprint(result.losses), "lost: unknown keys", `uncertain: key "transfer-004"`)
+
+	r := nodetest.NewRepository(t)
+	_, state := backUpSalvaged(t, r, b.dir)
+	done := r.CheckRestore(restore.Request{}, state)
+	wantContains(t, "Salvage", done.Salvage, "may never have existed", "lost key ranges", "log entries")
+}
+
+// TestSalvageStopsAtALostValue: the outcome of a comparison with that value is unknown.
+func TestSalvageStopsAtALostValue(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	large := "flipped" + string(nodetest.Incompressible(5000))
+	b.write(nil, map[string]string{"secret-name": large})
+	b.cluster.Stop("a")
+	survivor := newcluster.Survivor{DataDir: b.dir, PeerAddress: b.cluster.Config("a").ListenPeer}
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+	b.cluster.Restart("a")
+
+	b.transfer(1)
+	sameValue := &pb.Compare{
+		Key:         []byte("secret-name"),
+		Target:      pb.Compare_VALUE,
+		TargetUnion: &pb.Compare_Value{Value: []byte(large)},
+	}
+	txn := &pb.TxnRequest{Compare: []*pb.Compare{sameValue}, Success: []*pb.RequestOp{nodetest.OpPut("compared", "v")}}
+	nodetest.Expect(t, nil)(b.cluster.KV("a").Txn(nodetest.Context(t), txn))
+	b.want["compared"] = "v"
+	b.write(nil, map[string]string{"unconditional": "v"})
+	b.cluster.Crash("a")
+	nodetest.FlipText(t, b.dir, nodetest.TableFiles, "flipped")
+
+	result := b.salvage("a lost value")
+	if result.keys["transfer-000"] == "" || result.missing != 1 {
+		t.Errorf("got the losses %v, want the transfer to be applied, and one lost key", result.losses)
+	}
+	if record := fmt.Sprint(result.Salvage); strings.Contains(record, "secret-name") {
+		t.Errorf("the manifest records %s, want no key name, because it is not encrypted", record)
+	}
+}
+
+// TestSalvageOfARestoredStore: its history lacks the restored keys, although nothing has been purged yet.
+func TestSalvageOfARestoredStore(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	r := nodetest.NewRepository(t)
+	r.MustCreate(b.cluster.BackupRequest("intact"))
+
+	b.dir = t.TempDir()
+	target := newcluster.Target{DataDir: b.dir, Name: "a", PeerAddress: "localhost:1"}
+	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, restore.Request{Target: target, KeepRevision: true}))
+	for _, table := range nodetest.Tables(t, b.dir)['k'] {
+		nodetest.FlipBit(t, table, 0)
+	}
+
+	if result := b.salvage("restored"); !result.Inconsistent {
+		t.Errorf("got %+v, want Inconsistent", result.Salvage)
+	}
+}
+
+// TestSalvageOfADivergedStore: everything is readable, but the cluster did not have that state.
+func TestSalvageOfADivergedStore(t *testing.T) {
+	t.Parallel()
+	m := newCrashedMember(t, false)
+	dir, err := datadir.OpenStopped(vfs.OS(), m.dir)
+	nodetest.NoError(t, err)
+	nodetest.Expect(t, nil)(storage.RecordDivergence(dir, raft.Divergence{Index: 3, Own: 1, Majority: 2}))
+	nodetest.NoError(t, dir.Close())
+
+	result := m.salvage("diverged")
+	mentionsIt := func(text string) bool { return strings.Contains(text, "diverged") }
+	if !result.Inconsistent || !slices.ContainsFunc(result.Lacks, mentionsIt) {
+		t.Errorf("got %+v, want Inconsistent because of the divergence", result.Salvage)
+	}
+}
