@@ -110,6 +110,14 @@ func (b *Branch) follows(other *Branch) bool {
 // isReplacedBy reports whether a backup has recorded the end of the branch, and the branch has not grown since.
 func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	end, recorded := m.Replaces[format.BranchID(b.Cluster, b.Number)]
+
+	// A catalog has only maxBranches branches of a cluster. So the first backup of branch 300 records 44 to 299. Once
+	// those are pruned, 1 to 43 appear again. Nothing records the end of 43 then, but it must not look like the newest.
+	wasHidden := b.Cluster == m.ClusterID && b.Number < m.Branch-maxBranches && len(m.Replaces) >= maxBranches
+	if !recorded && wasHidden {
+		return !b.End.Time.After(m.Started)
+	}
+
 	isLater := func(backup format.Manifest) bool { return backup.Branch == b.Number && backup.Started.After(end.Time) }
 	grown := b.End.Exceeds(end) || b.End.Time.After(end.Time) || slices.ContainsFunc(b.Backups, isLater)
 	return recorded && !grown

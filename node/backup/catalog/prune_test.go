@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"fmt"
 	"os"
 	"path"
 	"slices"
@@ -302,4 +303,22 @@ func TestPruneKeepsABridge(t *testing.T) {
 	f.prune(f.add("f", "other", 55, 0), 1)
 	f.prune(f.add("g", "own", 60, 0), 1)
 	f.wantBackups("f g")
+}
+
+// TestPruneMoreBranchesThanACatalogHas: pruning uncovers old branches that the newest backup could not record.
+func TestPruneMoreBranchesThanACatalogHas(t *testing.T) {
+	f := newFixture(t)
+	for i := range int64(maxBranches + 3) {
+		f.add(fmt.Sprint("old", i), "own", 10+i, 2*day)
+		f = f.copiedAt(1)
+		f.branch++
+	}
+	f = f.replacing()
+
+	for i := range int64(3) {
+		name := fmt.Sprint("new", i)
+		f.prune(f.add(name, "own", 1000+i, 0), 1)
+		f.wantRoutes(map[Point]string{{}: name + "+0="})
+	}
+	f.wantBackups("new2")
 }
