@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
@@ -53,6 +54,30 @@ func TestManyRestores(t *testing.T) {
 	addBranches(t, r, oldBranches, newCluster)
 	m, state := backUpBranch(t, r, oldBranches+1, newCluster)
 	requireNewest(t, r.Repository, m, state)
+}
+
+// TestManyAncestors: a cluster was restored more often than a manifest has room for its ancestors.
+func TestManyAncestors(t *testing.T) {
+	t.Parallel()
+	const restores = 15_000
+	ancestors := make([]uint64, restores)
+	for i := range ancestors {
+		ancestors[i] = uint64(restores - i)
+	}
+
+	loader := nodetest.NewMemoryLoader(t)
+	defer loader.Store.Close()
+	contents := kv.Contents{Revision: 1, Auth: auth.New(), Versions: func(func(kv.KeyValue, error) bool) {}}
+	nodetest.NoError(t, loader.Load(contents))
+	nodetest.NoError(t, loader.Finish(kv.Completion{Auth: contents.Auth, Ancestors: ancestors}))
+
+	r := nodetest.NewRepository(t)
+	source := backup.StoreSource{Store: loader.Store, Cluster: fmt.Sprintf("%016x", restores+1), SortBytes: 1 << 20}
+	m := r.MustCreate(backup.Request{Name: "b", Source: source})
+	if want := fmt.Sprintf("%016x", restores); m.Ancestors[0] != want {
+		t.Errorf("the nearest ancestor is %s, want %s", m.Ancestors[0], want)
+	}
+	requireNewest(t, r.Repository, m, nodetest.DescribeStore(t, loader.Store))
 }
 
 // backUpBranch backs up a store whose only write names the branch, and returns the manifest and the store's state.

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/version"
@@ -77,7 +78,7 @@ func Describe(
 
 	d := Description{Head: head, Version: view.Version(), Cluster: cluster, KeysSum: export.KeysSum().String()}
 	d.Inherited = int64(origin.Inherited)
-	for _, number := range origin.Ancestors {
+	for _, number := range origin.Ancestors[:min(len(origin.Ancestors), format.MaxAncestors)] {
 		if id := fmt.Sprintf("%016x", number); id != cluster { // an interrupted recovery may have added it
 			d.Ancestors = append(d.Ancestors, id)
 		}

@@ -22,6 +22,10 @@ const (
 	MaxReplaced      = 512
 )
 
+// MaxAncestors bounds Manifest.Ancestors, which would otherwise grow with each restore until no backup fits into a
+// manifest. That many take 48 KiB. An older cluster stays in the lineage as long as the backups of its successors do.
+const MaxAncestors = 2048
+
 var namePattern = regexp.MustCompile(`^[a-zA-Z0-9][-._a-zA-Z0-9]{0,127}$`)
 
 // IsBackupName reports whether a backup may have a name.
@@ -51,7 +55,8 @@ type Manifest struct {
 
 	// Branch is the number of the backup's branch, from 1.
 	Branch int `json:"branch"`
-	// Ancestors are the ID of the cluster that this one was restored or recovered from, and those before it.
+	// Ancestors are the ID of the cluster that this one was restored or recovered from, and the nearest of those
+	// before it.
 	Ancestors []string `json:"ancestors,omitempty"`
 	// Inherited is the revision of the nearest ancestor from which the cluster began.
 	Inherited int64 `json:"inherited,omitempty"`
