@@ -102,8 +102,8 @@ func TestPruneAnAbandonedCluster(t *testing.T) {
 	old.wantBackups("")
 }
 
-// TestAlternativesToASalvagedBackup: the damaged cluster's branch, which ends at revision 12, is reported only if it may
-// have more.
+// TestAlternativesToASalvagedBackup: the damaged cluster's branch, which ends at revision 12, is reported only if it
+// may have more.
 func TestAlternativesToASalvagedBackup(t *testing.T) {
 	for _, c := range []struct {
 		name     string
