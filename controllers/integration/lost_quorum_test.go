@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -83,6 +84,33 @@ func TestRecoveryNotPerformed(t *testing.T) {
 	if r.Status.Recovery != nil || r.Status.ClusterID != id || fmt.Sprint(c.podUIDs(t)) != fmt.Sprint(pods) {
 		t.Errorf("after the quorum has returned: %s", describe(r))
 	}
+}
+
+// TestRecoveryWithSilentMembers checks that a recovery is planned only once the volumes of the silent members are
+// confined to nodes that are out of service.
+func TestRecoveryWithSilentMembers(t *testing.T) {
+	c := newCluster(t, "")
+	c.createNodes(t, "silent-a", "silent-b", "silent-c") // the nodes of other tests must not reach its volumes
+	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
+	c.runOperator(t, withClusterRole)
+	id := c.waitReady(t).Status.ClusterID
+
+	// New nodes are not ready, because no kubelet reports for them.
+	c.kubectl(t, "patch", "node", c.namespace+"-1", "--subresource=status",
+		"-p", "status: {conditions: [{type: Ready, status: 'True'}]}")
+	c.breakMajority()
+	c.suite.world.disconnect(c.namespace, "demo-0", true)
+	c.suite.world.disconnect(c.namespace, "demo-2", true)
+	c.kubectl(t, "patch", "raft/demo", "--type=merge", "-p", "spec: "+recoverySpec(id, ""))
+	c.waitReason(t, api.ReasonRecoveryRefused, "so demo-0 may still have its data")
+
+	// The volumes have no node affinity, so their Pods could start on the remaining node.
+	c.kubectl(t, "taint", "node", c.namespace+"-0", c.namespace+"-2", corev1.TaintNodeOutOfService+":NoSchedule")
+	c.waitReason(t, api.ReasonRecoveryRefused, "members that do not answer (demo-0, demo-2)")
+
+	c.bindToZone(t, "data-demo-0", "silent-a")
+	c.bindToZone(t, "data-demo-2", "silent-c")
+	c.waitReason(t, api.ReasonRecoveryPlanned, "members on out-of-service nodes (demo-0, demo-2)")
 }
 
 // TestRecoveryFailed checks that the Pods stay stopped after a failed Job, even without spec.recovery, until the Job is

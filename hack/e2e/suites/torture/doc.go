@@ -70,6 +70,7 @@
 //	the archive's marks are dropped       six hours, 4 MiB of users    node/backup/archive
 //	many small segments need a backup     20,000                       node/backup/archive
 //	a listing skips old branches          256, and 512 in a manifest   node/backup
+//	a manifest forgets old ancestors      2,048                        node/backup
 //	a listing skips old segments          2,000                        node/backup/archive
 //	the leader prunes the archive         eight days                   node/backup/archive
 //	the operator renews certificates      after 60 of 90 days          controllers/cluster/authority
