@@ -15,6 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
@@ -107,9 +109,14 @@ func checkList(m manager.Manager, namespace string, kind client.Object) error {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(gvk)
 
-	err = m.GetAPIReader().List(ctx, list, client.InNamespace(namespace), client.Limit(1))
+	// The API server serves a new CRD only after a moment, and an installation starts the operator at the same time.
+	isMissing := func(err error) bool { return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) }
+	err = retry.OnError(wait.Backoff{Steps: 10, Duration: 500 * time.Millisecond}, isMissing, func() error {
+		return m.GetAPIReader().List(ctx, list, client.InNamespace(namespace), client.Limit(1))
+	})
+
 	switch {
-	case meta.IsNoMatchError(err), apierrors.IsNotFound(err):
+	case isMissing(err):
 		return fmt.Errorf("the kind %s does not exist: install the CRDs of this version: %w", gvk.Kind, err)
 	case apierrors.IsForbidden(err):
 		return fmt.Errorf("%w: grant the operator its role there, or correct --watch-namespaces "+

@@ -4,8 +4,10 @@ package integration
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,21 +77,42 @@ func TestForbiddenNamespace(t *testing.T) {
 	}
 }
 
-// withoutBackups is a transport to an API server that does not serve RaftBackups.
-type withoutBackups struct{ next http.RoundTripper }
+// withoutBackups is a transport to an API server that does not serve RaftBackups for a number of requests.
+type withoutBackups struct {
+	next     http.RoundTripper
+	requests *atomic.Int64
+}
 
 func (w withoutBackups) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.URL.Path = strings.Replace(r.URL.Path, "/raftbackups", "/missing", 1)
+	if strings.Contains(r.URL.Path, "/raftbackups") && w.requests.Add(-1) >= 0 {
+		r = r.Clone(r.Context())
+		r.URL.Path = strings.Replace(r.URL.Path, "/raftbackups", "/missing", 1)
+	}
 	return w.next.RoundTrip(r)
+}
+
+// newManagerWithoutBackups returns the error of an operator whose first requests for RaftBackups find no such kind.
+func newManagerWithoutBackups(requests int64) error {
+	var remaining atomic.Int64
+	remaining.Store(requests)
+
+	config := rest.CopyConfig(shared.plane.admin)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return withoutBackups{next, &remaining} })
+	_, err := controllers.NewManager(config, controllers.Options{})
+	return err
+}
+
+// TestLateCRD checks that the operator does not exit if it starts just before its CRDs are established.
+func TestLateCRD(t *testing.T) {
+	t.Parallel()
+	if err := newManagerWithoutBackups(2); err != nil {
+		t.Errorf("got %v, want the operator to wait for the CRD", err)
+	}
 }
 
 func TestMissingCRD(t *testing.T) {
 	t.Parallel()
-	config := rest.CopyConfig(shared.plane.admin)
-	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return withoutBackups{next} })
-
-	_, err := controllers.NewManager(config, controllers.Options{})
+	err := newManagerWithoutBackups(math.MaxInt64)
 	if err == nil || !strings.Contains(err.Error(), "RaftBackup does not exist: install the CRDs") {
 		t.Errorf("the error does not name the kind and the remedy: %v", err)
 	}
