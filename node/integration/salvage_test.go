@@ -408,3 +408,33 @@ func TestNewClusterRefusesADamagedStore(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestSalvagePrefersANewerStore zeroes the end of a log that has every entry since the first one. The log then looks
+// whole, but the store has the later writes.
+func TestSalvagePrefersANewerStore(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := recordMember(t, cluster)
+	for i := range 100 {
+		key := fmt.Sprintf("key-%03d", i)
+		m.want[key] = strings.Repeat(".", 200)
+		nodetest.Put(t, cluster.KV("a"), key, m.want[key])
+		m.record(cluster)
+	}
+	cluster.Stop("a") // flushes
+
+	segments, err := filepath.Glob(filepath.Join(m.dir, "log", "*.log"))
+	nodetest.NoError(t, err)
+	log, err := os.ReadFile(segments[0])
+	nodetest.NoError(t, err)
+	clear(log[bytes.Index(log, []byte("key-050")):])
+	nodetest.NoError(t, os.WriteFile(segments[0], log, 0o600))
+
+	got := m.salvage("a zeroed end")
+	if len(got.keys) != len(m.want) {
+		t.Errorf("got %d keys, want %d", len(got.keys), len(m.want))
+	}
+	if !slices.ContainsFunc(got.Lacks, func(text string) bool { return strings.HasPrefix(text, "any later writes") }) {
+		t.Errorf("Lacks = %q, want any later writes, because the end of the log is lost", got.Lacks)
+	}
+}

@@ -109,7 +109,9 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		salt = wal.RecoverSalt(vfs.OS(), logDir)
 	}
 
-	if tornBytes, whole := checkWholeLog(logDir, salt); copied && whole {
+	// A log whose end was zeroed looks whole, so a store that has more entries takes precedence.
+	end, tornBytes, whole := checkWholeLog(logDir, salt)
+	if copied && whole && uint64(end) >= readablePosition(dir) {
 		s.warnOfTornEnd(tornBytes)
 		s.Store, err = kv.Open(storeDir, smallStore())
 		if err != nil {
@@ -171,15 +173,24 @@ func (s *Stopped) warnOfTornEnd(bytes int64) {
 	}
 }
 
-// checkWholeLog reports whether a log makes the store unnecessary, and how many bytes it has dropped at its end.
-func checkWholeLog(logDir string, salt uint64) (tornBytes int64, whole bool) {
+// checkWholeLog reports whether a log has all entries from the first one on. It also returns its last index, and how
+// many bytes it has dropped at its end.
+func checkWholeLog(logDir string, salt uint64) (end raft.Index, tornBytes int64, whole bool) {
 	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Salt: salt})
 	if err != nil {
-		return 0, false
+		return 0, 0, false
 	}
 
 	tornBytes = log.Stats().TornBytes
-	return tornBytes, log.Close() == nil && storage.IsWhole(restored)
+	return restored.Last().Index, tornBytes, log.Close() == nil && storage.IsWhole(restored)
+}
+
+// readablePosition returns the last index that the member's store or its quarantined store has applied; 0 if neither
+// can tell.
+func readablePosition(dir *datadir.Dir) uint64 {
+	current := kv.SalvagePosition(dir.Store(), smallStore())
+	quarantined := kv.SalvagePosition(dir.QuarantinedStore(), smallStore())
+	return max(current.Index, quarantined.Index)
 }
 
 // chooseStore returns the directory of the store that has the member's data: the quarantined one, if there is one.
@@ -217,6 +228,11 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	s.warnOfTornEnd(log.TornBytes)
+
+	// The store applies only entries that are in the log, so a log that ends earlier has lost its end.
+	if max(log.LastIndex, log.Restored.LogStart.Position.Index) < storeEnd.Index {
+		log.EndUnknown = true
+	}
 
 	after := storeEnd.Index
 	if !known { // any entry of the log may be missing from the store

@@ -144,11 +144,20 @@ func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 	}
 
 	err = s.catchUp(logDir, dir.LogSalt())
-	if errors.Is(err, wal.ErrMissing) && s.Store.Applied().Index > 0 {
-		s.Warnings = append(s.Warnings, "missing: "+withoutLog(dir.Log()))
-		return s.noteTimeOfStore(dir.Store())
+	switch {
+	case !errors.Is(err, wal.ErrMissing):
+		return err
+	case s.Store.Applied().Index == 0:
+		return missingLogOfEmptyStore(dir.Log())
 	}
-	return err
+
+	s.Warnings = append(s.Warnings, "missing: "+withoutLog(dir.Log()))
+	return s.noteTimeOfStore(dir.Store())
+}
+
+// missingLogOfEmptyStore returns the error for a member whose data was only in its lost log. It matches wal.ErrMissing.
+func missingLogOfEmptyStore(logDir string) error {
+	return fmt.Errorf("log %s: %w, and the store has no data because it was never flushed", logDir, wal.ErrMissing)
 }
 
 // noteTimeOfStore sets LastWrite from the files of a store, if there was no log to take it from.

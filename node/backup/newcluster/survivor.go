@@ -126,8 +126,11 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	switch {
 	case err == nil:
 		defer func() { err = errors.Join(err, log.Close()) }()
-	case !errors.Is(err, wal.ErrMissing) || covered.Position.Index == 0:
+	case !errors.Is(err, wal.ErrMissing):
 		return err
+	case covered.Position.Index == 0:
+		return fmt.Errorf("%w: use the data directory of another member, or restore a backup",
+			missingLogOfEmptyStore(dir.Log()))
 	case s.Warn != nil:
 		s.Warn("missing: " + withoutLog(dir.Log()))
 	}

@@ -95,13 +95,7 @@ type Salvager struct {
 // loss. It changes nothing in from. The caller applies the rest of the log, and then calls Finish or Close. The error
 // matches ErrCorrupt if the damaged store cannot be opened at all; other errors come from the disks.
 func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error) {
-	defaults := opts
-	defaults.setDefaults()
-	remains, err := lsm.OpenRemains(from, lsm.Options{
-		FS:            defaults.FS,
-		MemTableBytes: defaults.MemTableBytes,
-		Logger:        defaults.Logger,
-	})
+	remains, err := openRemains(from, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +110,40 @@ func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
+}
+
+func openRemains(dir string, opts Options) (*lsm.Remains, error) {
+	opts.setDefaults()
+	return lsm.OpenRemains(dir, lsm.Options{
+		FS:            opts.FS,
+		MemTableBytes: opts.MemTableBytes,
+		Logger:        opts.Logger,
+	})
+}
+
+// SalvagePosition returns the last entry that a store has applied, even if it is damaged. It changes nothing on disk.
+// The result is zero if there is no store, or if its position is unreadable.
+func SalvagePosition(dir string, opts Options) (at Applied) {
+	opts.setDefaults()
+	remains, err := openRemains(dir, opts)
+	if err != nil {
+		return at
+	}
+	defer remains.Close()
+
+	// An unreadable row leaves the result at zero.
+	_ = remains.Rows(prefixMeta, func(key, value []byte) error {
+		if !bytes.Equal(key, rowApplied()) {
+			return nil
+		}
+
+		m, err := decodeMeta(value, opts.Versions)
+		if err == nil {
+			at = m.Applied
+		}
+		return err
+	}, func([]byte) {})
+	return at
 }
 
 // Close closes the new store.
