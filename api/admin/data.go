@@ -44,6 +44,9 @@ type Archive struct {
 type ArchiveEnd struct {
 	// Revision is the newest archived revision; 0 if the archive is empty or cannot be read.
 	Revision int64 `json:"revision,omitempty"`
+	// HasLaterAuth says that the archive has changes of users or roles that the member has not applied. Such changes
+	// have no revision.
+	HasLaterAuth bool `json:"hasLaterAuth,omitempty"`
 	// Problem says why the archive cannot be read.
 	Problem string `json:"problem,omitempty"`
 }

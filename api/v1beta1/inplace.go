@@ -10,6 +10,10 @@ type RestoreInPlaceSpec struct {
 	// twice.
 	// +optional
 	ClusterID ID `json:"clusterID,omitempty"`
+	// AcceptDataLoss permits a restore of the latest state of this cluster although a member does not answer, and may
+	// have later writes on its volume. A request with time, revision or backupName does not need it.
+	// +optional
+	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 	// Confirm approves the restore. Set it to the value of status.restoreInPlace.plan to start the restore.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64

@@ -15,13 +15,12 @@ import (
 
 func withoutQuorum(now time.Time) kube.Cluster {
 	state := func(term, index int64) *api.LastKnownState {
-		return &api.LastKnownState{LastTerm: term, LastIndex: index, Revision: index}
+		return &api.LastKnownState{LastTerm: term, LastIndex: index, CommitIndex: index, Revision: index}
 	}
 	lost := state(3, 90)
 	lost.LastSeenTime = new(metav1.NewTime(now.Add(-2 * time.Minute)))
 
 	c := kube.Cluster{RaftCluster: &api.RaftCluster{}}
-	c.Status.Conditions = []metav1.Condition{{Type: api.ConditionAvailable, Status: metav1.ConditionFalse}}
 	c.Status.Members = []api.MemberStatus{
 		{Name: "demo-0", Role: api.RoleVoter, LastKnownState: state(2, 80)},
 		{Name: "demo-1", Role: api.RoleUnjoined, LastKnownState: state(0, 0)},
@@ -59,27 +58,22 @@ demo-4  -          -           -         does not answer
 // TestRestoreProtectsSurvivors checks that a restore discards writes that may still exist only if the user has named an
 // earlier state or has accepted the loss. The newest survivor has revision 80.
 func TestRestoreProtectsSurvivors(t *testing.T) {
-	const newer, silent = "has the newer revision", "demo-4 does not answer"
+	const newer = "has the newer revision"
 	for _, tc := range []struct {
-		name      string
-		options   restoreOptions
-		restored  int64
-		allAnswer bool
+		name     string
+		options  restoreOptions
+		restored int64
 		// refusal is a part of the error; empty if the restore may go on.
 		refusal string
 	}{
-		{name: "nothing is newer", restored: 80, allAnswer: true},
-		{name: "a newer survivor", restored: 60, allAnswer: true, refusal: newer},
-		{name: "an unknown revision", restored: 0, allAnswer: true, refusal: newer},
+		{name: "nothing is newer", restored: 80},
+		{name: "a newer survivor", restored: 60, refusal: newer},
+		{name: "an unknown revision", restored: 0, refusal: newer},
 		{name: "only a branch", restored: 60, options: restoreOptions{state: stateFlags{branch: "b"}}, refusal: newer},
-		{name: "a silent member", restored: 80, refusal: silent},
 		{name: "a named state", restored: 60, options: restoreOptions{state: stateFlags{revision: 60}}},
 		{name: "an accepted loss", restored: 60, options: restoreOptions{acceptDataLoss: true}},
 	} {
 		c := withoutQuorum(time.Now())
-		if tc.allAnswer {
-			c.Status.Members[5].Role = api.RoleUnjoined
-		}
 		cmd := &cobra.Command{}
 		cmd.SetErr(io.Discard)
 
@@ -90,5 +84,18 @@ func TestRestoreProtectsSurvivors(t *testing.T) {
 		if tc.refusal != "" && (err == nil || !strings.Contains(err.Error(), tc.refusal)) {
 			t.Errorf("%s: got %v, want an error with %q", tc.name, err, tc.refusal)
 		}
+	}
+}
+
+// TestRestoreProtectsUncommittedEntries covers a survivor that has stored a write, and has not learned of its commit.
+func TestRestoreProtectsUncommittedEntries(t *testing.T) {
+	c := withoutQuorum(time.Now())
+	c.Status.Members[0].LastKnownState.LastIndex++
+
+	if got, want := describeNewerSurvivor(c, 80), "demo-0 may have newer writes"; !strings.Contains(got, want) {
+		t.Errorf("for revision 80: got %q, want %q", got, want)
+	}
+	if got := describeNewerSurvivor(c, 81); got != "" {
+		t.Errorf("for revision 81: got %q, want no newer survivor", got)
 	}
 }

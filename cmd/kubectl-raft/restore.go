@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -221,6 +220,8 @@ type restoreOptions struct {
 	acceptDataLoss bool
 	// undo is the line that says how to undo the restore; empty if that is not possible.
 	undo string
+	// provenRevision is the revision that the trial has restored; 0 without a trial.
+	provenRevision int64
 }
 
 func (p plugin) newRestoreCommand() *cobra.Command {
@@ -281,6 +282,10 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 		return fmt.Errorf("the restore is %s and not %s: %s", result.Phase, want, result.Message)
 	}
 	fmt.Fprintf(out, "%s serves clients again: %s\n%s", c.Name, result.Message, o.undo)
+	if result.Revision != 0 && result.Revision < o.provenRevision {
+		return fmt.Errorf("the trial restored revision %d, but the restore found only revision %d: "+
+			"check whether backups were deleted", o.provenRevision, result.Revision)
+	}
 	return nil
 }
 
@@ -303,21 +308,29 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 	if err := o.prepareUndo(cmd, c); err != nil {
 		return fmt.Errorf("this command has not changed %s: %w", c.Name, err)
 	}
-	if err := c.BeginRestore(cmd.Context(), to, progressOf(cmd, c.Name)); err != nil {
+	if err := c.BeginRestore(cmd.Context(), o.request(to), progressOf(cmd, c.Name)); err != nil {
 		return fmt.Errorf("%w\nTo see whether the restore has begun: kubectl raft status -n %s %s",
 			err, c.Namespace, c.Name)
 	}
 	return nil
 }
 
+// request returns the request for the operator.
+func (o *restoreOptions) request(to *api.RestoreOptions) api.RestoreInPlaceSpec {
+	return api.RestoreInPlaceSpec{RestoreOptions: *to, AcceptDataLoss: o.acceptDataLoss}
+}
+
 // review checks the restore, and asks for the confirmation. It completes to, so that it selects the confirmed state.
 func (o *restoreOptions) review(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) error {
-	// Both checks are repeated later. Here they only save the user a trial that would be in vain.
-	if err := c.CheckRestore(cmd.Context(), to, progressOf(cmd, c.Name)); err != nil {
-		return err
+	// The operator checks again when it begins. This check only saves the user a trial that would be in vain.
+	request := o.request(to)
+	if o.state == (stateFlags{}) {
+		// A request must name a state, and only the trial finds the latest branch. The operator gives the same answer
+		// for every branch of the cluster.
+		request.Branch = c.Status.ClusterID + "-1"
 	}
-	if silent := describeSilentMember(c); silent != "" && !o.acceptsLoss() {
-		return refuseLoss(silent)
+	if err := c.CheckRestore(cmd.Context(), request, progressOf(cmd, c.Name)); err != nil {
+		return err
 	}
 
 	if o.skipTrial {
@@ -350,11 +363,11 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 		return err
 	}
 
+	// The latest state is not pinned to the trial's revision. That would drop later changes of users and roles, which
+	// have no revision, and the writes that the members archive when they stop.
 	proven := trial.Status.Restore
 	to.Branch = proven.Branch
-	if o.state.selectsNewest(c) {
-		to.Revision = proven.Revision
-	}
+	o.provenRevision = proven.Revision
 
 	describeClone(ctx, out, c, trial)
 	fmt.Fprintf(out, "To read it, use another terminal: kubectl raft etcdctl -n %s %s -- get KEY\n",
@@ -408,47 +421,38 @@ func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored in
 	return nil
 }
 
-// acceptsLoss reports whether the user has chosen to lose later writes, with the flag or by naming an earlier state.
-func (o *restoreOptions) acceptsLoss() bool { return o.acceptDataLoss || o.state.namesState() }
-
-// checkSurvivors protects the writes that only the members of a cluster without a quorum have. No backup can save them.
+// checkSurvivors protects the writes that only the responding members of a cluster without a quorum have. No backup can
+// save them. The operator protects the members that do not respond, but it does not know the restored revision.
 func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, restored int64) error {
-	newer := cmp.Or(describeNewerSurvivor(c, restored), describeSilentMember(c))
+	newer := describeNewerSurvivor(c, restored)
 	switch {
 	case newer == "":
 		return nil
-	case !o.acceptsLoss():
-		return refuseLoss(newer)
+	case !o.acceptDataLoss && !o.state.namesState():
+		return fmt.Errorf("%s\nTo discard that data, add --accept-data-loss", newer)
 	}
 
 	warn(cmd, newer+"; the restore deletes that data, and no backup can be taken without a quorum")
 	return nil
 }
 
-func refuseLoss(newerData string) error {
-	return fmt.Errorf("%s\nTo discard that data, add --accept-data-loss", newerData)
-}
-
 // describeNewerSurvivor says which member is ahead of a revision, and how to keep its data; empty if none is.
 func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 	for _, m := range c.Survivors() {
-		if m.LastKnownState.Revision > revision {
-			return fmt.Sprintf("%s has the newer revision %d, which kubectl raft recover -n %s %s would keep",
-				m.Name, m.LastKnownState.Revision, c.Namespace, c.Name)
+		// A log entry may have been acknowledged although this member does not know that it is committed.
+		last := m.LastKnownState
+		uncommitted := last.LastIndex - last.CommitIndex
+		keep := fmt.Sprintf("which kubectl raft recover -n %s %s would keep", c.Namespace, c.Name)
+
+		switch {
+		case last.Revision > revision:
+			return fmt.Sprintf("%s has the newer revision %d, %s", m.Name, last.Revision, keep)
+		case last.Revision+uncommitted > revision:
+			return fmt.Sprintf("%s may have newer writes in the last %d entries of its log, %s",
+				m.Name, uncommitted, keep)
 		}
 	}
 	return ""
-}
-
-// describeSilentMember names a member of a cluster without a quorum that does not answer; empty if there is none. Its
-// last known revision proves nothing, because it may have stored further writes after its last report.
-func describeSilentMember(c kube.Cluster) string {
-	silent := c.SilentMembers()
-	if len(silent) == 0 || c.MayServe() {
-		return ""
-	}
-	return fmt.Sprintf("%s does not answer, and its volume may have later writes than the backups, which you keep if "+
-		"you get its Pod running again: see kubectl raft status -n %s %s", silent[0].Name, c.Namespace, c.Name)
 }
 
 // prepareUndo takes a backup if the cluster serves now, and prints the command that undoes the restore.

@@ -102,7 +102,7 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 	c.suite.world.disconnect(c.namespace, "demo-0", true)
 	c.suite.world.disconnect(c.namespace, "demo-2", true)
 	c.kubectl(t, "patch", "raft/demo", "--type=merge", "-p", "spec: "+recoverySpec(id, ""))
-	c.waitReason(t, api.ReasonRecoveryRefused, "so demo-0 may still have its data")
+	c.waitReason(t, api.ReasonRecoveryRefused, "(demo-0, demo-2) may still have their data")
 
 	// The volumes have no node affinity, so their Pods could start on the remaining node.
 	c.kubectl(t, "taint", "node", c.namespace+"-0", c.namespace+"-2", corev1.TaintNodeOutOfService+":NoSchedule")

@@ -108,7 +108,7 @@ func TestRestoreInPlaceBadImage(t *testing.T) {
 
 		if cancel {
 			c.patchRestore(t, "cancel: "+plan)
-			c.waitRestorePhase(t, api.PhaseCanceled, "replace spec.restoreInPlace")
+			c.waitRestorePhase(t, api.PhaseCanceled, "needs a new request")
 			c.patchRestore(t, "confirm: null, cancel: null")
 		} else {
 			c.endJob(t, job, restoreResult(7))

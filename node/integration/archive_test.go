@@ -387,8 +387,8 @@ func TestBackupsNameAbandonedClusters(t *testing.T) {
 	manual.CheckRestore(restore.Request{}, live.LeaderState())
 }
 
-// TestSurvivorReportsNewerArchive checks that a member without a leader reports the writes that the others have archived
-// in its absence. A recovery from that member would discard them.
+// TestSurvivorReportsNewerArchive checks that a member without a leader reports the writes that the others have
+// archived in its absence. A recovery from that member would discard them.
 func TestSurvivorReportsNewerArchive(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -402,8 +402,10 @@ func TestSurvivorReportsNewerArchive(t *testing.T) {
 
 	cluster.Stop(survivor)
 	nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "only in the archive")
+	users := pb.NewAuthClient(cluster.Dial(cluster.Leader()))
+	nodetest.Expect(t, nil)(users.RoleAdd(nodetest.Context(t), &pb.AuthRoleAddRequest{Name: "later"}))
 	awaitArchived(t, cluster)
-	want := admin.ArchiveEnd{Revision: cluster.Status(cluster.Leader()).Revision}
+	want := admin.ArchiveEnd{Revision: cluster.Status(cluster.Leader()).Revision, HasLaterAuth: true}
 	cluster.StopLeaderLast()
 
 	cluster.Restart(survivor)

@@ -32,16 +32,6 @@ func (c Cluster) Survivors() (survivors []api.MemberStatus) {
 	return survivors
 }
 
-// SilentMembers returns the members that do not answer, and whose volumes may still have their data.
-func (c Cluster) SilentMembers() (silent []api.MemberStatus) {
-	for _, m := range c.Status.Members {
-		if m.Role == api.RoleUnknown && !c.isReplaced(m) {
-			silent = append(silent, m)
-		}
-	}
-	return silent
-}
-
 // isReplaced reports whether a member's Pod now answers as another member. The status lists such a Pod twice.
 func (c Cluster) isReplaced(m api.MemberStatus) bool {
 	replaces := func(other api.MemberStatus) bool { return other.Name == m.Name && other.Role != api.RoleUnknown }
@@ -88,7 +78,9 @@ func (c Cluster) PlanRecovery(
 		"kubectl raft restore -n %s %s", c.Namespace, c.Name))
 }
 
-func (c Cluster) planRecoveryFrom(ctx context.Context, survivor string, acceptDataLoss bool, progress func(string)) error {
+func (c Cluster) planRecoveryFrom(
+	ctx context.Context, survivor string, acceptDataLoss bool, progress func(string),
+) error {
 	request := api.RecoverySpec{
 		ClusterID:      api.ID(c.Status.ClusterID),
 		Survivor:       api.ObjectName(survivor),

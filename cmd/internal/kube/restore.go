@@ -51,23 +51,23 @@ func (c Cluster) Archive() (archive api.ArchiveStatus, working bool) {
 }
 
 // CheckRestore asks the operator whether it would perform a restore in place now. No member changes. An error is the
-// operator's refusal, or comes from the API server.
-func (c Cluster) CheckRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) error {
-	err := c.planRestore(ctx, options, progress)
+// operator's refusal, or comes from the API server. The request's field ClusterID is ignored.
+func (c Cluster) CheckRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) error {
+	err := c.planRestore(ctx, request, progress)
 	return errors.Join(err, c.removeRestoreRequest(ctx))
 }
 
 // BeginRestore requests a restore in place of the cluster that c has read, confirms its plan, and waits until it has
 // begun. It then removes the request from the spec, as it does after a refusal: the operator no longer needs it. An
 // error is the operator's refusal, or comes from the API server.
-func (c Cluster) BeginRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) (err error) {
+func (c Cluster) BeginRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) (err error) {
 	defer func() { err = errors.Join(err, c.removeRestoreRequest(ctx)) }()
 
-	if err := c.planRestore(ctx, options, progress); err != nil {
+	if err := c.planRestore(ctx, request, progress); err != nil {
 		return err
 	}
 
-	request := c.Spec.RestoreInPlace
+	request = c.Spec.RestoreInPlace
 	request.Confirm = c.Status.RestoreInPlace.Plan
 	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
 		restore := c.Status.RestoreInPlace
@@ -85,10 +85,10 @@ func (c Cluster) BeginRestore(ctx context.Context, options *api.RestoreOptions, 
 var ErrOtherRestore = errors.New("another restore or a recovery has started in the meantime")
 
 // planRestore writes an unconfirmed request, and waits for the operator's plan.
-func (c Cluster) planRestore(ctx context.Context, options *api.RestoreOptions, progress func(string)) error {
+func (c Cluster) planRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) error {
 	c.Spec.RestoreInPlace = api.RestoreInPlaceSpec{} // if the write fails, there is no request of ours to remove
 
-	request := api.RestoreInPlaceSpec{RestoreOptions: *options, ClusterID: api.ID(c.Status.ClusterID)}
+	request.ClusterID = api.ID(c.Status.ClusterID)
 	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
 		return true, c.checkRestorePlan()
 	})

@@ -7926,6 +7926,11 @@ spec:
                   RestoreInPlace restores the cluster to an earlier state while keeping the RaftCluster, its Services and its CAs.
                   All later writes are lost. The kubectl raft restore command sets this field.
                 properties:
+                  acceptDataLoss:
+                    description: |-
+                      AcceptDataLoss permits a restore of the latest state of this cluster although a member does not answer, and may
+                      have later writes on its volume. A request with time, revision or backupName does not need it.
+                    type: boolean
                   backupName:
                     description: |-
                       BackupName is the name of the backup to restore. If time or revision is also set, the archive is replayed on top

@@ -67,6 +67,7 @@ var checks = []func(*situation) finding{
 	checkDeferredImage,
 	checkWayBack,
 	checkClosedAfterRestore,
+	checkStrandedAfterRecovery,
 }
 
 // add makes the step report a finding.

@@ -58,6 +58,9 @@ func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
 	p.Phase = api.PhasePlanned
 	p.Message = fmt.Sprintf("set spec.restoreInPlace.confirm to %q to stop all members and replace their data; "+
 		"all writes after the requested state are lost", p.Plan)
+	for _, c := range discardedByRestore(want, seen) {
+		p.Message += "; " + c.loss
+	}
 	if request.Confirm != "" && request.Confirm != p.Plan {
 		p.Message = "spec.restoreInPlace.confirm is not the current plan, " +
 			"because the request has changed or the value is mistyped: " + p.Message
@@ -99,7 +102,7 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	if why := checkRestart(want, seen); why != "" && seen.mayServe() {
 		return "the cluster is not stopped, because it could stay down: " + why
 	}
-	return ""
+	return checkDiscarded(discardedByRestore(want, seen), want.InPlace.Request.AcceptDataLoss, "restoreInPlace")
 }
 
 // beginRestoreInPlace begins a confirmed restore.
@@ -310,7 +313,7 @@ func cancelRestore(seen Observation, s Step) Step {
 		s, _ = s.wait("%s: waiting for the Pods to stop", s.Message)
 	default:
 		return enterPhase(s, status, api.PhaseCanceled, "the restore is canceled, and the old members start again; "+
-			"to request another restore, replace spec.restoreInPlace")
+			"another attempt needs a new request")
 	}
 	return s
 }

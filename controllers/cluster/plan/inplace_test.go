@@ -22,3 +22,33 @@ func TestRestoredClaimIsReplacedUnnoticed(t *testing.T) {
 		t.Errorf("got the step %v, want that the Job runs again", step)
 	}
 }
+
+// TestRestoreOfLatestStateProtectsSilentMembers checks that only a request for an earlier state, an accepted loss or an
+// out-of-service node lets a restore discard the volume of a member that does not answer.
+func TestRestoreOfLatestStateProtectsSilentMembers(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		change func(*api.RestoreInPlaceSpec, *recoveryCase)
+		want   api.Phase
+	}{
+		{"the latest state", func(*api.RestoreInPlaceSpec, *recoveryCase) {}, api.PhaseRefused},
+		{"no member answers", func(_ *api.RestoreInPlaceSpec, c *recoveryCase) { c.seen.Pods = nil }, api.PhaseRefused},
+		{"accepted", func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.AcceptDataLoss = true }, api.PhasePlanned},
+		{"a revision", func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.Revision = 7 }, api.PhasePlanned},
+		{"an undo", func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.Branch = "older-1" }, api.PhasePlanned},
+		{"out of service", func(_ *api.RestoreInPlaceSpec, c *recoveryCase) {
+			c.seen.VolumeNodes.Stranded["db-3"] = UnusableNode{Problem: NodeOutOfService}
+		}, api.PhasePlanned},
+	} {
+		c := newRecoveryCase()
+		delete(c.seen.VolumeNodes.Stranded, "db-3")
+		request := &c.want.InPlace.Request
+		request.ClusterID = "old"
+		request.Branch = "old-1"
+		tc.change(request, c)
+
+		if got := requestedRestore(c.want, c.seen); got.Phase != tc.want {
+			t.Errorf("%s: got the phase %s (%s), want %s", tc.name, got.Phase, got.Message, tc.want)
+		}
+	}
+}

@@ -217,8 +217,8 @@ type Pod struct {
 	Unscheduled bool
 	// NodeNotReady reports that Kubernetes has lost contact with the node.
 	NodeNotReady bool
-	// NodeOutOfService reports that this node also has the out-of-service taint. Kubernetes then removes the Pod without
-	// waiting for the kubelet.
+	// NodeOutOfService reports that this node also has the out-of-service taint. Kubernetes then removes the Pod
+	// without waiting for the kubelet.
 	NodeOutOfService bool
 	// NodeLostFor is how long it has had a node that is gone or not ready; 0 if that is not known to be so. The node of
 	// a Pod that is not scheduled is the one that has its local volume.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"raftsman.dev/api/admin"
 )
@@ -72,7 +73,7 @@ func (o Observation) describeStranded(want Spec, c Claim) string {
 	text := fmt.Sprintf("no new Pod can use the volume of %s, because %s", c.Pod, node.describe())
 	if node.Problem >= NodeNotReady {
 		text += fmt.Sprintf(" or, if the node is permanently lost, "+
-			"discard that volume with kubectl delete pvc -n %s %s", want.Namespace, c.Name)
+			"discard that volume with kubectl delete pvc -n %s %s --wait=false", want.Namespace, c.Name)
 	}
 	return text
 }
@@ -86,7 +87,8 @@ func describeBackupsElsewhere(want Spec) string {
 // NeedsVolumeNodes reports whether the planner needs Observation.VolumeNodes.
 func (o Observation) NeedsVolumeNodes(want Spec) bool {
 	jobIsBlocked := o.Persisted.InPlace.InProgress() && o.Job != nil && o.Job.Blocked != ""
-	return o.StatefulSet != nil && (jobIsBlocked || o.hasRestoreRequest(want) || requestsRecovery(want, o))
+	hasRequest := o.hasRestoreRequest(want) || requestsRecovery(want, o)
+	return o.StatefulSet != nil && (hasRequest || jobIsBlocked || o.isBlockedAfterRecovery(want))
 }
 
 // hasRestoreRequest reports whether the spec requests an in-place restore of this cluster that has not begun.
@@ -115,14 +117,22 @@ func (o Observation) mayServe() bool {
 // beyond a partition. The return of its node would end the wait, so the operation would discard that data at the very
 // moment at which it is available again.
 func checkPodsStop(seen Observation) string {
+	var members, nodes []string
 	for _, p := range seen.Pods {
 		if p.NodeNotReady && !p.NodeOutOfService {
-			return fmt.Sprintf("node %s is not ready, so %s may still have its data, and may even be serving clients: "+
-				"bring the node back or, if it is permanently off, run "+
-				"kubectl taint node %[1]s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute", p.Node, p.Name)
+			members = append(members, p.Name)
+			nodes = append(nodes, p.Node)
 		}
 	}
-	return ""
+	if len(members) == 0 {
+		return ""
+	}
+
+	slices.Sort(nodes)
+	return fmt.Sprintf("members on nodes that are not ready (%s) may still have their data, and may even be serving "+
+		"clients: bring the nodes back or, if they are permanently off, run "+
+		"kubectl taint node %s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
+		strings.Join(members, ", "), strings.Join(slices.Compact(nodes), " "))
 }
 
 // checkRestart returns why a cluster would stay down once its Pods are stopped for a restore; empty if no reason is

@@ -113,7 +113,7 @@ func checkRecovery(want Spec, seen Observation) string {
 		checkReadyPods(seen),
 		checkNewerLogs(seen, survivor),
 		checkAbandon(want, m, survivor),
-		checkDiscardedCopies(want, seen, survivor),
+		checkDiscarded(discardedCopies(want, seen, survivor), r.AcceptDataLoss, "recovery"),
 	)
 }
 
@@ -394,4 +394,21 @@ func finishRecovery(want Spec, seen Observation, s Step) Step {
 	s.Message = fmt.Sprintf("%s is the first member of the recovered cluster %s; %s",
 		status.Survivor, status.NewClusterID, status.MayBeLost)
 	return s
+}
+
+// isBlockedAfterRecovery reports whether a recovered cluster lacks voters, and has a Pod that Kubernetes does not run.
+func (o Observation) isBlockedAfterRecovery(want Spec) bool {
+	leader, ok := o.Leader()
+	return ok && o.isRecovered() && len(o.Blocked) > 0 && len(leader.membership().Voters()) < int(want.Replicas)
+}
+
+// checkStrandedAfterRecovery says how an abandoned member can join again if its old volume is on a lost node. The
+// operator does not delete that volume by itself, because it may have writes that the recovery has discarded.
+func checkStrandedAfterRecovery(s *situation) finding {
+	if !s.step.Waiting() || !s.seen.isBlockedAfterRecovery(s.want) {
+		return finding{}
+	}
+
+	claim, _ := s.seen.claim(s.seen.Blocked[0].Name)
+	return finding{detail: s.seen.describeStranded(s.want, claim)}
 }

@@ -17,6 +17,8 @@ import (
 //	any other silent member                         needs spec.recovery.acceptDataLoss
 //	an archive at revision 95, or unreadable        needs spec.recovery.acceptDataLoss
 //
+// A restore in place of the latest state has the same rules for silent members.
+//
 // Invariant: the plan names every silent volume, and the archive if it may be newer, and its hash covers these names.
 // Between the operator's last observation and the end of the Pods, only the members on those volumes can form a quorum.
 // So whatever they acknowledge in that time is a loss that the confirmed plan has stated, too.
@@ -32,7 +34,15 @@ type discardedCopy struct {
 
 // discardedCopies returns the copies that a recovery from the survivor would discard.
 func discardedCopies(want Spec, seen Observation, survivor Pod) []discardedCopy {
-	var copies []discardedCopy
+	copies := discardedVolumes(want, seen)
+	if archive, mayBeNewer := newerArchive(want, survivor); mayBeNewer {
+		copies = append(copies, archive)
+	}
+	return copies
+}
+
+// discardedVolumes returns the volumes of the members that do not answer.
+func discardedVolumes(want Spec, seen Observation) (copies []discardedCopy) {
 	silent, outOfService := silentVolumes(want, seen)
 	if silent != "" {
 		copies = append(copies, discardedCopy{
@@ -48,10 +58,6 @@ func discardedCopies(want Spec, seen Observation, survivor Pod) []discardedCopy 
 				outOfService),
 		})
 	}
-
-	if archive, mayBeNewer := newerArchive(want, survivor); mayBeNewer {
-		copies = append(copies, archive)
-	}
 	return copies
 }
 
@@ -59,8 +65,12 @@ func discardedCopies(want Spec, seen Observation, survivor Pod) []discardedCopy 
 // out-of-service nodes can reach are listed separately. A network volume is not among them, because its Pod is about
 // to start on another node.
 func silentVolumes(want Spec, seen Observation) (mayReturn, outOfService string) {
+	pods := seen.StatefulSet.Replicas
+	if m := seen.Membership(); m != nil {
+		pods = max(pods, m.requiredPods(want))
+	}
+
 	var returning, lost []string
-	pods := max(seen.StatefulSet.Replicas, seen.Membership().requiredPods(want))
 	for _, c := range seen.Claims {
 		p, hasPod := seen.pod(c.Pod)
 		inUse := hasPod || want.Ordinal(c.Pod) < pods
@@ -98,28 +108,57 @@ func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 		}, true
 	}
 
-	return discardedCopy{
-		name: fmt.Sprint("archive at ", end.Revision),
-		loss: fmt.Sprintf("the archive is newer: it has revision %d, and %s has revision %d",
-			end.Revision, survivor.Name, survivor.Report.Revision),
+	report := survivor.Report
+	lead := fmt.Sprintf("it has revision %d, and %s has applied revision %d",
+		end.Revision, survivor.Name, report.Revision)
+	missing := max(end.Revision-report.Revision, 0)
+	if end.HasLaterAuth {
+		lead += " and lacks changes of users or roles"
+		missing++
+	}
+
+	archive := discardedCopy{
+		name:   fmt.Sprintln("archive", end.Revision, end.HasLaterAuth),
+		loss:   "the archive is newer: " + lead,
 		remedy: fmt.Sprintf("restore it with kubectl raft restore -n %s %s", want.Namespace, want.Name),
-	}, end.Revision > survivor.Report.Revision
+	}
+
+	// The recovery also keeps the entries that the survivor does not know to be committed. They usually are the
+	// archived writes, but they could be entries of a deposed leader. The archive has no log positions that would tell.
+	if unapplied := int64(report.Last - report.Applied); missing <= unapplied {
+		archive.loss = fmt.Sprintf("the archive may have later writes: %s, although its %d further log entries "+
+			"probably contain those writes", lead, unapplied)
+	}
+	return archive, missing > 0
 }
 
-// checkDiscardedCopies returns which writes could still be kept, unless the request accepts their loss.
-func checkDiscardedCopies(want Spec, seen Observation, survivor Pod) string {
+// checkDiscarded returns which writes could still be kept; empty if there are none, or if the request accepts their
+// loss. field is the request's field in the spec.
+func checkDiscarded(copies []discardedCopy, accepted bool, field string) string {
 	var avoidable []string
-	for _, c := range discardedCopies(want, seen, survivor) {
+	for _, c := range copies {
 		if c.remedy != "" {
 			avoidable = append(avoidable, c.loss+": "+c.remedy)
 		}
 	}
 
-	if len(avoidable) == 0 || want.Recovery.AcceptDataLoss {
+	if len(avoidable) == 0 || accepted {
 		return ""
 	}
-	return strings.Join(avoidable, "; ") + "; to discard those writes instead, " +
-		"use kubectl raft recover --accept-data-loss, or set spec.recovery.acceptDataLoss"
+	return fmt.Sprintf("%s; to discard those writes instead, add --accept-data-loss to the command, "+
+		"or set spec.%s.acceptDataLoss", strings.Join(avoidable, "; "), field)
+}
+
+// discardedByRestore returns the volumes that a restore in place would discard although the person may not expect it.
+// That is the case only for the latest state of the cluster's own history. Any other state is older on purpose.
+func discardedByRestore(want Spec, seen Observation) []discardedCopy {
+	r := want.InPlace.Request
+	namesState := r.Time != "" || r.Revision != 0 || r.BackupName != ""
+	isOwnHistory := strings.HasPrefix(r.Branch, seen.Persisted.ClusterID+"-")
+	if namesState || !isOwnHistory || seen.StatefulSet == nil {
+		return nil
+	}
+	return discardedVolumes(want, seen)
 }
 
 // describeLoss returns which writes a recovery loses, and where they are known to have been or may still be.

@@ -59,6 +59,7 @@ func newRecoveryCase() *recoveryCase {
 			Term:       4,
 			LastTerm:   4,
 			Last:       uint64(10 + n),
+			Applied:    uint64(10 + n),
 			Membership: m,
 		}
 	}
@@ -139,14 +140,28 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"corrupt survivor", "db-1 does not report", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
 		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) { c.answer(2) }},
 		{"a ready Pod does not answer", "it may serve clients", func(c *recoveryCase) { c.seen.Pods[3].Ready = true }},
-		{"a node is not ready", "may still have its data", func(c *recoveryCase) {
-			c.seen.Pods[3].NodeNotReady = true
+		{"nodes are not ready", "kubectl taint node a b node.kubernetes.io", func(c *recoveryCase) {
+			for n, node := range []string{"b", "a", "b"} {
+				c.seen.Pods[2+n].Node = node
+				c.seen.Pods[2+n].NodeNotReady = true
+			}
 			c.want.Recovery.AcceptDataLoss = true
 		}},
-		{"a silent volume", "do not answer (db-3)", func(c *recoveryCase) { delete(c.seen.VolumeNodes.Stranded, "db-3") }},
+		{"a silent volume", "do not answer (db-3)", func(c *recoveryCase) {
+			delete(c.seen.VolumeNodes.Stranded, "db-3")
+		}},
 		{"a newer archive", "archive is newer", func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{Revision: 1}) }},
+		{"newer users in the archive", "lacks changes of users", func(c *recoveryCase) {
+			c.archive(&admin.ArchiveEnd{HasLaterAuth: true})
+		}},
 		{"an unread archive", "has not read it yet", func(c *recoveryCase) { c.archive(nil) }},
-		{"an unreadable archive", "(denied)", func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{Problem: "denied"}) }},
+		{"an unreadable archive", "(denied)", func(c *recoveryCase) {
+			c.archive(&admin.ArchiveEnd{Problem: "denied"})
+		}},
+		{"an archive within the unapplied entries", "probably contain", func(c *recoveryCase) {
+			c.archive(&admin.ArchiveEnd{Revision: 1})
+			c.report(1).Applied--
+		}},
 		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
 		{"damaged store", "its store is damaged", func(c *recoveryCase) { c.report(1).Damage = "a table" }},
 		{"no store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
@@ -450,5 +465,23 @@ func TestRecoveryDefersImageUntilMembersJoin(t *testing.T) {
 		if got := seen.Image(Spec{Replicas: 5, Image: "bad"}); got != want {
 			t.Errorf("with %d of 5 voters, got the image %q, want %q", voters, got, want)
 		}
+	}
+}
+
+// TestRecoveryExplainsStrandedVolumes checks that the status says how a recovered cluster gets its other members, whose
+// local volumes are on lost nodes.
+func TestRecoveryExplainsStrandedVolumes(t *testing.T) {
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: 3})
+	w.startCluster()
+	w.clientsWrite = true
+	w.tick()
+	w.togglePower(0)
+	w.togglePower(2)
+	w.finishRecovery()
+	w.runUntil(10, func() bool { return false })
+
+	got := w.next(w.observe()).Message
+	if want := "kubectl delete pvc -n shop data-db-0"; !strings.Contains(got, want) || len(w.violations) > 0 {
+		t.Errorf("got the message %q and the violations %v, want the advice %q", got, w.violations, want)
 	}
 }

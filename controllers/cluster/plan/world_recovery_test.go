@@ -179,6 +179,7 @@ func (w *world) reportQuorumLoss(r *admin.Status, g *group, c *claimState) {
 	if g.revision > 0 {
 		r.LastTerm = 1
 		r.Last += uint64(c.revision)
+		r.Applied = r.Last
 		r.Revision = c.revision
 	}
 	if w.isPartitioned() {

@@ -383,5 +383,6 @@ func (w *world) needsStatus() bool {
 		return c != nil && (len(c.standbys) > 0 || (c.cluster != "" && c.cluster != w.serving.id))
 	}
 	abandons := w.statefulSet != nil && slices.Contains(w.statefulSet.AbandonedClusters, w.serving.id)
-	return w.dataLost || abandons || (len(w.begun)+len(w.replaced) > 0 && slices.ContainsFunc(w.claims[:], ofOtherGroup))
+	hadOtherGroup := len(w.begun) > 0 || len(w.replaced) > 0
+	return w.dataLost || abandons || (hadOtherGroup && slices.ContainsFunc(w.claims[:], ofOtherGroup))
 }

@@ -199,7 +199,7 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 
 	// A sync from Git brings the confirmed request back.
 	c.patchSpec(t, "{restoreInPlace: "+failed+"}")
-	c.awaitRestorePhase(t, api.PhaseCanceled, "replace spec.restoreInPlace")
+	c.awaitRestorePhase(t, api.PhaseCanceled, "needs a new request")
 
 	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, at)
 	c.awaitRestorePhase(t, api.PhaseComplete, "restored revision")
@@ -221,6 +221,11 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	c.loseVolumes(t, api.ReasonAllMembersLost, "demo-0")
 	c.say("%s", c.runScript(t, "kubectl raft restore demo"))
 	c.checkState(t, "state/before", "state/later", "state/unarchived")
+
+	// A request for the trial's revision would drop later changes of users and roles.
+	if got := c.get(t).Status.RestoreInPlace.Request.Revision; got != 0 {
+		t.Errorf("the request for the latest state has revision %d, want only a branch", got)
+	}
 }
 
 // restoreWithFullQuota restores a cluster whose quota has no room for the claim of a trial.

@@ -16,7 +16,8 @@ import (
 
 // onSeparateNodes is the spec of a cluster with an archive and one member on each node.
 const onSeparateNodes = `{backup: {archive: {interval: 1s}, target: ` + s3Target + `}, podTemplate: {spec: {` +
-	`topologySpreadConstraints: [{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule}]}}}`
+	`topologySpreadConstraints: [{maxSkew: 1, topologyKey: kubernetes.io/hostname, ` +
+	`whenUnsatisfiable: DoNotSchedule}]}}}`
 
 const outOfService = "node.kubernetes.io/out-of-service"
 
@@ -35,7 +36,7 @@ func (s *suite) silentNodes(t *testing.T) {
 	raft := c.plugin(t)
 
 	powerOn := c.powerOffAfterWrite(t, "state/majority")
-	raft.retryRecover(t, "may still have its data", "--accept-data-loss")
+	raft.retryRecover(t, "may still have their data", "--accept-data-loss")
 
 	// The nodes are declared as lost, but the archive has the write.
 	s.kubectl(t, "taint", "node", nodeName(1), nodeName(2), outOfService+"=nodeshutdown:NoExecute")
@@ -131,15 +132,15 @@ func (p plugin) recoverWithoutNodes(t *testing.T) {
 	old := p.get(t).Status.ClusterID
 	p.archivedUntil(t, time.Now())
 	powerOn := p.powerOffMajority(t)
-	p.retryRecover(t, "kubectl taint node")
+	p.retryRecover(t, "kubectl taint node "+nodeName(1)+" "+nodeName(2))
 
 	p.kubectl(t, "taint", "node", nodeName(1), nodeName(2), outOfService+"=nodeshutdown:NoExecute")
-	p.kubectl(t, "wait", "node", nodeName(1), nodeName(2), "--for=condition=Ready=Unknown", "--timeout=2m")
 	await := p.start(t, "recover", "--yes")
 	p.say("%s", await("Possible data loss: .*members on out-of-service nodes.*"))
 	await("All Pods now restart")
 	p.checkNoKubectlManager(t, p.get(t))
 	await("serves clients again")
+	p.awaitCause(t, "kubectl delete pvc")
 
 	if err := powerOn(); err != nil {
 		t.Fatal(err)
@@ -150,8 +151,8 @@ func (p plugin) recoverWithoutNodes(t *testing.T) {
 	}
 }
 
-// checkNoKubectlManager checks that Flux would not take over spec.recovery, as it does with all fields of a manager whose
-// name begins with kubectl.
+// checkNoKubectlManager checks that Flux would not take over spec.recovery, as it does with all fields of a manager
+// whose name begins with kubectl.
 func (p plugin) checkNoKubectlManager(t *testing.T, live *api.RaftCluster) {
 	t.Helper()
 	for _, entry := range live.ManagedFields {

@@ -63,9 +63,13 @@ func (a *Archiver) readEnd(ctx context.Context) *admin.ArchiveEnd {
 		return &admin.ArchiveEnd{Problem: err.Error()}
 	}
 
-	end := &admin.ArchiveEnd{}
-	if revisions := c.NewestEnd(); len(revisions) > 0 {
-		end.Revision = revisions[0]
+	b := c.NewestBranch()
+	if b == nil {
+		return &admin.ArchiveEnd{}
 	}
-	return end
+
+	return &admin.ArchiveEnd{
+		Revision:     b.End.Revision,
+		HasLaterAuth: b.End.AuthVersion > a.member.Store.Auth().Version(),
+	}
 }

@@ -301,15 +301,23 @@ func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedSegments 
 // them.
 func (c *Catalog) Ancestors() []string { return c.ancestors }
 
-// NewestEnd returns the revision at which the branch with the highest number ends, if there is one.
-func (c *Catalog) NewestEnd() []int64 {
+// NewestBranch returns the branch with the highest number; nil if there is none.
+func (c *Catalog) NewestBranch() *Branch {
 	if c.unverified != nil {
-		return c.unverified.NewestEnd()
+		return c.unverified.NewestBranch()
 	}
 	if len(c.Branches) == 0 {
 		return nil
 	}
-	return []int64{c.Branches[len(c.Branches)-1].End.Revision}
+	return c.Branches[len(c.Branches)-1]
+}
+
+// NewestEnd returns the revision at which NewestBranch ends, if there is such a branch.
+func (c *Catalog) NewestEnd() []int64 {
+	if b := c.NewestBranch(); b != nil {
+		return []int64{b.End.Revision}
+	}
+	return nil
 }
 
 // Distrust treats a segment as damaged, although the listing shows nothing wrong with it.
