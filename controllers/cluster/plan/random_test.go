@@ -358,6 +358,15 @@ func TestEarlierFailuresOfRestores(t *testing.T) {
 	})
 }
 
+// TestEarlierFailuresWithRecoveries is TestEarlierFailures for worlds that also need recoveryFaults.
+func TestEarlierFailuresWithRecoveries(t *testing.T) {
+	checkSeeds(t, slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults()),
+		map[string]uint64{
+			"a claim is deleted while the restored cluster is closed": 647482073,
+			"a node loses power between the plan and a removal":       647582336,
+		})
+}
+
 func TestStalledAfterDeadline(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

@@ -81,6 +81,12 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 		return Step{}, false
 	}
 
+	// No Pod of a closed cluster is ready, so the disruption budget would refuse the eviction. Retrying it would keep
+	// the later rules from adding the voters for which a restored cluster waits.
+	if !leader.Report.Open {
+		return Step{}, false
+	}
+
 	for _, p := range seen.Pods {
 		claim, ok := seen.claim(p.Name)
 		if !ok || !claim.Terminating || p.Terminating || !want.isDesired(p.Name) || !seen.isMember(p) {

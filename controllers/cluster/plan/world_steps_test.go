@@ -502,6 +502,17 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		}
 	}
 
+	// The leader rejects a change after which its active voters are no quorum. That is no excuse for the
+	// planner, unless a member has stopped since the observation.
+	stoppedSince := func(p Pod) bool {
+		now := w.pods[w.ordinal(p.Name)]
+		return p.Report != nil && (now == nil || !now.running)
+	}
+	losesQuorum := !hasQuorum(&Membership{Members: members}, w.healthyMembers(g))
+	if losesQuorum && slices.ContainsFunc(at.seen.Pods, stoppedSince) {
+		return
+	}
+
 	w.checkRemovals(at, g, change)
 	before := hasQuorum(g.membership, w.healthyMembers(g))
 	old := g.membership
