@@ -140,7 +140,7 @@ func (p plugin) recoverWithoutNodes(t *testing.T) {
 	await("All Pods now restart")
 	p.checkNoKubectlManager(t, p.get(t))
 	await("serves clients again")
-	p.awaitCause(t, "kubectl delete pvc")
+	p.awaitCondition(t, api.ConditionReady, api.ReasonPodBlocked, "kubectl delete pvc")
 
 	if err := powerOn(); err != nil {
 		t.Fatal(err)
