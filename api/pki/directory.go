@@ -26,7 +26,8 @@ const (
 
 	// FileClientMode holds the Mode of the client port.
 	FileClientMode = "client-mode"
-	// FileClientCRL holds revocation lists for the certificates of clients. It may be missing or empty.
+	// FileClientCRL holds revocation lists for the certificates of clients, or NoRevocationList. It may be missing
+	// from the start. It must not be empty, because that is what a failed command leaves behind.
 	FileClientCRL = "client.crl"
 	// FileClientGrants holds Grants. It may be missing or empty.
 	FileClientGrants = "client-grants.json"
@@ -40,7 +41,7 @@ func Files() []string {
 	}
 }
 
-// OptionalFiles returns the names of the files that may be missing or empty.
+// OptionalFiles returns the names of the files that may be missing.
 func OptionalFiles() []string {
 	return []string{FileClientCRL, FileClientGrants, FileFallbackCert, FileFallbackKey}
 }

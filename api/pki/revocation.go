@@ -8,6 +8,9 @@ import (
 	"fmt"
 )
 
+// NoRevocationList is the content of a FileClientCRL that deliberately revokes nothing. A newline may follow it.
+const NoRevocationList = "none"
+
 // Revoked holds the serial numbers of revoked certificates, in decimal.
 //
 // As in etcd, a number is revoked for all issuers, and neither the signature nor the dates of a list are checked. The

@@ -120,7 +120,8 @@ func TestRevocation(t *testing.T) {
 	}
 }
 
-// TestRevocationInDirectory: a list in the TLS directory takes effect without a restart, and an empty file ends it.
+// TestRevocationInDirectory: a list in the TLS directory takes effect without a restart. It stays in force if its file
+// is emptied or deleted, and ends only if the file says so.
 func TestRevocationInDirectory(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -131,7 +132,23 @@ func TestRevocationInDirectory(t *testing.T) {
 		checkHandshakeRejected(t, cluster.Cluster, "a revoked certificate", "a", stolen)
 		nodetest.NoError(t, cluster.TryRead("a", cluster.ClientTLS))
 	})
-	cluster.RollOut(map[string][]byte{pki.FileClientCRL: nil}, func() {
+
+	member := cluster.Member("a")
+	checkStillRevoked := func(problem string) {
+		cluster.Publish("a")
+		member.Certs.Reload(t.Context())
+
+		checkHandshakeRejected(t, cluster.Cluster, "after client.crl "+problem, "a", stolen)
+		if got := member.Certs.Status().Problem; !strings.Contains(got, "client.crl "+problem) {
+			t.Errorf("got the problem %q, want that client.crl %s", got, problem)
+		}
+	}
+	cluster.Files[pki.FileClientCRL] = nil
+	checkStillRevoked("is empty")
+	delete(cluster.Files, pki.FileClientCRL)
+	checkStillRevoked("was deleted")
+
+	cluster.RollOut(map[string][]byte{pki.FileClientCRL: []byte(pki.NoRevocationList + "\n")}, func() {
 		nodetest.NoError(t, cluster.TryRead("a", stolen))
 	})
 }

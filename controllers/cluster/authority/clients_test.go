@@ -206,8 +206,8 @@ func TestRevocationList(t *testing.T) {
 
 	w.Cluster.Spec.TLS.RevocationListSecretName = ""
 	w.settle()
-	if len(w.members[0][pki.FileClientCRL]) > 0 {
-		t.Error("the members keep the list after the removal of the field")
+	if got := string(w.members[0][pki.FileClientCRL]); got != pki.NoRevocationList {
+		t.Errorf("after the removal of the field, the members have the list %q, want %q", got, pki.NoRevocationList)
 	}
 }
 

@@ -92,6 +92,11 @@ func (s *State) clone() *State {
 
 // Directory returns the contents of the members' Secret.
 func (s *State) Directory() Data {
+	list := s.RevocationList
+	if len(list) == 0 {
+		list = []byte(pki.NoRevocationList)
+	}
+
 	return Data{
 		pki.FileMemberCert:   s.Member.Cert,
 		pki.FileMemberKey:    s.Member.Key,
@@ -100,7 +105,7 @@ func (s *State) Directory() Data {
 		pki.FileServerKey:    s.Server.Key,
 		pki.FileClientCA:     s.ClientCA.PEM(),
 		pki.FileClientMode:   []byte(s.Mode),
-		pki.FileClientCRL:    s.RevocationList,
+		pki.FileClientCRL:    list,
 		pki.FileClientGrants: s.Grants.Encode(),
 		pki.FileFallbackCert: s.Fallback.Cert,
 		pki.FileFallbackKey:  s.Fallback.Key,

@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +21,7 @@ const ReloadInterval = time.Second
 // settleTime is how long changed files must stay the same before a member uses them.
 //
 // A program such as cp empties a file before it writes the new contents, and what it leaves in between can be valid.
-// For example, an empty client.crl revokes nothing, and the first half of a CA bundle locks out the other CAs' clients.
+// For example, the first half of a CA bundle locks out the other CAs' clients.
 const settleTime = 250 * time.Millisecond
 
 // Keeper holds the newest usable certificates and modes of all ports, and applies them to connections. It is safe for
@@ -128,6 +129,10 @@ func (k *Keeper) use(files contents) (err error) {
 		}
 	}
 
+	if err := k.checkListKept(files); err != nil {
+		return err
+	}
+
 	closed := k.enforce(next)
 	if len(files) > 0 {
 		k.log.Info("loaded the certificates",
@@ -147,6 +152,18 @@ func (k *Keeper) use(files contents) (err error) {
 	}
 
 	return nil
+}
+
+// checkListKept returns an error if the TLS directory has lost a list that revokes certificates. The file is optional,
+// so its absence alone would let the revoked clients back in.
+func (k *Keeper) checkListKept(files contents) error {
+	path := k.options.path(pki.FileClientCRL)
+	_, exists := files[path]
+	inUse := k.current.Load()
+	if exists || inUse == nil || k.options.ClientCRL != "" || len(inUse.policies[Client].revoked) == 0 {
+		return nil
+	}
+	return fmt.Errorf("--tls-dir: %s was deleted: %s", path, restoreRevocationList)
 }
 
 // enforce makes a version the current one. Status reports its digest only after the forbidden connections are closed.

@@ -96,13 +96,21 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	return p, nil
 }
 
+// restoreRevocationList is the remedy for an empty or deleted list in the TLS directory.
+const restoreRevocationList = "restore the revocation list or, to revoke nothing, write the word " +
+	pki.NoRevocationList + " into that file"
+
 // revoked returns the revoked certificates of clients: from --client-crl-file, or else from the TLS directory.
 func (o Options) revoked(c contents) (pki.Revoked, error) {
 	flag, path := "--client-crl-file", o.ClientCRL
 	if path == "" {
 		flag, path = "--tls-dir:", o.path(pki.FileClientCRL)
-		if o.Dir == "" || len(c[path]) == 0 {
+		file, exists := c[path]
+		switch {
+		case o.Dir == "", !exists, string(bytes.TrimSpace(file)) == pki.NoRevocationList:
 			return nil, nil
+		case len(file) == 0:
+			return nil, fmt.Errorf("--tls-dir: %s is empty: %s", path, restoreRevocationList)
 		}
 	}
 
