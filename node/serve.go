@@ -80,14 +80,16 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 			Abandoned:  m.abandonedClusters(),
 			Timeout:    m.cfg.RequestTimeout(),
 		},
-		Limits:         m.cfg.Limits,
-		Admission:      m.servers.admission,
-		Keepalive:      m.cfg.Keepalive,
-		AdvertisedURLs: m.cfg.AdvertiseClient,
-		HTTPAddresses:  m.cfg.HTTPClients,
-		OnFailure:      m.storageFailed,
-		Log:            m.cfg.Log,
-		Metrics:        m.metrics,
+		Limits:          m.cfg.Limits,
+		Admission:       m.servers.admission,
+		Keepalive:       m.cfg.Keepalive,
+		AdvertisedURLs:  m.cfg.AdvertiseClient,
+		HTTPAddresses:   m.cfg.HTTPClients,
+		DisableGateway:  m.cfg.DisableGateway,
+		HTTPAPINeedsTLS: m.cfg.HTTPNeedsCertificate(),
+		OnFailure:       m.storageFailed,
+		Log:             m.cfg.Log,
+		Metrics:         m.metrics,
 
 		CertificatesNameUsers: m.cfg.CertificatesNameUsers(),
 		AuditWrites:           m.cfg.AuditWrites,
@@ -159,7 +161,7 @@ func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 	}
 
 	status := admin.NewReadOnlyHandler(adminport.ReadOnly{Node: m.adminNode()})
-	isRestricted := func() bool { return m.disk.Store.Auth().Enabled() }
+	isRestricted := func() bool { return m.disk.Store.Auth().Enabled() || m.cfg.HTTPNeedsCertificate() }
 	status = adminport.RequireCertificate(status, isRestricted, "--listen-metrics-urls")
 
 	mux := http.NewServeMux()

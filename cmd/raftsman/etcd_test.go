@@ -212,3 +212,51 @@ func TestSeparateHTTPURLs(t *testing.T) {
 		}
 	}
 }
+
+// checkHTTPStatus checks the status of the response to a request without a client certificate.
+func checkHTTPStatus(t *testing.T, method, url string, want int) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(nodetest.Context(t), method, url, strings.NewReader(`{"key": "aw=="}`))
+	nodetest.NoError(t, err)
+	response, err := http.DefaultClient.Do(request)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, response.Body.Close())
+
+	if response.StatusCode != want {
+		t.Errorf("%s %s: got the status %d, want %d", method, url, response.StatusCode, want)
+	}
+}
+
+// TestPlainHTTPURLBesideClientCertificates checks that a plain URL for probes gives no access to the data.
+func TestPlainHTTPURLBesideClientCertificates(t *testing.T) {
+	t.Chdir(t.TempDir())
+	ca := nodetest.NewAuthority(t, "clients")
+	cert, key := ca.SignLoopback("server")
+	nodetest.WriteFile(t, "ca.crt", ca.Cert)
+	nodetest.WriteFile(t, "server.crt", cert)
+	nodetest.WriteFile(t, "server.key", key)
+
+	address := "127.0.0.1:" + nodetest.FreePort(t)
+	const flags = "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=https://127.0.0.1:0 " +
+		"--cert-file=server.crt --key-file=server.key --trusted-ca-file=ca.crt --client-cert-auth " +
+		"--listen-client-http-urls=http://"
+	startEtcd(t, flags+address).await(t, readyLine)
+
+	url := "http://" + address
+	checkHTTPStatus(t, http.MethodGet, url+"/version", http.StatusOK)
+	checkHTTPStatus(t, http.MethodPost, url+"/v3/kv/put", http.StatusForbidden)
+	checkHTTPStatus(t, http.MethodPost, url+"/v3beta/kv/range", http.StatusForbidden)
+	checkHTTPStatus(t, http.MethodGet, url+"/v1/status", http.StatusForbidden)
+}
+
+func TestGatewayCanBeDisabled(t *testing.T) {
+	for enabled, want := range map[bool]int{true: http.StatusOK, false: http.StatusNotFound} {
+		t.Chdir(t.TempDir())
+		url := "http://127.0.0.1:" + nodetest.FreePort(t)
+		const flags = "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=%s --enable-grpc-gateway=%v"
+		startEtcd(t, fmt.Sprintf(flags, url, enabled)).await(t, readyLine)
+
+		checkHTTPStatus(t, http.MethodPost, url+"/v3/kv/put", want)
+		checkHTTPStatus(t, http.MethodGet, url+"/version", http.StatusOK)
+	}
+}

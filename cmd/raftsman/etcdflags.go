@@ -11,7 +11,7 @@ import (
 
 // sharedFlags are the flags that both etcd and a member have. A member's other flags have no ETCD_* variable: for
 // example, ETCD_INSECURE can only be meant for another program, and must not open a port.
-const sharedFlags = `name data-dir config-file enable-pprof log-level
+const sharedFlags = `name data-dir config-file enable-pprof enable-grpc-gateway log-level
 	listen-client-urls listen-client-http-urls listen-peer-urls listen-metrics-urls
 	advertise-client-urls initial-advertise-peer-urls
 	initial-cluster initial-cluster-state election-timeout heartbeat-interval snapshot-catchup-entries
@@ -103,7 +103,6 @@ var etcdFlags = []struct {
 		"not needed: it only tunes a feature that is turned off",
 		always,
 	},
-	{"enable-grpc-gateway", "the JSON gateway is always on, with the same authentication as gRPC", ifOn},
 	{"max-concurrent-streams", "not needed: the limit is derived from the member's memory", always},
 	{
 		"socket-reuse-address socket-reuse-port",
@@ -171,14 +170,12 @@ var etcdFlags = []struct {
 const etcdSwitches = `discovery-insecure-skip-tls-verify discovery-insecure-transport force-new-cluster pre-vote
 	strict-reconfig-check initial-election-tick-advance memory-mlock stop-grpc-service-on-defrag unsafe-no-fsync
 	initial-corrupt-check compact-hash-check-enabled enable-lease-checkpoint enable-lease-checkpoint-persist
-	txn-mode-write-with-shared-buffer enable-v2 enable-grpc-gateway socket-reuse-address socket-reuse-port auto-tls
+	txn-mode-write-with-shared-buffer enable-v2 socket-reuse-address socket-reuse-port auto-tls
 	peer-auto-tls enable-log-rotation debug enable-distributed-tracing version`
 
 func always(string) bool { return true }
 
 func never(string) bool { return false }
-
-func ifOn(value string) bool { return hasWord("true t 1", strings.ToLower(value)) }
 
 // ifOff also knows the "off" of --proxy, and the "no" of scripts.
 func ifOff(value string) bool { return hasWord("false f 0 off no", strings.ToLower(value)) }

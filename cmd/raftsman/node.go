@@ -50,6 +50,7 @@ type nodeOptions struct {
 
 	listen        map[certs.Port]*urlsFlag
 	listenHTTP    urlsFlag
+	gateway       bool
 	advertisePeer peerURLFlag
 
 	peerCertAuth bool
@@ -136,6 +137,7 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 			"/version and /metrics (default http://127.0.0.1:2379, or https with TLS)")
 	f.Var(&o.listenHTTP, "listen-client-http-urls",
 		"separate URLs to listen on for HTTP clients; --listen-client-urls then serves only gRPC (default: none)")
+	f.BoolVar(&o.gateway, "enable-grpc-gateway", true, "serve etcd's JSON gateway at /v3/ on the client port")
 	addURLs(certs.Peer, "URLs to listen on for peer traffic (default http://127.0.0.1:2380, or https with TLS)")
 	addURLs(certs.Metrics,
 		"URLs to listen on for /metrics, /livez, /readyz, /health, /version and the status (default: none; "+
@@ -357,6 +359,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg := o.cfg
 	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
+	cfg.DisableGateway = !o.gateway
 
 	log, err := process.NewLog(o.level)
 	if err != nil {

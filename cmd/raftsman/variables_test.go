@@ -106,7 +106,6 @@ func TestRefusedSettings(t *testing.T) {
 		"ETCD_CLIENT_CERT_AUTH=true",
 		"ETCD_CLIENT_CERT_ALLOWED_HOSTNAME=secret",
 		"ETCD_HOST_WHITELIST=secret",
-		"ETCD_ENABLE_GRPC_GATEWAY=false",
 		"ETCD_DISCOVERY_SRV=secret",
 		"ETCD_DISCOVERY_PASSWORD=secret",
 		"ETCD_PROXY=on",

@@ -42,6 +42,8 @@ type Config struct {
 	// HTTPClients are the addresses of the client port that serve only HTTP. If there are any, the other addresses
 	// serve only gRPC.
 	HTTPClients []string
+	// DisableGateway turns the JSON gateway off.
+	DisableGateway bool
 	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
 	// reach its client port. Defaults: the addresses at which the member listens.
 	AdvertisePeer   string

@@ -69,6 +69,11 @@ func (c *Config) validatePlainText() error {
 // CertificatesNameUsers reports whether a client's certificate names its user. Otherwise it only admits the connection.
 func (c *Config) CertificatesNameUsers() bool { return c.ClientCertAuth || c.TLSDir != "" }
 
+// HTTPNeedsCertificate reports whether the addresses in HTTPClients serve data only to clients with a certificate. One
+// that serves plain text is then meant for probes and metrics. etcd serves no data there either, unless its server
+// certificate also happens to be valid for clients, because its gateway is a client of the gRPC port.
+func (c *Config) HTTPNeedsCertificate() bool { return len(c.HTTPClients) > 0 && c.ClientTLS.CA != "" }
+
 // KnownHosts returns the host names under which a port serves the status in plain text.
 func (c *Config) KnownHosts(port certs.Port) []string {
 	hosts := []string{"localhost", c.peerHost(), c.Name} // the kubectl plugin uses the name, through a forwarded port

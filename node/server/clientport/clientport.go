@@ -101,6 +101,8 @@ type Config struct {
 	AdvertisedURLs []string
 	// HTTPAddresses are the addresses of Listener that serve only HTTP. If there are any, the others serve only gRPC.
 	HTTPAddresses []string
+	// DisableGateway and HTTPAPINeedsTLS are the fields DisableJSON and APINeedsTLS of gateway.Options.
+	DisableGateway, HTTPAPINeedsTLS bool
 	// Log receives the audit log, and the lines about slow requests.
 	Log logr.Logger
 	// AuditWrites is intercept.Audit.AllWrites.
@@ -266,6 +268,8 @@ func (p *Port) createHTTPServer() error {
 		WriteTimeout:    unreadTimeout,
 		ReadTimeout:     bodyTimeout,
 		AdvertisedURLs:  p.cfg.AdvertisedURLs,
+		DisableJSON:     p.cfg.DisableGateway,
+		APINeedsTLS:     p.cfg.HTTPAPINeedsTLS,
 	})
 	if err != nil {
 		return fmt.Errorf("serve the JSON gateway: %w", err)

@@ -43,6 +43,10 @@ type Options struct {
 	ReadTimeout time.Duration
 	// AdvertisedURLs are the client URLs that this member advertises.
 	AdvertisedURLs []string
+	// DisableJSON turns the JSON gateway off.
+	DisableJSON bool
+	// APINeedsTLS rejects requests to etcd's API that arrive in plain text. HTTPHandler still gets its requests.
+	APINeedsTLS bool
 }
 
 // Handler returns the HTTP handler of a client port. It fails only if it cannot register etcd's services.
@@ -53,6 +57,13 @@ func Handler(o Options) (http.Handler, error) {
 		return nil, err
 	}
 	jsonHandler = withWebSocket(o, withLimits(o, jsonHandler))
+	if o.DisableJSON {
+		jsonHandler = withLimits(o, http.NotFoundHandler()) // as in etcd
+	}
+	if o.APINeedsTLS {
+		server = requireTLS(o, server)
+		jsonHandler = requireTLS(o, jsonHandler)
+	}
 
 	mux := http.NewServeMux()
 	mux.Handle("/", withLimits(o, o.HTTPHandler))
@@ -71,6 +82,21 @@ func Handler(o Options) (http.Handler, error) {
 		mux.ServeHTTP(w, r)
 	})
 	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(trustedHosts(o.AdvertisedURLs), route)), nil
+}
+
+// requireTLS rejects the requests to a handler that arrive in plain text.
+func requireTLS(o Options, next http.Handler) http.Handler {
+	reject := withLimits(o, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "this member requires client certificates: use one of its https URLs", http.StatusForbidden)
+	}))
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS == nil {
+			reject.ServeHTTP(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // trustedHosts returns the host names under which web pages may send requests without TLS.
