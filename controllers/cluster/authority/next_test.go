@@ -223,7 +223,8 @@ func TestCopiedSecrets(t *testing.T) {
 		}
 
 		for file, old := range original.Directory {
-			if file != pki.FileClientMode && len(old) > 0 && bytes.Contains(files[file], old) {
+			isSetting := file == pki.FileClientMode || string(old) == pki.NoRevocationList
+			if !isSetting && len(old) > 0 && bytes.Contains(files[file], old) {
 				t.Errorf("%s: %s of the original is kept", name, file)
 			}
 		}
