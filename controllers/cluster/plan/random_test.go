@@ -259,8 +259,10 @@ func TestRandomWorlds(t *testing.T) {
 
 	t.Logf("seed=%d: %d worlds, %d iterations in %.0f s",
 		first, sum.worlds, sum.iterations, time.Since(began).Seconds())
-	if *worlds < 1000 {
-		return // too few worlds to cover every fault and step
+
+	// The rarest events occur in 3 of 1,000 worlds, so a shorter run would sometimes miss one by chance.
+	if *worlds < 10_000 {
+		return
 	}
 
 	for _, f := range slices.Concat(faults(), faultsOfRestore(), memberFailures(), eventsDuringRecovery()) {

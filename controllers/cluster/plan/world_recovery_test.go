@@ -79,6 +79,15 @@ func eventsDuringRecovery() []fault {
 	}
 }
 
+// eventsWhileStopping occur in the short time in which a recovery has begun, and can still be canceled.
+func eventsWhileStopping() []fault {
+	return []fault{
+		{"all members return", func(w *world, _ int) bool { w.bringAllBack(); return true }},
+		{"Kubernetes notices a node", func(w *world, _ int) bool { w.noticeLostNodes(); return true }},
+		{"the request is withdrawn", func(w *world, _ int) bool { w.setRecovery(nil); return true }},
+	}
+}
+
 func (w *world) deleteVolume(n int) bool {
 	w.claims[n].terminating = true
 	return w.deletePod(n)
@@ -215,6 +224,9 @@ func (w *world) recoverUnderFaults(int) bool {
 		w.tick()
 		if w.rng.IntN(8) == 0 {
 			w.injectFault(eventsDuringRecovery())
+		}
+		if r := w.persisted.Recovery; r != nil && r.Phase == api.PhaseStopping && w.rng.IntN(3) == 0 {
+			w.injectFault(eventsWhileStopping())
 		}
 		w.pursueRecovery()
 		if w.rng.IntN(12) == 0 {
