@@ -36,6 +36,7 @@ var (
 	docMoveCleanUp = section{"guides/move.md", "Clean up"}
 	docMoveBack    = section{"guides/move.md", "Roll back"}
 	docRecover     = section{"guides/recovery.md", "Recover the cluster"}
+	docAcceptLoss  = section{"guides/recovery.md", "If the recovery is rejected"}
 	docLook        = section{"guides/recovery.md", "1. Choose the survivor"}
 	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
 	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
@@ -90,7 +91,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 		docRestoreInPlace, docUndoRestore, docRehearse, docCancelRestore, docRestoreByHand, docSkipTrial, docRecover,
 		docUndoWho, docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
-		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
+		docPlan, docConfirm, docAcceptLoss, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}
 	run = append(run,
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,

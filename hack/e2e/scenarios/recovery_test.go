@@ -48,10 +48,13 @@ func (s *suite) recovered(t *testing.T) {
 		c.destroyOthers(t, survivor, round%3, removed)
 		c.awaitEmptyDisks(t, survivor)
 		onDisk := keysInLog(t, c.disk(t, survivor))
-		if round%3 == 1 {
+		switch round % 3 {
+		case 0:
+			c.recoverWithPlugin(t, survivor, docRecover)
+		case 1:
 			c.recoverFrom(t, survivor)
-		} else {
-			c.recoverWithPlugin(t, survivor)
+		case 2:
+			c.recoverWithPlugin(t, survivor, docAcceptLoss)
 		}
 		r.awaitWrites(50)
 		c.oneCluster(t, 3, c.get(t).Status.Recovery.NewClusterID)
@@ -129,8 +132,8 @@ func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 	})
 }
 
-// recoverWithPlugin first declines the plan of kubectl raft recover, and then confirms it.
-func (c cluster) recoverWithPlugin(t *testing.T, survivor int) {
+// recoverWithPlugin first declines the plan of kubectl raft recover, and then runs a section of the guide.
+func (c cluster) recoverWithPlugin(t *testing.T, survivor int, guide section) {
 	t.Helper()
 	raft := c.plugin(t)
 	raft.expect(t, raft.command(t.Context(), "recover"), 1, c.pod(survivor).Name+" has the newest usable log")
@@ -138,7 +141,7 @@ func (c cluster) recoverWithPlugin(t *testing.T, survivor int) {
 		t.Fatalf("a declined recovery has left its request: %+v", request)
 	}
 
-	c.say("%s", c.runDocs(t, docRecover))
+	c.say("%s", c.runDocs(t, guide))
 	if live := c.get(t); live.Status.VotingMembers != 3 || live.Spec.Recovery != nil {
 		t.Fatalf("the command has ended with %d voters and the request %+v",
 			live.Status.VotingMembers, live.Spec.Recovery)
