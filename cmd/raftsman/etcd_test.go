@@ -66,7 +66,7 @@ func (e *runningEtcd) await(t *testing.T, text string) {
 
 func TestCommandLinesUnderEtcdsName(t *testing.T) {
 	t.Chdir(t.TempDir())
-	nodetest.NoError(t, os.MkdirAll("old.etcd/member/wal", 0o700))
+	nodetest.NoError(t, os.MkdirAll("old.raftsman/member", 0o700))
 
 	for _, test := range []struct {
 		args  string
@@ -80,12 +80,7 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 		{"gateway start --endpoints=a:1", "etcd's own binary", true},
 		{"grpc-proxy start", "etcd's own binary", true},
 		{"-force-new-cluster", "`/usr/local/bin/etcd new-cluster` once", true},
-		{"-name old", "/usr/local/bin/etcd snapshot import", true},
-		{
-			"-data-dir old.etcd -listen-client-urls http://127.0.0.1:0 -listen-peer-urls http://127.0.0.1:0",
-			"/usr/local/bin/etcd snapshot import",
-			true,
-		},
+		{"-name old", "pass --data-dir old.raftsman to use the existing data", true},
 		{"-listen-admin-urls http://192.0.2.1:1", "--insecure", true},
 	} {
 		out, err := etcdProcess(t, test.args).CombinedOutput()
@@ -207,7 +202,7 @@ func TestSeparateHTTPURLs(t *testing.T) {
 		"--listen-client-http-urls=https://localhost:1": "--listen-client-http-urls has https",
 		"--listen-client-http-urls=http://192.0.2.1:1":  "--listen-client-http-urls is not limited to loopback",
 	} {
-		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), advice) {
+		if err := configure(settings + " --data-dir=d").err; !strings.Contains(fmt.Sprint(err), advice) {
 			t.Errorf("%s: %v; want an error with %q", settings, err, advice)
 		}
 	}

@@ -176,8 +176,8 @@ func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
 	nodetest.NoError(t, os.MkdirAll("a.etcd/member", 0o700))
 
 	for _, settings := range []string{"--name=a", "ETCD_NAME=a"} {
-		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "raftsman snapshot import") {
-			t.Errorf("%s: %v; want the command that converts the data", settings, err)
+		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "pass --data-dir a.etcd") {
+			t.Errorf("%s: got %v, want an error that names etcd's directory", settings, err)
 		}
 	}
 

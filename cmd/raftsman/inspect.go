@@ -28,7 +28,7 @@ func newInspectCommand() *cobra.Command {
 		Use:   "log DIR",
 		Short: "Print all records in the Raft log",
 		Long: `Print the segment, offset, kind and indexes of every record in the Raft log. Sections without a
-valid record are also reported. DIR is a data directory or its log subdirectory.`,
+valid record are also reported. DIR is a data directory or its subdirectory member/log.`,
 		Args: oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error { return inspectLog(cmd.OutOrStdout(), args[0]) },
 	})
@@ -36,9 +36,10 @@ valid record are also reported. DIR is a data directory or its log subdirectory.
 	cmd.AddCommand(&cobra.Command{
 		Use:   "store DIR",
 		Short: "Show the applied index and the revision of the store",
-		Long:  "Show the applied index and revision of the store. DIR is a data directory or its store subdirectory.",
-		Args:  oneDirectory,
-		RunE:  func(cmd *cobra.Command, args []string) error { return inspectStore(cmd.OutOrStdout(), args[0]) },
+		Long: `Show the applied index and revision of the store. DIR is a data directory or its subdirectory
+member/store.`,
+		Args: oneDirectory,
+		RunE: func(cmd *cobra.Command, args []string) error { return inspectStore(cmd.OutOrStdout(), args[0]) },
 	})
 
 	return cmd
@@ -64,7 +65,7 @@ func inspectLog(out io.Writer, dir string) error {
 	}
 
 	if records == 0 {
-		return fmt.Errorf("%s contains no log: pass a member's data directory or its subdirectory log", dir)
+		return fmt.Errorf("%s contains no log: pass a member's data directory or its member/log", dir)
 	}
 	return nil
 }
@@ -78,7 +79,7 @@ func inspectStore(out io.Writer, dir string) error {
 	durable, revision, err := kv.Inspect(store)
 	switch {
 	case errors.Is(err, kv.ErrNoStore):
-		return fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store", dir)
+		return fmt.Errorf("%s contains no store: pass a member's data directory or its member/store", dir)
 	case errors.Is(err, syscall.EAGAIN):
 		return fmt.Errorf("%s is in use by another process: stop the member first: %w", dir, err)
 	case err != nil:
@@ -96,11 +97,10 @@ func inspectStore(out io.Writer, dir string) error {
 // is a data directory, or that part itself. The error matches datadir.ErrVersion: this program cannot read the data
 // directory.
 func partOf(dir, part string) (path string, salt uint64, err error) {
-	inside := filepath.Join(dir, part)
-	if info, err := os.Stat(inside); err == nil && info.IsDir() {
-		dir = inside
+	if _, err := os.Stat(datadir.MemberDir(dir)); err == nil {
+		dir = filepath.Join(datadir.MemberDir(dir), part)
 	}
-	salt, err = datadir.PeekLogSalt(vfs.OS(), filepath.Join(dir, ".."))
+	salt, err = datadir.PeekLogSalt(vfs.OS(), filepath.Join(dir, "..", ".."))
 	return dir, salt, err
 }
 

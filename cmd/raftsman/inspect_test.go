@@ -20,7 +20,7 @@ import (
 func TestInspect(t *testing.T) {
 	dir := t.TempDir()
 	options := wal.Options{Create: true, Salt: datadir.RandomID(), SegmentBytes: 1 << 20}
-	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "log"), options)
+	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "member", "log"), options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	store, err := kv.Open(filepath.Join(dir, "store"), kv.Options{})
+	store, err := kv.Open(filepath.Join(dir, "member", "store"), kv.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,10 +43,10 @@ func TestInspect(t *testing.T) {
 	}
 
 	for args, says := range map[string]string{
-		"log " + filepath.Join(dir, "log"):     `"kind":"entries","write":2,"first":1,"last":1}`,
-		"store " + filepath.Join(dir, "store"): `{"durable":0,"revision":1}`,
-		"log " + dir:                           `"kind":"entries","write":2,"first":1,"last":1}`,
-		"store " + dir:                         `{"durable":0,"revision":1}`,
+		"log " + filepath.Join(dir, "member", "log"):     `"kind":"entries","write":2,"first":1,"last":1}`,
+		"store " + filepath.Join(dir, "member", "store"): `{"durable":0,"revision":1}`,
+		"log " + dir:   `"kind":"entries","write":2,"first":1,"last":1}`,
+		"store " + dir: `{"durable":0,"revision":1}`,
 	} {
 		if out, err := inspect(t, args); err != nil || !strings.Contains(out, says) {
 			t.Errorf("inspect %s: %v: %s, want %s", args, err, out, says)
@@ -78,12 +78,15 @@ func TestInspectOldDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "identity"), identity, 0o600); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, "member"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "member", "identity"), identity, 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	for _, part := range []string{"log", "store"} {
-		inside := filepath.Join(dir, part)
+		inside := filepath.Join(dir, "member", part)
 		if err := os.Mkdir(inside, 0o700); err != nil {
 			t.Fatal(err)
 		}

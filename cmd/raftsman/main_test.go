@@ -133,7 +133,7 @@ func TestStartAsUnit(t *testing.T) {
 	if err := <-done; err != nil || string(message[:n]) != "READY=1" {
 		t.Fatalf("received %q (%v); the member ended with %v", message[:n], readErr, err)
 	}
-	if _, err := os.Stat(filepath.Join("from-variable", "identity")); err != nil {
+	if _, err := os.Stat(filepath.Join("from-variable", "member", "identity")); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -115,7 +114,8 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "default",
 		"member name; must be unique in the cluster and must not change between restarts")
-	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory for the member's log and store (default NAME.raftsman)")
+	f.StringVar(&o.cfg.DataDir, "data-dir", "",
+		"directory for the member's log and store (default NAME.raftsman, or NAME.etcd under the name etcd)")
 	f.StringVar(&o.configFile, "config-file", "",
 		"path to an etcd YAML configuration file; as in etcd, all other etcd flags and variables are then ignored")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
@@ -357,7 +357,11 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 
 	cfg := o.cfg
-	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
+	if cfg.DataDir == "" {
+		if cfg.DataDir, err = defaultDataDir(cfg); err != nil {
+			return cfg, err
+		}
+	}
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 	cfg.DisableGateway = !o.gateway
 
@@ -372,11 +376,6 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 	if err := cfg.SetInitialCluster(o.listedMembers()); err != nil {
 		return cfg, err
-	}
-	if o.cfg.DataDir == "" {
-		if err := rejectDataOfEtcd(cfg); err != nil {
-			return cfg, err
-		}
 	}
 
 	flags := cmd.Flags()
@@ -410,28 +409,24 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	return cfg, err
 }
 
-// rejectDataOfEtcd returns an error if etcd with the same settings would find its data, but this member none. It would
-// serve an empty store without users to etcd's clients.
-func rejectDataOfEtcd(cfg node.Config) error {
-	// Only the directory itself is checked: it may belong to another user, or be a link to a volume.
-	ofEtcd := cfg.Name + ".etcd"
-	_, err := os.Lstat(ofEtcd)
-	exists := err == nil
-	if !exists || datadir.HasJoined(vfs.OS(), cfg.DataDir) {
-		return nil
+// defaultDataDir returns the default of --data-dir. It returns an error if the other program name would find data with
+// the same settings, and this one none. The member would serve an empty store without users to the same clients.
+func defaultDataDir(cfg node.Config) (string, error) {
+	own, other := cfg.Name+".raftsman", cfg.Name+".etcd"
+	if cfg.AsEtcd {
+		own, other = other, own
 	}
 
-	peerURL := "http://127.0.0.1:2380"
-	if address := cmp.Or(cfg.AdvertisePeer, cfg.ListenPeer); address != "" {
-		peerURL = config.URL{Address: address, TLS: cfg.TLS().Files(certs.Peer).Enabled()}.String()
+	// Only the directories themselves are checked: they may belong to another user, or be links to volumes.
+	exists := func(path string) bool {
+		_, err := os.Lstat(path)
+		return err == nil
 	}
-
-	return fmt.Errorf(`%[1]s is a data directory of etcd, and this member would start without its keys and users.
-To convert them, stop all writers, start etcd once more, and run these commands (docs/guides/snapshots.md):
-  etcdctl snapshot save etcd.db    # with authentication, add --user root
-  raftsman snapshot import etcd.db --bump-revision=0 --name %[2]s --data-dir %[3]s --initial-advertise-peer-urls %[4]s
-To start empty, or to join a cluster that has the data already, pass --data-dir %[3]s`,
-		ofEtcd, cfg.Name, cfg.DataDir, peerURL)
+	if exists(other) && !exists(datadir.MemberDir(own)) {
+		return "", fmt.Errorf("the data directory %[1]s exists, but this member would start empty in %[2]s: "+
+			"pass --data-dir %[1]s to use the existing data, or --data-dir %[2]s to start empty", other, own)
+	}
+	return own, nil
 }
 
 // applyInitialState keeps an empty member with --initial-cluster-state=existing out of a bootstrap. Otherwise members

@@ -41,15 +41,15 @@ func TestDataIsPrivate(t *testing.T) {
 // counted reports whether a start has progressed until its boot counter is durable. The log and the store are open
 // then.
 func counted(dir string, before []byte) bool {
-	_, err := os.Stat(filepath.Join(dir, "home"))
-	now, _ := os.ReadFile(filepath.Join(dir, "identity"))
+	_, err := os.Stat(filepath.Join(dir, "member", "home"))
+	now, _ := os.ReadFile(filepath.Join(dir, "member", "identity"))
 	return err == nil && !bytes.Equal(now, before)
 }
 
 // runNode runs `raftsman node` until it has opened its log and store.
 func runNode(t *testing.T, dir string) {
 	t.Helper()
-	before, _ := os.ReadFile(filepath.Join(dir, "identity"))
+	before, _ := os.ReadFile(filepath.Join(dir, "member", "identity"))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 

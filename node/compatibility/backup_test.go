@@ -71,7 +71,7 @@ const (
 
 // reportWritten writes a backup and a segment of the recorded store. The release must be able to read them.
 func reportWritten(t *testing.T, r release) string {
-	store, err := kv.Open(filepath.Join(r.unpack(t, "member.zip"), "store"), kv.Options{CacheSlots: 16})
+	store, err := kv.Open(filepath.Join(r.unpack(t, "member.zip"), "member", "store"), kv.Options{CacheSlots: 16})
 	nodetest.NoError(t, err)
 	defer store.Close()
 

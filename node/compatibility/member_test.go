@@ -33,7 +33,7 @@ func reportMember(t *testing.T, r release) string {
 	cfg.Archive = archive.Config{Location: repository.Dir, Interval: time.Second}
 
 	var text strings.Builder
-	index, revision, err := kv.Inspect(filepath.Join(cfg.DataDir, "store"))
+	index, revision, err := kv.Inspect(filepath.Join(cfg.DataDir, "member", "store"))
 	nodetest.NoError(t, err)
 	fmt.Fprintf(&text, "flushed: entry %d, revision %d\n", index, revision)
 
@@ -104,15 +104,15 @@ func describeHistory(t *testing.T, store *kv.Store) string {
 // describeFormats returns the version numbers in the files of a data directory.
 func describeFormats(t *testing.T, dir string) string {
 	const magicBytes = 8
-	segments := glob(t, dir, "log/*.log")
-	marker := glob(t, dir, "store/*/marker.format-version.*")[0]
+	segments := glob(t, dir, "member/log/*.log")
+	marker := glob(t, dir, "member/store/*/marker.format-version.*")[0]
 
-	store, err := kv.Open(filepath.Join(dir, "store"), kv.Options{CacheSlots: 16})
+	store, err := kv.Open(filepath.Join(dir, "member", "store"), kv.Options{CacheSlots: 16})
 	nodetest.NoError(t, err)
 	defer store.Close()
 
 	return fmt.Sprintf("\tidentity %q\n\tlog %q\n\tstore %v\n\tPebble %s\n",
-		readFile(t, filepath.Join(dir, "identity"))[:magicBytes],
+		readFile(t, filepath.Join(dir, "member", "identity"))[:magicBytes],
 		readFile(t, segments[len(segments)-1])[:magicBytes],
 		store.Version(),
 		strings.TrimPrefix(filepath.Ext(marker), "."))

@@ -338,7 +338,7 @@ func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *peerProxy, resume
 	}
 
 	cluster.AwaitSnapshots("c", 1)
-	dirs, err := filepath.Glob(filepath.Join(cluster.Config("c").DataDir, "store", "gen-*"))
+	dirs, err := filepath.Glob(filepath.Join(cluster.Config("c").DataDir, "member", "store", "gen-*"))
 	if err != nil || len(dirs) != 1 {
 		t.Errorf("the new member's store holds %q (%v)", dirs, err)
 	}

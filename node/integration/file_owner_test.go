@@ -22,7 +22,7 @@ func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}
-	identity := filepath.Join(cfg.DataDir, "identity")
+	identity := filepath.Join(cfg.DataDir, "member", "identity")
 	before := nodetest.DescribeDir(t, cfg.DataDir)
 
 	nodetest.NoError(t, os.Chown(identity, 65532, 65532))
@@ -33,7 +33,7 @@ func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
 
 	// The member runs as root now, and its store is from an earlier user.
 	nodetest.NoError(t, os.Chown(identity, 0, 0))
-	nodetest.NoError(t, os.Chown(filepath.Join(cfg.DataDir, "store"), 65532, 65532))
+	nodetest.NoError(t, os.Chown(filepath.Join(cfg.DataDir, "member", "store"), 65532, 65532))
 	_, err = newcluster.FromSurvivor(survivor)
 	nodetest.NoError(t, err)
 }

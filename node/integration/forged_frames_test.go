@@ -297,7 +297,7 @@ func TestForgedFrames(t *testing.T) {
 	cluster.AwaitReady(names...)
 	for _, name := range names {
 		m := cluster.Member(name)
-		_, err := os.Stat(filepath.Join(m.Config.DataDir, "store-damaged"))
+		_, err := os.Stat(filepath.Join(m.Config.DataDir, "member", "store-damaged"))
 		if err == nil || len(m.Failed()) > 0 || m.Runner.Status().Term > 1000 {
 			t.Fatalf("%s: store marked %v, %d failures, term %d",
 				name, err == nil, len(m.Failed()), m.Runner.Status().Term)

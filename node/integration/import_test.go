@@ -102,7 +102,7 @@ func TestFailedImport(t *testing.T) {
 	}
 
 	// A crash leaves more than an error.
-	nodetest.NoError(t, os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700))
+	nodetest.NoError(t, os.MkdirAll(filepath.Join(cfg.DataDir, "member", "store", "gen-0000000000000002"), 0o700))
 	_, err := node.Start(cfg)
 	if err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
 		t.Fatalf("start after a failed import: %v", err)

@@ -376,7 +376,7 @@ func migrateFailedCutOver(c *commandTest) {
 	c.disarm()
 
 	m, resume = c.migrateUntilFrozen()
-	identity := filepath.Join(c.target.DataDir, "identity")
+	identity := filepath.Join(c.target.DataDir, "member", "identity")
 	nodetest.NoError(c, errors.Join(os.Remove(identity), os.MkdirAll(filepath.Join(identity, "in the way"), 0o700)))
 	resume(nil)
 	m.fails("write the identity")

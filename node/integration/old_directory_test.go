@@ -107,7 +107,7 @@ func clusterOfDir(t *testing.T, path string) raft.ClusterID {
 // setDirVersion rewrites the identity of a data directory with another version and a correct checksum.
 func setDirVersion(t *testing.T, path string, version byte) {
 	t.Helper()
-	file := filepath.Join(path, "identity")
+	file := filepath.Join(path, "member", "identity")
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

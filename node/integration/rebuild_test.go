@@ -20,7 +20,7 @@ import (
 
 // hasQuarantinedStore reports whether a member's data directory holds a quarantined store.
 func hasQuarantinedStore(cluster *nodetest.Cluster, name string) bool {
-	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, "aside-store"))
+	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, "member", "aside-store"))
 	return err == nil
 }
 
@@ -61,7 +61,7 @@ func testStoresAreRebuilt(t *testing.T) {
 
 	cluster.Stop("a", "b", "c")
 	for _, name := range []string{"b", "c"} {
-		current := filepath.Join(cluster.Config(name).DataDir, "store", "current")
+		current := filepath.Join(cluster.Config(name).DataDir, "member", "store", "current")
 		nodetest.WriteFile(t, current, []byte("gen-0000000000000001 00000000\n"))
 		cluster.Restart(name)
 	}
@@ -134,7 +134,7 @@ func testLostEntriesAreRepaired(t *testing.T) {
 		if name == "c" {
 			continue
 		}
-		nodetest.NoError(t, os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "store")))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "member", "store")))
 	}
 
 	cluster.Restart("a")
@@ -170,7 +170,7 @@ func testLostEntriesAreRepaired(t *testing.T) {
 // the index of the next entry.
 func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	t.Helper()
-	dir := filepath.Join(cluster.Dir(), name, "store")
+	dir := filepath.Join(cluster.Dir(), name, "member", "store")
 	s, err := kv.Open(dir, kv.Options{})
 	nodetest.NoError(t, err)
 	at := s.Applied()
@@ -231,7 +231,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 	}
 
 	nodetest.Eventually(t, "confirmation by a quorum", func() error {
-		_, err := os.Stat(filepath.Join(cluster.Config(victim).DataDir, "store-damaged"))
+		_, err := os.Stat(filepath.Join(cluster.Config(victim).DataDir, "member", "store-damaged"))
 		return err
 	})
 	nodetest.Put(t, client, "after", "all")

@@ -176,10 +176,10 @@ func TestUnusableLastCopyStays(t *testing.T) {
 			nodetest.NoError(t, os.Remove(nodetest.Tables(t, dir)['v'][0]))
 		},
 		"a missing store": func(t *testing.T, _ *nodetest.Cluster, dir string) {
-			nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+			nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))
 		},
 		"the identity": func(t *testing.T, _ *nodetest.Cluster, dir string) {
-			nodetest.FlipBit(t, filepath.Join(dir, "identity"), 20)
+			nodetest.FlipBit(t, filepath.Join(dir, "member", "identity"), 20)
 		},
 		"an entry that only the log has": func(t *testing.T, cluster *nodetest.Cluster, dir string) {
 			cluster.RestartWith("a", func(cfg *node.Config) { cfg.KeepEntries = 0 })

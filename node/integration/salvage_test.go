@@ -258,7 +258,8 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	}
 
 	wantAll("intact")
-	for _, path := range []string{nodetest.Tables(t, m.dir)['k'][0], m.dir + "/identity", m.dir + "/store/current"} {
+	table := nodetest.Tables(t, m.dir)['k'][0]
+	for _, path := range []string{table, m.dir + "/member/identity", m.dir + "/member/store/current"} {
 		nodetest.FlipBit(t, path, -1)
 		wantAll(path)
 		nodetest.FlipBit(t, path, -1)
@@ -266,15 +267,15 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	}
 
 	// Pebble would take this for a torn write, and delete the tables of the last flush.
-	manifests, err := filepath.Glob(filepath.Join(m.dir, "store", "*", "MANIFEST-*"))
+	manifests, err := filepath.Glob(filepath.Join(m.dir, "member", "store", "*", "MANIFEST-*"))
 	nodetest.NoError(t, err)
 	nodetest.FlipBit(t, slices.Max(manifests), -1)
-	if _, err := kv.Open(filepath.Join(m.dir, "store"), kv.Options{}); !errors.Is(err, kv.ErrCorrupt) {
+	if _, err := kv.Open(filepath.Join(m.dir, "member", "store"), kv.Options{}); !errors.Is(err, kv.ErrCorrupt) {
 		t.Fatalf("a store with a damaged manifest: %v", err)
 	}
 	wantAll("manifest")
 
-	markers, err := filepath.Glob(filepath.Join(m.dir, "store", "*", "marker.manifest.*"))
+	markers, err := filepath.Glob(filepath.Join(m.dir, "member", "store", "*", "marker.manifest.*"))
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, os.Remove(markers[0]))
 	wantAll("no marker of the manifest")
@@ -284,7 +285,7 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.WriteFile(t, newer, nil)
 	wantAll("an empty manifest after a readable one")
 
-	nodetest.NoError(t, os.Rename(filepath.Join(m.dir, "store"), filepath.Join(m.dir, "aside-store")))
+	nodetest.NoError(t, os.Rename(m.dir+"/member/store", m.dir+"/member/aside-store"))
 	wantAll("quarantined")
 }
 
@@ -297,12 +298,12 @@ func TestSalvageOfTheLog(t *testing.T) {
 		}
 	}
 
-	whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no log", "lost: the log") })
-	whileMissing(t, filepath.Join(m.dir, "identity"), func() { // it holds the salt of the log
+	whileMissing(t, filepath.Join(m.dir, "member", "log"), func() { wantReport("no log", "lost: the log") })
+	whileMissing(t, filepath.Join(m.dir, "member", "identity"), func() { // it holds the salt of the log
 		if r := m.salvage("no identity"); len(r.losses) > 0 || r.Cluster != "" {
 			t.Errorf("no identity: got %+v and %v, want no loss and no cluster ID", r.Salvage, r.losses)
 		}
-		whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no identity and no log", "lost: the log") })
+		whileMissing(t, m.dir+"/member/log", func() { wantReport("no identity and no log", "lost: the log") })
 	})
 	nodetest.FlipText(t, m.dir, nodetest.LogFiles, "unflushed")
 	wantReport("a lost entry", "lost: entries")
@@ -379,7 +380,7 @@ func TestStoreWithoutItsLog(t *testing.T) {
 	want := cluster.LeaderState()
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
-	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "log")))
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "member", "log")))
 	cluster.CheckReportsCorrupt("a", "new-cluster")
 
 	stopped, state := readStopped(t, cfg.DataDir)
@@ -423,7 +424,7 @@ func TestSalvagePrefersANewerStore(t *testing.T) {
 	}
 	cluster.Stop("a") // flushes
 
-	segments, err := filepath.Glob(filepath.Join(m.dir, "log", "*.log"))
+	segments, err := filepath.Glob(filepath.Join(m.dir, "member", "log", "*.log"))
 	nodetest.NoError(t, err)
 	log, err := os.ReadFile(segments[0])
 	nodetest.NoError(t, err)

@@ -61,9 +61,6 @@ func TestInvalidStart(t *testing.T) {
 	nodetest.NoError(t, err)
 	defer usedPort.Close()
 
-	foreign := t.TempDir()
-	nodetest.WriteFile(t, filepath.Join(foreign, "thesis.txt"), []byte("mine"))
-
 	other := cluster.NewConfig("other")
 	other.InitialCluster = config.Alone(other.Name)
 	cluster.Start(other)
@@ -129,10 +126,15 @@ func TestInvalidStart(t *testing.T) {
 			func(cfg *node.Config) { cfg.ListenClient = usedPort.Addr().String() },
 			[]string{"--listen-client-urls", usedPort.Addr().String(), "another address"},
 		},
+		{"volume of another program under the operator", func(cfg *node.Config) {
+			cfg.Managed = true
+			cfg.DataDir = t.TempDir()
+			nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "thesis.txt"), []byte("mine"))
+		}, []string{"thesis.txt", "use an empty volume"}},
 		{
-			"directory with other files",
-			func(cfg *node.Config) { cfg.DataDir = foreign },
-			[]string{foreign, "thesis.txt"},
+			"subdirectory of a data directory",
+			func(cfg *node.Config) { cfg.DataDir = filepath.Join(cluster.Config("other").DataDir, "member") },
+			[]string{"specify its parent, " + cluster.Config("other").DataDir},
 		},
 		{
 			"another member's directory",
@@ -182,12 +184,12 @@ func testDamagedLog(t *testing.T) {
 	damageLog(t, cfg.DataDir)
 
 	// The log may lack entries that the store holds.
-	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "member", "store")))
 
 	// The store opens before the log, so the start may create a new store.
 	kept := func() string {
-		return nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "log")) +
-			nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "identity"))
+		return nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "member", "log")) +
+			nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "member", "identity"))
 	}
 	before := kept()
 	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "log") {
@@ -212,7 +214,7 @@ func testDamagedLog(t *testing.T) {
 // damageLog overwrites the first half of what the log's first segment holds with zeros, except for its header.
 func damageLog(t *testing.T, dir string) {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
+	names, err := filepath.Glob(filepath.Join(dir, "member", "log", "*.log"))
 	if err != nil || len(names) == 0 {
 		t.Fatalf("no segments: %v", err)
 	}
@@ -230,7 +232,7 @@ func TestDamagedIdentity(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
 
-	nodetest.WriteFile(t, filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"))
+	nodetest.WriteFile(t, filepath.Join(cluster.Config("a").DataDir, "member", "identity"), []byte("damaged"))
 	cluster.CheckReportsCorrupt("a", "identity")
 }
 

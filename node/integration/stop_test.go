@@ -36,7 +36,7 @@ func TestStoreFailureStopsMember(t *testing.T) {
 	cfg := cluster.NewConfig("a")
 	cfg.InitialCluster = config.Alone(cfg.Name)
 	m := cluster.Start(cfg)
-	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "member", "store")))
 
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	go func() { _ = m.Disk.Store.Flush() }() // it may never return: Pebble retries forever

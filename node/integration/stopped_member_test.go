@@ -66,7 +66,7 @@ func TestStoppedAfterACrash(t *testing.T) {
 	}
 
 	copied := nodetest.CopyDir(t, dataDir)
-	nodetest.NoError(t, os.Remove(filepath.Join(copied, "lock")))
+	nodetest.NoError(t, os.Remove(filepath.Join(copied, "member", "lock")))
 	appendUncommitted(t, copied, "tail")
 	if stopped, state := readStopped(t, copied); !strings.Contains(state, "tail=") || stopped.Uncommitted != 0 {
 		t.Errorf("the copy %+v has the state %s", stopped, state)
@@ -101,7 +101,7 @@ func TestStoppedAfterASnapshot(t *testing.T) {
 	dataDir := cluster.Config("a").DataDir
 	first := appendUncommitted(t, dataDir, "replaced", "also replaced")
 
-	store, err := kv.Open(filepath.Join(dataDir, "store"), kv.Options{CacheSlots: 16})
+	store, err := kv.Open(filepath.Join(dataDir, "member", "store"), kv.Options{CacheSlots: 16})
 	nodetest.NoError(t, err)
 	at := store.Applied()
 	at.Index = uint64(first.Index)
@@ -126,15 +126,15 @@ func TestOpenStoppedRefuses(t *testing.T) {
 		return dir
 	}
 	with := func(file string) string {
-		return changed(func(dir string) { nodetest.WriteFile(t, filepath.Join(dir, file), []byte("junk")) })
+		return changed(func(dir string) { nodetest.WriteFile(t, filepath.Join(dir, "member", file), []byte("junk")) })
 	}
 	withoutBoth := changed(func(dir string) {
-		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "log")))
-		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "log")))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))
 	})
 	withoutStore := changed(func(dir string) {
 		nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: dir, PeerAddress: "h:1"}))
-		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))
 	})
 
 	tests := map[string]struct {

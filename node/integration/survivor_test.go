@@ -27,7 +27,7 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 	t.Helper()
 	salt, err := datadir.PeekLogSalt(vfs.OS(), dataDir)
 	nodetest.NoError(t, err)
-	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "log"), wal.Options{Salt: salt})
+	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "member", "log"), wal.Options{Salt: salt})
 	nodetest.NoError(t, err)
 	var entries []raft.Entry
 
@@ -114,7 +114,8 @@ func testLostQuorum(t *testing.T) {
 	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 {
 		t.Errorf("member %+v has kept its data", m.Identity)
 	}
-	nodetest.Expect(t, nil)(os.Stat(filepath.Join(cfg.DataDir, "aside-"+stale.Identity.Member.String(), "store")))
+	aside := filepath.Join(cfg.DataDir, "member", "aside-"+stale.Identity.Member.String())
+	nodetest.Expect(t, nil)(os.Stat(filepath.Join(aside, "store")))
 
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
 	cluster.AwaitSnapshots("b", 1)
@@ -142,14 +143,14 @@ func TestInterruptedNewCluster(t *testing.T) {
 		Bump:        1000,
 	}))
 
-	parts := []string{"identity", "store", "log"}
+	parts := []string{"member/identity", "member/store", "member/log"}
 	for step := range 2 * (len(parts) + 1) {
 		cluster := nodetest.NewCluster(t)
 		changed := parts[:step/2]
 		cfg := cluster.NewConfig("a")
 		ok := nodetest.Expect(t, nil)
 		cfg.DataDir = nodetest.CopyDir(t, before)
-		nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "new-cluster-unfinished"), nil)
+		nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "member", "new-cluster-unfinished"), nil)
 		newer := nodetest.CopyDir(t, after)
 
 		for _, part := range changed {
@@ -193,7 +194,7 @@ func testNewClusterAfterASnapshot(t *testing.T) {
 		ok := nodetest.Expect(t, nil)
 		first := appendUncommitted(t, cfg.DataDir, "replaced", "also replaced")
 
-		store, err := kv.Open(filepath.Join(cfg.DataDir, "store"), kv.Options{CacheSlots: 16})
+		store, err := kv.Open(filepath.Join(cfg.DataDir, "member", "store"), kv.Options{CacheSlots: 16})
 		nodetest.NoError(t, err)
 		at := store.Applied()
 		at.Index = uint64(first.Index) + ahead

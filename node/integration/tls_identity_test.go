@@ -389,7 +389,7 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
-	nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "identity"), []byte("damaged"))
+	nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "member", "identity"), []byte("damaged"))
 	cluster.Start(cfg)
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz?exclude=data_corruption", 503, "failed")

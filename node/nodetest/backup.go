@@ -109,7 +109,7 @@ func (r Repository) CheckRestore(req restore.Request, want string) restore.Resul
 	done, err := restore.Run(Context(r.t), r.Repository, req)
 	NoError(r.t, err)
 
-	store, err := kv.Open(filepath.Join(req.Target.DataDir, "store"), kv.Options{CacheSlots: 16})
+	store, err := kv.Open(filepath.Join(req.Target.DataDir, "member", "store"), kv.Options{CacheSlots: 16})
 	NoError(r.t, err)
 	defer store.Close()
 

@@ -29,8 +29,8 @@ func FlipBit(t testing.TB, path string, offset int) {
 
 // Patterns of FlipText for the files of a data directory.
 const (
-	LogFiles   = "log/*.log"
-	TableFiles = "store/*/*.sst"
+	LogFiles   = "member/log/*.log"
+	TableFiles = "member/store/*/*.sst"
 )
 
 // FlipText flips a bit wherever a text occurs in the files of a directory that match a pattern. It must occur.
@@ -58,7 +58,7 @@ func FlipText(t testing.TB, dir, pattern, text string) {
 // Tables returns the paths of the tables in the store of a stopped member, by the kind of their rows (see package kv).
 func Tables(t testing.TB, dataDir string) map[byte][]string {
 	t.Helper()
-	generations, err := filepath.Glob(filepath.Join(dataDir, "store", "gen-*"))
+	generations, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "gen-*"))
 	if len(generations) != 1 {
 		t.Fatalf("the store has the generations %v: %v", generations, err)
 	}

@@ -117,7 +117,7 @@ func DescribeDir(t testing.TB, dir string) string {
 // a member does not wait for that, because its own process ends.
 func awaitStoreClosed(t testing.TB, dataDir string) {
 	t.Helper()
-	locks, err := filepath.Glob(filepath.Join(dataDir, "store", "*", "LOCK"))
+	locks, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "*", "LOCK"))
 	NoError(t, err)
 
 	for _, path := range locks {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	logDir = "data/log"
+	logDir = "data/member/log"
 	block  = 512
 )
 
@@ -105,7 +105,7 @@ func (v verdict) String() string {
 // classifyDamage returns the consequences of the damage on a disk, and the entries lost. single reports that at most
 // one record is affected: then the loss of anything that a later write proves must be detected.
 func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.Position) {
-	if compareFiles(disk, h.disk, "data/identity") != nil {
+	if compareFiles(disk, h.disk, "data/member/identity") != nil {
 		return fatal, nil // the identity has a checksum of its own
 	}
 
@@ -197,7 +197,7 @@ func (h *host) damage(disk *vfstest.Mem) (kind string, single bool) {
 		kind, err = "log missing", disk.RemoveAll(logDir)
 	case 2:
 		kind, single = "bit flip in the identity", true
-		err = disk.Corrupt("data/identity", func(b []byte) []byte {
+		err = disk.Corrupt("data/member/identity", func(b []byte) []byte {
 			b[w.rng.IntN(len(b))] ^= 1 << w.rng.IntN(8)
 			return b
 		})

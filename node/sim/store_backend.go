@@ -20,7 +20,7 @@ type volume struct {
 }
 
 const (
-	storeDir    = "data/store"
+	storeDir    = "data/member/store"
 	backendFile = "backend"
 )
 

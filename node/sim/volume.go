@@ -38,7 +38,7 @@ func (w *World) swapVolumes() {
 				try.process.id, try.volume.id, err)
 			return
 		}
-		if err := compareFiles(before, try.volume.disk, "data/identity"); err != nil {
+		if err := compareFiles(before, try.volume.disk, "data/member/identity"); err != nil {
 			w.fail("member %d has changed the volume of member %d: %w", try.process.id, try.volume.id, err)
 		}
 		w.countFault("swapped volume rejected")

@@ -167,8 +167,8 @@ func (c cluster) recoverFrom(t *testing.T, survivor int) {
 func keysInLog(t *testing.T, dir string) map[string]bool {
 	t.Helper()
 	keys, pattern := map[string]bool{}, regexp.MustCompile(`run-\d+-\d+/own/\d{3}/\d{8}`)
-	for _, name := range entries(t, filepath.Join(dir, "log")) {
-		content, err := os.ReadFile(filepath.Join(dir, "log", name))
+	for _, name := range entries(t, filepath.Join(dir, "member", "log")) {
+		content, err := os.ReadFile(filepath.Join(dir, "member", "log", name))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -83,7 +83,7 @@ func (s *suite) foreignVolume(t *testing.T) {
 
 		// Without the record of its address, only the cluster ID reveals the volume.
 		c.alterVolumes(t, func(_ int, dir string) {
-			if err := os.Remove(filepath.Join(dir, "home")); err != nil {
+			if err := os.Remove(filepath.Join(dir, "member", "home")); err != nil {
 				t.Fatal(err)
 			}
 		}, at)

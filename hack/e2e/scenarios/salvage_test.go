@@ -21,7 +21,7 @@ func (s *suite) salvaged(t *testing.T) {
 	c.put(t, "kept", "1")
 
 	c.alterVolumes(t, func(_ int, dir string) {
-		if err := os.Truncate(filepath.Join(dir, "identity"), 20); err != nil {
+		if err := os.Truncate(filepath.Join(dir, "member", "identity"), 20); err != nil {
 			t.Fatal(err)
 		}
 	}, 0)

@@ -100,7 +100,7 @@ func (s *suite) volumesDamaged(t *testing.T) {
 // damage overwrites the identity file of a member and kills its container.
 func (c cluster) damage(t *testing.T, ordinal int) {
 	t.Helper()
-	file := filepath.Join(c.disk(t, ordinal), "identity")
+	file := filepath.Join(c.disk(t, ordinal), "member", "identity")
 	c.say("  damaging %s of %s", file, c.pod(ordinal).Name)
 	if err := os.WriteFile(file, []byte("this was an identity once"), 0o644); err != nil {
 		t.Fatal(err)

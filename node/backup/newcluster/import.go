@@ -24,6 +24,8 @@ type Target struct {
 	Cluster raft.ClusterID
 	// Closed leaves the cluster closed to clients. The operator opens it.
 	Closed bool
+	// Converts permits etcd's files in the data directory, because they are the source of the import.
+	Converts bool `json:",omitzero"`
 	// Version is the highest cluster version that the new cluster may get; 0 means that of this release.
 	Version version.Version `json:",omitzero"` // the guard of a migration gets its Target as JSON
 }
@@ -92,6 +94,11 @@ func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	}
 	if !t.Closed { // under the operator, the import and the member run as the same user
 		if err := checkOwner(t.DataDir); err != nil {
+			return datadir.Identity{}, err
+		}
+	}
+	if !t.Converts {
+		if err := datadir.CheckNoEtcd(vfs.OS(), t.DataDir); err != nil {
 			return datadir.Identity{}, err
 		}
 	}

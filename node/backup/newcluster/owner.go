@@ -5,13 +5,15 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"raftsman.dev/node/disk/datadir"
 )
 
 // checkOwner refuses to run as root on Linux in the data directory of another user, who could not read the files that
 // root creates there. Every start writes the identity, so its owner runs the member; the directory itself may belong
 // to an earlier user, and counts only if there is no identity.
 func checkOwner(dataDir string) error {
-	info, err := os.Stat(filepath.Join(dataDir, "identity"))
+	info, err := os.Stat(filepath.Join(datadir.MemberDir(dataDir), "identity"))
 	if err != nil {
 		info, err = os.Stat(dataDir)
 	}

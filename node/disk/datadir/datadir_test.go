@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -93,7 +94,7 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatalf("Open with another name: got %v, want ErrForeign", err)
 	}
 
-	f, err := disk.Open("data/identity")
+	f, err := disk.Open("data/member/identity")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,26 +105,48 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatalf("Open with a damaged identity: got %v, want ErrCorrupt", err)
 	}
 
-	if err := disk.Remove("data/identity"); err != nil {
+	if err := disk.Remove("data/member/identity"); err != nil {
 		t.Fatal(err)
 	}
 
-	createFile(t, disk, "data/log/1")
+	createFile(t, disk, "data/member/log/1")
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("Open with a log and no identity: got %v, want ErrCorrupt", err)
 	}
+}
 
-	other := vfstest.NewMem()
-	createFile(t, other, "data/holiday.jpg")
-	if _, err := Open(other, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
-		t.Fatalf("Open of a foreign directory: got %v, want ErrForeign", err)
+// A data directory may be a home directory, or hold the files of a deployment tool.
+func TestFilesBesideTheMemberAreIgnored(t *testing.T) {
+	disk := vfstest.NewMem()
+	want := []string{".bash_logout", "identity", "log"}
+	for _, name := range want {
+		createFile(t, disk, "data/"+name)
 	}
 
-	ofEtcd := vfstest.NewMem()
-	createFile(t, ofEtcd, "data/member/snap/db")
-	_, err = Open(ofEtcd, "data", "a", 0, seededRandom(1))
-	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "raftsman migrate") {
-		t.Fatalf("Open of a directory of etcd: got %v, want ErrForeign that names raftsman migrate", err)
+	if got := OtherFiles(disk, "data"); !slices.Equal(got, want) {
+		t.Errorf("OtherFiles() = %q, want %q", got, want)
+	}
+	open(t, disk, "a")
+}
+
+// A member must not start empty beside its data.
+func TestMemberFilesAtTheTopLevelAreRejected(t *testing.T) {
+	disk := vfstest.NewMem()
+	err := errors.Join(open(t, disk, "a").Close(), disk.MkdirAll("old"))
+	if err := errors.Join(err, vfs.WriteFile(disk, "old", identityFile, encode(Identity{Member: 7}, 5))); err != nil {
+		t.Fatal(err)
+	}
+	createFile(t, disk, "etcd/member/snap/db")
+
+	for path, want := range map[string]string{
+		"old":         "create the directory old/member",
+		"data/member": "specify its parent, data",
+		"etcd/member": "specify its parent, etcd",
+	} {
+		_, err := Open(disk, path, "a", 0, seededRandom(1))
+		if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), want) {
+			t.Errorf("Open(%q): got %v, want ErrForeign with %q", path, err, want)
+		}
 	}
 }
 
@@ -136,7 +159,7 @@ type emptiedFS struct {
 func (e emptiedFS) Create(path string) (vfs.File, error) {
 	f, err := e.FS.Create(path)
 	for _, name := range e.names {
-		err = errors.Join(err, e.Remove(filepath.Join("data", name)))
+		err = errors.Join(err, e.Remove(filepath.Join("data/member", name)))
 	}
 	return f, err
 }
@@ -148,11 +171,11 @@ func TestRemovalLeavesEmptiedDirectoryEmpty(t *testing.T) {
 		disk := vfstest.NewMem()
 		d := open(t, disk, "a")
 		d.fs = emptiedFS{FS: disk, names: deleted}
-		if err := errors.Join(disk.RemoveAll("data/lock"), d.MarkRemoved()); err != nil {
+		if err := errors.Join(disk.RemoveAll("data/member/lock"), d.MarkRemoved()); err != nil {
 			t.Errorf("after the deletion of %v: %v", deleted, err)
 		}
 
-		if left, err := disk.List("data"); err != nil || len(left) > 0 {
+		if left, err := disk.List("data/member"); err != nil || len(left) > 0 {
 			t.Errorf("after the deletion of %v: the directory contains %v (error %v), want nothing", deleted, left, err)
 		}
 	}
@@ -162,7 +185,7 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	first := d.Identity()
-	createFile(t, disk, "data/log/1")
+	createFile(t, disk, "data/member/log/1")
 	if err := errors.Join(d.Join(7), d.MarkRemoved(), d.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +200,7 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 	if salt := again.LogSalt(); salt == d.LogSalt() || salt == uint64(again.Identity().Member) {
 		t.Fatalf("salt after the removal: got %x, want neither the old salt nor the member ID", salt)
 	}
-	if _, err := disk.Open("data/aside-" + first.Member.String() + "/log/1"); err != nil {
+	if _, err := disk.Open("data/member/aside-" + first.Member.String() + "/log/1"); err != nil {
 		t.Fatalf("the old log is not kept: %v", err)
 	}
 }
@@ -244,7 +267,8 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 
 	for _, bad := range damaged {
 		disk := vfstest.NewMem()
-		if err := errors.Join(disk.MkdirAll("data"), vfs.WriteFile(disk, "data", identityFile, bad)); err != nil {
+		const dir = "data/member"
+		if err := errors.Join(disk.MkdirAll(dir), vfs.WriteFile(disk, dir, identityFile, bad)); err != nil {
 			t.Fatal(err)
 		}
 
@@ -252,10 +276,10 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 		if !errors.Is(err, ErrCorrupt) && !(errors.Is(err, ErrForeign) && bad[7] != whole[7]) {
 			t.Fatalf("Open with the identity %x: got %v, want ErrCorrupt, or ErrForeign for another version", bad, err)
 		}
-		if !strings.Contains(err.Error(), "data/identity") {
+		if !strings.Contains(err.Error(), "data/member/identity") {
 			t.Fatalf("the error does not name the file: %v", err)
 		}
-		if left, err := vfs.ReadFile(disk, "data/identity", 1<<10); err != nil || !bytes.Equal(left, bad) {
+		if left, err := vfs.ReadFile(disk, "data/member/identity", 1<<10); err != nil || !bytes.Equal(left, bad) {
 			t.Fatalf("the rejected file was changed to %x: %v", left, err)
 		}
 	}
@@ -282,7 +306,7 @@ func TestAccessErrorsAreNotCorruption(t *testing.T) {
 	}
 }
 
-// racingFS is a disk that another process uses right after the first List.
+// racingFS is a disk that another process uses right after the first List of the member's files.
 type racingFS struct {
 	vfs.FS
 	onList func()
@@ -290,7 +314,7 @@ type racingFS struct {
 
 func (i *racingFS) List(dir string) ([]string, error) {
 	names, err := i.FS.List(dir)
-	if i.onList != nil {
+	if i.onList != nil && dir == "data/member" {
 		visit := i.onList
 		i.onList = nil
 		visit()
@@ -419,19 +443,19 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 	for cut := 0; ; cut++ {
 		disk := vfstest.NewMem()
 		d := open(t, disk, "a")
-		createFile(t, disk, "data/log/1")
-		createFile(t, disk, "data/store/current")
+		createFile(t, disk, "data/member/log/1")
+		createFile(t, disk, "data/member/store/current")
 		if err := errors.Join(d.MarkRemoved(), d.Close()); err != nil {
 			t.Fatal(err)
 		}
 
-		quarantined := "data/aside-" + d.Identity().Member.String()
+		quarantined := "data/member/aside-" + d.Identity().Member.String()
 		faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
 		_, err := Open(faulty, "data", "a", 0, seededRandom(5))
 		for coin := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
 			for _, file := range []string{"/log/1", "/store/current"} {
-				_, here := after.Open("data" + file)
+				_, here := after.Open("data/member" + file)
 				_, there := after.Open(quarantined + file)
 				if (here == nil) == (there == nil) {
 					t.Fatalf("cut at %d, coin %d: %s at the old place: %v, moved aside: %v",
@@ -476,7 +500,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{denied(vfstest.OpLock), "fsGroup", "another process"},
 		{denied(vfstest.OpOpen), "fsGroup", "damaged"},
 		{name, `belongs to member "a", not "b"`, "damaged"},
-		{missing, "none is missing or empty", "foreign"},
+		{missing, "none holds no member", "foreign"},
 	} {
 		if c.err == nil || !strings.Contains(c.err.Error(), c.says) || strings.Contains(c.err.Error(), c.not) {
 			t.Errorf("%v: want %q and not %q", c.err, c.says, c.not)

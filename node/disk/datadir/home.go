@@ -34,7 +34,7 @@ func (d *Dir) Home() (Home, error) {
 		return Home{}, nil
 	}
 	if err != nil {
-		return Home{}, fmt.Errorf("read the home of data directory %s: %w", d.path, err)
+		return Home{}, fmt.Errorf("read the home of data directory %s: %w", d.root, err)
 	}
 	return decodeHome(string(b)), nil
 }
@@ -42,7 +42,7 @@ func (d *Dir) Home() (Home, error) {
 // SetHome records durably where the member runs from now on.
 func (d *Dir) SetHome(h Home) error {
 	if err := vfs.WriteFile(d.fs, d.path, homeFile, []byte(encodeHome(h))); err != nil {
-		return fmt.Errorf("write the home of data directory %s: %w", d.path, err)
+		return fmt.Errorf("write the home of data directory %s: %w", d.root, err)
 	}
 	return nil
 }

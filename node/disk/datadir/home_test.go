@@ -38,7 +38,7 @@ func TestHome(t *testing.T) {
 	whole := encodeHome(h)
 	for i := range whole {
 		for _, bad := range []string{whole[:i], whole[:i] + string(whole[i]^1) + whole[i+1:]} {
-			if err := vfs.WriteFile(disk, "data", homeFile, []byte(bad)); err != nil {
+			if err := vfs.WriteFile(disk, d.path, homeFile, []byte(bad)); err != nil {
 				t.Fatal(err)
 			}
 			if got, err := d.Home(); err != nil || got != (Home{}) {

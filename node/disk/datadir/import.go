@@ -41,7 +41,7 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 		}
 		return foreignError("%s holds member %v of cluster %v, and an import never overwrites data: "+
 			"use an empty directory",
-			d.path, d.id.Member, d.id.Cluster)
+			d.root, d.id.Member, d.id.Cluster)
 	}
 
 	if err := d.writeMark(importFile, "an import has not finished"); err != nil {
@@ -67,8 +67,8 @@ func (d *Dir) Scratch() string { return filepath.Join(d.path, scratchDir) }
 
 // FinishImport makes the member one of a cluster. Log and store must be durable.
 func (d *Dir) FinishImport(cluster raft.ClusterID) error {
-	if err := errors.Join(d.remove(scratchDir), d.fs.SyncDir(filepath.Dir(d.path))); err != nil {
-		return fmt.Errorf("sync data directory %s: %w", d.path, err)
+	if err := errors.Join(d.remove(scratchDir), d.syncParents()); err != nil {
+		return fmt.Errorf("sync data directory %s: %w", d.root, err)
 	}
 	if err := d.Join(cluster); err != nil {
 		return err
@@ -84,7 +84,7 @@ func (d *Dir) AbortImport() error {
 // DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster. Errors come
 // from Open.
 func DiscardImport(fsys vfs.FS, path, name string) error {
-	names, err := fsys.List(path)
+	names, err := fsys.List(MemberDir(path))
 	if err != nil || !slices.Contains(names, importFile) { // Open reports the error
 		return nil
 	}
@@ -116,5 +116,5 @@ func (d *Dir) checkImportFinished() error {
 		return d.remove(importFile)
 	}
 	return foreignError("the import into data directory %s has not finished: "+
-		"run the import, restore or migration again", d.path)
+		"run the import, restore or migration again", d.root)
 }

@@ -15,12 +15,15 @@ const unfinishedFile = "new-cluster-unfinished"
 // name and any mark that prevents a start. It is for tools. The error matches ErrForeign if the directory holds no
 // member of a cluster. Other errors come from Open.
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
-	exists, err := hasIdentity(fsys, path)
+	exists, err := at(fsys, path).hasIdentity()
 	if err != nil {
 		return nil, err
 	}
+	if err := CheckNoEtcd(fsys, path); err != nil {
+		return nil, err
+	}
 	if !exists {
-		return nil, foreignError("%s is missing or empty, so it holds no member: "+
+		return nil, foreignError("%s holds no member: "+
 			"use the data directory of a stopped member", path)
 	}
 
@@ -63,7 +66,7 @@ func (d *Dir) NewClusterUnfinished() (bool, error) { return d.has(unfinishedFile
 // OpenStopped opens the directory, because its log still belongs to the old cluster.
 func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) error {
 	if err := d.writeMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again"); err != nil {
-		return fmt.Errorf("mark data directory %s as unfinished: %w", d.path, err)
+		return fmt.Errorf("mark data directory %s as unfinished: %w", d.root, err)
 	}
 	d.id = Identity{Member: member, Cluster: cluster, Name: d.id.Name}
 	return d.saveIdentity()
@@ -72,9 +75,9 @@ func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) erro
 // FinishNewCluster makes the directory usable for a member again. It also removes the record of the old member's home,
 // and the mark that its volume was rolled back: the new member has not voted or acknowledged anything yet.
 func (d *Dir) FinishNewCluster() error {
-	for _, name := range []string{homeFile, rolledBackFile, bootGapsFile, unfinishedFile} {
+	for _, name := range []string{homeFile, rolledBackFile, bootGapsFile, convertingFile, unfinishedFile} {
 		if err := d.remove(name); err != nil {
-			return fmt.Errorf("finish the new cluster in data directory %s: %w", d.path, err)
+			return fmt.Errorf("finish the new cluster in data directory %s: %w", d.root, err)
 		}
 	}
 	return nil
@@ -86,5 +89,5 @@ func (d *Dir) checkFinished() error {
 	if err != nil || reason == "" {
 		return err
 	}
-	return fmt.Errorf("data directory %s: %s", d.path, reason)
+	return fmt.Errorf("data directory %s: %s", d.root, reason)
 }

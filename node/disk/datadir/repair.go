@@ -30,7 +30,7 @@ func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
 // method.
 func (d *Dir) MarkStoreDamaged(reason string) error {
 	if err := d.writeMark(damagedFile, reason); err != nil {
-		return fmt.Errorf("mark the store of data directory %s as damaged: %w", d.path, err)
+		return fmt.Errorf("mark the store of data directory %s as damaged: %w", d.root, err)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (d *Dir) QuarantineStore() error {
 		return err
 	}
 	if err := d.moveStoreAside(quarantined); err != nil {
-		return fmt.Errorf("move the store of data directory %s aside: %w", d.path, err)
+		return fmt.Errorf("move the store of data directory %s aside: %w", d.root, err)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (d *Dir) QuarantinedStore() string { return filepath.Join(d.path, quarantin
 // DeleteQuarantinedStore removes the damaged store once another has replaced it.
 func (d *Dir) DeleteQuarantinedStore() error {
 	if err := d.remove(quarantinedStore); err != nil {
-		return fmt.Errorf("remove the damaged store of data directory %s: %w", d.path, err)
+		return fmt.Errorf("remove the damaged store of data directory %s: %w", d.root, err)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (d *Dir) DeleteQuarantinedStore() error {
 func (d *Dir) has(name string) (bool, error) {
 	names, err := d.fs.List(d.path)
 	if err != nil {
-		return false, fmt.Errorf("data directory %s: %w", d.path, err)
+		return false, fmt.Errorf("data directory %s: %w", d.root, err)
 	}
 	return slices.Contains(names, name), nil
 }

@@ -32,7 +32,7 @@ func writeStore(t *testing.T, disk *vfstest.Mem, d *Dir, content string) {
 
 func quarantinedContent(t *testing.T, disk vfs.FS) string {
 	t.Helper()
-	b, err := vfs.ReadFile(disk, "data/"+quarantinedStore+"/file", 100)
+	b, err := vfs.ReadFile(disk, "data/member/"+quarantinedStore+"/file", 100)
 	if err != nil {
 		t.Fatal(err)
 	}

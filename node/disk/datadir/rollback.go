@@ -45,7 +45,7 @@ func (d *Dir) BootGaps() (gaps [][2]raft.Boot, err error) {
 // be called concurrently with any other method.
 func (d *Dir) MarkRolledBack(reason string) error {
 	if err := d.writeMark(rolledBackFile, reason); err != nil {
-		return fmt.Errorf("mark data directory %s as rolled back: %w", d.path, err)
+		return fmt.Errorf("mark data directory %s as rolled back: %w", d.root, err)
 	}
 	return nil
 }
@@ -57,5 +57,5 @@ func (d *Dir) checkNotRolledBack() error {
 	if err != nil || reason == "" {
 		return err
 	}
-	return fmt.Errorf("data directory %s must not be used again: %s: %w", d.path, reason, ErrCorrupt)
+	return fmt.Errorf("data directory %s must not be used again: %s: %w", d.root, reason, ErrCorrupt)
 }

@@ -30,7 +30,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 		}
 	}
 
-	if err := disk.Remove("data/identity"); err != nil {
+	if err := disk.Remove("data/member/identity"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {

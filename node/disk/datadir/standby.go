@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (acti
 		return false, nil
 	}
 
-	d, err := lock(fsys, path)
+	d, err := createAndLock(fsys, path)
 	if err != nil {
 		return false, err
 	}
@@ -50,13 +51,13 @@ func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (acti
 }
 
 func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err error) {
-	names, err := standbys(d.fs, d.path)
+	names, err := standbys(d.fs, d.root)
 	if err != nil {
 		return false, err
 	}
 
 	isCurrent := func(name string) bool {
-		other := Dir{fs: d.fs, path: filepath.Join(d.path, name)}
+		other := d.standby(name)
 		return other.hasJoined() && !slices.Contains(abandoned, other.id.Cluster)
 	}
 	next := slices.IndexFunc(names, func(name string) bool {
@@ -70,7 +71,7 @@ func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err e
 	case slices.Contains(names, chosenStandby):
 		err = d.leave()
 	case next >= 0 && !isCurrent("."):
-		err = d.renameDurably(names[next], chosenStandby)
+		err = d.renameStandby(names[next], chosenStandby)
 	default:
 		return false, nil
 	}
@@ -85,51 +86,67 @@ func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err e
 
 // leave performs steps 2 to 4.
 func (d *Dir) leave() error {
-	chosen := Dir{fs: d.fs, path: filepath.Join(d.path, chosenStandby)}
+	chosen := d.standby(chosenStandby)
 	if err := chosen.readIdentity(); err != nil {
 		return err
 	}
 	wayBack := admin.StandbyName(chosen.id.Cluster.String(), fmt.Sprintf("%016x", Random64()))
 
-	if err := errors.Join(d.fs.MkdirAll(filepath.Join(d.path, leavingStandby)), d.fs.SyncDir(d.path)); err != nil {
+	leaving := d.standby(leavingStandby)
+	if err := errors.Join(d.fs.MkdirAll(leaving.path), leaving.syncParents()); err != nil {
 		return err
 	}
-	if err := d.moveMember(".", leavingStandby); err != nil {
+	if err := d.moveMemberTo(leaving); err != nil {
 		return err
 	}
-	if err := d.renameDurably(leavingStandby, wayBack); err != nil {
+	if err := d.renameStandby(leavingStandby, wayBack); err != nil {
 		return err
 	}
-	return d.renameDurably(chosenStandby, enteringStandby)
+	return d.renameStandby(chosenStandby, enteringStandby)
 }
 
 // enter performs step 5.
 func (d *Dir) enter() error {
-	if err := d.moveMember(enteringStandby, "."); err != nil {
+	if err := errors.Join(d.syncParents(), d.LockOutEtcd()); err != nil { // the member's directory may be new
 		return err
 	}
-	return d.remove(enteringStandby)
+	if err := d.standby(enteringStandby).moveMemberTo(d); err != nil {
+		return err
+	}
+	return d.removeStandby(enteringStandby)
 }
 
-// moveMember durably moves all files of a member between two directories. It leaves files that it does not know.
-func (d *Dir) moveMember(from, to string) error {
+func (d *Dir) standby(name string) *Dir { return at(d.fs, filepath.Join(d.root, name)) }
+
+// moveMemberTo durably moves all files of a member to another data directory. It leaves files that it does not know.
+func (d *Dir) moveMemberTo(to *Dir) error {
 	for _, part := range append(memberParts(), importFile, scratchDir, identityFile) {
-		if err := d.rename(filepath.Join(from, part), filepath.Join(to, part)); err != nil {
+		err := d.fs.Rename(filepath.Join(d.path, part), filepath.Join(to.path, part))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return errors.Join(d.fs.SyncDir(filepath.Join(d.path, to)), d.fs.SyncDir(filepath.Join(d.path, from)))
+
+	err := d.fs.SyncDir(d.path)
+	if errors.Is(err, fs.ErrNotExist) { // an interrupted step 5 has already removed it
+		err = nil
+	}
+	return errors.Join(err, d.fs.SyncDir(to.path))
 }
 
-func (d *Dir) renameDurably(from, to string) error {
-	return errors.Join(d.rename(from, to), d.fs.SyncDir(d.path))
+func (d *Dir) renameStandby(from, to string) error {
+	return errors.Join(d.fs.Rename(d.standby(from).root, d.standby(to).root), d.fs.SyncDir(d.root))
+}
+
+func (d *Dir) removeStandby(name string) error {
+	return errors.Join(d.fs.RemoveAll(d.standby(name).root), d.fs.SyncDir(d.root))
 }
 
 // DeleteStandbys deletes all standbys. Call it once the member's cluster is open to clients: there is no way back then.
 func (d *Dir) DeleteStandbys() error {
-	names, err := standbys(d.fs, d.path)
+	names, err := standbys(d.fs, d.root)
 	for _, name := range names {
-		err = errors.Join(err, d.remove(name))
+		err = errors.Join(err, d.removeStandby(name))
 	}
 	return err
 }

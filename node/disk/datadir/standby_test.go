@@ -24,7 +24,7 @@ func withStandby(t *testing.T) *vfstest.Mem {
 			t.Fatal(err)
 		}
 
-		err = errors.Join(d.Join(raft.ClusterID(i+1)), disk.MkdirAll(d.Log()), disk.SyncDir(path),
+		err = errors.Join(d.Join(raft.ClusterID(i+1)), disk.MkdirAll(d.Log()), disk.SyncDir(d.path),
 			vfs.WriteFile(disk, d.Log(), fmt.Sprint(i+1), nil), d.Close())
 		if err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestStandbyWaits(t *testing.T) {
 // either. Other volumes may still hold the old cluster.
 func TestStandbyNeedsAbandonedCluster(t *testing.T) {
 	disk := withStandby(t)
-	if err := errors.Join(disk.RemoveAll("data/identity"), disk.RemoveAll("data/log")); err != nil {
+	if err := errors.Join(disk.RemoveAll("data/member/identity"), disk.RemoveAll("data/member/log")); err != nil {
 		t.Fatal(err)
 	}
 

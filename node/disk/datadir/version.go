@@ -15,7 +15,7 @@ const versionOffset = len(magic) - 1
 // for tools that read the parts of a directory which may be damaged or incomplete. So it fails only for a directory of
 // another format version, with an error that matches ErrVersion.
 func PeekLogSalt(fsys vfs.FS, path string) (uint64, error) {
-	d := Dir{fs: fsys, path: path}
+	d := at(fsys, path)
 	if err := d.readIdentity(); errors.Is(err, ErrVersion) {
 		return 0, err
 	}

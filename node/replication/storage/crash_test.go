@@ -72,9 +72,9 @@ func newVolume(t *testing.T) *vfstest.Mem {
 	}
 	noError(t, d.Close())
 
-	noError(t, volume.MkdirAll("data/store"))
+	noError(t, volume.MkdirAll("data/member/store"))
 	for _, name := range []string{"1", "2"} {
-		noError(t, vfs.WriteFile(volume, "data/store", name, nil))
+		noError(t, vfs.WriteFile(volume, "data/member/store", name, nil))
 	}
 	return volume.Clone()
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/logging"
@@ -76,7 +77,7 @@ func (s *Space) Scratch() *extsort.Scratch { return s.scratch }
 // readFree returns the free bytes, including scratch files, and the size of the volume. It evicts the scratch files if
 // the member is about to need their space.
 func (s *Space) readFree() (free, size int64, err error) {
-	free, size, err = s.cfg.FS.Free(s.cfg.Path)
+	free, size, err = s.cfg.FS.Free(datadir.MemberDir(s.cfg.Path))
 	if err != nil {
 		return 0, 0, err
 	}

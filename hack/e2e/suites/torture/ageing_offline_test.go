@@ -92,7 +92,9 @@ func (c *agedCluster) copyMember(i int) stoppedCopy {
 	c.start(i)
 
 	say("torture:   offline commands on a copy of %s (%v), with a log of %.0f MiB and a store of %.0f MiB",
-		s.Name, signal, mib(members.Allocated(stopped.dir+"/log")), mib(members.Allocated(stopped.dir+"/store")))
+		s.Name, signal,
+		mib(members.Allocated(stopped.dir+"/member/log")),
+		mib(members.Allocated(stopped.dir+"/member/store")))
 	return stopped
 }
 
@@ -196,7 +198,7 @@ func (s stoppedCopy) salvage(g *group) {
 	records, durable := s.records(g)
 	r := records[0]
 	if r.Last <= durable { // a member that has just joined may have no such entries
-		file := filepath.Join(s.dir, "log", r.Segment)
+		file := filepath.Join(s.dir, "member", "log", r.Segment)
 		g.must(flip(file, r.Offset+r.Bytes/2, 1))
 		defer func() { g.must(flip(file, r.Offset+r.Bytes/2, 1)) }()
 	}

@@ -109,7 +109,7 @@ func (g *group) putBulk(prefix string, values int, interval time.Duration) (larg
 // largestLog returns the disk space of the largest log of any member, in bytes.
 func (g *group) largestLog() (bytes int64) {
 	for _, m := range g.members {
-		bytes = max(bytes, int64(members.Allocated(filepath.Join(m.Dir, "log"))))
+		bytes = max(bytes, int64(members.Allocated(filepath.Join(m.Dir, "member", "log"))))
 	}
 	return bytes
 }

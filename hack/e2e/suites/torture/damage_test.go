@@ -157,7 +157,7 @@ func (m *member) flipInLog(rng *rand.Rand, avoid ...record) record {
 
 	r := open[rng.IntN(len(open))]
 	at := r.Offset + rng.Int64N(r.Bytes-8) // no checksum covers the padding of at most 7 bytes
-	if err := flip(filepath.Join(m.Dir, "log", r.Segment), at, byte(1)<<rng.IntN(8)); err != nil {
+	if err := flip(filepath.Join(m.Dir, "member", "log", r.Segment), at, byte(1)<<rng.IntN(8)); err != nil {
 		m.g.t.Fatal(err)
 	}
 

@@ -198,7 +198,7 @@ func (g *group) mountExt4(m *member, bytes int64) {
 	g.unmounts = append(g.unmounts, func() error { return syscall.Unmount(m.Dir, 0) })
 
 	// mkfs has turned the space that the log had reserved into holes.
-	files, _ := filepath.Glob(filepath.Join(m.Dir, "log", "*")) // the pattern is valid
+	files, _ := filepath.Glob(filepath.Join(m.Dir, "member", "log", "*")) // the pattern is valid
 	for _, path := range files {
 		if err := allocateHoles(path); err != nil {
 			g.t.Fatal(err)

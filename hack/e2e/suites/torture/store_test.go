@@ -56,7 +56,7 @@ func storeDamaged(t *testing.T) {
 
 func (m *member) damageStore(name string, do func(string, *rand.Rand) error, rng *rand.Rand) {
 	m.g.t.Helper()
-	if err := do(filepath.Join(m.Dir, "store"), rng); err != nil {
+	if err := do(filepath.Join(m.Dir, "member", "store"), rng); err != nil {
 		m.g.t.Fatalf("damage the store of %s (%s): %v", m.Name, name, err)
 	}
 	say("torture:   %s: %s", m.Name, name)
