@@ -57,7 +57,12 @@ var etcdFlags = []struct {
 			"--low-space-bytes sets how much space stays free",
 		always,
 	},
-	{"wal-dir", "the log is always in --data-dir: put that directory on the fast disk", never},
+	{
+		"wal-dir",
+		"the log is always in --data-dir, so put that directory on the fast disk; " +
+			"to convert etcd's data, first move etcd's log to member/wal in that directory",
+		never,
+	},
 	{
 		`snapshot-count max-snapshots max-wals`,
 		"not needed: the log is truncated as the store becomes durable; see --snapshot-catchup-entries",

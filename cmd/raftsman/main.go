@@ -95,6 +95,7 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 		newRevertCommand(),
 		newSnapshotCommand(),
 		newMigrateCommand(),
+		newCheckConversionCommand(),
 		newNewClusterCommand(),
 	)
 	root.AddCommand(newVersionCommand(), newGuardCommand())

@@ -9,6 +9,7 @@
 //
 //   - archive: uploads the changes of a running cluster every few seconds, for a restore to any second or revision
 //   - migrate: copies a running etcd into a new cluster, at the same revisions
+//   - convert: reads the data directory of a stopped etcd member, so that Raftsman can start in its place
 //   - newcluster: writes the data directory of a new cluster's first member, from a snapshot or from a survivor
 //   - etcdfile: writes and reads etcd's snapshot file, which is also the format of a backup
 //   - etcdclient: connects to etcd or Raftsman as a client

@@ -92,6 +92,22 @@ func (o *oddities) adoptLease(l kv.Lease) kv.Lease {
 	return l
 }
 
+// WithMissingLeases adds a lease that never expires for each attached ID that leases lacks. etcd never deletes a key
+// whose lease is missing, and a history must keep the lease IDs of its events.
+func WithMissingLeases(leases []kv.Lease, attached []int64) []kv.Lease {
+	exists := make(map[int64]bool, len(leases))
+	for _, l := range leases {
+		exists[l.ID] = true
+	}
+
+	for _, id := range attached {
+		if !exists[id] {
+			leases = append(leases, kv.Lease{ID: id, TTL: maxTTL})
+		}
+	}
+	return leases
+}
+
 // rolesField is the number of the field Roles in authpb.User.
 const rolesField = 3
 

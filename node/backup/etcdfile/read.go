@@ -99,6 +99,11 @@ func OpenWithoutChecksum(ctx context.Context, path, scratch string) (*File, erro
 	return open(ctx, path, scratch, openOptions{optionalChecksum: true})
 }
 
+// OpenDatabaseWithHistory is OpenWithHistory, but also accepts a file without a checksum.
+func OpenDatabaseWithHistory(ctx context.Context, path, scratch string) (*File, error) {
+	return open(ctx, path, scratch, openOptions{history: true, keepLeases: true, optionalChecksum: true})
+}
+
 type openOptions struct {
 	history          bool
 	keepLeases       bool
@@ -500,6 +505,23 @@ func (f *File) countKeys(tx buckets) error {
 		}
 		return nil
 	})
+}
+
+// Records returns the number of versions and deletions in the file, including its history.
+func (f *File) Records() int { return f.records }
+
+// Observed yields the same as versions, and calls observe for each version.
+func Observed(versions iter.Seq2[kv.KeyValue, error], observe func(kv.KeyValue)) iter.Seq2[kv.KeyValue, error] {
+	return func(yield func(kv.KeyValue, error) bool) {
+		for v, err := range versions {
+			if err == nil {
+				observe(v)
+			}
+			if !yield(v, err) {
+				return
+			}
+		}
+	}
 }
 
 // Events yields the events after the revision of Contents, up to Head. The caller owns them.

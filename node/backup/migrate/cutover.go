@@ -23,8 +23,6 @@ const (
 	maxFreeze = 10 * time.Second
 	// leaseRequests is how many leases are read at the same time.
 	leaseRequests = 16
-	// foreverTTL is etcd's greatest TTL, in seconds.
-	foreverTTL = 9_000_000_000
 )
 
 // cutOver finishes the migration. If the source fails meanwhile, it is unfrozen, and the copy follows it until the next
@@ -155,17 +153,12 @@ func (m *migration) finish(ttls map[int64]int64) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range attached {
-		if ttls[id] == 0 { // etcd never deletes a key whose lease is missing
-			ttls[id] = foreverTTL
-		}
-	}
 
-	completion := kv.Completion{Auth: m.auth}
+	var leases []kv.Lease
 	for id, ttl := range ttls {
-		completion.Leases = append(completion.Leases, kv.Lease{ID: id, TTL: ttl})
+		leases = append(leases, kv.Lease{ID: id, TTL: ttl})
 	}
-	return m.in.Finish(completion)
+	return m.in.Finish(kv.Completion{Auth: m.auth, Leases: etcdfile.WithMissingLeases(leases, attached)})
 }
 
 // checkStillFrozen returns an error if a client has disarmed the alarm, or if another migration has frozen the source,

@@ -240,7 +240,7 @@ func (m *migration) loadKeys(file *etcdfile.File) error {
 	defer meter.Done()
 
 	contents := file.Contents
-	contents.Versions = observed(contents.Versions, func(v kv.KeyValue) {
+	contents.Versions = etcdfile.Observed(contents.Versions, func(v kv.KeyValue) {
 		if v.Version > 0 { // not a deletion
 			meter.Add(1)
 		}
@@ -254,24 +254,10 @@ func (m *migration) loadHistory(ctx context.Context, file *etcdfile.File) error 
 	meter := m.Progress.Count("loading the history", "revisions", int64(file.Head-last))
 	defer meter.Done()
 
-	return m.replay(ctx, observed(file.Events(), func(event kv.KeyValue) {
+	return m.replay(ctx, etcdfile.Observed(file.Events(), func(event kv.KeyValue) {
 		meter.Add(int64(event.ModRevision - last))
 		last = event.ModRevision
 	}))
-}
-
-// observed yields the same as versions, and calls observe for each version.
-func observed(versions iter.Seq2[kv.KeyValue, error], observe func(kv.KeyValue)) iter.Seq2[kv.KeyValue, error] {
-	return func(yield func(kv.KeyValue, error) bool) {
-		for v, err := range versions {
-			if err == nil {
-				observe(v)
-			}
-			if !yield(v, err) {
-				return
-			}
-		}
-	}
 }
 
 // withSnapshot downloads a snapshot, takes its users and roles, and passes it to use.

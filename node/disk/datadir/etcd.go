@@ -88,8 +88,8 @@ func CheckNoEtcd(fsys vfs.FS, path string) error {
 	if err != nil || len(inPlace) == 0 {
 		return err
 	}
-	return foreignError("%s holds the data of an etcd member: start Raftsman on it to convert that data"+
-		", or specify another directory", path)
+	return foreignError("%s holds the data of an etcd member: start Raftsman on it to convert that data "+
+		"(docs/guides/convert.md), or specify another directory", path)
 }
 
 // etcdDirs returns which of etcd's two directories exist in a subdirectory, and are not empty.

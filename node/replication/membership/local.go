@@ -48,11 +48,23 @@ func (l *Local) Join(cluster raft.ClusterID) error {
 	return nil
 }
 
-// takeID is datadir.Dir.TakeID.
-func (l *Local) takeID(id raft.MemberID) error {
+// changeDir changes the data directory while no other change is in progress.
+func (l *Local) changeDir(change func(*datadir.Dir) error) error {
 	l.joining.Lock()
 	defer l.joining.Unlock()
-	return l.dir.TakeID(id)
+	return change(l.dir)
+}
+
+// takeID is datadir.Dir.TakeID.
+func (l *Local) takeID(id raft.MemberID) error {
+	return l.changeDir(func(dir *datadir.Dir) error { return dir.TakeID(id) })
+}
+
+// isEtcdLockedOut is datadir.Dir.IsEtcdLockedOut. It waits for a change that is in progress, which may not be durable yet.
+func (l *Local) isEtcdLockedOut() (bool, error) {
+	l.joining.Lock()
+	defer l.joining.Unlock()
+	return l.dir.IsEtcdLockedOut()
 }
 
 // awaitCluster returns once the member belongs to a cluster. Errors: the context's.
@@ -62,8 +74,4 @@ func (l *Local) awaitCluster(ctx context.Context) error {
 
 // MarkRemoved records that the cluster has removed this member, so that the next start creates a new identity. It
 // returns the error of the disk.
-func (l *Local) MarkRemoved() error {
-	l.joining.Lock()
-	defer l.joining.Unlock()
-	return l.dir.MarkRemoved()
-}
+func (l *Local) MarkRemoved() error { return l.changeDir((*datadir.Dir).MarkRemoved) }

@@ -1,5 +1,6 @@
 // Package membership bootstraps clusters and changes their membership: it adds, promotes, moves, replaces and removes
-// members. Without an operator, a Bootstrapper creates the cluster. The package also finalizes upgrades.
+// members. Without an operator, a Bootstrapper creates the cluster, or converts an etcd cluster (conversion.go). The
+// package also finalizes upgrades.
 //
 // The leader makes every change through the log. A change may name the configuration index on which it was planned. The
 // leader rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint

@@ -23,6 +23,8 @@ type obstacle struct {
 	values  []any
 	// cause may change while the obstacle stays the same: the error of a connection names its port.
 	cause string
+	// needsPerson says that waiting does not help. An obstacle with a command in its values implies it.
+	needsPerson bool
 }
 
 func newObstacle(message string, keysAndValues ...any) *obstacle {
@@ -69,7 +71,7 @@ func (l *obstacleLog) report(o *obstacle, now time.Time) {
 	if o.cause != "" {
 		values = append(values, "error", o.cause)
 	}
-	if slices.Contains(values, "command") { // only a person can help
+	if o.needsPerson || slices.Contains(values, "command") {
 		l.logger.Error(nil, o.message, values...)
 		return
 	}
@@ -81,6 +83,10 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	self := b.service.Self
 	if newest, exists := seen.newest(); exists {
 		return b.explainCluster(newest, seen)
+	}
+	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Etcd != nil }) {
+		return newObstacle("other members are converting etcd's data, but this member has none: " +
+			"check --data-dir, and see their logs")
 	}
 	if b.joinOnly() && len(seen.errors) > 0 {
 		o := newObstacle("this member must join an existing cluster, but cannot reach any member of it: " +

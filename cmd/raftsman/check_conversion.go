@@ -1,0 +1,79 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/node/backup/convert"
+	"raftsman.dev/node/backup/progress"
+)
+
+// newCheckConversionCommand is `raftsman check-conversion`: it reports what would keep Raftsman from replacing etcd.
+func newCheckConversionCommand() *cobra.Command {
+	var request convert.CheckRequest
+
+	cmd := &cobra.Command{
+		Use:   "check-conversion SNAPSHOT|DIR",
+		Short: "Check whether Raftsman can convert the data of an etcd cluster",
+		Long: `Check whether Raftsman can convert the data of an etcd cluster, before you replace etcd's binary.
+
+SNAPSHOT is a file from ` + "`etcdctl snapshot save`" + `, and DIR is the data directory of a stopped etcd
+member. The command changes neither. It imports the data into the temporary directory (TMPDIR) as a
+trial, and reports problems such as keys that are too long, learners or missing disk space. It exits
+with status 1 if it finds a problem.
+
+Only a data directory shows whether the member's log is intact, and whether clients have used etcd's
+v2 API.`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return fmt.Errorf("%s needs one snapshot file or data directory, got %d", cmd.CommandPath(), len(args))
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			keepPrivate()
+			ctx, stop := untilInterrupted(cmd) // so that the trial is deleted
+			defer stop()
+
+			request.Path = args[0]
+			request.Scratch = os.TempDir()
+			request.Progress = progress.New(cmd.OutOrStdout())
+			findings, err := convert.Check(ctx, request)
+			if err != nil {
+				return err
+			}
+			return printConversionCheck(cmd.OutOrStdout(), findings)
+		},
+	}
+
+	cmd.Flags().StringVar(&request.DataDir, "data-dir", "",
+		"etcd's data directory, whose free space is checked (default: DIR; not checked for a snapshot)")
+	return cmd
+}
+
+// printConversionCheck returns an error if there is a problem.
+func printConversionCheck(out io.Writer, f convert.Findings) error {
+	for _, x := range f.Members {
+		fmt.Fprintf(out, "member %s at %s must run Raftsman before the conversion begins\n", x.Name, x.Address)
+	}
+	if f.StoreBytes > 0 {
+		fmt.Fprintf(out, "the converted data takes %d MiB on each member, and its import took %.1f s\n",
+			f.StoreBytes>>20+1, f.ImportTime.Seconds())
+	}
+	for _, warning := range f.Warnings {
+		fmt.Fprintln(out, "warning:", warning)
+	}
+	for _, problem := range f.Problems {
+		fmt.Fprintln(out, "problem:", problem)
+	}
+
+	if len(f.Problems) > 0 {
+		return errors.New("the conversion would fail: fix the problems above, and check again")
+	}
+	fmt.Fprintln(out, "no problem found")
+	return nil
+}

@@ -1,0 +1,149 @@
+package convert
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/storage"
+)
+
+// CheckRequest describes a check in advance.
+type CheckRequest struct {
+	// Path is a snapshot file, or the data directory of a stopped etcd member.
+	Path string
+	// DataDir is the data directory whose volume must have room for the converted data. If it is empty, that is Path,
+	// unless Path is a file.
+	DataDir string
+	// Scratch is the directory in which the check imports the data on trial.
+	Scratch  string
+	Progress *progress.Reporter
+}
+
+// Findings are the result of a check.
+type Findings struct {
+	// Members is etcd's member list.
+	Members []membership.EtcdPeer
+	// StoreBytes is the size of the imported store, and ImportTime how long the import took. Both are 0 if it failed.
+	StoreBytes int64
+	ImportTime time.Duration
+	// Problems would block the conversion. Warnings may block it, depending on the other members.
+	Problems []error
+	Warnings []string
+}
+
+// Check reports what would block the conversion of one member. It imports the data on trial, because only that shows
+// whether the data fits Raftsman's limits, and how much space it needs. It changes nothing but Scratch.
+//
+// It returns an error if the files cannot be read, or if they cannot be converted whatever they hold.
+func Check(ctx context.Context, req CheckRequest) (Findings, error) {
+	database, state, err := describe(req.Path)
+	if err != nil {
+		return Findings{}, err
+	}
+	if req.DataDir == "" && database != req.Path {
+		req.DataDir = req.Path
+	}
+
+	f := Findings{Members: state.Members}
+	f.addProblem(state.Check())
+	if state.LastRequest > state.Applied && len(state.Members) > 1 {
+		f.Warnings = append(f.Warnings, "the log has writes that the database lacks: the conversion is refused "+
+			"unless another member's database has them, or fewer than half of the logs do")
+	}
+
+	err = f.importOnTrial(ctx, database, req)
+	if _, isScratchFull := errors.AsType[*newcluster.SpaceError](err); isScratchFull {
+		return Findings{}, fmt.Errorf("import the data on trial: %w; set TMPDIR to a directory with more space", err)
+	}
+	f.addProblem(err)
+
+	if err == nil && req.DataDir != "" {
+		f.addProblem(checkSpace(req.DataDir, f.StoreBytes))
+	}
+	return f, ctx.Err()
+}
+
+func (f *Findings) addProblem(err error) {
+	if err != nil {
+		f.Problems = append(f.Problems, err)
+	}
+}
+
+// describe returns the database in a snapshot file or a data directory, and what is known about its member.
+func describe(path string) (database string, state membership.EtcdState, err error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", state, err
+	}
+	if !info.IsDir() {
+		state, err = describeSnapshot(path)
+		return path, state, err
+	}
+
+	source, err := Read(path)
+	if err != nil {
+		return "", state, err
+	}
+	if source == nil {
+		return "", state, fmt.Errorf("%s has no etcd data to convert: specify the directory that contains "+
+			"member/snap/db, or a snapshot file", path)
+	}
+	return source.Files.Database(), source.State, nil
+}
+
+func describeSnapshot(path string) (state membership.EtcdState, err error) {
+	summary, err := etcdfile.ReadSummary(path)
+	if err != nil {
+		return state, err
+	}
+	if summary.CorruptAlarm {
+		return state, Refusal(path, errCorruptAlarm)
+	}
+
+	records, err := decodeMembers(summary.Members)
+	if err == nil {
+		state.Members, err = toPeers(records)
+	}
+	return state, err
+}
+
+// importOnTrial imports a database into a temporary directory, and measures the result.
+func (f *Findings) importOnTrial(ctx context.Context, database string, req CheckRequest) error {
+	dir, err := os.MkdirTemp(req.Scratch, "raftsman-check-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+
+	began := time.Now()
+	target := newcluster.Target{DataDir: dir, Name: "check", PeerAddress: "localhost:0"}
+	f.StoreBytes, err = importDatabase(ctx, database, target, req.Progress)
+	if err == nil {
+		f.ImportTime = time.Since(began)
+	}
+	return err
+}
+
+// checkSpace returns an error if a member with a store of that size would be low on space, and so reject writes.
+func checkSpace(dataDir string, storeBytes int64) error {
+	space := storage.NewSpace(storage.Config{FS: vfs.OS(), Path: dataDir})
+	if _, err := space.Measure(); err != nil {
+		return err
+	}
+
+	const logSegments = 2 // the one in use, and the next one
+	needed := storeBytes + logSegments*storage.SegmentBytes(space.Size()) + space.RecoveryBound()
+	if space.Free() < needed {
+		return fmt.Errorf("the volume of %s has %d MiB free, but the converted data, its log and a reserve need %d MiB: "+
+			"free some space, or expand the volume", dataDir, space.Free()>>20, needed>>20+1)
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package convert
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
+)
+
+// Import makes a stopped member the only voter of a closed cluster, with the contents of etcd's database at their exact
+// revisions. It includes the history, so that watchers resume where they were. If the history cannot be imported, as
+// when it has a deleted key that is too long, Import reports that and imports only the current keys.
+//
+// Errors come from newcluster.Import and etcdfile.Open, or say that the data exceeds a fixed limit. etcd's files are
+// never changed.
+func (s *Source) Import(ctx context.Context, target newcluster.Target, report *progress.Reporter) error {
+	target.Closed = true
+	target.Converts = true
+	_, err := importDatabase(ctx, s.Files.Database(), target, report)
+	return err
+}
+
+// importDatabase returns the size of the new store.
+func importDatabase(
+	ctx context.Context,
+	database string,
+	target newcluster.Target,
+	report *progress.Reporter,
+) (storeBytes int64, err error) {
+	importWith := func(open opener) error {
+		_, err := newcluster.Import(target, func(in *newcluster.Importer) error {
+			file, err := open(ctx, database, in.Scratch)
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+
+			if err := load(in, file, report); err != nil {
+				return err
+			}
+			storeBytes = in.Store.Size()
+			return nil
+		})
+		return err
+	}
+
+	err = importWith(etcdfile.OpenDatabaseWithHistory)
+	if errors.Is(err, kv.ErrMalformed) || errors.Is(err, limit.ErrKeyBytes) {
+		report.Printf("the data cannot be imported with its history, so watchers will have to list their keys again")
+		err = importWith(etcdfile.OpenWithoutChecksum)
+	}
+	return storeBytes, err
+}
+
+type opener func(ctx context.Context, path, scratch string) (*etcdfile.File, error)
+
+// load fills the store from a file.
+func load(in *newcluster.Importer, file *etcdfile.File, report *progress.Reporter) error {
+	if err := file.CheckLimits(); err != nil {
+		return err
+	}
+	for _, note := range file.Notes() {
+		report.Printf("warning: %s", note)
+	}
+
+	meter := report.Count("importing", "versions of keys", int64(file.Records()))
+	defer meter.Done()
+
+	contents := file.Contents
+	contents.Versions = etcdfile.Observed(contents.Versions, func(kv.KeyValue) { meter.Add(1) })
+	if err := in.Load(contents); err != nil {
+		return err
+	}
+	for event, err := range file.Events() {
+		if err != nil {
+			return err
+		}
+		if err := in.Replay(event); err != nil {
+			return err
+		}
+		meter.Add(1)
+	}
+
+	attached, err := in.AttachedLeases()
+	if err != nil {
+		return err
+	}
+	if in.Revision() != file.Head {
+		return fmt.Errorf("the history ends at revision %d, not at %d: %w", in.Revision(), file.Head, kv.ErrMalformed)
+	}
+	return in.Finish(kv.Completion{Auth: contents.Auth, Leases: etcdfile.WithMissingLeases(contents.Leases, attached)})
+}

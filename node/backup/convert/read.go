@@ -1,0 +1,88 @@
+package convert
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/replication/membership"
+)
+
+// Source is a stopped etcd member.
+type Source struct {
+	Files datadir.EtcdFiles
+	State membership.EtcdState
+}
+
+// Read describes the etcd member in a data directory. It returns nil if there is nothing to convert. It changes nothing.
+//
+// An error says why this member cannot be converted, whatever the other members hold, and what to do.
+func Read(dataDir string) (*Source, error) {
+	files, err := datadir.FindEtcd(vfs.OS(), dataDir)
+	if err != nil || files == (datadir.EtcdFiles{}) {
+		return nil, err
+	}
+
+	s := &Source{Files: files}
+	if err := s.read(); err != nil {
+		return nil, Refusal(dataDir, err)
+	}
+	return s, nil
+}
+
+// Refusal returns the error for a data directory that cannot be converted.
+func Refusal(dataDir string, cause error) error {
+	return fmt.Errorf("%s in %s: %w (docs/guides/convert.md)", membership.ConversionRefused, dataDir, cause)
+}
+
+func (s *Source) read() error {
+	if _, err := os.Stat(s.Files.Database()); errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("etcd's database %s is missing: put it back, or restore a snapshot", s.Files.Database())
+	}
+	database, err := etcdfile.ReadSummary(s.Files.Database())
+	if err != nil {
+		return err
+	}
+
+	snapshot, err := readV2Snapshot(s.Files.Snapshots)
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, replaceAdvice)
+	}
+	log, err := readLog(s.Files.Log, snapshot.index, database.Applied)
+	if errors.Is(err, errDamagedLog) {
+		return fmt.Errorf("%w: %s", err, replaceAdvice)
+	}
+	if err != nil {
+		return err
+	}
+
+	members, err := listMembers(database.Members, snapshot, log)
+	switch {
+	case err != nil:
+		return err
+	case database.CorruptAlarm:
+		return errCorruptAlarm
+	case hasV2Keys(snapshot, log):
+		return errors.New("clients have written keys with etcd's v2 API, which Raftsman does not serve: " +
+			"to convert only the v3 data, start etcd again, save a snapshot, and restore it on all members")
+	}
+
+	s.State = membership.EtcdState{
+		Member:      log.member,
+		Cluster:     log.cluster,
+		Applied:     database.Applied,
+		LastRequest: log.lastRequest(),
+		Revision:    int64(database.Revision),
+		NeverRan:    log.lastTerm <= 1, // the first leader has term 2
+		Members:     members,
+	}
+	return nil
+}
+
+var errCorruptAlarm = errors.New("etcd has the alarm CORRUPT, because its members differ or a migration has frozen it: " +
+	"while etcd runs, repair the cause, and run `etcdctl alarm disarm`")
+
+const replaceAdvice = "start etcd again on the other members and replace this member, or restore a snapshot"

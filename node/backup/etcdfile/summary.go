@@ -1,0 +1,86 @@
+package etcdfile
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/bbolt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// Names that only the database of an etcd member has.
+const (
+	bucketAlarms  = "alarm"
+	bucketMembers = "members"
+	keyApplied    = "consistent_index"
+)
+
+// Summary is what the database of an etcd member records about that member and its cluster.
+type Summary struct {
+	// Applied is the index of the last log entry whose effect the database holds. etcd calls it the consistent index.
+	Applied uint64
+	// Revision is the newest revision.
+	Revision kv.Revision
+	// Members has the JSON record of each member. etcd 3.4 and 3.5 may leave former members in it.
+	Members []string
+	// CorruptAlarm says that the alarm CORRUPT is active.
+	CorruptAlarm bool
+}
+
+// ReadSummary reads a few pages of a database, and does not change it. Errors as for OpenWithoutChecksum.
+func ReadSummary(path string) (s Summary, err error) {
+	var f File
+	err = catchDamage(func() error {
+		if err := f.openDatabase(path); err != nil {
+			return err
+		}
+		return f.db.View(func(tx *bbolt.Tx) error { return s.read(&f, tx) })
+	})
+	if err := errors.Join(err, f.Close()); err != nil {
+		return Summary{}, fmt.Errorf("database %s: %w", path, err)
+	}
+	return s, nil
+}
+
+func (s *Summary) read(f *File, tx *bbolt.Tx) error {
+	keys, meta := tx.Bucket([]byte(bucketKeys)), tx.Bucket([]byte(bucketMeta))
+	if keys == nil || meta == nil {
+		return fmt.Errorf("the file is not an etcd database: %w", ErrInvalid)
+	}
+	if applied := meta.Get([]byte(keyApplied)); len(applied) == 8 {
+		s.Applied = binary.BigEndian.Uint64(applied)
+	}
+
+	records := func(name string, visit func(key, value []byte) error) error {
+		if b := tx.Bucket([]byte(name)); b != nil {
+			return b.ForEach(visit)
+		}
+		return nil
+	}
+	if err := f.readMeta(records); err != nil {
+		return err
+	}
+
+	// A compaction may have removed the newest record, if that was a deletion.
+	lastKey, _ := keys.Cursor().Last()
+	newest, _, _ := decodeRevision(lastKey)
+	s.Revision = max(1, newest, f.Contents.Revision)
+
+	addMember := func(_, value []byte) error {
+		s.Members = append(s.Members, string(value))
+		return nil
+	}
+	addAlarm := func(key, _ []byte) error {
+		var alarm pb.AlarmMember
+		if proto.Unmarshal(key, &alarm) != nil {
+			return invalidRecord(bucketAlarms, key)
+		}
+		s.CorruptAlarm = s.CorruptAlarm || alarm.GetAlarm() == pb.AlarmType_CORRUPT
+		return nil
+	}
+	return errors.Join(records(bucketMembers, addMember), records(bucketAlarms, addAlarm))
+}

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+	"strings"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/backup/convert"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/replication/membership"
+)
+
+// findEtcd reads etcd's files, if the data directory has any that are not converted yet. It changes nothing.
+func (m *Member) findEtcd() (err error) {
+	if m.cfg.Managed { // the operator bootstraps the cluster, and knows nothing of etcd's members
+		return datadir.CheckNoEtcd(vfs.OS(), m.cfg.DataDir)
+	}
+
+	m.etcd, err = convert.Read(m.cfg.DataDir)
+	if err != nil || m.etcd == nil {
+		return err
+	}
+
+	// A member of a larger cluster keeps running instead, because another member may have newer files.
+	state := m.etcd.State
+	if err := state.Check(); err != nil && len(state.Members) == 1 {
+		return convert.Refusal(m.cfg.DataDir, err)
+	}
+
+	m.cfg.Log.Info("found etcd's data: the cluster serves clients again once all members have converted it",
+		"members", len(state.Members), "revision", state.Revision, "appliedIndex", state.Applied)
+	return nil
+}
+
+// importEtcd imports etcd's database into the data directory of a stopped member.
+func importEtcd(ctx context.Context, stopped *Member, order *membership.ImportOrder) error {
+	cfg := stopped.cfg
+	cfg.Log.Info("importing etcd's database: this member has the newest one", "revision", stopped.etcd.State.Revision)
+
+	target := newcluster.Target{
+		DataDir:     cfg.DataDir,
+		Name:        cfg.Name,
+		PeerAddress: order.PeerAddress,
+		Cluster:     order.Cluster,
+	}
+	err := stopped.etcd.Import(ctx, target, progress.New(progressLog{cfg.Log}))
+	if err != nil && ctx.Err() == nil { // after a signal, the next start repeats the import
+		return convert.Refusal(cfg.DataDir, err)
+	}
+	return nil
+}
+
+// progressLog writes the lines of a progress.Reporter to the log.
+type progressLog struct{ log logr.Logger }
+
+// Write logs one line. It never fails.
+func (p progressLog) Write(line []byte) (int, error) {
+	p.log.Info("importing etcd's database", "progress", strings.TrimSpace(string(line)))
+	return len(line), nil
+}
