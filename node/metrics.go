@@ -4,6 +4,7 @@ import "raftsman.dev/node/server/health"
 
 // registerMetrics adds the metrics of all components except the client port, which adds its own when it starts.
 func (m *Member) registerMetrics() {
+	m.metrics.RegisterFileDescriptors()
 	m.disk.RegisterMetrics(m.metrics)
 	m.runner.RegisterMetrics(m.metrics)
 	m.repair.RegisterMetrics(m.metrics)

@@ -41,7 +41,8 @@ func (p *page) memberMetrics() (err error) {
 	}
 
 	p.paragraph("## Member metrics")
-	p.paragraph("Each member exports the following metrics, as well as the standard Go runtime and process metrics.")
+	p.paragraph("Each member exports the following metrics, as well as the standard Go runtime, process and\n" +
+		"`promhttp_*` metrics. [Some of etcd's metrics](differences.md#metrics) do not exist in Raftsman.")
 	p.metricsTable(m.Components().Metrics.Declared())
 	return m.Stop(context.Background())
 }

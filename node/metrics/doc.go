@@ -5,7 +5,8 @@
 // a request pays only for a few atomic additions. This package has no clock and no global state.
 //
 // A metric that etcd has too is exported under etcd's name, with etcd's labels and unit, so that dashboards and alerts
-// for etcd work. All other names begin with raftsman_.
+// for etcd work. All other names begin with raftsman_. docs/reference/differences.md lists the metrics of etcd that
+// have no meaning here.
 //
 // # Add a metric
 //

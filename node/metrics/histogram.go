@@ -56,6 +56,26 @@ func (h *Histogram) Buckets() (buckets []Bucket, total uint64) {
 	return buckets, total + h.counts[len(h.bounds)].Load()
 }
 
+// Outcomes is a pair of histograms for a metric with etcd's label success. It is safe for concurrent use.
+type Outcomes struct {
+	succeeded *Histogram
+	failed    *Histogram
+}
+
+// NewOutcomes returns a pair of histograms with the same bounds.
+func NewOutcomes(bounds []time.Duration) Outcomes {
+	return Outcomes{succeeded: NewHistogram(bounds), failed: NewHistogram(bounds)}
+}
+
+// Observe counts the duration of one operation.
+func (o Outcomes) Observe(d time.Duration, success bool) {
+	if success {
+		o.succeeded.Observe(d)
+	} else {
+		o.failed.Observe(d)
+	}
+}
+
 // Clock returns the current time. A nil Clock stands still, so that all durations are 0.
 type Clock func() time.Time
 

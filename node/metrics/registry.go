@@ -46,11 +46,12 @@ func NewRegistry() *Registry {
 	return r
 }
 
-// Handler serves the metrics in the formats of Prometheus.
+// Handler serves the metrics in the formats of Prometheus, and counts the scrapes in the promhttp_ metrics.
 func (r *Registry) Handler() http.Handler {
 	// A compressor takes about 1 MiB for each request, far more than the page.
 	options := promhttp.HandlerOpts{DisableCompression: true}
 	page := promhttp.HandlerForTransactional(&sharingGatherer{from: r.prometheus}, options)
+	page = promhttp.InstrumentMetricHandler(r.prometheus, page)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if len(request.Header.Get("Accept")) > maxAcceptBytes {
@@ -168,4 +169,14 @@ func (s Series) Histogram(h *Histogram, labels ...string) {
 		byBound[float64(b.Bound)/unit] = b.Count
 	}
 	s.out <- prometheus.MustNewConstHistogram(s.desc, total, float64(h.Sum())/unit, byBound, labels...)
+}
+
+// Outcomes adds the series of a histogram whose last label is success. labels are the values of the other labels. As in
+// etcd, a series appears with its first duration, because dozens of empty histograms would double the size of a scrape.
+func (s Series) Outcomes(o Outcomes, labels ...string) {
+	for success, h := range map[string]*Histogram{"true": o.succeeded, "false": o.failed} {
+		if _, total := h.Buckets(); total > 0 {
+			s.Histogram(h, slices.Concat(labels, []string{success})...)
+		}
+	}
 }

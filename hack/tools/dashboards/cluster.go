@@ -123,7 +123,7 @@ func storage() row {
 		graph("Apply", "99th percentile of applying a batch of entries to the store.", units.Seconds,
 			memberP99("raftsman_apply_duration_seconds")),
 		graph("Writes to the log", "Bytes that each member appends.", units.BytesPerSecondIEC,
-			memberRate("raftsman_wal_bytes_total")),
+			memberRate("etcd_disk_wal_write_bytes_total")),
 		graph("Size of the store", "On disk, with the history.", units.BytesIEC,
 			eachMember("etcd_mvcc_db_total_size_in_bytes")),
 		graph("Free disk space", "Below the reserve, puts may be rejected.", units.BytesIEC,

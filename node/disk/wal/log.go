@@ -40,7 +40,7 @@ type Options struct {
 	// KeepBytes bounds the payload of the committed commands that Open holds, so that its memory use does not grow with
 	// the log. Older commands stay on disk (raft.Restored.OnDisk). The default is DefaultKeepBytes.
 	KeepBytes int
-	// Clock times the syncs for the metrics. It may be nil.
+	// Clock times the writes and syncs for the metrics. It may be nil.
 	Clock metrics.Clock
 }
 
@@ -58,8 +58,9 @@ type Stats struct {
 // Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine.
 // Read and Stats may be called concurrently.
 type Log struct {
-	opts  Options
-	syncs *metrics.Histogram
+	opts   Options
+	writes *metrics.Histogram
+	syncs  *metrics.Histogram
 	// syncBegan is when the running sync began, as the time since opened; 0 if none runs.
 	syncBegan atomic.Int64
 	opened    time.Time

@@ -14,9 +14,12 @@ func (l *Log) RegisterMetrics(r *metrics.Registry) {
 	r.Counter("raftsman_wal_entries_total",
 		"Entries appended to the log.",
 		func() uint64 { return l.Stats().Entries })
-	r.Counter("raftsman_wal_bytes_total",
-		"Bytes written to the log.",
-		func() uint64 { return l.Stats().Bytes })
+	r.Histogram("etcd_disk_wal_write_duration_seconds",
+		"Duration of writing one batch of records to the log, without the fdatasync.",
+		l.writes)
+	r.Gauge("etcd_disk_wal_write_bytes_total",
+		"Bytes written to the log. The value only rises, although etcd declares it as a gauge.",
+		func() float64 { return float64(l.Stats().Bytes) })
 	r.Gauge("raftsman_wal_segments",
 		"Segments of the log on disk.",
 		func() float64 { return float64(l.Stats().Segments) })

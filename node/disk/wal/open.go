@@ -28,6 +28,7 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	opts.KeepBytes = cmp.Or(opts.KeepBytes, DefaultKeepBytes)
 	l := &Log{
 		opts:      opts,
+		writes:    metrics.NewHistogram(metrics.DiskBounds()),
 		syncs:     metrics.NewHistogram(metrics.DiskBounds()),
 		opened:    opts.Clock.Now(),
 		directory: directory{fs: fsys, dir: dir},

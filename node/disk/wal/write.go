@@ -236,10 +236,12 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	head := w.b[:recordHeaderSize+binary.LittleEndian.Uint32(w.b)]
 	binary.LittleEndian.PutUint32(w.b[checksumOffset:], checksum(w.at, head))
 
+	writing := l.opts.Clock.Now()
 	if n, err := l.file.WriteAt(w.b, w.at.offset); err != nil {
 		return fmt.Errorf("write %d bytes at %d of segment %s (%d written): %w",
 			len(w.b), w.at.offset, l.path(w.at.segment), n, err)
 	}
+	l.writes.Observe(l.opts.Clock.Since(writing))
 
 	l.offset += int64(len(w.b))
 	l.write++

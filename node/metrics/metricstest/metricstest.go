@@ -23,7 +23,9 @@ func Scrape(t testing.TB, r *metrics.Registry) map[string]float64 {
 
 	values := map[string]float64{}
 	for line := range strings.Lines(response.Body.String()) {
-		if strings.HasPrefix(line, "#") || strings.HasPrefix(line, "go_") || strings.HasPrefix(line, "process_") {
+		family, _, _ := strings.Cut(line, "_")
+		isStandard := family == "go" || family == "process" || family == "promhttp"
+		if strings.HasPrefix(line, "#") || isStandard {
 			continue
 		}
 

@@ -88,11 +88,17 @@ func (r *Runner) awaitBarrier(ctx context.Context, b *replica.Barrier) error {
 func (r *Runner) ClientBarrier(ctx context.Context) error {
 	began := time.Now()
 	err := r.Barrier(ctx)
-	if time.Since(began) >= slowRead {
+	slow := time.Since(began) >= slowRead
+	if slow {
 		r.counters.slowReads.Add(1)
 	}
+
+	// A client that cancels its read early, for example because it exits, is no sign of a problem in the cluster.
+	abandoned := ctx.Err() != nil && !slow
 	if err == nil {
 		r.counters.reads.Add(1)
+	} else if !abandoned {
+		r.counters.failedReads.Add(1)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"sync/atomic"
 	"time"
 
 	"raftsman.dev/node/metrics"
@@ -13,6 +14,7 @@ const slowRead = 500 * time.Millisecond
 // RegisterMetrics adds the metrics of the replica and of its snapshots.
 func (r *Runner) RegisterMetrics(to *metrics.Registry) {
 	r.registerRoleMetrics(to)
+	r.registerMembershipMetrics(to)
 	r.registerLogMetrics(to)
 	r.registerRequestMetrics(to)
 	r.registerDamageMetrics(to)
@@ -48,6 +50,24 @@ func (r *Runner) registerRoleMetrics(to *metrics.Registry) {
 	to.Gauge("raftsman_term",
 		"The Raft term that this member is in.",
 		func() float64 { return float64(r.Status().Term) })
+}
+
+func (r *Runner) registerMembershipMetrics(to *metrics.Registry) {
+	to.Register(metrics.Metric{
+		Name:   "etcd_network_known_peers",
+		Type:   metrics.TypeGauge,
+		Labels: []string{"Local", "Remote"},
+		Help:   "1 for each member (Remote) in the current membership, including this member (Local).",
+	}, func(s metrics.Series) {
+		status := r.Status()
+		for _, x := range status.Membership.Members {
+			s.Value(1, status.Self.String(), x.ID.String())
+		}
+	})
+
+	to.Counter("etcd_server_learner_promote_successes",
+		"Learners that became voters while this member was the leader, including automatic promotions.",
+		r.counters.promotions.count.Load)
 	to.Gauge("raftsman_configuration_index",
 		"The log index of the current membership.",
 		func() float64 { return float64(r.Status().Config) })
@@ -63,6 +83,35 @@ func countVoters(m raft.Membership) (n int) {
 		}
 	}
 	return n
+}
+
+// promotions counts the learners that become voters while this member leads. It compares settled memberships, because
+// a change that has only begun may still be lost with its leader.
+type promotions struct {
+	count atomic.Uint64
+
+	// The last settled membership and its index. Only the main loop uses them.
+	settled raft.Membership
+	config  raft.Index
+}
+
+func (p *promotions) observe(now *Status) {
+	if now.Config == p.config || !now.ConfigSettled() {
+		return
+	}
+
+	// The first membership after a start or a bootstrap has no predecessor, so its voters were not promoted here.
+	if now.Leads() && len(p.settled.Members) > 0 {
+		for _, x := range now.Membership.Members {
+			before, _ := p.settled.Find(x.ID)
+			if x.Suffrage == raft.SuffrageVoter && before.Suffrage != raft.SuffrageVoter {
+				p.count.Add(1)
+			}
+		}
+	}
+
+	p.settled = now.Membership
+	p.config = now.Config
 }
 
 func (r *Runner) registerLogMetrics(to *metrics.Registry) {
@@ -102,6 +151,10 @@ func (r *Runner) registerRequestMetrics(to *metrics.Registry) {
 	to.Counter("etcd_server_slow_read_indexes_total",
 		"Linearizable reads of clients that waited 500 ms or longer until the store was up to date.",
 		r.counters.slowReads.Load)
+	to.Counter("etcd_server_read_indexes_failed_total",
+		"Linearizable reads of clients that failed while they waited until the store was up to date. A read that its "+
+			"client cancels within 500 ms is not counted.",
+		r.counters.failedReads.Load)
 }
 
 func (r *Runner) registerDamageMetrics(to *metrics.Registry) {

@@ -105,6 +105,8 @@ type counters struct {
 	lateHeartbeats  atomic.Uint64
 	failedProposals atomic.Uint64
 	slowReads       atomic.Uint64
+	failedReads     atomic.Uint64
+	promotions      promotions
 	storeSaves      *metrics.Histogram
 }
 

@@ -110,6 +110,7 @@ func (r *Runner) publish() {
 		}
 	}
 
+	r.counters.promotions.observe(&next)
 	r.status.Store(new(next))
 	endLast() // requests that this wakes read the new status
 	r.statusChanged.Notify()

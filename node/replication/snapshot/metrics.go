@@ -1,6 +1,11 @@
 package snapshot
 
-import "raftsman.dev/node/metrics"
+import (
+	"slices"
+	"time"
+
+	"raftsman.dev/node/metrics"
+)
 
 // RegisterMetrics adds the metrics of the snapshots that go to and come from peers.
 func (t *Transfers) RegisterMetrics(r *metrics.Registry) {
@@ -16,4 +21,23 @@ func (t *Transfers) RegisterMetrics(r *metrics.Registry) {
 	r.Counter("raftsman_snapshot_resumed_total",
 		"Snapshots, sent or received, that were resumed after an interruption.",
 		t.resumed.Load)
+
+	r.Flag("etcd_server_snapshot_apply_in_progress_total",
+		"1 while this member receives and installs a peer's snapshot. It writes the chunks to a store as they arrive.",
+		func() bool { return slices.ContainsFunc(t.List(), Transfer.isArriving) })
+	r.Histogram("etcd_snap_db_save_total_duration_seconds",
+		"Time from the beginning of a peer's snapshot until all of it is durable here, including interruptions.",
+		t.saves)
+	r.Histogram("etcd_snap_db_fsync_duration_seconds",
+		"Duration of making a peer's snapshot durable after its last chunk has arrived.",
+		t.syncs)
+}
+
+func (t Transfer) isArriving() bool { return t.Direction == FromPeer && !t.IsInterrupted }
+
+// saved records that a received snapshot is durable. syncing is the time at which its last chunk had been written.
+func (t *transfer) saved(syncing time.Time) {
+	now := t.all.now()
+	t.all.syncs.Observe(now.Sub(syncing))
+	t.all.saves.Observe(now.Sub(t.began))
 }

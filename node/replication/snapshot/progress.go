@@ -9,6 +9,7 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/logging"
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
 
@@ -29,6 +30,8 @@ const logInterval = 10 * time.Second
 type Transfers struct {
 	now    func() time.Time
 	logger logr.Logger
+	saves  *metrics.Histogram
+	syncs  *metrics.Histogram
 
 	sent, received, installed, resumed atomic.Uint64
 	mu                                 struct {
@@ -39,7 +42,12 @@ type Transfers struct {
 
 // NewTransfers returns an empty list. now is the clock.
 func NewTransfers(now func() time.Time, logger logr.Logger) *Transfers {
-	return &Transfers{now: now, logger: logger}
+	return &Transfers{
+		now:    now,
+		logger: logger,
+		saves:  metrics.NewHistogram(metrics.Doubling(100*time.Millisecond, 16)),
+		syncs:  metrics.NewHistogram(metrics.DiskBounds()),
+	}
 }
 
 // Totals holds counters since the start of the member. Resumed counts transfers, the others bytes.

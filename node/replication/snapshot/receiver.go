@@ -187,10 +187,12 @@ func (in *Incoming) Next() (more bool, err error) {
 // Finish makes the complete state durable and checks that it is what the header announced. Errors: one that matches
 // ErrMalformed, or the error of the store.
 func (in *Incoming) Finish() error {
+	syncing := in.transfer.all.now()
 	applied, err := in.state.Finish()
 	if err != nil {
 		return err
 	}
+	in.transfer.saved(syncing)
 
 	at := in.start.Position
 	if applied.Index != uint64(at.Index) || applied.Term != uint64(at.Term) {

@@ -30,26 +30,35 @@ func (t *Transport) RegisterMetrics(r *metrics.Registry) {
 		"Writes to the connections to other members; several messages share one.",
 		t.writes.Load)
 
-	byPeer := func(name string, kind metrics.Type, label, help string, read func(*peer) float64) {
-		m := metrics.Metric{Name: name, Type: kind, Labels: []string{label}, Help: help}
+	byPeer := func(name, label, help string, read func(*peer) float64) {
+		m := metrics.Metric{Name: name, Type: metrics.TypeCounter, Labels: []string{label}, Help: help}
 		r.Register(m, func(s metrics.Series) {
 			for _, p := range t.members() {
 				s.Value(read(p), p.id.String())
 			}
 		})
 	}
-	byPeer("etcd_network_peer_sent_bytes_total", metrics.TypeCounter, "To",
+	byPeer("etcd_network_peer_sent_bytes_total", "To",
 		"Bytes of messages sent to a member, without snapshots.",
 		func(p *peer) float64 { return float64(p.metrics.sentBytes.Load()) })
-	byPeer("etcd_network_peer_received_bytes_total", metrics.TypeCounter, "From",
+	byPeer("etcd_network_peer_received_bytes_total", "From",
 		"Bytes of messages received from a member, without snapshots.",
 		func(p *peer) float64 { return float64(p.metrics.receivedBytes.Load()) })
-	byPeer("etcd_network_peer_sent_failures_total", metrics.TypeCounter, "To",
+	byPeer("etcd_network_peer_sent_failures_total", "To",
 		"Messages to a member that were dropped, because it is not connected or its queue is full.",
 		func(p *peer) float64 { return float64(p.metrics.dropped.Load()) })
-	byPeer("raftsman_peer_connected", metrics.TypeGauge, "To",
-		"1 while this member has a connection to another member.",
-		func(p *peer) float64 { return metrics.BoolToFloat(p.status().Connected) })
+
+	r.Register(metrics.Metric{
+		Name:   "etcd_network_active_peers",
+		Type:   metrics.TypeGauge,
+		Labels: []string{"Local", "Remote"},
+		Help:   "1 while this member (Local) has a connection to another member (Remote).",
+	}, func(s metrics.Series) {
+		local := t.cfg.Self().Member.String()
+		for _, p := range t.members() {
+			s.Value(metrics.BoolToFloat(p.status().Connected), local, p.id.String())
+		}
+	})
 
 	r.Register(metrics.Metric{
 		Name:   "etcd_network_peer_round_trip_time_seconds",

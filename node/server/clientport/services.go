@@ -2,6 +2,7 @@ package clientport
 
 import (
 	"context"
+	"runtime"
 	"strings"
 	"time"
 
@@ -38,6 +39,13 @@ func registerVersion(r *metrics.Registry) {
 		Labels: []string{"server_version"},
 		Help:   "Always 1. The label is the etcd version that this member reports in its status.",
 	}, func(s metrics.Series) { s.Value(1, etcdapi.Version) })
+
+	r.Register(metrics.Metric{
+		Name:   "etcd_server_go_version",
+		Type:   metrics.TypeGauge,
+		Labels: []string{"server_go_version"},
+		Help:   "Always 1. The label is the Go version with which this member was built.",
+	}, func(s metrics.Series) { s.Value(1, runtime.Version()) })
 
 	r.Register(metrics.Metric{
 		Name:   "etcd_cluster_version",

@@ -28,8 +28,8 @@ type Member struct {
 	CheckRead func(ctx context.Context, serializable bool) error
 	// Versions is the response to /version.
 	Versions Versions
-	// Unhealthy is called for each request of /health that fails. It may be nil.
-	Unhealthy func()
+	// CountHealth is called with the result of each request of /health. It may be nil.
+	CountHealth func(healthy bool)
 }
 
 // UnusableMember returns the state of a member that cannot use its data directory.
@@ -125,11 +125,13 @@ type healthResponse struct {
 // reads of this member's own state.
 func (m Member) health(w http.ResponseWriter, r *http.Request) {
 	response := m.checkHealth(r)
+	healthy := response.Health == "true"
+	if m.CountHealth != nil {
+		m.CountHealth(healthy)
+	}
+
 	text, _ := json.Marshal(response) // strings can always be encoded
-	if response.Health != "true" {
-		if m.Unhealthy != nil {
-			m.Unhealthy()
-		}
+	if !healthy {
 		http.Error(w, string(text), http.StatusServiceUnavailable)
 		return
 	}

@@ -30,6 +30,17 @@ func (r *Readiness) RegisterMetrics(to *metrics.Registry) {
 	to.Counter("etcd_server_health_failures",
 		"Requests of /health that this member answered with a failure.",
 		r.healthFailures.Load)
+	to.Counter("etcd_server_health_success",
+		"Requests of /health that this member answered with a success.",
+		r.healthSuccesses.Load)
+}
+
+func (r *Readiness) countHealth(healthy bool) {
+	if healthy {
+		r.healthSuccesses.Add(1)
+	} else {
+		r.healthFailures.Add(1)
+	}
 }
 
 // RegisterArchiveMetrics adds the metrics of the archive. status returns nil unless this member uploads one.

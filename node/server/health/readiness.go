@@ -32,12 +32,13 @@ const (
 // everything up to it (Monitor). Until then it takes no clients (package gate). So without a quorum a restarted member
 // does not serve clients, as in etcd.
 type Readiness struct {
-	runner         *runner.Runner
-	store          *kv.Store
-	period         time.Duration // see checksPerPeriod
-	verdict        atomic.Pointer[Verdict]
-	grpc           *health.Server
-	healthFailures atomic.Uint64
+	runner          *runner.Runner
+	store           *kv.Store
+	period          time.Duration // see checksPerPeriod
+	verdict         atomic.Pointer[Verdict]
+	grpc            *health.Server
+	healthFailures  atomic.Uint64
+	healthSuccesses atomic.Uint64
 
 	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
 	stopping context.Context // ends when clients' streams must end
@@ -181,12 +182,12 @@ func (h grpcHealth) Check(
 // Member returns the state that the probes report. The checks have etcd's names.
 func (r *Readiness) Member(v Versions) Member {
 	return Member{
-		Live:      []Check{{Name: "serializable_read", Run: r.checkLive}},
-		Ready:     r.checks(),
-		Alarms:    r.alarms,
-		CheckRead: r.checkRead,
-		Versions:  v,
-		Unhealthy: func() { r.healthFailures.Add(1) },
+		Live:        []Check{{Name: "serializable_read", Run: r.checkLive}},
+		Ready:       r.checks(),
+		Alarms:      r.alarms,
+		CheckRead:   r.checkRead,
+		Versions:    v,
+		CountHealth: r.countHealth,
 	}
 }
 

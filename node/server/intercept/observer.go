@@ -22,6 +22,7 @@ type Observer struct {
 	work     func() Work
 	slowLogs *logging.Limit
 	writes   *metrics.Histogram
+	requests *requestMetrics
 
 	calls       *grpcprom.ServerMetrics
 	countUnary  grpc.UnaryServerInterceptor
@@ -47,6 +48,7 @@ func NewObserver(log logr.Logger, work func() Work) *Observer {
 		work:         work,
 		slowLogs:     logging.NewLimit(),
 		writes:       metrics.NewHistogram(requestBounds),
+		requests:     newRequestMetrics(),
 		calls:        calls,
 		countUnary:   calls.UnaryServerInterceptor(),
 		countStream:  calls.StreamServerInterceptor(),
@@ -92,10 +94,12 @@ func (o *Observer) Unary(
 		count = o.countWaiting
 	}
 
+	o.requests.unary.count(ctx)
 	t := &timeline{Context: ctx, began: time.Now(), workBefore: o.work()}
 	response, err := count(t, request, info, handle)
 
 	took := time.Since(t.began)
+	o.requests.observe(t, info.FullMethod, request, took, err)
 	switch info.FullMethod {
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName:
 		o.writes.Observe(took)
@@ -113,7 +117,14 @@ func (o *Observer) Stream(
 	info *grpc.StreamServerInfo,
 	handle grpc.StreamHandler,
 ) error {
-	return o.countStream(server, s, info, handle)
+	o.requests.streams.count(s.Context())
+	began := time.Now()
+	err := o.countStream(server, s, info, handle)
+
+	if err == nil && info.FullMethod == pb.Maintenance_Snapshot_FullMethodName {
+		o.requests.snapshots.Observe(time.Since(began))
+	}
+	return err
 }
 
 // RegisterMetrics adds the metrics of the calls.
@@ -132,4 +143,5 @@ func (o *Observer) RegisterMetrics(r *metrics.Registry) {
 		byMethod("grpc_server_handling_seconds", metrics.TypeHistogram,
 			"Duration of a call, or the lifetime of a stream. Lock and Campaign, which wait for others, are left out."),
 	)
+	o.requests.register(r)
 }

@@ -45,6 +45,7 @@ type timeline struct {
 	workBefore Work
 	recorded   time.Duration // the sum of spent
 	spent      [stages]time.Duration
+	hasRead    bool         // StageRead has ended, although it may have taken no measurable time
 	waited     atomic.Int64 // see fair.WaitedKey; since the end of the previous stage
 }
 
@@ -76,6 +77,7 @@ func EndStage(ctx context.Context, s Stage) {
 		elapsed := time.Since(t.began)
 		t.spent[s] += elapsed - t.recorded
 		t.recorded = elapsed
+		t.hasRead = t.hasRead || s == StageRead
 	}
 }
 

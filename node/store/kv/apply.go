@@ -23,6 +23,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	}
 
 	began := s.metrics.clock.Now()
+	s.metrics.commandBegan = began
 	b := &s.batch
 	b.begin()
 	defer b.end()
@@ -104,6 +105,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		res.Err, err = err, nil
 	}
 
+	b.s.metrics.appliedCommand(&c, err == nil && res.Err == nil)
 	res.ID, res.Revision = c.ID, b.meta.Revision
 	return res, err
 }
@@ -159,6 +161,7 @@ func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 		return Result{}, err
 	}
 
+	b.s.metrics.executed(&c.Txn, &chosen)
 	w := txnExecution{batch: b, nextRevision: b.meta.Revision + 1}
 	res, err := w.run(&chosen)
 	if p.noAnswer {

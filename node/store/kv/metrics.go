@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/mvcc"
 )
 
@@ -16,24 +17,68 @@ type storeMetrics struct {
 	commits *metrics.Histogram
 	purges  *metrics.Histogram
 
+	commands map[string]metrics.Outcomes // by operationOf; the map does not change
+
 	slowApplies  atomic.Uint64
 	puts         atomic.Uint64
 	deletions    atomic.Uint64
 	purgedEvents atomic.Uint64
+	ranges       atomic.Uint64
+	txns         atomic.Uint64
+	openViews    atomic.Int64
 
-	purgeBegan time.Time // zero unless history is being purged; only the applying goroutine uses it
+	// Only the applying goroutine uses these times.
+	purgeBegan   time.Time // zero unless history is being purged
+	commandBegan time.Time
 }
 
 // slowApply is the duration from which an applied batch counts as slow, as in etcd.
 const slowApply = 100 * time.Millisecond
 
 func newStoreMetrics(clock metrics.Clock) *storeMetrics {
-	return &storeMetrics{
+	m := &storeMetrics{
 		clock:   clock,
 		applies: metrics.NewHistogram(metrics.DiskBounds()),
 		commits: metrics.NewHistogram(metrics.DiskBounds()),
 		purges:  metrics.NewHistogram(metrics.Doubling(100*time.Millisecond, 14)),
 	}
+
+	// These are etcd's buckets, 0.1 ms to 52 s, and four finer ones, because most commands take a few microseconds.
+	bounds := metrics.Doubling(100*time.Microsecond/16, 24)
+	m.commands = map[string]metrics.Outcomes{}
+	for _, op := range allOperations() {
+		m.commands[op] = metrics.NewOutcomes(bounds)
+	}
+	return m
+}
+
+// appliedCommand records a command of a batch. Each command begins when the previous one ends, so that the applier
+// reads the clock only once for it.
+func (m *storeMetrics) appliedCommand(c *command.Command, success bool) {
+	now := m.clock.Now()
+	m.commands[operationOf(c)].Observe(now.Sub(m.commandBegan), success)
+	m.commandBegan = now
+}
+
+// executed records a request that reads or writes keys, with the branch that it has chosen.
+func (m *storeMetrics) executed(t *command.Txn, chosen *branch) {
+	if singleOp(t) == nil {
+		m.txns.Add(1)
+	}
+	if ranges := countRanges(chosen); ranges > 0 {
+		m.ranges.Add(ranges)
+	}
+}
+
+func countRanges(b *branch) (n uint64) {
+	for i := range b.ops {
+		if b.ops[i].Range != nil {
+			n++
+		} else if b.ops[i].Txn != nil {
+			n += countRanges(&b.nested[i])
+		}
+	}
+	return n
 }
 
 // applied records a batch whose first entry was begun at began, and whose commit at committing.
@@ -71,6 +116,7 @@ func (s *Store) ApplyTime() time.Duration { return s.metrics.applies.Sum() }
 // RegisterMetrics adds the metrics of the store.
 func (s *Store) RegisterMetrics(r *metrics.Registry) {
 	s.registerContentMetrics(r)
+	s.registerRequestMetrics(r)
 	s.registerWriteMetrics(r)
 	r.Flag("raftsman_upgrade_unfinalized",
 		"1 while this member runs a later release than the cluster version, so that the upgrade can be rolled back.",
@@ -93,6 +139,31 @@ func (s *Store) registerContentMetrics(r *metrics.Registry) {
 	r.Gauge("etcd_debugging_mvcc_keys_total",
 		"Keys in the store.",
 		func() float64 { return float64(s.Keys()) })
+}
+
+func (s *Store) registerRequestMetrics(r *metrics.Registry) {
+	m := s.metrics
+	r.Counter("etcd_mvcc_range_total",
+		"Ranges that this member has read from its store, including ranges in transactions, but not comparisons.",
+		m.ranges.Load)
+	r.Counter("etcd_mvcc_txn_total",
+		"Transactions that this member has executed, except those that consist of a single operation.",
+		m.txns.Load)
+	r.Gauge("etcd_mvcc_db_open_read_transactions",
+		"Views of the store that are open for reads, snapshots, hashes, and watchers that are catching up.",
+		func() float64 { return float64(m.openViews.Load()) })
+
+	r.Register(metrics.Metric{
+		Name:   "etcd_server_apply_duration_seconds",
+		Type:   metrics.TypeHistogram,
+		Labels: []string{"version", "op", "success"},
+		Help: "Duration of applying one command, without the commit of its batch. The version is always v3. A " +
+			"transaction that consists of a single put or delete counts as Put or DeleteRange.",
+	}, func(s metrics.Series) {
+		for op, durations := range m.commands {
+			s.Outcomes(durations, "v3", op)
+		}
+	})
 }
 
 func (s *Store) registerWriteMetrics(r *metrics.Registry) {

@@ -31,7 +31,13 @@ func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result
 	if err != nil {
 		return Result{}, err
 	}
-	return v.readTxn(&chosen, b)
+
+	// A read that fails is not counted, because the caller may repeat it with a larger budget.
+	res, err := v.readTxn(&chosen, b)
+	if err == nil {
+		s.metrics.executed(&t, &chosen)
+	}
+	return res, err
 }
 
 // reserver returns Budget.Reserve, or a function that accepts everything.

@@ -37,6 +37,7 @@ func (v *View) Stream(ctx context.Context, r *command.RangeRequest, bytes int, b
 		return err
 	}
 
+	v.s.metrics.ranges.Add(1)
 	src := v.Within(ctx, b).At(r.Revision)
 	lo, hi, one := command.Bounds(r.Key, r.End)
 	if one {

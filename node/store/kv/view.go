@@ -58,6 +58,7 @@ func (s *Store) View() *View {
 			return &View{View: mvcc.Unreadable(p.meta.State, err), published: p, s: s}
 		}
 		if p.snapshot.Acquire() {
+			s.metrics.openViews.Add(1)
 			return &View{View: p.snapshot.View(), published: p, s: s}
 		}
 
@@ -77,6 +78,8 @@ func (v *View) Close() error {
 	if v.gen == nil {
 		return nil
 	}
+
+	v.s.metrics.openViews.Add(-1)
 	return errors.Join(v.snapshot.Close(), v.gen.release())
 }
 

@@ -1,0 +1,76 @@
+package kv
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
+)
+
+// The names that etcd's metrics give to commands are in these constants and in the two tables.
+const (
+	operationPut     = "Put"
+	operationDelete  = "DeleteRange"
+	operationUnknown = "unknown" // a command that etcd does not have
+)
+
+var operationsByKind = map[byte]string{
+	command.KindTxn:        "Txn",
+	command.KindCompact:    "Compaction",
+	command.KindGrant:      "LeaseGrant",
+	command.KindRevoke:     "LeaseRevoke",
+	command.KindCheckpoint: "LeaseCheckpoint",
+	command.KindAlarm:      "Alarm",
+	command.KindVersions:   "ClusterVersionSet",
+}
+
+var authOperations = map[auth.Op]string{
+	auth.Enable:           "AuthEnable",
+	auth.Disable:          "AuthDisable",
+	auth.AddUser:          "AuthUserAdd",
+	auth.DeleteUser:       "AuthUserDelete",
+	auth.ChangePassword:   "AuthUserChangePassword",
+	auth.GrantRole:        "AuthUserGrantRole",
+	auth.RevokeRole:       "AuthUserRevokeRole",
+	auth.AddRole:          "AuthRoleAdd",
+	auth.DeleteRole:       "AuthRoleDelete",
+	auth.GrantPermission:  "AuthRoleGrantPermission",
+	auth.RevokePermission: "AuthRoleRevokePermission",
+}
+
+// allOperations returns every result that operationOf can have.
+func allOperations() []string {
+	all := []string{operationPut, operationDelete, operationUnknown}
+	all = slices.AppendSeq(all, maps.Values(operationsByKind))
+	return slices.AppendSeq(all, maps.Values(authOperations))
+}
+
+// operationOf returns the name of a command in the metrics.
+func operationOf(c *command.Command) string {
+	kind := c.Kind()
+	if kind == command.KindAuth {
+		return cmp.Or(authOperations[c.Auth.Op], operationUnknown)
+	}
+
+	if op := singleOp(&c.Txn); kind == command.KindTxn && op != nil {
+		switch {
+		case op.Put != nil:
+			return operationPut
+		case op.Delete != nil:
+			return operationDelete
+		}
+	}
+	return cmp.Or(operationsByKind[kind], operationUnknown)
+}
+
+// singleOp returns the range, put or delete of which a transaction consists, or nil if the transaction has anything
+// else. Range, Put and DeleteRange requests reach the store in this form.
+func singleOp(t *command.Txn) *command.Op {
+	unconditional := len(t.Compares) == 0 && len(t.Failure) == 0
+	if unconditional && len(t.Success) == 1 && t.Success[0].Txn == nil {
+		return &t.Success[0]
+	}
+	return nil
+}
