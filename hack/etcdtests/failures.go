@@ -96,9 +96,17 @@ var expectedFailures = table{
 	{
 		tests: []string{"e2e/TestNoMetricsMissing"},
 		kind:  internals,
-		cause: "The test requires all of etcd's metrics, including etcd_debugging_* and those of bbolt and the " +
-			"proxy.",
-		log: `Some metrics are missing: \[etcd_debugging_`,
+		cause: "The test requires etcd_debugging_*, and the metrics of three things that do not exist here: " +
+			"defragmentation (1), the gRPC proxy (5) and .snap files (1). differences.md lists them.",
+		// The pattern covers the whole list, so that any other missing metric is an unexpected result.
+		log: `Some metrics are missing: \[(etcd_debugging_\w+ )+` +
+			`etcd_disk_defrag_inflight ` +
+			`etcd_grpc_proxy_cache_hits_total ` +
+			`etcd_grpc_proxy_cache_keys_total ` +
+			`etcd_grpc_proxy_cache_misses_total ` +
+			`etcd_grpc_proxy_events_coalescing_total ` +
+			`etcd_grpc_proxy_watchers_coalescing_total ` +
+			`etcd_snap_fsync_duration_seconds\]`,
 	},
 	{
 		tests: []string{"e2e/TestConnectionMultiplexing/*/curl"},
