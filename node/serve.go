@@ -108,6 +108,7 @@ func (m *Member) adminNode() adminport.Member {
 		Archive:        m.archiver.Status,
 		ArchiveEnd:     m.archiver.End,
 		Damage:         m.repair.Problem,
+		OtherClusters:  m.bootstrap.OtherClusters,
 		BeginMigration: m.beginMigration,
 	}
 }

@@ -46,8 +46,12 @@ type Status struct {
 	Boot      uint64 `json:"boot"`
 	State     State  `json:"state"`
 	// Problem says in one sentence what is wrong and what to do, if State is corrupt, copied or removed, or if the
-	// member has isolated itself because its committed entries conflict with the entries of another member.
+	// member has isolated itself because its committed entries conflict with the entries of another member, or because
+	// another cluster has taken the place of its cluster.
 	Problem string `json:"problem,omitempty"`
+	// OtherClusters says which members of other clusters answer at the addresses of this member's peers, or at those in
+	// its --initial-cluster.
+	OtherClusters string `json:"otherClusters,omitempty"`
 
 	// ClusterVersion is the release whose rules and formats the cluster uses, as far as this member has applied the
 	// log. It is empty while the member's store is. It never falls, so the highest one of all members counts.

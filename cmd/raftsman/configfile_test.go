@@ -81,11 +81,11 @@ func TestRejectedConfigFiles(t *testing.T) {
 	wantError(t, "raftsman node --config-file=f", "cannot read --config-file")
 
 	for file, says := range map[string]string{
-		"ETCD_NAME=a":             "must be YAML",
-		"force-new-cluster: true": "force-new-cluster in f",
-		"election-timeout: soon":  "election-timeout in f",
-		"auth-token: ''":          "--auth-token is empty",
-		"data-dir: {name: a}":     "must be a value",
+		"ETCD_NAME=a":            "must be YAML",
+		"wal-dir: w":             "wal-dir in f",
+		"election-timeout: soon": "election-timeout in f",
+		"auth-token: ''":         "--auth-token is empty",
+		"data-dir: {name: a}":    "must be a value",
 
 		"client-transport-security: [cert-file: c]":    "must be a section",
 		"client-transport-security: {allowed-cn: [a]}": "allowed-cn in f",

@@ -79,7 +79,7 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 		{"new-cluster --help", "etcd new-cluster", false},
 		{"gateway start --endpoints=a:1", "etcd's own binary", true},
 		{"grpc-proxy start", "etcd's own binary", true},
-		{"-force-new-cluster", "`/usr/local/bin/etcd new-cluster` once", true},
+		{"-auto-tls", "`/usr/local/bin/etcd certs`", true},
 		{"-name old", "pass --data-dir old.raftsman to use the existing data", true},
 		{"-listen-admin-urls http://192.0.2.1:1", "--insecure", true},
 	} {

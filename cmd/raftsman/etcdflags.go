@@ -14,7 +14,7 @@ import (
 const sharedFlags = `name data-dir config-file enable-pprof enable-grpc-gateway log-level
 	listen-client-urls listen-client-http-urls listen-peer-urls listen-metrics-urls
 	advertise-client-urls initial-advertise-peer-urls
-	initial-cluster initial-cluster-state election-timeout heartbeat-interval snapshot-catchup-entries
+	initial-cluster initial-cluster-state force-new-cluster election-timeout heartbeat-interval snapshot-catchup-entries
 	auto-compaction-mode auto-compaction-retention watch-progress-notify-interval max-request-bytes max-txn-ops
 	auth-token auth-token-ttl bcrypt-cost grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout
 	cert-file key-file trusted-ca-file client-cert-auth client-crl-file tls-min-version cipher-suites
@@ -43,7 +43,6 @@ var etcdFlags = []struct {
 		"list the members in --initial-cluster",
 		never,
 	},
-	{"force-new-cluster", "stop the member, and run `raftsman new-cluster` once", ifOff},
 	{"pre-vote strict-reconfig-check", "not needed: it is always on", always},
 	{
 		`initial-election-tick-advance raft-read-timeout raft-write-timeout`,
@@ -172,7 +171,7 @@ var etcdFlags = []struct {
 }
 
 // etcdSwitches are the boolean flags among etcdFlags. The other flags take the next argument as their value.
-const etcdSwitches = `discovery-insecure-skip-tls-verify discovery-insecure-transport force-new-cluster pre-vote
+const etcdSwitches = `discovery-insecure-skip-tls-verify discovery-insecure-transport pre-vote
 	strict-reconfig-check initial-election-tick-advance memory-mlock stop-grpc-service-on-defrag unsafe-no-fsync
 	initial-corrupt-check compact-hash-check-enabled enable-lease-checkpoint enable-lease-checkpoint-persist
 	txn-mode-write-with-shared-buffer enable-v2 socket-reuse-address socket-reuse-port auto-tls

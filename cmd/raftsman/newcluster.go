@@ -29,8 +29,8 @@ cluster.
 Then start it with ` + "`raftsman node`" + `, and add more members with empty data directories.
 
 Run the command on the original directory only if quorum is permanently lost and all other members
-are stopped. Otherwise you risk a split brain: the other members would continue without this member,
-and both clusters would accept writes.
+are stopped. Members that return stop serving when they find the new cluster at this member's peer
+URL. If they cannot reach it there, you risk a split brain, in which both clusters accept writes.
 
 The new cluster starts at a much higher revision and is compacted at that revision, so that watchers
 and caches discard writes that only the other members had. For the same reason, existing leases

@@ -279,6 +279,9 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 		"file with the private key that signs the archive; see raftsman backup keygen")
 	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
 		"interval between archive uploads (default 5s)")
+	f.BoolVar(&o.cfg.ForceNewCluster, "force-new-cluster", false,
+		"recover from quorum loss: make this member the only member of a new cluster, keeping its data; "+
+			"after one start, the flag is ignored until the member has started without it")
 	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil,
 		"comma-separated IDs of clusters that were replaced by a recovery or restore; "+
 			"a member of such a cluster moves its data aside and starts empty, "+

@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/membership"
 )
 
 // statusScreen returns the screen of a cluster for some endpoints, and its exit code.
@@ -59,6 +60,27 @@ func TestStatusWhileMembersFail(t *testing.T) {
 
 	cluster.Crash(cluster.Leader())
 	await(status.ExitFailed, `^status +Unavailable`, `runbook: QuorumLost`)
+}
+
+// The member looks healthy by itself, and the endpoint of the other cluster is not given.
+func TestStatusReportsAnotherCluster(t *testing.T) {
+	other := nodetest.StartCluster(t, nil, "b").Member("b")
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.RestartWith("a", func(cfg *node.Config) {
+		cfg.InitialCluster = membership.InitialCluster{
+			{Name: "a", Address: cfg.ListenPeer},
+			{Name: "b", Address: other.PeerAddress()},
+		}
+	})
+
+	want := "a: b at " + other.PeerAddress() + " belongs to another cluster"
+	nodetest.Eventually(t, want, func() error {
+		text, err := statusScreen(t, "http://"+cluster.Member("a").ClientAddress())
+		if !errors.Is(err, status.ExitWarning) || !strings.Contains(text, want) {
+			return errors.Join(err, errors.New(text))
+		}
+		return nil
+	})
 }
 
 func TestStatusWithoutAnswer(t *testing.T) {

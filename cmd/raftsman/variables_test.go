@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
 )
 
 // startup is what `raftsman node` makes of its settings before it opens a file or a port.
@@ -110,7 +111,6 @@ func TestRefusedSettings(t *testing.T) {
 		"ETCD_DISCOVERY_PASSWORD=secret",
 		"ETCD_PROXY=on",
 		"ETCD_WAL_DIR=secret",
-		"ETCD_FORCE_NEW_CLUSTER=true",
 		"ETCD_INITIAL_CLUSTER_STATE=old",
 		"ETCD_INITIAL_CLUSTER=other=http://[::1]:1 --initial-cluster-state=existing",
 		"RAFTSMAN_AUTO_TLS=true",
@@ -138,6 +138,23 @@ func TestRefusedSettings(t *testing.T) {
 		got := fmt.Sprint(configure(settings).err)
 		if !strings.Contains(got, name) || strings.Contains(got, "secret") {
 			t.Errorf("%s: got %q, want an error that names %s and hides the value", settings, got, name)
+		}
+	}
+}
+
+func TestForceNewClusterSetting(t *testing.T) {
+	t.Chdir(t.TempDir())
+	nodetest.WriteFile(t, "f", []byte("force-new-cluster: true"))
+
+	for settings, want := range map[string]bool{
+		"-force-new-cluster":           true,
+		"ETCD_FORCE_NEW_CLUSTER=true":  true,
+		"--config-file=f":              true,
+		"ETCD_FORCE_NEW_CLUSTER=false": false,
+	} {
+		got := configure(settings)
+		if got.err != nil || got.cfg.ForceNewCluster != want {
+			t.Errorf("%s: ForceNewCluster = %v with error %v, want %v", settings, got.cfg.ForceNewCluster, got.err, want)
 		}
 	}
 }

@@ -14,6 +14,7 @@ var expectedFailures = table{
 			"e2e/TestBreakConsistentIndexNewerThanSnapshot",
 			"e2e/TestCtlV3DefragOffline",
 			"e2e/TestEtctlutlMigrate",
+			"e2e/TestForceNewCluster_MemberCount",
 			"e2e/TestHTTPLivezReadyzHandler/corrupt",
 		},
 		kind:  internals,
@@ -221,17 +222,6 @@ var expectedFailures = table{
 		cause:  "The members find each other through a discovery service.",
 		listed: "`--discovery-*`",
 		log:    `--discovery-endpoints: list the members in --initial-cluster`,
-	},
-	{
-		tests: []string{
-			"e2e/TestForceNewCluster",
-			"e2e/TestForceNewCluster_MemberCount",
-			"e2e/TestForceNewCluster_AddLearner_MemberCount",
-		},
-		kind:   difference,
-		cause:  "The test restarts a member with --force-new-cluster.",
-		listed: "`--force-new-cluster`",
-		log:    `--force-new-cluster: stop the member`,
 	},
 	{
 		tests: []string{

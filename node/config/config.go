@@ -92,6 +92,9 @@ type Config struct {
 	// Moved confirms that the data directory was moved here from another address and that no copy of it runs there.
 	// Without it, a data directory that may be a copy is rejected.
 	Moved bool
+	// ForceNewCluster makes the member the only voter of a new cluster with its data, as `raftsman new-cluster` does.
+	// After one start it is ignored, until the member has started without it. It excludes Managed.
+	ForceNewCluster bool
 
 	// ElectionTimeout is how long a follower waits for its leader before it campaigns. Each wait is randomized to 1 to
 	// 2 times this value. HeartbeatInterval is the interval between the leader's heartbeats, and the length of a tick.
@@ -199,6 +202,9 @@ func (c *Config) validateIdentity() error {
 		return errors.New("--name is missing: give the member a name that is unique in its cluster")
 	case c.DataDir == "":
 		return errors.New("--data-dir is missing: specify a directory for the member's log and store")
+	case c.ForceNewCluster && c.Managed:
+		return errors.New("--force-new-cluster and --managed are mutually exclusive: " +
+			"recover a cluster of the operator with `kubectl raft recover`")
 	}
 	return nil
 }

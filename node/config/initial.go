@@ -91,7 +91,7 @@ func (c *Config) defaultInitialCluster() error {
 	case c.Managed || c.Discover != "":
 	case address == "" || !isBeyondLoopback(address):
 		c.InitialCluster = Alone(c.Name)
-	case datadir.HasJoined(vfs.OS(), c.DataDir):
+	case c.hasCluster():
 	case c.AsEtcd:
 		c.InitialCluster = Alone(c.Name)
 	default:
@@ -99,6 +99,12 @@ func (c *Config) defaultInitialCluster() error {
 			"list all members as NAME=URL,NAME=URL, or only %s for a single-member cluster", address, c.Name)
 	}
 	return nil
+}
+
+// hasCluster reports whether the member will start with the data of a cluster.
+func (c *Config) hasCluster() bool {
+	id := datadir.PeekIdentity(vfs.OS(), c.DataDir)
+	return id.Cluster != 0 && (!id.Removed || c.ForceNewCluster)
 }
 
 func (c *Config) validateInitialCluster() error {

@@ -285,6 +285,9 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 			}
 			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, runbook), "%s: %s", m.Name, problem)
 		}
+		if r := m.Report; r != nil && r.OtherClusters != "" {
+			c.Add(TopicMembers, Warning, "", "%s: %s", m.Name, r.OtherClusters)
+		}
 		if r := m.Report; r != nil && r.TLS != nil && r.TLS.Problem != "" {
 			c.Add(TopicCertificates, Warning, runbookCertificateProblem, "%s: %s", m.Name, r.TLS.Problem)
 		}

@@ -26,7 +26,7 @@ type PendingReport struct {
 
 // Isolation says why a member has closed its peer connections until its next start.
 type Isolation struct {
-	Report  raft.Report
+	Report  raft.Report // 0 if the cause is another cluster
 	Problem string
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
@@ -17,18 +18,18 @@ import (
 // an answer from the other, because a member answers before it asks.
 //
 // The remains of a cluster without a quorum do not count: they accept no writes, and must not block a recovery. Nor
-// does a member with another list, which has only taken over an address, unless its cluster has added this member.
+// does a cluster that this one has replaced, because its members stop (see other_clusters.go). Nor does a member with
+// another list, which has only taken over an address, unless it is an earlier copy of the same data or its cluster has
+// added this member.
 func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 	own := b.service.Local.Cluster()
+	origin := b.lineage()
 	for _, listed := range b.InitialCluster {
 		a := seen.answers[listed.Address]
-		isListed := a.Name == listed.Name && a.InitialCluster == b.InitialCluster.String()
+		isListed := a.InitialCluster == b.InitialCluster.String() || b.isEarlierCopy(a)
 		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1
-		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites {
-			return fmt.Errorf("this member is the only member of cluster %v, but member %s of --initial-cluster "+
-				"serves cluster %v: unlike with etcd, restore the data on one member only. "+
-				"Keep one of the two clusters, and start the members of the other cluster with empty data directories",
-				own, a.Name, a.Cluster)
+		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites && !origin.replaces(a.Cluster) {
+			return b.secondClusterError(a)
 		}
 
 		if a.Cluster != own && acceptsWrites && b.isExpected(a.membership, seen) {
@@ -38,6 +39,30 @@ func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 		}
 	}
 	return nil
+}
+
+// isEarlierCopy reports whether a member of another cluster was restored from the same data as this member, and comes
+// before it in a cluster that was built member by member. With kubeadm, each list ends with its own member:
+//
+//	a   --initial-cluster a        knows of no other member, and serves
+//	b   --initial-cluster a,b      finds a, and must not serve
+//	c   --initial-cluster a,b,c    finds a or b, and must not serve
+//
+// The lists alone would not be enough: a may have been removed, and its machine reused for an unrelated cluster.
+func (b *Bootstrapper) isEarlierCopy(a answer) bool {
+	own := strings.Split(b.InitialCluster.String(), ",")
+	theirs := strings.Split(a.InitialCluster, ",")
+	isUnlisted := func(entry string) bool { return !slices.Contains(own, entry) }
+
+	isEarlier := len(theirs) < len(own) && !slices.ContainsFunc(theirs, isUnlisted)
+	return isEarlier && a.Lineage.hasSameSource(b.lineage())
+}
+
+func (b *Bootstrapper) secondClusterError(a answer) error {
+	return fmt.Errorf("this member is the only member of cluster %v, but member %s of --initial-cluster "+
+		"serves cluster %v: unlike with etcd, restore the data on one member only. "+
+		"Keep one of the two clusters, and start the members of the other cluster with empty data directories",
+		b.service.Local.Cluster(), a.Name, a.Cluster)
 }
 
 // watchForFirstCluster stops a member that has founded a cluster of one in place of its lost predecessor. It returns at

@@ -160,7 +160,8 @@
 // # Descriptions
 //
 // After the handshake of kind 6, which any dialer may use, the other side sends its description and the CRC-32C of it
-// (4 bytes), and closes the connection. Package membership defines the content, and uses it for the bootstrap.
+// (4 bytes), and closes the connection. Package membership defines the content. It uses it for the bootstrap, and to
+// isolate a member whose cluster was replaced by a recovery.
 //
 // # Limits
 //

@@ -59,6 +59,8 @@ type Member struct {
 	ArchiveEnd func() *admin.ArchiveEnd
 	// Damage returns admin.Status.Damage.
 	Damage func() string
+	// OtherClusters returns admin.Status.OtherClusters.
+	OtherClusters func() string
 	// BeginMigration stops the member for a migration.
 	BeginMigration func(raft.ClusterID, admin.MigrateRequest)
 }
@@ -128,6 +130,7 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	st.Archive = m.Archive()
 	st.ArchiveEnd = m.ArchiveEnd()
 	st.Damage = m.Damage()
+	st.OtherClusters = m.OtherClusters()
 
 	stats := m.Runner.Stats()
 	st.Applied = uint64(m.Runner.Status().Applied)

@@ -1,0 +1,213 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
+)
+
+// edit changes the settings of members for their next starts.
+func (g *listedGroup) edit(names string, change func(*node.Config)) {
+	for name := range strings.SplitSeq(names, "") {
+		cfg := g.configs[name]
+		change(&cfg)
+		g.configs[name] = cfg
+	}
+}
+
+func (g *listedGroup) setForce(names string, force bool) {
+	g.edit(names, func(cfg *node.Config) { cfg.ForceNewCluster = force })
+}
+
+func (g *listedGroup) clusterOf(name string) raft.ClusterID {
+	return g.Member(name).Membership.Local.Cluster()
+}
+
+// hasLogged reports whether a member has logged a text since its last start.
+func (g *listedGroup) hasLogged(name, text string) bool {
+	for line := range g.logs[name].Range {
+		if strings.Contains(line.(string), text) {
+			return true
+		}
+	}
+	return false
+}
+
+// newCrashedGroup returns a cluster with the key k, all of whose members have crashed, and the ID of that cluster.
+func newCrashedGroup(t *testing.T) (*listedGroup, raft.ClusterID) {
+	g := newListedGroup(t)
+	g.start("abc")
+	id := g.awaitComplete()
+	nodetest.Put(t, g.KV("a"), "k", "v")
+	g.AwaitEqual()
+
+	for name := range g.Members() {
+		g.Crash(name)
+	}
+	return g, id
+}
+
+// checkRecovered checks that a member is the only member of another cluster than old, and that it has the key k.
+func (g *listedGroup) checkRecovered(name string, old raft.ClusterID) {
+	g.t.Helper()
+	g.AwaitReady(name)
+	if got := g.clusterOf(name); got == old {
+		g.t.Errorf("%s belongs to cluster %v, want a new cluster", name, got)
+	}
+	if got := g.Member(name).Membership.Members().Members; len(got) != 1 {
+		g.t.Errorf("the members are %v, want only %s", got, name)
+	}
+	if got := nodetest.Get(g.t, g.KV(name), "k"); got != "v" {
+		g.t.Errorf("k = %q, want v", got)
+	}
+}
+
+func TestForceNewClusterActsOnce(t *testing.T) { inVirtualTime(t, testForceNewClusterActsOnce) }
+
+func testForceNewClusterActsOnce(t *testing.T) {
+	g, old := newCrashedGroup(t)
+	g.setForce("a", true)
+	g.start("a")
+	g.checkRecovered("a", old)
+	recovered := g.clusterOf("a")
+	if got := g.Member("a").Disk.Store.Revision(); got < 1_000_000_000 {
+		t.Errorf("the revision is %d, want it raised as by new-cluster", got)
+	}
+
+	// The flag is forgotten while the cluster grows again.
+	g.wipe("bc")
+	g.start("bc")
+	g.Join(pb.NewClusterClient(g.Dial("a")), "b")
+	g.Join(pb.NewClusterClient(g.Dial("a")), "c")
+	for range 2 {
+		g.Stop("a")
+		g.start("a")
+		if got := g.awaitComplete(); got != recovered {
+			t.Fatalf("after a restart the cluster is %v, want %v", got, recovered)
+		}
+		if !g.hasLogged("a", "ignoring --force-new-cluster") {
+			t.Error("the member has logged no warning about the forgotten flag")
+		}
+	}
+
+	// One start without the flag makes it work again.
+	g.Stop("a", "b", "c")
+	g.setForce("a", false)
+	g.start("a")
+	g.Stop("a")
+	g.setForce("a", true)
+	g.start("a")
+	g.checkRecovered("a", recovered)
+}
+
+func TestForceNewClusterOnEmptyMembers(t *testing.T) {
+	inVirtualTime(t, testForceNewClusterOnEmptyMembers)
+}
+
+func testForceNewClusterOnEmptyMembers(t *testing.T) {
+	g := newListedGroup(t)
+	g.setForce("abc", true)
+	g.start("abc")
+	want := g.awaitComplete()
+
+	g.Stop("a", "b", "c")
+	g.start("abc")
+	if got := g.awaitComplete(); got != want {
+		t.Errorf("after a restart the cluster is %v, want %v", got, want)
+	}
+}
+
+func TestForceNewClusterContinuesAfterACrash(t *testing.T) {
+	t.Parallel()
+	for step, interrupt := range map[string]func(*testing.T, *listedGroup){
+		"new identity": func(t *testing.T, g *listedGroup) {
+			dir, err := datadir.OpenStopped(vfs.OS(), g.configs["a"].DataDir)
+			nodetest.NoError(t, err)
+			nodetest.NoError(t, dir.BeginNewCluster(8, 9))
+			nodetest.NoError(t, dir.Close())
+		},
+		"new cluster": func(_ *testing.T, g *listedGroup) { g.makeOnlyMember("a") },
+	} {
+		runInVirtualTime(t, step, func(t *testing.T) {
+			g, old := newCrashedGroup(t)
+			interrupt(t, g)
+
+			g.setForce("a", true)
+			g.start("a")
+			g.checkRecovered("a", old)
+		})
+	}
+}
+
+// A failed attempt must not use up the flag.
+func TestForceNewClusterAfterAFailure(t *testing.T) {
+	inVirtualTime(t, testForceNewClusterAfterAFailure)
+}
+
+func testForceNewClusterAfterAFailure(t *testing.T) {
+	g, old := newCrashedGroup(t)
+	g.setForce("a", true)
+
+	dir, err := datadir.OpenStopped(vfs.OS(), g.configs["a"].DataDir)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, dir.MarkStoreDamaged("for the test"))
+	nodetest.NoError(t, dir.Close())
+	if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "--force-new-cluster: ") {
+		t.Fatalf("the start returned %v, want an error of --force-new-cluster", err)
+	}
+
+	nodetest.NoError(t, os.Remove(filepath.Join(filepath.Dir(dir.Store()), "store-damaged")))
+	g.start("a")
+	g.checkRecovered("a", old)
+}
+
+func TestForceNewClusterOnARemovedMember(t *testing.T) {
+	inVirtualTime(t, testForceNewClusterOnARemovedMember)
+}
+
+func testForceNewClusterOnARemovedMember(t *testing.T) {
+	g, old := newCrashedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+
+	removal := &pb.MemberRemoveRequest{ID: uint64(g.Member("c").Membership.Self.ID)}
+	_, err := pb.NewClusterClient(g.Dial("a")).MemberRemove(nodetest.Context(t), removal)
+	nodetest.NoError(t, err)
+	nodetest.Eventually(t, "the removal on the disk of c", func() error {
+		if got := datadir.RemovedFrom(vfs.OS(), g.configs["c"].DataDir); got != old {
+			return fmt.Errorf("it was removed from %v, want %v", got, old)
+		}
+		return nil
+	})
+
+	g.Stop("c")
+	g.setForce("c", true)
+	g.start("c")
+	g.checkRecovered("c", old)
+
+	// Its address is no longer that of a voter, so the others only report it.
+	g.awaitOtherCluster("a", "c")
+	g.checkKeepServing("ab")
+}
+
+func TestForceNewClusterUnderAnOperator(t *testing.T) {
+	t.Parallel()
+	cfg := nodetest.NewCluster(t).NewConfig("a")
+	cfg.Managed = true
+	cfg.ForceNewCluster = true
+
+	const want = "--force-new-cluster and --managed are mutually exclusive"
+	if err := node.Run(nodetest.Context(t), cfg); !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("Run returned %v, want %q", err, want)
+	}
+}

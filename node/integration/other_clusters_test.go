@@ -1,0 +1,335 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
+	"raftsman.dev/node/replication/membership"
+)
+
+const replacedProblem = "was replaced by a recovery or a restore"
+
+// checkIsolated returns an error unless a member has isolated itself, and gives this reason in its log and its status.
+func (g *listedGroup) checkIsolated(name, reason string) error {
+	if got := g.Status(name).Problem; !strings.Contains(got, reason) {
+		return fmt.Errorf("%s reports the problem %q, want %q", name, got, reason)
+	}
+	if !g.hasLogged(name, reason) {
+		return fmt.Errorf("%s has not logged %q", name, reason)
+	}
+	if g.Member(name).Readiness.Serving() == nil {
+		return errors.New(name + " serves clients")
+	}
+	return nil
+}
+
+func (g *listedGroup) awaitIsolated(names, reason string) {
+	g.t.Helper()
+	for name := range strings.SplitSeq(names, "") {
+		nodetest.Eventually(g.t, "the isolation of "+name, func() error { return g.checkIsolated(name, reason) })
+		if g.TryRead(name, nil) == nil {
+			g.t.Errorf("%s has served a read, want an error", name)
+		}
+	}
+}
+
+// awaitOtherCluster waits until the log and the status of a member say that another member has another cluster.
+func (g *listedGroup) awaitOtherCluster(name, other string) {
+	g.t.Helper()
+	want := fmt.Sprintf("%s at %s belongs to another cluster, %v", other, g.configs[other].ListenPeer, g.clusterOf(other))
+	nodetest.Eventually(g.t, name+" to report "+other, func() error {
+		if got := g.Status(name).OtherClusters; !strings.Contains(got, want) || !g.hasLogged(name, want) {
+			return fmt.Errorf("the status has %q, want %q there and in the log", got, want)
+		}
+		return nil
+	})
+}
+
+// checkKeepServing gives members the time for many checks, and then writes through each. It needs virtual time.
+func (g *listedGroup) checkKeepServing(names string) {
+	g.t.Helper()
+	<-time.After(10 * time.Second)
+	for name := range strings.SplitSeq(names, "") {
+		if got := g.Status(name).Problem; got != "" {
+			g.t.Fatalf("%s reports the problem %q, want none", name, got)
+		}
+		nodetest.Put(g.t, g.KV(name), "through/"+name, "v")
+	}
+}
+
+// setCut cuts or repairs the links between a and the other members.
+func (g *listedGroup) setCut(cut bool) {
+	for _, other := range []string{"b", "c"} {
+		g.Network.SetLink("a", other, memnet.Link{Cut: cut})
+		g.Network.SetLink(other, "a", memnet.Link{Cut: cut})
+	}
+}
+
+// newRecoveredGroup returns a group in which a serves a new cluster, while b and c are down with the old one.
+func newRecoveredGroup(t *testing.T) *listedGroup {
+	g, _ := newCrashedGroup(t)
+	g.makeOnlyMember("a")
+	g.start("a")
+	g.AwaitReady("a")
+	return g
+}
+
+func TestReplacedMembersNeverServe(t *testing.T) { inVirtualTime(t, testReplacedMembersNeverServe) }
+
+func testReplacedMembersNeverServe(t *testing.T) {
+	g := newRecoveredGroup(t)
+	for _, name := range []string{"b", "c"} {
+		g.start(name)
+		nodetest.NoError(t, g.checkIsolated(name, replacedProblem)) // without waiting
+	}
+
+	g.Stop("a")
+	g.start("a")
+	g.checkKeepServing("a")
+	g.awaitIsolated("bc", "etcdctl member add")
+
+	// b follows the advice, and then a leaves. The cluster is still found, at the address of b.
+	g.wipe("b")
+	g.start("b")
+	g.Join(pb.NewClusterClient(g.Dial("a")), "b")
+	g.AwaitReady("b")
+	g.Stop("a", "c")
+	g.start("c")
+	nodetest.NoError(t, g.checkIsolated("c", replacedProblem))
+}
+
+func TestReplacedMembersCanBeKept(t *testing.T) { inVirtualTime(t, testReplacedMembersCanBeKept) }
+
+func testReplacedMembersCanBeKept(t *testing.T) {
+	g := newRecoveredGroup(t)
+	g.start("bc")
+	g.awaitIsolated("bc", replacedProblem)
+
+	g.Stop("a", "b", "c")
+	g.start("bc")
+	g.checkKeepServing("bc")
+}
+
+func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
+	t.Parallel()
+	runInVirtualTime(t, "after a partition", func(t *testing.T) {
+		g := newRecoveredGroup(t)
+		g.setCut(true)
+		g.start("bc")
+		g.AwaitReady("b", "c")
+
+		g.setCut(false)
+		g.awaitIsolated("bc", replacedProblem)
+		g.checkKeepServing("a")
+	})
+
+	runInVirtualTime(t, "after its restart", func(t *testing.T) {
+		g := newRecoveredGroup(t)
+		g.Stop("a")
+		g.start("bc")
+		g.AwaitReady("b", "c")
+
+		g.start("a")
+		g.awaitIsolated("bc", replacedProblem)
+		g.checkKeepServing("a")
+	})
+
+	runInVirtualTime(t, "forced beside a quorum", func(t *testing.T) {
+		g, _ := newCrashedGroup(t)
+		g.start("bc")
+		g.AwaitReady("b", "c")
+
+		g.setForce("a", true)
+		g.start("a")
+		g.awaitIsolated("bc", replacedProblem)
+		g.checkKeepServing("a")
+	})
+}
+
+// A backup is restored on a. That replaces a cluster which is down, but never one that serves clients.
+func TestRestoreAtTheAddressOfAVoter(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+	repository := nodetest.NewRepository(t)
+	repository.MustCreate(g.BackupRequest("first"))
+
+	g.wipe("a")
+	request := restore.Request{Target: nodetest.RestoreTarget(g.configs["a"])}
+	nodetest.Expect(t, nil)(restore.Run(nodetest.Context(t), repository.Repository, request))
+	g.Leader()
+	g.AwaitReady("b", "c")
+	if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
+		t.Fatalf("the start of a returned %v, want a refusal", err)
+	}
+	g.CheckWrites("refused")
+
+	g.Stop("b", "c")
+	g.start("abc")
+	g.awaitIsolated("bc", replacedProblem)
+	g.AwaitReady("a")
+}
+
+// A slow member of the list keeps a in the checks of its first start, during which it answers b and c.
+func TestRefusedMemberReplacesNoCluster(t *testing.T) {
+	inVirtualTime(t, testRefusedMemberReplacesNoCluster)
+}
+
+func testRefusedMemberReplacesNoCluster(t *testing.T) {
+	g, _ := newCrashedGroup(t)
+	g.start("bc")
+	g.AwaitReady("b", "c")
+
+	g.makeOnlyMember("a")
+	g.Network.SetLink("a", "c", memnet.Link{Cut: true})
+	for range 3 { // a supervisor restarts it
+		if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
+			t.Fatalf("the start of a returned %v, want a refusal", err)
+		}
+	}
+	g.checkKeepServing("bc")
+}
+
+func TestCopyDoesNotReplaceItsOriginal(t *testing.T) {
+	inVirtualTime(t, testCopyDoesNotReplaceItsOriginal)
+}
+
+func testCopyDoesNotReplaceItsOriginal(t *testing.T) {
+	g, _ := newCrashedGroup(t)
+	cfg := g.NewConfig("copy")
+	cfg.DataDir = nodetest.CopyDir(t, g.configs["a"].DataDir)
+	cfg.InitialCluster = g.configs["a"].InitialCluster
+	cfg.ForceNewCluster = true
+
+	g.Start(cfg)
+	g.start("abc")
+	g.checkKeepServing("abc")
+	nodetest.Put(t, g.KV("copy"), "k", "copy")
+	if got := g.Status("a").OtherClusters; got != "" {
+		t.Errorf("the original reports %q, want nothing", got)
+	}
+}
+
+func TestUnrelatedClusterIsOnlyReported(t *testing.T) {
+	inVirtualTime(t, testUnrelatedClusterIsOnlyReported)
+}
+
+func testUnrelatedClusterIsOnlyReported(t *testing.T) {
+	g, _ := newCrashedGroup(t)
+	g.wipe("a")
+	g.setList("a", config.Alone("a"))
+	g.start("a")
+	g.Stop("a")
+	g.setForce("a", true) // it has an ancestor now, but another one
+	g.start("abc")
+
+	g.awaitOtherCluster("b", "a")
+	g.checkKeepServing("abc")
+
+	g.Stop("a")
+	nodetest.Eventually(t, "the end of the report", func() error {
+		if got := g.Status("b").OtherClusters; got != "" {
+			return fmt.Errorf("b reports %q, want nothing", got)
+		}
+		return nil
+	})
+}
+
+// The operator may undo a restore, so the members of the earlier cluster must serve beside a member of the later one.
+func TestManagedMembersAreNotReplaced(t *testing.T) {
+	inVirtualTime(t, testManagedMembersAreNotReplaced)
+}
+
+func testManagedMembersAreNotReplaced(t *testing.T) {
+	g := newRecoveredGroup(t)
+	g.edit("bc", func(cfg *node.Config) {
+		cfg.InitialCluster = nil
+		cfg.Managed = true
+	})
+
+	g.start("bc")
+	g.awaitOtherCluster("b", "a")
+	g.checkKeepServing("bc")
+}
+
+// newImportedGroup returns stopped members with kubeadm's lists, on each of which the same snapshot was imported.
+func newImportedGroup(t *testing.T) *listedGroup {
+	source := nodetest.StartCluster(t, nil, "source")
+	nodetest.Put(t, source.KV("source"), "k", "v")
+	file := saveSnapshot(t, pb.NewMaintenanceClient(source.Dial("source")))
+
+	g := newListedGroup(t)
+	var list membership.InitialCluster
+	for _, name := range []string{"a", "b", "c"} {
+		list = append(list, membership.InitialMember{Name: name, Address: g.configs[name].ListenPeer})
+		g.setList(name, list)
+		nodetest.NoError(t, importContents(g.configs[name], file.Contents))
+	}
+	return g
+}
+
+func TestImportOnEveryMemberOfKubeadm(t *testing.T) {
+	t.Parallel()
+	const refusal = "restore the data on one member only"
+
+	runInVirtualTime(t, "in order", func(t *testing.T) {
+		g := newImportedGroup(t)
+		g.start("a")
+		for _, name := range []string{"b", "c"} {
+			if _, err := g.TryStart(g.configs[name]); !strings.Contains(fmt.Sprint(err), refusal) {
+				t.Errorf("the start of %s returned %v, want %q", name, err, refusal)
+			}
+		}
+		g.checkKeepServing("a")
+	})
+
+	runInVirtualTime(t, "in reverse order", func(t *testing.T) {
+		g := newImportedGroup(t)
+		g.start("cba")
+		g.awaitIsolated("bc", refusal)
+		g.checkKeepServing("a")
+	})
+
+	runInVirtualTime(t, "the first machine has other data", func(t *testing.T) {
+		g := newImportedGroup(t)
+		g.wipe("a")
+		g.start("ab")
+		g.awaitOtherCluster("b", "a")
+		g.checkKeepServing("ab")
+	})
+}
+
+// The members have different revisions, but the same ancestor.
+func TestNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
+	inVirtualTime(t, testNewClusterOnEveryMemberOfKubeadm)
+}
+
+func testNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
+	g, _ := newCrashedGroup(t)
+	a := membership.InitialMember{Name: "a", Address: g.configs["a"].ListenPeer}
+	b := membership.InitialMember{Name: "b", Address: g.configs["b"].ListenPeer}
+	g.setList("a", membership.InitialCluster{a})
+	g.setList("b", membership.InitialCluster{a, b})
+
+	appendUncommitted(t, g.configs["b"].DataDir, "tail")
+	survivor := newcluster.Survivor{DataDir: g.configs["b"].DataDir, PeerAddress: b.Address}
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+	g.setForce("a", true)
+	g.start("a")
+
+	if _, err := g.TryStart(g.configs["b"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
+		t.Errorf("the start of b returned %v, want a refusal", err)
+	}
+}
