@@ -113,7 +113,7 @@ not need it. Otherwise, the member fails to start.`
 func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "default",
-		"member name; must be unique in the cluster and must not change between restarts")
+		"member name; must be unique in the cluster")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "",
 		"directory for the member's log and store (default NAME.raftsman, or NAME.etcd under the name etcd)")
 	f.StringVar(&o.configFile, "config-file", "",

@@ -137,7 +137,8 @@ func (c *Config) validateInitialCluster() error {
 		addresses[x.Address] = true
 	}
 
-	if !names[c.Name] {
+	// As in etcd, the list of a member with data may be outdated: the member may have been renamed since.
+	if !names[c.Name] && !c.hasCluster() {
 		return fmt.Errorf("--initial-cluster does not list this member, %s: add it, or correct --name", c.Name)
 	}
 	return nil

@@ -136,11 +136,6 @@ func TestInvalidStart(t *testing.T) {
 			func(cfg *node.Config) { cfg.DataDir = filepath.Join(cluster.Config("other").DataDir, "member") },
 			[]string{"specify its parent, " + cluster.Config("other").DataDir},
 		},
-		{
-			"another member's directory",
-			func(cfg *node.Config) { cfg.DataDir = cluster.Config("other").DataDir },
-			[]string{`"other"`},
-		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := cluster.NewConfig("x")

@@ -67,3 +67,13 @@ func (d *Dir) HasServed(cluster raft.ClusterID) (bool, error) {
 	served, err := d.readMark(servedFile, "")
 	return served == cluster.String(), err
 }
+
+// SetName durably changes the name of the member.
+func (d *Dir) SetName(name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+
+	d.id.Name = name
+	return d.saveIdentity()
+}

@@ -93,6 +93,7 @@ func (p *peer) status() PeerStatus {
 	s := PeerStatus{
 		ID:         p.id,
 		Connected:  p.mu.connected,
+		Name:       p.mu.answer.Name,
 		ClientURLs: p.mu.answer.ClientURLs,
 		Versions:   p.mu.answer.versions,
 		Contact:    p.contact.get(),

@@ -123,7 +123,8 @@ type PeerStatus struct {
 	Address   string // the known address at which it answered last
 	// ClientURLs are the client URLs that the member sent when this member last connected to it, separated by commas.
 	ClientURLs string
-	// Versions is what it sent then; see Config.Versions.
+	// Name and Versions are what it sent then; see Config.Versions.
+	Name     string
 	Versions version.Range
 	// Downtime is for how long the peer has not been connected, and Failure says why. Both are zero while it is.
 	Downtime time.Duration

@@ -1,0 +1,115 @@
+package integration
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// awaitName waits until the member list of every running member has a name for the member that runs under it.
+func awaitName(t *testing.T, cluster *nodetest.Cluster, name string) {
+	t.Helper()
+	id := uint64(cluster.Member(name).Identity.Member)
+	for through := range cluster.Members() {
+		client := pb.NewClusterClient(cluster.Dial(through))
+		nodetest.Eventually(t, "the name in the member list of "+through, func() error {
+			list, err := client.MemberList(nodetest.Context(t), &pb.MemberListRequest{})
+			for _, m := range list.GetMembers() {
+				if m.ID == id && m.Name == name {
+					return nil
+				}
+			}
+			return fmt.Errorf("the list is %v with error %v, want member %x named %s", list, err, id, name)
+		})
+	}
+}
+
+// The settings keep the --initial-cluster with the old name.
+func TestRename(t *testing.T) { inVirtualTime(t, testRename) }
+
+func testRename(t *testing.T) {
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+	want := g.Member("c").Identity.Member
+	g.Stop("c")
+
+	cfg := g.configs["c"]
+	cfg.Name = "new"
+	if got := g.Start(cfg).Identity.Member; got != want {
+		t.Errorf("the renamed member has the ID %v, want %v", got, want)
+	}
+	awaitName(t, g.Cluster, "new")
+	g.Restart("new")
+	g.AwaitReady("new")
+	g.CheckWrites("renamed")
+
+	// The old name is free again.
+	g.Stop("new")
+	g.start("c")
+	awaitName(t, g.Cluster, "c")
+}
+
+func TestRenameOnlyMember(t *testing.T) { inVirtualTime(t, testRenameOnlyMember) }
+
+func testRenameOnlyMember(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.Stop("a")
+
+	// The peer URL contains the host name too.
+	cfg := cluster.NewConfig("new")
+	cfg.DataDir = cluster.Config("a").DataDir
+	cluster.Start(cfg)
+	awaitName(t, cluster, "new")
+	cluster.AwaitKeyCount("new", 1)
+}
+
+func TestWrongDataDirectoryIsNoRename(t *testing.T) {
+	inVirtualTime(t, testWrongDataDirectoryIsNoRename)
+}
+
+func testWrongDataDirectoryIsNoRename(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	cluster.Stop("b", "c")
+
+	for mistake, change := range map[string]func(*node.Config){
+		"the name of b":    func(cfg *node.Config) { cfg.ListenPeer = cluster.Config("c").ListenPeer },
+		"the address of b": func(cfg *node.Config) { cfg.Name = "new" },
+	} {
+		cfg := cluster.Config("b")
+		cfg.DataDir = cluster.Config("c").DataDir
+		change(&cfg)
+
+		const want = `belongs to member "c", but --name or the peer URL is that of member "b"`
+		if _, err := cluster.TryStart(cfg); !strings.Contains(fmt.Sprint(err), want) {
+			t.Fatalf("with %s the start returned %v, want %q", mistake, err, want)
+		}
+	}
+
+	cluster.Restart("b")
+	cluster.Restart("c")
+	cluster.AwaitReady("a", "b", "c")
+	awaitName(t, cluster, "c")
+}
+
+func TestRenameUnderAnOperator(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Stop("a")
+
+	cfg := cluster.Config("a")
+	cfg.Name = "new"
+	cfg.Managed = true
+	cluster.Start(cfg)
+
+	const want = `belongs to member "a", not "new"`
+	if got := cluster.Status("new").Problem; !strings.Contains(got, want) {
+		t.Errorf("the problem is %q, want %q", got, want)
+	}
+}
