@@ -19,7 +19,7 @@ var expectedFailures = table{
 		},
 		kind:  internals,
 		cause: "The test or etcdutl opens the bbolt file in the data directory.",
-		log:   `member/snap/db: no such file or directory`,
+		log:   `member/snap/db: not a directory`,
 	},
 	{
 		tests: []string{"e2e/TestRestoreCompactionRevBump"},
