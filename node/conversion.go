@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/go-logr/logr"
@@ -25,8 +26,14 @@ func (m *Member) findEtcd() (err error) {
 		return err
 	}
 
-	// A member of a larger cluster keeps running instead, because another member may have newer files.
+	// The flag may be a leftover. Acting on it would split this member from a healthy etcd cluster.
 	state := m.etcd.State
+	if m.cfg.ForceNewCluster && len(state.Members) > 1 {
+		return convert.Refusal(m.cfg.DataDir, errors.New("--force-new-cluster is set: remove it; "+
+			"if the cluster has lost its quorum, first start etcd itself with that flag"))
+	}
+
+	// A member of a larger cluster keeps running instead, because another member may have newer files.
 	if err := state.Check(); err != nil && len(state.Members) == 1 {
 		return convert.Refusal(m.cfg.DataDir, err)
 	}

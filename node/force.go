@@ -28,6 +28,11 @@ func (m *Member) forceNewCluster() error {
 		return nil
 	}
 
+	// The data that a conversion has imported may be outdated. findEtcd decides whether the flag is acceptable.
+	if files, err := datadir.FindEtcd(vfs.OS(), cfg.DataDir); err != nil || files != (datadir.EtcdFiles{}) {
+		return err
+	}
+
 	// A removed member counts too, because its disk may be the only one that is left.
 	old := datadir.PeekIdentity(vfs.OS(), cfg.DataDir)
 	if old.Cluster == 0 {

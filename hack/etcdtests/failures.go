@@ -22,13 +22,6 @@ var expectedFailures = table{
 		log:   `member/snap/db: not a directory`,
 	},
 	{
-		tests: []string{"e2e/TestRestoreCompactionRevBump"},
-		kind:  internals,
-		cause: "The test expects the member ID that etcd derives from the peer URL in the files that etcdutl " +
-			"restores.",
-		log: `Key not found \(/0/members/`,
-	},
-	{
 		tests: []string{"e2e/TestCtlV3GetFormat"},
 		kind:  internals,
 		cause: "The expected protobuf output contains etcd's fixed cluster ID.",

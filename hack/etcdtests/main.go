@@ -38,6 +38,7 @@ var short = []string{
 	"e2e/TestAuthCluster",
 	"e2e/TestCtlV3Snapshot",
 	"e2e/TestCtlV3SnapshotVersion",
+	"e2e/TestRestoreCompactionRevBump",
 	"e2e/TestCtlV3Lock",
 	"e2e/TestEtcdAdvertiseClientUnix",
 	"e2e/TestV3MetricsSecure",

@@ -23,6 +23,7 @@ cd "/run/tests/$package"
 ln -s "$SUITE_RAFTSMAN" /run/bin/raftsman
 ln -s "$SUITE_PROGRAMS/etcd" /run/bin/real-etcd
 touch /run/shim.log
+echo "$*" > /run/test-flags
 
 # EXPECT_DEBUG copies the output of all processes into the log. E2E_TEST_MINIMAL leaves out a third run of the
 # common tests with --auto-tls.

@@ -101,8 +101,12 @@ func (c *Config) defaultInitialCluster() error {
 	return nil
 }
 
-// hasCluster reports whether the member will start with the data of a cluster.
+// hasCluster reports whether the member will start with the data of a cluster, which may be one of etcd.
 func (c *Config) hasCluster() bool {
+	if errors.Is(datadir.CheckNoEtcd(vfs.OS(), c.DataDir), datadir.ErrForeign) {
+		return true
+	}
+
 	id := datadir.PeekIdentity(vfs.OS(), c.DataDir)
 	return id.Cluster != 0 && (!id.Removed || c.ForceNewCluster)
 }

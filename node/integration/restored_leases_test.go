@@ -18,6 +18,8 @@ import (
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
 )
 
 // rollback gives the stopped member of a configuration a saved state, as a new cluster.
@@ -322,4 +324,31 @@ func TestArchiveOfNonRenewableLeases(t *testing.T) {
 	cluster.AwaitReady("a")
 	checkRenewable(t, cluster, "a", 7, false)
 	checkRenewable(t, cluster, "a", 8, true)
+}
+
+// After a conversion or a migration, the cluster stays closed until all members have the data. No client can renew its
+// lease in that time, which may be longer than the TTL.
+func TestLeasesDoNotExpireWhileTheClusterIsClosed(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.NewCluster(t)
+		cfg := cluster.NewConfig("a")
+		target := nodetest.RestoreTarget(cfg)
+		target.Closed = true
+
+		const ttl = 10 * time.Second
+		nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
+			nodetest.NoError(t, in.Load(kv.Contents{Revision: 1, Versions: func(func(kv.KeyValue, error) bool) {}}))
+			return in.Finish(kv.Completion{Auth: auth.New(), Leases: []kv.Lease{{ID: 7, TTL: int64(ttl.Seconds())}}})
+		}))
+		m := cluster.Start(cfg)
+		<-time.After(3 * ttl)
+
+		nodetest.NoError(t, m.Membership.OpenToClients(nodetest.Context(t)))
+		cluster.AwaitReady("a")
+		leases := pb.NewLeaseClient(cluster.Dial("a"))
+		got, err := leases.LeaseTimeToLive(nodetest.Context(t), &pb.LeaseTimeToLiveRequest{ID: 7})
+		if err != nil || got.TTL < int64(ttl.Seconds())-2 {
+			t.Errorf("the lease has %d s left (error %v), want nearly its TTL of %v", got.GetTTL(), err, ttl)
+		}
+	})
 }

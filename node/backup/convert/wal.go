@@ -199,7 +199,9 @@ func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 	if !record.isValid() {
 		return false
 	}
-	kind, want, data := record.number(1), uint32(record.number(2)), message(record.bytes(3))
+	kind := record.number(1)
+	want := uint32(record.number(2))
+	data := message(record.bytes(3))
 
 	if kind == recordChecksum && *checksum == 0 { // the first file that is read
 		*checksum = want
@@ -225,8 +227,10 @@ func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 
 func (s *logSummary) addEntry(entry message) {
 	const normalEntry = 0
-	kind, index, data := entry.number(1), entry.number(3), message(entry.bytes(4))
+	kind := entry.number(1)
 	s.lastTerm = entry.number(2)
+	index := entry.number(3)
+	data := message(entry.bytes(4))
 
 	// etcd never truncates a file. An entry replaces the earlier ones with its index or a higher one.
 	for len(s.requests) > 0 && s.requests[len(s.requests)-1].index >= index {
@@ -261,14 +265,19 @@ func writesV2Key(data message) bool {
 // etcd 3.4 does not record in its database that it has applied them, and members propose some of them by themselves.
 var harmlessRequests = []protowire.Number{
 	v2MethodField,
-	3,                // a read
-	7,                // a compaction
-	10,               // an alarm
-	11,               // a checkpoint of the remaining time of leases
-	1012,             // a login
-	1013, 1102, 1106, // the status of authentication, a user, the list of users
-	1107, 1202, // the list of roles, a role
-	1300, 1301, 1302, // the cluster version, the URLs of a member, a downgrade
+	3,    // a read
+	7,    // a compaction
+	10,   // an alarm
+	11,   // a checkpoint of the remaining time of leases
+	1012, // a login
+	1013, // a read of the status of authentication
+	1102, // a read of a user
+	1106, // a list of users
+	1107, // a list of roles
+	1202, // a read of a role
+	1300, // the cluster version
+	1301, // the name and the client URLs of a member
+	1302, // a downgrade
 }
 
 // changesDatabase reports whether the data of an entry may change a key, a lease, a user or a role. The first entry of

@@ -60,7 +60,7 @@ func (b *Bootstrapper) isEarlierCopy(a answer) bool {
 
 func (b *Bootstrapper) secondClusterError(a answer) error {
 	return fmt.Errorf("this member is the only member of cluster %v, but member %s of --initial-cluster "+
-		"serves cluster %v: unlike with etcd, restore the data on one member only. "+
+		"serves cluster %v: import or restore the data on one member only. "+
 		"Keep one of the two clusters, and start the members of the other cluster with empty data directories",
 		b.service.Local.Cluster(), a.Name, a.Cluster)
 }

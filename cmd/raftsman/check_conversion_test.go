@@ -1,0 +1,107 @@
+//go:build integration
+
+package main
+
+import (
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/hack/programs"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/nodetest"
+)
+
+// etcdToCheck is a real etcd with one member, which commits its database only for a snapshot.
+type etcdToCheck struct {
+	*clientv3.Client
+	t       *testing.T
+	dataDir string
+	kill    func()
+}
+
+func startEtcdToCheck(t *testing.T) etcdToCheck {
+	e := etcdToCheck{t: t, dataDir: t.TempDir()}
+	url := "http://" + nodetest.FreeAddress(t)
+	e.kill = programs.Start(t, "etcd",
+		"--data-dir="+e.dataDir,
+		"--listen-client-urls="+url,
+		"--advertise-client-urls="+url,
+		"--listen-peer-urls=http://"+nodetest.FreeAddress(t),
+		"--backend-batch-interval=1h",
+		"--log-level=error",
+	)
+
+	var err error
+	e.Client, err = etcdclient.Config{}.Dial(url)
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { e.Close() })
+	e.put("k") // waits for etcd
+	return e
+}
+
+func (e etcdToCheck) put(key string) {
+	nodetest.Expect(e.t, nil)(e.Put(nodetest.Context(e.t), key, "v"))
+}
+
+// snapshot returns the path of a new snapshot.
+func (e etcdToCheck) snapshot() string {
+	snapshot, err := e.SnapshotWithVersion(nodetest.Context(e.t))
+	nodetest.NoError(e.t, err)
+	defer snapshot.Snapshot.Close()
+	content, err := io.ReadAll(snapshot.Snapshot)
+	nodetest.NoError(e.t, err)
+
+	path := filepath.Join(e.t.TempDir(), "snapshot.db")
+	nodetest.WriteFile(e.t, path, content)
+	return path
+}
+
+// wantCheck runs the command, and checks whether it passes and what it says.
+func (e etcdToCheck) wantCheck(path string, passes bool, want string) {
+	e.t.Helper()
+	out, err := execute(e.t.Context(), "raftsman check-conversion "+path)
+	if err != nil {
+		out += err.Error()
+	}
+	if (err == nil) != passes || !strings.Contains(out, want) {
+		e.t.Errorf("got:\n%s\nwant %q, and success: %v", out, want, passes)
+	}
+}
+
+func TestCheckConversionOfASnapshot(t *testing.T) {
+	e := startEtcdToCheck(t)
+	e.wantCheck(e.snapshot()+" --data-dir "+e.dataDir, true, "no problem found")
+
+	longKey := strings.Repeat("k", 9000)
+	e.put(longKey)
+	e.wantCheck(e.snapshot(), false, "exceeds fixed limits")
+
+	nodetest.Expect(t, nil)(e.Delete(nodetest.Context(t), longKey))
+	e.wantCheck(e.snapshot(), true, "cannot be imported with its history")
+
+	nodetest.Expect(t, nil)(e.MemberAddAsLearner(nodetest.Context(t), []string{"http://127.0.0.1:1"}))
+	e.wantCheck(e.snapshot(), false, "is a learner")
+}
+
+func TestCheckConversionOfADataDirectory(t *testing.T) {
+	flushed := startEtcdToCheck(t)
+	flushed.snapshot()
+	flushed.wantCheck(flushed.dataDir, false, "a running etcd")
+	flushed.kill()
+
+	before := nodetest.DescribeDir(t, flushed.dataDir)
+	flushed.wantCheck(flushed.dataDir, true, "no problem found")
+	if after := nodetest.DescribeDir(t, flushed.dataDir); after != before {
+		t.Errorf("the directory has changed from\n%s\nto\n%s", before, after)
+	}
+
+	behind := startEtcdToCheck(t)
+	behind.snapshot()
+	behind.put("only in the log")
+	behind.kill()
+	behind.wantCheck(behind.dataDir, false, "only in its log")
+}

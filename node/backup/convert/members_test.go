@@ -1,0 +1,104 @@
+package convert
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func recordOf(id int) string {
+	return fmt.Sprintf(`{"id":%d,"peerURLs":["http://host-%d:2380"]}`, id, id)
+}
+
+// snapshotOf returns a snapshot of the v2 store with these members.
+func snapshotOf(index uint64, ids ...int) v2Snapshot {
+	members := map[string]v2Node{}
+	for _, id := range ids {
+		members[fmt.Sprintf("%x", id)] = v2Node{Children: map[string]v2Node{"raftAttributes": {Value: recordOf(id)}}}
+	}
+
+	cluster := v2Node{Children: map[string]v2Node{"members": {Children: members}}}
+	return v2Snapshot{index: index, Root: v2Node{Children: map[string]v2Node{"0": cluster}}}
+}
+
+func TestListMembers(t *testing.T) {
+	const add, remove = 0, 1
+	for name, test := range map[string]struct {
+		inDatabase []int
+		snapshot   v2Snapshot
+		log        *logWriter
+		want       []uint64
+	}{
+		"a young cluster": {
+			inDatabase: []int{1, 2},
+			log:        newLogWriter().change(1, add, 1).change(2, add, 2),
+			want:       []uint64{1, 2},
+		},
+		"a restore by etcdctl 3.4": {
+			inDatabase: []int{1, 2, 3},
+			snapshot:   snapshotOf(2, 1, 4),
+			log:        newLogWriter().change(1, add, 1).change(2, add, 4),
+			want:       []uint64{1, 4},
+		},
+		"changes after the snapshot, of which etcd has rejected one": {
+			inDatabase: []int{1, 2, 3},
+			snapshot:   snapshotOf(2, 1, 2),
+			log:        newLogWriter().change(3, add, 3).change(4, remove, 2).change(5, add, 4),
+			want:       []uint64{1, 3},
+		},
+		"a removal that is not committed": {
+			inDatabase: []int{1, 2},
+			snapshot:   snapshotOf(2, 1, 2),
+			log:        newLogWriter().change(3, remove, 2).record(recordState, encode(2, 0, 2)),
+			want:       []uint64{1, 2},
+		},
+		"a snapshot from before etcd stopped writing them": {
+			inDatabase: []int{1, 2},
+			snapshot:   snapshotOf(1, 1),
+			log:        newLogWriter().record(recordSnapshot, encode(90, 2)),
+			want:       []uint64{1, 2},
+		},
+	} {
+		log, err := test.log.read(t, test.snapshot.index, 0)
+		if err != nil {
+			t.Fatalf("%s: read the log: %v", name, err)
+		}
+		var records []string
+		for _, id := range test.inDatabase {
+			records = append(records, recordOf(id))
+		}
+
+		members, err := listMembers(records, test.snapshot, log)
+		var got []uint64
+		for _, x := range members {
+			got = append(got, x.ID)
+		}
+		if err != nil || !slices.Equal(got, test.want) {
+			t.Errorf("%s: got the members %v and %v, want %v", name, got, err, test.want)
+		}
+	}
+}
+
+func TestV2KeysAreDetected(t *testing.T) {
+	withKey := snapshotOf(2)
+	withKey.Root.Children[v2KeysDir] = v2Node{Children: map[string]v2Node{"k": {}}}
+
+	for name, test := range map[string]struct {
+		snapshot v2Snapshot
+		path     string
+		want     bool
+	}{
+		"a key in the snapshot":     {withKey, "/0/version", true},
+		"a key in the log":          {snapshotOf(2), "/1/k", true},
+		"a key that is deleted":     {snapshotOf(3), "/1/k", false},
+		"only etcd's internal data": {snapshotOf(2), "/0/version", false},
+	} {
+		log, err := newLogWriter().entry(3, encode(1, "PUT", test.path)).read(t, 0, 3)
+		if err != nil {
+			t.Fatalf("%s: read the log: %v", name, err)
+		}
+		if got := hasV2Keys(test.snapshot, log); got != test.want {
+			t.Errorf("%s: hasV2Keys() = %v, want %v", name, got, test.want)
+		}
+	}
+}

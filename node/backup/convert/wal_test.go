@@ -1,0 +1,180 @@
+package convert
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+// These tests build files by hand, to reach states that a real etcd shows only rarely. The suite in hack/e2e
+// converts the files of real members, of every supported version.
+
+// encode returns a message whose fields, from number 1 on, have these values. It omits nil.
+func encode(values ...any) (b []byte) {
+	for i, value := range values {
+		number := protowire.Number(i + 1)
+		switch value := value.(type) {
+		case int:
+			b = protowire.AppendVarint(protowire.AppendTag(b, number, protowire.VarintType), uint64(value))
+		case string:
+			b = protowire.AppendString(protowire.AppendTag(b, number, protowire.BytesType), value)
+		case []byte:
+			b = protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
+		}
+	}
+	return b
+}
+
+// logWriter builds the files of a log.
+type logWriter struct {
+	names    []string
+	files    [][]byte
+	checksum uint32
+}
+
+func newLogWriter() *logWriter { return new(logWriter).cut(0) }
+
+// cut begins a new file.
+func (w *logWriter) cut(firstIndex int) *logWriter {
+	w.names = append(w.names, fmt.Sprintf("%016x-%016x.wal", len(w.files), firstIndex))
+	w.files = append(w.files, nil)
+	return w.record(recordChecksum, nil).record(recordMetadata, encode(11, 22))
+}
+
+func (w *logWriter) record(kind int, data []byte) *logWriter {
+	w.checksum = crc32.Update(w.checksum, crc32.MakeTable(crc32.Castagnoli), data)
+	record := encode(kind, int(w.checksum), data)
+	padding := -len(record) & 7
+
+	header := uint64(len(record))
+	if padding > 0 {
+		header |= uint64(0x80|padding) << 56
+	}
+	file := &w.files[len(w.files)-1]
+	*file = slices.Concat(binary.LittleEndian.AppendUint64(*file, header), record, make([]byte, padding))
+	return w
+}
+
+func (w *logWriter) entry(index int, data []byte) *logWriter {
+	return w.record(recordEntry, encode(0, 2, index, data))
+}
+
+// change adds a committed change of the membership.
+func (w *logWriter) change(index, kind, member int) *logWriter {
+	return w.record(recordEntry, encode(1, 2, index, encode(1, kind, member))).record(recordState, encode(2, 0, index))
+}
+
+func (w *logWriter) read(t *testing.T, from, applied uint64) (*logSummary, error) {
+	dir := t.TempDir()
+	for i, name := range w.names {
+		if err := os.WriteFile(filepath.Join(dir, name), w.files[i], 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return readLog(dir, from, applied)
+}
+
+func encodeRequest(t *testing.T, request *pb.InternalRaftRequest) []byte {
+	request.Header = &pb.RequestHeader{ID: 1}
+	data, err := proto.Marshal(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+func put(t *testing.T, valueBytes int) []byte {
+	value := bytes.Repeat([]byte("v"), valueBytes)
+	return encodeRequest(t, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k"), Value: value}})
+}
+
+func TestLastRequest(t *testing.T) {
+	write := put(t, 1)
+	grant := encodeRequest(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1}})
+	addUser := encodeRequest(t, &pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: "u"}})
+	login := encodeRequest(t, &pb.InternalRaftRequest{Authenticate: &pb.InternalAuthenticateRequest{Name: "u"}})
+	publish := encode(1, "PUT", "/0/members/b/attributes")
+
+	const applied = 5
+	for name, test := range map[string]struct {
+		log  *logWriter
+		want uint64
+	}{
+		"applied writes":         {newLogWriter().entry(4, write).entry(5, write), applied},
+		"a write":                {newLogWriter().entry(6, write).entry(7, nil), 6},
+		"a lease":                {newLogWriter().entry(6, grant), 6},
+		"a user":                 {newLogWriter().entry(6, addUser), 6},
+		"a member":               {newLogWriter().change(6, 0, 33), 6},
+		"requests without data":  {newLogWriter().entry(6, login).entry(7, publish), applied},
+		"overwritten entries":    {newLogWriter().entry(6, write).entry(7, write).entry(8, write).entry(7, nil), 6},
+		"a write in an old file": {newLogWriter().entry(6, write).cut(7).cut(7).entry(7, nil), 6},
+		"a received snapshot":    {newLogWriter().record(recordSnapshot, encode(90, 2)), 90},
+	} {
+		log, err := test.log.read(t, 0, applied)
+		if err != nil {
+			t.Fatalf("%s: read the log: %v", name, err)
+		}
+		if got := log.lastRequest(); got != test.want {
+			t.Errorf("%s: lastRequest() = %d, want %d", name, got, test.want)
+		}
+	}
+}
+
+func TestIncompleteWriteIsAcceptedOnlyAtTheEnd(t *testing.T) {
+	for name, interrupt := range map[string]func(file []byte) []byte{
+		"the file ends early": func(file []byte) []byte { return file[:len(file)-100] },
+		"a sector is missing": func(file []byte) []byte {
+			clear(file[2*sectorBytes : 3*sectorBytes])
+			return file
+		},
+	} {
+		w := newLogWriter().entry(1, put(t, 1)).entry(2, put(t, 4*sectorBytes))
+		w.files[0] = interrupt(w.files[0])
+		if log, err := w.read(t, 0, 0); err != nil || log.lastRequest() != 1 {
+			t.Errorf("%s: got %+v and %v, want the last request 1", name, log, err)
+		}
+
+		if _, err := w.cut(3).read(t, 0, 0); !errors.Is(err, errDamagedLog) {
+			t.Errorf("%s, before another file: got %v, want errDamagedLog", name, err)
+		}
+	}
+}
+
+// Damage that went unnoticed would hide the later requests.
+func TestDamagedLogIsRejected(t *testing.T) {
+	for name, damage := range map[string]func(*logWriter){
+		"a flipped bit": func(w *logWriter) { w.files[2][bytes.Index(w.files[2], []byte("vvv"))] ^= 1 },
+		"a missing file": func(w *logWriter) {
+			w.names = slices.Delete(w.names, 1, 2)
+			w.files = slices.Delete(w.files, 1, 2)
+		},
+		"a zeroed end of a file": func(w *logWriter) { clear(w.files[1][len(newLogWriter().files[0]):]) },
+	} {
+		w := newLogWriter().entry(1, nil).cut(2).entry(2, nil).cut(3).entry(3, put(t, 10)).entry(4, put(t, 1))
+		damage(w)
+		if _, err := w.read(t, 0, 0); !errors.Is(err, errDamagedLog) {
+			t.Errorf("%s: got %v, want errDamagedLog", name, err)
+		}
+	}
+}
+
+func FuzzReadLog(f *testing.F) {
+	f.Add(newLogWriter().entry(1, encode(1, "PUT", "/1/k")).change(2, 1, 33).files[0])
+	f.Fuzz(func(t *testing.T, file []byte) {
+		w := newLogWriter()
+		w.files[0] = file
+		if _, err := w.read(t, 0, 0); err != nil && !errors.Is(err, errDamagedLog) {
+			t.Errorf("got %v, want no error or errDamagedLog", err)
+		}
+	})
+}

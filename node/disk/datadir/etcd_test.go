@@ -1,0 +1,149 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
+)
+
+// withEtcdFiles returns a disk with the data directory of an etcd member.
+func withEtcdFiles(t *testing.T) *vfstest.Mem {
+	disk := vfstest.NewMem()
+	createFile(t, disk, "data/member/snap/db")
+	createFile(t, disk, "data/member/wal/0.wal")
+	return disk
+}
+
+func isLockedOut(t *testing.T, disk vfs.FS) bool {
+	t.Helper()
+	lockedOut, err := at(disk, "data").IsEtcdLockedOut()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lockedOut
+}
+
+func TestJoinLocksEtcdOut(t *testing.T) {
+	disk := vfstest.NewMem()
+	if err := disk.MkdirAll("data/member/snap"); err != nil { // some playbooks create it in advance
+		t.Fatal(err)
+	}
+	if err := open(t, disk, "a").Join(7); err != nil {
+		t.Fatal(err)
+	}
+
+	if !isLockedOut(t, disk.Crash(rand.New(rand.NewPCG(1, 1)))) {
+		t.Error("etcd could start empty on the directory of a member, want it locked out")
+	}
+}
+
+func TestJoinLeavesEtcdsFilesDuringAConversion(t *testing.T) {
+	disk := withEtcdFiles(t)
+	if err := open(t, disk, "a").Join(7); err != nil {
+		t.Fatal(err)
+	}
+
+	got, err := FindEtcd(disk, "data")
+	want := EtcdFiles{Snapshots: "data/member/snap", Log: "data/member/wal"}
+	if got != want || err != nil {
+		t.Errorf("FindEtcd() = %+v, %v, want %+v", got, err, want)
+	}
+}
+
+// A user who copies a restored directory over that of a member must not silently get the member's old data.
+func TestEtcdsFilesBesideAMemberAreRejected(t *testing.T) {
+	disk := vfstest.NewMem()
+	if err := open(t, disk, "a").Join(7); err != nil {
+		t.Fatal(err)
+	}
+	createFile(t, disk, "data/member/wal/0.wal")
+
+	_, err := FindEtcd(disk, "data")
+	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "holds both") {
+		t.Errorf("FindEtcd: got %v, want ErrForeign that says that the directory holds both", err)
+	}
+}
+
+func TestAbandonedConversionLeavesAnEmptyMemberWithANewID(t *testing.T) {
+	disk := withEtcdFiles(t)
+	d := open(t, disk, "a")
+	createFile(t, disk, "data/member/store/current")
+	if err := errors.Join(d.Join(7), d.AbandonConversion(9), d.Close(), DiscardImport(disk, "data", "a")); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := open(t, disk, "a").Identity(); got.Member != 9 || got.Cluster != 0 {
+		t.Errorf("identity: got %+v, want member 9 without a cluster", got)
+	}
+	if _, err := disk.List("data/member/store"); err == nil {
+		t.Error("the store still exists, want it deleted")
+	}
+}
+
+// convert takes the steps of a conversion that are left.
+func convert(disk vfs.FS) error {
+	d, err := Open(disk, "data", "a", 0, seededRandom(3))
+	if err != nil {
+		return err
+	}
+	if err := d.Join(7); err != nil {
+		return err
+	}
+	if err := d.LockOutEtcd(); err != nil {
+		return err
+	}
+	return errors.Join(d.FinishConversion(), d.Close())
+}
+
+// checkInterruptedConversion checks that etcd cannot start empty, and that the conversion finds all of etcd's files and
+// can finish.
+func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
+	if _, err := disk.Open("data/member/wal/0.wal"); err != nil && !isLockedOut(t, disk) {
+		return errors.New("etcd would start without its log")
+	}
+
+	files, err := FindEtcd(disk, "data")
+	if err != nil {
+		return err
+	}
+	if files != (EtcdFiles{}) {
+		_, databaseErr := disk.Open(files.Database())
+		_, logErr := disk.Open(files.Log + "/0.wal")
+		if err := errors.Join(databaseErr, logErr, convert(disk)); err != nil {
+			return err
+		}
+	}
+
+	if files, err := FindEtcd(disk, "data"); files != (EtcdFiles{}) || err != nil || !isLockedOut(t, disk) {
+		return fmt.Errorf("the conversion has not finished: %+v, %w", files, err)
+	}
+	_, databaseErr := disk.Open("data/member/etcd/snap/db")
+	_, logErr := disk.Open("data/member/etcd/wal/0.wal")
+	return errors.Join(databaseErr, logErr)
+}
+
+func TestConversionSurvivesPowerLoss(t *testing.T) {
+	powerLoss := errors.New("simulated power loss")
+	for cut := 0; ; cut++ {
+		disk := withEtcdFiles(t)
+		err := convert(vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss}))
+		if err != nil && !errors.Is(err, powerLoss) {
+			t.Fatalf("power lost after %d operations: got %v, want no other error", cut, err)
+		}
+
+		for coin := range uint64(20) {
+			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
+			if err := checkInterruptedConversion(t, after); err != nil {
+				t.Fatalf("power lost after %d operations, coin %d: %v", cut, coin, err)
+			}
+		}
+		if err == nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package membership
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/transport"
+)
+
+// stoppedEtcd returns the answers of members whose databases and logs all end at index 7. Member i has the name and the
+// address "a", "b" and so on.
+func stoppedEtcd(size int) survey {
+	var peers []EtcdPeer
+	for i := range size {
+		name := string(rune('a' + i))
+		peers = append(peers, EtcdPeer{ID: uint64(i + 1), Name: name, Address: name})
+	}
+
+	seen := survey{answers: map[string]answer{}}
+	for _, x := range peers {
+		a := answer{Identity: transport.Identity{Member: raft.MemberID(100 + x.ID), Name: x.Name}}
+		a.Etcd = &EtcdState{
+			Member:      x.ID,
+			Cluster:     1,
+			Applied:     7,
+			Revision:    5,
+			LastRequest: 7,
+			Members:     append([]EtcdPeer(nil), peers...),
+		}
+		seen.answers[x.Address] = a
+	}
+	return seen
+}
+
+// planOfA returns the plan of member a, or the text of its obstacle.
+func planOfA(seen survey) (conversionPlan, string) {
+	plan, blocked := planConversion(raft.Member{ID: 101, PeerAddress: "own"}, seen.answers["a"].Etcd, seen)
+	if blocked != nil {
+		return plan, fmt.Sprint(blocked.message, blocked.values)
+	}
+	return plan, ""
+}
+
+func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
+	for _, test := range []struct {
+		applied, logged []uint64
+		founder         string // "" for a refusal
+	}{
+		{[]uint64{7}, []uint64{7}, "a"},
+		{[]uint64{7}, []uint64{8}, ""},
+		{[]uint64{6, 7, 6}, []uint64{7, 7, 9}, "b"},
+		{[]uint64{6, 7, 6}, []uint64{7, 8, 9}, ""},
+		{[]uint64{6, 7, 9}, []uint64{9, 9, 9}, "c"},
+		{[]uint64{7, 6, 6, 6}, []uint64{7, 7, 7, 8}, "a"},
+		{[]uint64{7, 6, 6, 6}, []uint64{7, 7, 8, 8}, ""},
+		{[]uint64{7, 6, 6, 6, 6}, []uint64{7, 7, 7, 8, 8}, "a"},
+		{[]uint64{7, 6, 6, 6, 6}, []uint64{7, 7, 8, 8, 8}, ""},
+	} {
+		seen := stoppedEtcd(len(test.applied))
+		for i, a := range seen.all() {
+			a.Etcd.Applied = test.applied[i]
+			a.Etcd.LastRequest = test.logged[i]
+		}
+
+		plan, obstacle := planOfA(seen)
+		if plan.founder.Name != test.founder || strings.Contains(obstacle, lacksWrites) != (test.founder == "") {
+			t.Errorf("databases %v, logs %v: got the founder %q and the obstacle %q, want the founder %q",
+				test.applied, test.logged, plan.founder.Name, obstacle, test.founder)
+		}
+	}
+}
+
+func TestConversionObstacles(t *testing.T) {
+	change := func(seen survey, address string, f func(*answer)) {
+		a := seen.answers[address]
+		f(&a)
+		seen.answers[address] = a
+	}
+
+	for want, cause := range map[string]func(survey){
+		"waitingFor [c at c]": func(seen survey) { delete(seen.answers, "c") },
+		"waitingFor [d at d]": func(seen survey) { // only the newest database knows of d
+			b := seen.answers["b"].Etcd
+			b.Applied++
+			b.Members = append(b.Members, EtcdPeer{ID: 4, Name: "d", Address: "d"})
+		},
+		"member c is a learner":     func(seen survey) { seen.answers["a"].Etcd.Members[2].Learner = true },
+		"member c at c has no data": func(seen survey) { change(seen, "c", func(a *answer) { a.Etcd = nil }) },
+		"already belongs to the Raftsman cluster": func(seen survey) {
+			change(seen, "c", func(a *answer) { *a = answer{Identity: transport.Identity{Member: 9, Cluster: 9}} })
+		},
+		"member b at b has the files of another": func(seen survey) { seen.answers["b"].Etcd.Cluster = 2 },
+		"member c at c has the files of another": func(seen survey) { seen.answers["c"].Etcd.Member = 2 },
+		"has a copy of the files":                func(seen survey) { change(seen, "a", func(a *answer) { a.Member = 9 }) },
+		"not in etcd's member list":              func(seen survey) { seen.answers["a"].Etcd.Member = 9 },
+		"have different data":                    func(seen survey) { seen.answers["c"].Etcd.Revision-- },
+		"was restored from a snapshot": func(seen survey) { // the restore has missed c
+			seen.answers["a"].Etcd.NeverRan = true
+			seen.answers["b"].Etcd.NeverRan = true
+			seen.answers["c"].Etcd.Applied = 5000
+		},
+	} {
+		seen := stoppedEtcd(3)
+		cause(seen)
+		if _, got := planOfA(seen); !strings.Contains(got, want) {
+			t.Errorf("got the obstacle %q, want one with %q", got, want)
+		}
+	}
+}
+
+// A member that lags may still list a learner that was promoted since.
+func TestConversionUsesTheNewestMemberList(t *testing.T) {
+	seen := stoppedEtcd(3)
+	seen.answers["a"].Etcd.Applied--
+	seen.answers["a"].Etcd.Members[2].Learner = true
+
+	if plan, obstacle := planOfA(seen); len(plan.voters) != 3 {
+		t.Errorf("got %d voters and the obstacle %q, want 3 voters", len(plan.voters), obstacle)
+	}
+}
+
+func TestConvertedClusterIDFollowsEtcdsFiles(t *testing.T) {
+	before, _ := planOfA(stoppedEtcd(3))
+	if again, _ := planOfA(stoppedEtcd(3)); again.cluster != before.cluster {
+		t.Errorf("the same answers gave the cluster IDs %v and %v, want one", before.cluster, again.cluster)
+	}
+
+	for name, change := range map[string]func(*answer){
+		"etcd has applied an entry":  func(a *answer) { a.Etcd.Applied++ },
+		"etcd has logged a request":  func(a *answer) { a.Etcd.LastRequest++ },
+		"a member has lost its copy": func(a *answer) { a.Member++ },
+	} {
+		seen := stoppedEtcd(3)
+		c := seen.answers["c"]
+		change(&c)
+		seen.answers["c"] = c
+
+		if after, obstacle := planOfA(seen); after.cluster == before.cluster || obstacle != "" {
+			t.Errorf("%s: got the cluster ID %v and the obstacle %q, want a new ID", name, after.cluster, obstacle)
+		}
+	}
+}
