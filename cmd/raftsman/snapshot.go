@@ -19,7 +19,7 @@ func newSnapshotCommand() *cobra.Command {
 	cmd.AddCommand(newImportCommand())
 	help.Instead(cmd, "save", "use `etcdctl snapshot save`, or `raftsman backup create`")
 	help.Instead(cmd, "status", "use `etcdutl snapshot status`")
-	help.Instead(cmd, "restore", "use `raftsman snapshot import`")
+	help.Instead(cmd, "restore", "use `raftsman snapshot import` on one member, or `etcdutl snapshot restore` on all")
 	return cmd
 }
 

@@ -29,6 +29,9 @@ func TestReadme(t *testing.T) {
 	// scales a cluster in the same way.
 	readme.next("Run it on Kubernetes")
 
+	// TestKubeadmConversion runs this command, which the kubeadm guide has too.
+	readme.next("Use it as a drop-in replacement for etcd")
+
 	// The quickstart's cluster has not been disturbed.
 	s.run(". dist/raftsman/env && etcdctl endpoint health && make quickstart-down")
 }
