@@ -154,7 +154,8 @@ func TestForceNewClusterSetting(t *testing.T) {
 	} {
 		got := configure(settings)
 		if got.err != nil || got.cfg.ForceNewCluster != want {
-			t.Errorf("%s: ForceNewCluster = %v with error %v, want %v", settings, got.cfg.ForceNewCluster, got.err, want)
+			t.Errorf("%s: ForceNewCluster = %v with error %v, want %v",
+				settings, got.cfg.ForceNewCluster, got.err, want)
 		}
 	}
 }

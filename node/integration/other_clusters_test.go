@@ -47,7 +47,8 @@ func (g *listedGroup) awaitIsolated(names, reason string) {
 // awaitOtherCluster waits until the log and the status of a member say that another member has another cluster.
 func (g *listedGroup) awaitOtherCluster(name, other string) {
 	g.t.Helper()
-	want := fmt.Sprintf("%s at %s belongs to another cluster, %v", other, g.configs[other].ListenPeer, g.clusterOf(other))
+	want := fmt.Sprintf("%s at %s belongs to another cluster, %v",
+		other, g.configs[other].ListenPeer, g.clusterOf(other))
 	nodetest.Eventually(g.t, name+" to report "+other, func() error {
 		if got := g.Status(name).OtherClusters; !strings.Contains(got, want) || !g.hasLogged(name, want) {
 			return fmt.Errorf("the status has %q, want %q there and in the log", got, want)

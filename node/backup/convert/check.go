@@ -142,8 +142,8 @@ func checkSpace(dataDir string, storeBytes int64) error {
 	const logSegments = 2 // the one in use, and the next one
 	needed := storeBytes + logSegments*storage.SegmentBytes(space.Size()) + space.RecoveryBound()
 	if space.Free() < needed {
-		return fmt.Errorf("the volume of %s has %d MiB free, but the converted data, its log and a reserve need %d MiB: "+
-			"free some space, or expand the volume", dataDir, space.Free()>>20, needed>>20+1)
+		return fmt.Errorf("the volume of %s has %d MiB free, but the converted data, its log and a reserve "+
+			"need %d MiB: free some space, or expand the volume", dataDir, space.Free()>>20, needed>>20+1)
 	}
 	return nil
 }

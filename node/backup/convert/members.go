@@ -66,7 +66,8 @@ type memberRecord struct {
 // listMembers returns the members of the cluster as etcd would see them at its next start, in the order of their IDs.
 //
 // Since etcd 3.6 the database has the list. Before, the v2 store had it, and the database only had a copy, which a
-// restore or --force-new-cluster did not update. For example, after etcdctl 3.4 has restored the cluster a, b, c as a, d:
+// restore or --force-new-cluster did not update. For example, after etcdctl 3.4 has restored the cluster a, b, c as a,
+// d:
 //
 //	database  a b c    b and c would never answer
 //	v2 store  a d

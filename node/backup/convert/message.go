@@ -2,8 +2,8 @@ package convert
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// message is an encoded protobuf message. The types of etcd's log are not in its API module, and its server module would
-// bring all of etcd's dependencies for a dozen fields.
+// message is an encoded protobuf message. The types of etcd's log are not in its API module, and its server module
+// would bring all of etcd's dependencies for a dozen fields.
 type message []byte
 
 // isValid reports whether the message consists of complete fields.

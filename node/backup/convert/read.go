@@ -17,7 +17,8 @@ type Source struct {
 	State membership.EtcdState
 }
 
-// Read describes the etcd member in a data directory. It returns nil if there is nothing to convert. It changes nothing.
+// Read describes the etcd member in a data directory. It returns nil if there is nothing to convert. It changes
+// nothing.
 //
 // An error says why this member cannot be converted, whatever the other members hold, and what to do.
 func Read(dataDir string) (*Source, error) {
@@ -82,7 +83,7 @@ func (s *Source) read() error {
 	return nil
 }
 
-var errCorruptAlarm = errors.New("etcd has the alarm CORRUPT, because its members differ or a migration has frozen it: " +
-	"while etcd runs, repair the cause, and run `etcdctl alarm disarm`")
+var errCorruptAlarm = errors.New("etcd has the alarm CORRUPT, because its members differ " +
+	"or a migration has frozen it: while etcd runs, repair the cause, and run `etcdctl alarm disarm`")
 
 const replaceAdvice = "start etcd again on the other members and replace this member, or restore a snapshot"

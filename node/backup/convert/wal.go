@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// etcd's log consists of files with the names SEQUENCE-INDEX.wal, where INDEX is that of the first entry. Each file is a
-// series of frames, followed by the zeros that etcd has preallocated:
+// etcd's log consists of files with the names SEQUENCE-INDEX.wal, where INDEX is that of the first entry. Each file is
+// a series of frames, followed by the zeros that etcd has preallocated:
 //
 //	offset size
 //	0      7    n, the length of the record, little-endian
@@ -261,8 +261,9 @@ func writesV2Key(data message) bool {
 	return isWrite && strings.HasPrefix(string(data.bytes(v2PathField)), "/"+v2KeysDir+"/")
 }
 
-// harmlessRequests are the fields of etcdserverpb.InternalRaftRequest whose requests change no key, lease, user or role.
-// etcd 3.4 does not record in its database that it has applied them, and members propose some of them by themselves.
+// harmlessRequests are the fields of etcdserverpb.InternalRaftRequest whose requests change no key, lease, user or
+// role. etcd 3.4 does not record in its database that it has applied them, and members propose some of them by
+// themselves.
 var harmlessRequests = []protowire.Number{
 	v2MethodField,
 	3,    // a read

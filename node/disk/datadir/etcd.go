@@ -42,8 +42,8 @@ type EtcdFiles struct {
 // Database returns the path of etcd's database.
 func (f EtcdFiles) Database() string { return filepath.Join(f.Snapshots, etcdDatabase) }
 
-// FindEtcd returns etcd's files if the directory has yet to be converted, or its conversion has not finished. It changes
-// nothing. The error matches ErrForeign if it is not clear which data the user wants to serve.
+// FindEtcd returns etcd's files if the directory has yet to be converted, or its conversion has not finished. It
+// changes nothing. The error matches ErrForeign if it is not clear which data the user wants to serve.
 func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 	d := at(fsys, path)
 	inPlace, err := d.etcdDirs(".")
@@ -133,8 +133,8 @@ func (d *Dir) IsEtcdLockedOut() (bool, error) {
 const lockOutText = "This data directory belongs to Raftsman. This file keeps etcd from starting here, " +
 	"because etcd would serve outdated data or none. To return to etcd, restore a snapshot.\n"
 
-// LockOutEtcd durably moves etcd's files aside, and puts a file where etcd needs a directory. An interrupted call can be
-// repeated.
+// LockOutEtcd durably moves etcd's files aside, and puts a file where etcd needs a directory. An interrupted call can
+// be repeated.
 func (d *Dir) LockOutEtcd() error {
 	if err := d.lockOutEtcd(); err != nil {
 		return fmt.Errorf("keep etcd from starting in data directory %s: %w", d.root, err)
@@ -198,8 +198,8 @@ func (d *Dir) FinishConversion() error {
 	return d.remove(convertingFile)
 }
 
-// AbandonConversion takes the member out of the cluster that a conversion has created, and gives it a new ID. The member
-// must stop. DiscardImport then deletes its log and its store.
+// AbandonConversion takes the member out of the cluster that a conversion has created, and gives it a new ID. The
+// member must stop. DiscardImport then deletes its log and its store.
 func (d *Dir) AbandonConversion(newID raft.MemberID) error {
 	if err := d.writeMark(importFile, "a conversion is being repeated"); err != nil {
 		return err

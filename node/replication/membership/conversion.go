@@ -20,14 +20,14 @@ import (
 //	lock etcd out                           all          a b c    -
 //	open the cluster to clients             the leader   a b c    -
 //
-// Until etcd is locked out, the user may put etcd back on any members, write to it, and try again. So a conversion keeps
-// no record of its decisions. Before every step, a member asks all voters about etcd's files and computes the plan again
-// (conversion_plan.go). The ID of the new cluster is a hash of those answers. If it differs from the ID of the member's
-// own cluster, that cluster has outdated data, and the member deletes its copy.
+// Until etcd is locked out, the user may put etcd back on any members, write to it, and try again. So a conversion
+// keeps no record of its decisions. Before every step, a member asks all voters about etcd's files and computes the
+// plan again (conversion_plan.go). The ID of the new cluster is a hash of those answers. If it differs from the ID of
+// the member's own cluster, that cluster has outdated data, and the member deletes its copy.
 //
 // Invariants:
-//   - The cluster opens only after every voter has locked etcd out, and all their files still lead to its ID. Those files
-//     can no longer change, so the cluster has every write that etcd acknowledged.
+//   - The cluster opens only after every voter has locked etcd out, and all their files still lead to its ID. Those
+//     files can no longer change, so the cluster has every write that etcd acknowledged.
 //   - A member deletes its data only while it has not locked etcd out. Its cluster has then never been open.
 //   - A member locks etcd out only after all voters have the data. A failure before that leaves the way back open.
 
@@ -74,8 +74,8 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	return b.followConversion(ctx, plan)
 }
 
-// surveyEtcd requests the descriptions of etcd's members. The only member of a cluster does not dial itself, because its
-// peer URL often is etcd's default, which has never been used.
+// surveyEtcd requests the descriptions of etcd's members. The only member of a cluster does not dial itself, because
+// its peer URL often is etcd's default, which has never been used.
 func (b *Bootstrapper) surveyEtcd(ctx context.Context) survey {
 	if !b.Etcd.isAlone() {
 		return b.surveyAt(ctx, b.Etcd.addresses())
@@ -97,7 +97,8 @@ func (b *Bootstrapper) importOrWait(ctx context.Context, plan conversionPlan) *o
 			"founder", plan.founder.Name)
 	}
 	if len(plan.joined) > 0 {
-		return newObstacle("waiting for members to give up an earlier conversion: see their logs", "members", plan.joined)
+		return newObstacle("waiting for members to give up an earlier conversion: see their logs",
+			"members", plan.joined)
 	}
 
 	b.Stop(&ImportOrder{Cluster: plan.cluster, PeerAddress: plan.founder.PeerAddress})

@@ -48,7 +48,8 @@ func (e *EtcdState) addresses() (all []string) {
 // Check returns why the files of this member prevent a conversion if no other member has newer files, or nil.
 func (e *EtcdState) Check() error {
 	if i := slices.IndexFunc(e.Members, func(x EtcdPeer) bool { return x.Learner }); i >= 0 {
-		return fmt.Errorf("member %s is a learner: start etcd again, and promote or remove that member", e.Members[i].Name)
+		return fmt.Errorf("member %s is a learner: start etcd again, and promote or remove that member",
+			e.Members[i].Name)
 	}
 	if e.isAlone() && e.LastRequest > e.Applied {
 		return fmt.Errorf("%s: %s", lacksWrites, flushAdvice)
@@ -177,8 +178,8 @@ func checkSameHistory(founder answer, voters []answer) *obstacle {
 		sameIndex := a.Etcd.Applied == founder.Etcd.Applied
 		switch {
 		case a.Etcd.NeverRan != founder.Etcd.NeverRan:
-			return refusal(fmt.Sprintf("only one of the members %s and %s was restored from a snapshot, or has never run",
-				a.Name, founder.Name), advice)
+			return refusal(fmt.Sprintf("only one of the members %s and %s was restored from a snapshot, "+
+				"or has never run", a.Name, founder.Name), advice)
 		case a.Etcd.Revision > founder.Etcd.Revision, sameIndex && a.Etcd.Revision != founder.Etcd.Revision:
 			return refusal(fmt.Sprintf("the members %s and %s have different data, at the revisions %d and %d",
 				a.Name, founder.Name, a.Etcd.Revision, founder.Etcd.Revision), advice)

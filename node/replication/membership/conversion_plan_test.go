@@ -93,9 +93,11 @@ func TestConversionObstacles(t *testing.T) {
 		},
 		"member b at b has the files of another": func(seen survey) { seen.answers["b"].Etcd.Cluster = 2 },
 		"member c at c has the files of another": func(seen survey) { seen.answers["c"].Etcd.Member = 2 },
-		"has a copy of the files":                func(seen survey) { change(seen, "a", func(a *answer) { a.Member = 9 }) },
-		"not in etcd's member list":              func(seen survey) { seen.answers["a"].Etcd.Member = 9 },
-		"have different data":                    func(seen survey) { seen.answers["c"].Etcd.Revision-- },
+		"has a copy of the files": func(seen survey) {
+			change(seen, "a", func(a *answer) { a.Member = 9 })
+		},
+		"not in etcd's member list": func(seen survey) { seen.answers["a"].Etcd.Member = 9 },
+		"have different data":       func(seen survey) { seen.answers["c"].Etcd.Revision-- },
 		"was restored from a snapshot": func(seen survey) { // the restore has missed c
 			seen.answers["a"].Etcd.NeverRan = true
 			seen.answers["b"].Etcd.NeverRan = true

@@ -60,7 +60,8 @@ func (l *Local) takeID(id raft.MemberID) error {
 	return l.changeDir(func(dir *datadir.Dir) error { return dir.TakeID(id) })
 }
 
-// isEtcdLockedOut is datadir.Dir.IsEtcdLockedOut. It waits for a change that is in progress, which may not be durable yet.
+// isEtcdLockedOut is datadir.Dir.IsEtcdLockedOut. It waits for a change that is in progress, which may not be durable
+// yet.
 func (l *Local) isEtcdLockedOut() (bool, error) {
 	l.joining.Lock()
 	defer l.joining.Unlock()
