@@ -108,6 +108,7 @@ func (m *Member) adminNode() adminport.Member {
 		Archive:        m.archiver.Status,
 		ArchiveEnd:     m.archiver.End,
 		Damage:         m.repair.Problem,
+		Conversion:     m.bootstrap.Conversion,
 		OtherClusters:  m.bootstrap.OtherClusters,
 		BeginMigration: m.beginMigration,
 	}

@@ -49,6 +49,9 @@ type Status struct {
 	// member has isolated itself because its committed entries conflict with the entries of another member, or because
 	// another cluster has taken the place of its cluster.
 	Problem string `json:"problem,omitempty"`
+	// Conversion says what the member waits for while it converts etcd's data, or why it refuses to. It is empty for
+	// any other member.
+	Conversion string `json:"conversion,omitempty"`
 	// OtherClusters says which members of other clusters answer at the addresses of this member's peers, or at those in
 	// its --initial-cluster.
 	OtherClusters string `json:"otherClusters,omitempty"`

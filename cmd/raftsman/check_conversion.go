@@ -71,9 +71,13 @@ func printConversionCheck(out io.Writer, f convert.Findings) error {
 		fmt.Fprintln(out, "problem:", problem)
 	}
 
-	if len(f.Problems) > 0 {
+	switch {
+	case len(f.Problems) > 0:
 		return errors.New("the conversion would fail: fix the problems above, and check again")
+	case len(f.Warnings) > 0:
+		fmt.Fprintln(out, "the conversion may be refused")
+	default:
+		fmt.Fprintln(out, "no problem found")
 	}
-	fmt.Fprintln(out, "no problem found")
 	return nil
 }

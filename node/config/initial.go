@@ -143,7 +143,8 @@ func (c *Config) validateInitialCluster() error {
 
 	// As in etcd, the list of a member with data may be outdated: the member may have been renamed since.
 	if !names[c.Name] && !c.hasCluster() {
-		return fmt.Errorf("--initial-cluster does not list this member, %s: add it, or correct --name", c.Name)
+		return fmt.Errorf("--initial-cluster does not list this member, %s, and %s holds no data: "+
+			"add it, or correct --name or --data-dir", c.Name, c.DataDir)
 	}
 	return nil
 }

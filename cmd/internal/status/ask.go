@@ -52,6 +52,8 @@ func explain(err error) string {
 		return "connection refused: the member is not running, or is not listening at this address"
 	case strings.Contains(err.Error(), "403 Forbidden"):
 		return "it requires a client certificate"
+	case strings.Contains(err.Error(), "404 Not Found"):
+		return "404 Not Found: the server is not Raftsman, and may be etcd"
 	}
 
 	if failed, ok := errors.AsType[*url.Error](err); ok {
@@ -183,6 +185,8 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 		case asked.Report != nil && asked.Report.MemberID == e.ID:
 			m.Report, m.Silence = asked.Report, ""
 			return m
+		case asked.Name == base && asked.converts():
+			m.Silence = fmt.Sprintf("%s: %s", base, asked.Report.Conversion)
 		case asked.Name == base && asked.Report != nil && asked.Report.State == admin.StateUnjoined:
 			m.Silence = fmt.Sprintf("%s: an empty member answers at this address: its log explains how to add it", base)
 		case asked.Name == base && asked.Report != nil:

@@ -118,3 +118,17 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestDiscoverDuringAConversion(t *testing.T) {
+	const waiting = "waiting for all members of the etcd cluster to run Raftsman"
+	a := serveReport(t, &admin.Status{Name: "a", MemberID: "1", State: admin.StateUnjoined, Conversion: waiting})
+	etcd := httptest.NewServer(http.NotFoundHandler())
+	defer etcd.Close()
+
+	text := screenOf(t, Endpoints{URLs: []string{a.URL, etcd.URL}})
+	for _, want := range []string{"the conversion of etcd's data has not finished", "a: " + waiting, "may be etcd"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("got:\n%s\nwant %q", text, want)
+		}
+	}
+}

@@ -102,6 +102,9 @@ func (m Member) isUnknown() bool { return m.Report == nil && m.Probe == admin.Pr
 // migrates reports whether the member copies another cluster.
 func (m Member) migrates() bool { return m.Report != nil && m.Report.Migration != nil }
 
+// converts reports whether the member converts etcd's data.
+func (m Member) converts() bool { return m.Report != nil && m.Report.Conversion != "" }
+
 func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if r := m.Report; r != nil {
 		m.ID = r.MemberID
@@ -189,6 +192,8 @@ func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 	}
 
 	switch {
+	case proven.Quorum != admin.QuorumPresent && slices.ContainsFunc(c.Members, Member.converts):
+		v.Why = "the conversion of etcd's data has not finished" // the members that still run etcd may have a quorum
 	case len(joined) == 0:
 		v.Why = "none of the reachable members belongs to a cluster"
 	case proven.Quorum == admin.QuorumUnknown:
@@ -343,6 +348,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return ""
 	case r.Problem != "":
 		return r.Problem
+	case r.Conversion != "":
+		return r.Conversion
 	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.migrates):
 		return "" // there is no cluster to join before the cut-over
 	case r.State != admin.StateJoined && obstacleTo(leader, m.ID) != "":

@@ -55,8 +55,8 @@ func Check(ctx context.Context, req CheckRequest) (Findings, error) {
 	f := Findings{Members: state.Members}
 	f.addProblem(state.Check())
 	if state.LastRequest > state.Applied && len(state.Members) > 1 {
-		f.Warnings = append(f.Warnings, "the log has writes that the database lacks: the conversion is refused "+
-			"unless another member's database has them, or fewer than half of the logs do")
+		f.Warnings = append(f.Warnings, "the log has writes that the database lacks, so the result depends on the "+
+			"other members. To be sure, start etcd again, stop the clients, write any key, and stop etcd with SIGTERM")
 	}
 
 	err = f.importOnTrial(ctx, database, req)

@@ -47,6 +47,17 @@ type ImportOrder struct {
 
 func (*ImportOrder) Error() string { return "the member must import etcd's database" }
 
+// Conversion says what this member waits for while it converts etcd's data. It returns "" for any other member.
+func (b *Bootstrapper) Conversion() string {
+	if b.Etcd == nil || b.IsOpen() {
+		return ""
+	}
+	if o := b.lastObstacle.Load(); o != nil && o.message != "" {
+		return o.String()
+	}
+	return "converting etcd's data"
+}
+
 // convert takes the next step of a conversion.
 func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	s := b.service

@@ -160,8 +160,9 @@ func findVoters(self raft.Member, own *EtcdState, listed []EtcdPeer, seen survey
 	if len(silent) > 0 {
 		o := newObstacle("waiting for all members of the etcd cluster to run Raftsman",
 			"waitingFor", silent,
-			"next", "replace etcd on these members; one that runs Raftsman does not answer while it imports the data. "+
-				"If a member is gone for good, start etcd again on the others, and remove that member")
+			"next", "replace etcd on these members. The handshake fails while a member runs etcd, and a member "+
+				"does not answer while it imports the data. If a member is gone for good, start etcd again "+
+				"on the others, and remove that member")
 		o.cause = seen.causes(addresses)
 		return nil, o
 	}

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -38,7 +37,7 @@ func stoppedEtcd(size int) survey {
 func planOfA(seen survey) (conversionPlan, string) {
 	plan, blocked := planConversion(raft.Member{ID: 101, PeerAddress: "own"}, seen.answers["a"].Etcd, seen)
 	if blocked != nil {
-		return plan, fmt.Sprint(blocked.message, blocked.values)
+		return plan, blocked.String()
 	}
 	return plan, ""
 }
@@ -80,8 +79,8 @@ func TestConversionObstacles(t *testing.T) {
 	}
 
 	for want, cause := range map[string]func(survey){
-		"waitingFor [c at c]": func(seen survey) { delete(seen.answers, "c") },
-		"waitingFor [d at d]": func(seen survey) { // only the newest database knows of d
+		"waitingFor: [c at c]": func(seen survey) { delete(seen.answers, "c") },
+		"waitingFor: [d at d]": func(seen survey) { // only the newest database knows of d
 			b := seen.answers["b"].Etcd
 			b.Applied++
 			b.Members = append(b.Members, EtcdPeer{ID: 4, Name: "d", Address: "d"})

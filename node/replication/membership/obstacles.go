@@ -31,6 +31,15 @@ func newObstacle(message string, keysAndValues ...any) *obstacle {
 	return &obstacle{message: message, values: keysAndValues}
 }
 
+// String returns the message and the values as one line.
+func (o *obstacle) String() string {
+	text := o.message
+	for pair := range slices.Chunk(o.values, 2) {
+		text += fmt.Sprintf("; %v: %v", pair[0], pair[1])
+	}
+	return text
+}
+
 // retryAfter returns the obstacle of a step that has failed, or nil if err is nil.
 func retryAfter(err error) *obstacle {
 	if err == nil {
@@ -58,7 +67,7 @@ func (l *obstacleLog) report(o *obstacle, now time.Time) {
 		return
 	}
 
-	if text := fmt.Sprint(o.message, o.values); text != l.current {
+	if text := o.String(); text != l.current {
 		l.current = text
 		l.due = now.Add(l.delay)
 	}
@@ -312,10 +321,11 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
 		command = etcdctl + b.updateArguments(old.ID) + " && " + etcdctl + b.addArguments(self, self.PeerAddress)
 	}
-	return newObstacle("this member is empty, and the cluster has a member with the same name: "+
+	return newObstacle("this member is empty, and the cluster has a member with the same name: check --data-dir; "+
 		"if that member's data is lost, run the command, with your certificates or --user, to replace it",
 		"cluster", newest.Cluster.String(),
 		"member", self.ID.String(),
+		"directory", b.DataDir,
 		"predecessor", old.ID.String(),
 		"command", command)
 }

@@ -59,6 +59,8 @@ type Member struct {
 	ArchiveEnd func() *admin.ArchiveEnd
 	// Damage returns admin.Status.Damage.
 	Damage func() string
+	// Conversion returns admin.Status.Conversion.
+	Conversion func() string
 	// OtherClusters returns admin.Status.OtherClusters.
 	OtherClusters func() string
 	// BeginMigration stops the member for a migration.
@@ -130,6 +132,7 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	st.Archive = m.Archive()
 	st.ArchiveEnd = m.ArchiveEnd()
 	st.Damage = m.Damage()
+	st.Conversion = m.Conversion()
 	st.OtherClusters = m.OtherClusters()
 
 	stats := m.Runner.Stats()

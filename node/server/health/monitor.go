@@ -75,7 +75,11 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		checked()
 
 		r.UnreadyReason() // updates gRPC's health service
-		faults.update(o, &v)
+
+		// An isolated member has closed its connections itself. Warnings about them would bury the cause in its log.
+		if r.disabled.Err() == nil {
+			faults.update(o, &v)
+		}
 	}
 }
 
