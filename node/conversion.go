@@ -33,8 +33,7 @@ func (m *Member) findEtcd() (err error) {
 			"if the cluster has lost its quorum, first start etcd itself with that flag"))
 	}
 
-	// A member of a larger cluster keeps running instead, because another member may have newer files.
-	if err := state.Check(); err != nil && len(state.Members) == 1 {
+	if err := state.Check(); err != nil {
 		return convert.Refusal(m.cfg.DataDir, err)
 	}
 

@@ -142,12 +142,16 @@ func followV2Store(
 	return members, nil
 }
 
-// toPeers sorts and converts records. Raftsman has one peer address for each member, so it takes the first URL.
+// toPeers sorts and converts records.
 func toPeers(records map[uint64]memberRecord) (peers []membership.EtcdPeer, err error) {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		record := records[id]
 		if len(record.PeerURLs) == 0 {
 			return nil, fmt.Errorf("member %x has no peer URL", id)
+		}
+		if len(record.PeerURLs) > 1 && len(records) > 1 {
+			return nil, fmt.Errorf("member %s has several peer URLs, but Raftsman uses only one: "+
+				"while etcd runs, choose it with `etcdctl member update %x --peer-urls URL`", record.Name, id)
 		}
 		u, err := url.Parse(record.PeerURLs[0])
 		if err != nil {

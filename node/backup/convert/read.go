@@ -43,6 +43,10 @@ func (s *Source) read() error {
 	if _, err := os.Stat(s.Files.Database()); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("etcd's database %s is missing: put it back, or restore a snapshot", s.Files.Database())
 	}
+	if vfs.IsMountPoint(s.Files.Snapshots) {
+		return fmt.Errorf("%s is a mount point, which the conversion cannot rename: "+
+			"mount that volume at the data directory instead", s.Files.Snapshots)
+	}
 	database, err := etcdfile.ReadSummary(s.Files.Database())
 	if err != nil {
 		return err
@@ -76,6 +80,8 @@ func (s *Source) read() error {
 		Cluster:     log.cluster,
 		Applied:     database.Applied,
 		LastRequest: log.lastRequest(),
+		Last:        max(log.lastIndex, log.lastRequest()),
+		Checksum:    database.Checksum,
 		Revision:    int64(database.Revision),
 		NeverRan:    log.lastTerm <= 1, // the first leader has term 2
 		Members:     members,

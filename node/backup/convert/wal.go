@@ -46,8 +46,8 @@ type logSummary struct {
 	member, cluster uint64
 	// firstIndex is where the files that were read begin.
 	firstIndex uint64
-	// lastTerm is the term of the last entry or snapshot.
-	lastTerm uint64
+	// lastIndex is the index of the last entry, and lastTerm the term of the last entry or snapshot.
+	lastIndex, lastTerm uint64
 	// commit is an index that is known to be committed, and snapshot the index of the last snapshot.
 	commit, snapshot uint64
 	// requests are the entries that change data or the membership. Of the writes to the database, it has only those
@@ -231,6 +231,7 @@ func (s *logSummary) addEntry(entry message) {
 	s.lastTerm = entry.number(2)
 	index := entry.number(3)
 	data := message(entry.bytes(4))
+	s.lastIndex = index
 
 	// etcd never truncates a file. An entry replaces the earlier ones with its index or a higher one.
 	for len(s.requests) > 0 && s.requests[len(s.requests)-1].index >= index {

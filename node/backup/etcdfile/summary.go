@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 
 	"go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -27,11 +28,13 @@ type Summary struct {
 	Revision kv.Revision
 	// Members has the JSON record of each member. etcd 3.4 and 3.5 may leave former members in it.
 	Members []string
+	// Checksum is the CRC-32 of the records of all leases, users and roles.
+	Checksum uint32
 	// CorruptAlarm says that the alarm CORRUPT is active.
 	CorruptAlarm bool
 }
 
-// ReadSummary reads a few pages of a database, and does not change it. Errors as for OpenWithoutChecksum.
+// ReadSummary reads a database except for its keys, and does not change it. Errors as for OpenWithoutChecksum.
 func ReadSummary(path string) (s Summary, err error) {
 	var f File
 	err = catchDamage(func() error {
@@ -82,5 +85,14 @@ func (s *Summary) read(f *File, tx *bbolt.Tx) error {
 		s.CorruptAlarm = s.CorruptAlarm || alarm.GetAlarm() == pb.AlarmType_CORRUPT
 		return nil
 	}
-	return errors.Join(records(bucketMembers, addMember), records(bucketAlarms, addAlarm))
+	addToChecksum := func(_, value []byte) error {
+		s.Checksum = crc32.Update(s.Checksum, crc32.IEEETable, value)
+		return nil
+	}
+
+	errs := []error{records(bucketMembers, addMember), records(bucketAlarms, addAlarm)}
+	for _, name := range []string{bucketLeases, bucketAuth, bucketUsers, bucketRoles} {
+		errs = append(errs, records(name, addToChecksum))
+	}
+	return errors.Join(errs...)
 }

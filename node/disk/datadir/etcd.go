@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,12 +15,14 @@ import (
 
 // etcd keeps its files in the same subdirectory, in "snap" and "wal". A conversion takes these steps:
 //
-//	step                  "converting"  "snap"     etcd's files         etcd starts
-//	                      -             directory  "snap", "wal"        yes
-//	Open                  exists        directory  "snap", "wal"        yes
-//	FinishImport or Join  exists        directory  "snap", "wal"        yes
-//	LockOutEtcd           exists        file       "etcd/snap", "/wal"  no
-//	FinishConversion      -             file       "etcd/snap", "/wal"  no
+//	step                  "converting"  "snap"            "etcd-snap"       etcd starts
+//	                      -             etcd's directory  -                 yes
+//	Open                  exists        etcd's directory  -                 yes
+//	FinishImport or Join  exists        etcd's directory  -                 yes
+//	LockOutEtcd           exists        a file            etcd's directory  no
+//	FinishConversion      -             a file            etcd's directory  no
+//
+// "wal" stays where it is, because it is often a link or a mount point.
 //
 // Before LockOutEtcd, the member's own files are only a copy of what etcd's files hold, so AbandonConversion may delete
 // them. Package membership decides when each step is taken.
@@ -27,7 +30,7 @@ const (
 	etcdSnapDir    = "snap"
 	etcdLogDir     = "wal"
 	etcdDatabase   = "db"
-	keptEtcdDir    = "etcd"
+	keptSnapDir    = "etcd-snap"
 	convertingFile = "converting"
 )
 
@@ -46,63 +49,77 @@ func (f EtcdFiles) Database() string { return filepath.Join(f.Snapshots, etcdDat
 // changes nothing. The error matches ErrForeign if it is not clear which data the user wants to serve.
 func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 	d := at(fsys, path)
-	inPlace, err := d.etcdDirs(".")
-	if err != nil {
-		return EtcdFiles{}, err
-	}
-	kept, err := d.etcdDirs(keptEtcdDir)
+	found, err := d.findEtcdParts()
 	if err != nil {
 		return EtcdFiles{}, err
 	}
 
-	names, _ := fsys.List(d.path) // etcdDirs has reported any error but a missing directory
-	converting := slices.Contains(names, convertingFile)
-	isTwice := slices.ContainsFunc(inPlace, func(name string) bool { return slices.Contains(kept, name) })
+	files := EtcdFiles{Snapshots: filepath.Join(d.path, etcdSnapDir), Log: filepath.Join(d.path, etcdLogDir)}
+	if found.keptSnapshots {
+		files.Snapshots = filepath.Join(d.path, keptSnapDir)
+	}
 
 	switch {
-	case len(inPlace) > 0 && !converting && d.hasJoined():
-		return EtcdFiles{}, foreignError("%s holds both a Raftsman member and etcd's directories %q: "+
+	case found.canStart() && !found.converting && d.hasJoined():
+		return EtcdFiles{}, foreignError("%s holds both a Raftsman member and etcd's files: "+
 			"to serve etcd's data, replace the whole directory with the one from etcd; "+
-			"to serve Raftsman's data, move etcd's directories out of it", d.path, inPlace)
-	case isTwice:
-		return EtcdFiles{}, foreignError("%s holds etcd's directories %q, and those of an earlier conversion: "+
-			"move %s away", d.path, inPlace, filepath.Join(d.path, keptEtcdDir))
-	case len(inPlace) == 0 && !converting:
-		return EtcdFiles{}, nil
-	case len(inPlace) == 0 && len(kept) == 0 && slices.Contains(names, etcdSnapDir):
-		return EtcdFiles{}, nil // the user has deleted them after LockOutEtcd
+			"to serve Raftsman's data, move the directories snap and wal out of it", d.path)
+	case found.snapshots && found.keptSnapshots:
+		return EtcdFiles{}, foreignError("%s holds etcd's directory snap, and the one of an earlier conversion: "+
+			"move %s away", d.path, files.Snapshots)
+	case found.lockedOut && !(found.keptSnapshots && found.log):
+		return EtcdFiles{}, nil // there were none, or the user has deleted them
+	case found.canStart() || found.converting:
+		return files, nil
 	}
-
-	find := func(name string) string {
-		if slices.Contains(kept, name) {
-			return filepath.Join(d.path, keptEtcdDir, name)
-		}
-		return filepath.Join(d.path, name)
-	}
-	return EtcdFiles{Snapshots: find(etcdSnapDir), Log: find(etcdLogDir)}, nil
+	return EtcdFiles{}, nil
 }
 
 // CheckNoEtcd returns an error that matches ErrForeign if etcd could start on a directory and would find data there.
 func CheckNoEtcd(fsys vfs.FS, path string) error {
-	inPlace, err := at(fsys, path).etcdDirs(".")
-	if err != nil || len(inPlace) == 0 {
+	found, err := at(fsys, path).findEtcdParts()
+	if err != nil || !found.canStart() {
 		return err
 	}
 	return foreignError("%s holds the data of an etcd member: start Raftsman on it to convert that data "+
 		"(docs/guides/convert.md), or specify another directory", path)
 }
 
-// etcdDirs returns which of etcd's two directories exist in a subdirectory, and are not empty.
-func (d *Dir) etcdDirs(parent string) (found []string, err error) {
-	for _, name := range []string{etcdSnapDir, etcdLogDir} {
-		files, err := d.fs.List(filepath.Join(d.path, parent, name))
-		isMissing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
-		if err != nil && !isMissing {
-			return nil, fmt.Errorf("data directory %s: %w", d.root, explainAccess(err))
+// etcdParts says which of the names in the table above exist. A directory counts only if it is not empty.
+type etcdParts struct {
+	snapshots, keptSnapshots, log bool
+	converting, lockedOut         bool
+}
+
+// canStart reports whether etcd would find data.
+func (p etcdParts) canStart() bool { return !p.lockedOut && (p.snapshots || p.log) }
+
+func (d *Dir) findEtcdParts() (etcdParts, error) {
+	var errs []error
+	list := func(name string) []string {
+		names, err := d.fs.List(filepath.Join(d.path, name))
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+			errs = append(errs, err)
 		}
-		if len(files) > 0 {
-			found = append(found, name)
-		}
+		return names
+	}
+
+	lockedOut, err := d.IsEtcdLockedOut()
+	found := etcdParts{
+		snapshots:     len(list(etcdSnapDir)) > 0,
+		keptSnapshots: len(list(keptSnapDir)) > 0,
+		converting:    slices.Contains(list("."), convertingFile),
+		lockedOut:     lockedOut,
+	}
+
+	// After a conversion, the member must start whatever has happened to etcd's files.
+	if found.lockedOut && !found.converting {
+		return found, nil
+	}
+
+	found.log = len(list(etcdLogDir)) > 0
+	if err := cmp.Or(err, cmp.Or(errs...)); err != nil {
+		return etcdParts{}, fmt.Errorf("data directory %s: %w", d.root, explainAccess(err))
 	}
 	return found, nil
 }
@@ -110,8 +127,8 @@ func (d *Dir) etcdDirs(parent string) (found []string, err error) {
 // noteConversion records that a member without a cluster has started beside etcd's files. The record distinguishes its
 // future data from that of an older member, over which somebody has copied etcd's files.
 func (d *Dir) noteConversion() error {
-	inPlace, err := d.etcdDirs(".")
-	if err != nil || len(inPlace) == 0 || d.id.Cluster != 0 {
+	found, err := d.findEtcdParts()
+	if err != nil || !found.canStart() || d.id.Cluster != 0 {
 		return err
 	}
 	return d.writeMark(convertingFile, "the conversion of etcd's data has not finished")
@@ -133,7 +150,7 @@ func (d *Dir) IsEtcdLockedOut() (bool, error) {
 const lockOutText = "This data directory belongs to Raftsman. This file keeps etcd from starting here, " +
 	"because etcd would serve outdated data or none. To return to etcd, restore a snapshot.\n"
 
-// LockOutEtcd durably moves etcd's files aside, and puts a file where etcd needs a directory. An interrupted call can
+// LockOutEtcd durably renames etcd's directory snap, and puts a file in its place. An interrupted call can
 // be repeated.
 func (d *Dir) LockOutEtcd() error {
 	if err := d.lockOutEtcd(); err != nil {
@@ -143,52 +160,35 @@ func (d *Dir) LockOutEtcd() error {
 }
 
 func (d *Dir) lockOutEtcd() error {
-	lockedOut, err := d.IsEtcdLockedOut()
+	found, err := d.findEtcdParts()
 	if err != nil {
 		return err
 	}
-
-	// The file is written first, so that a full disk leaves etcd's files in place. The log moves last, because etcd
-	// would create an empty cluster if it found neither its log nor the file.
-	if !lockedOut {
-		const prepared = etcdSnapDir + ".new"
-		if err := d.writeMark(prepared, lockOutText); err != nil {
-			return err
-		}
-		if err := d.keepEtcdDir(etcdSnapDir); err != nil {
-			return err
-		}
-		if err := errors.Join(d.rename(prepared, etcdSnapDir), d.fs.SyncDir(d.path)); err != nil {
-			return err
-		}
+	if found.lockedOut {
+		return d.fs.SyncDir(d.path) // an earlier call may have been killed before that
 	}
-	return d.keepEtcdDir(etcdLogDir)
+
+	// The file is written first, so that a full disk leaves etcd's files in place.
+	const prepared = etcdSnapDir + ".new"
+	if err := d.writeMark(prepared, lockOutText); err != nil {
+		return err
+	}
+
+	if found.snapshots {
+		err = errors.Join(d.rename(etcdSnapDir, keptSnapDir), d.fs.SyncDir(d.path))
+	} else if err = d.fs.Remove(filepath.Join(d.path, etcdSnapDir)); errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.rename(prepared, etcdSnapDir), d.fs.SyncDir(d.path))
 }
 
-// keepEtcdDir durably moves one of etcd's directories aside, or removes it if it is empty.
-func (d *Dir) keepEtcdDir(name string) error {
-	path := filepath.Join(d.path, name)
-	files, err := d.fs.List(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return err
-	case len(files) == 0:
-		return d.remove(name)
-	}
-
-	if err := errors.Join(d.fs.MkdirAll(d.KeptEtcdFiles()), d.fs.SyncDir(d.path)); err != nil {
-		return err
-	}
-	if err := d.fs.Rename(path, filepath.Join(d.KeptEtcdFiles(), name)); err != nil {
-		return err
-	}
-	return errors.Join(d.fs.SyncDir(d.KeptEtcdFiles()), d.fs.SyncDir(d.path))
+// KeptEtcdFiles returns the directories that have etcd's files after LockOutEtcd. Only the user deletes them.
+func (d *Dir) KeptEtcdFiles() []string {
+	return []string{filepath.Join(d.path, keptSnapDir), filepath.Join(d.path, etcdLogDir)}
 }
-
-// KeptEtcdFiles returns the directory to which LockOutEtcd moves etcd's files. Only the user deletes it.
-func (d *Dir) KeptEtcdFiles() string { return filepath.Join(d.path, keptEtcdDir) }
 
 // FinishConversion locks etcd out, and makes later starts ignore its files.
 func (d *Dir) FinishConversion() error {

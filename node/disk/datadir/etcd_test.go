@@ -61,7 +61,10 @@ func TestEtcdsFilesBesideAMemberAreRejected(t *testing.T) {
 	if err := open(t, disk, "a").Join(7); err != nil {
 		t.Fatal(err)
 	}
-	createFile(t, disk, "data/member/wal/0.wal")
+	if err := disk.Remove("data/member/snap"); err != nil { // rsync replaces the file
+		t.Fatal(err)
+	}
+	createFile(t, disk, "data/member/snap/db")
 
 	_, err := FindEtcd(disk, "data")
 	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "holds both") {
@@ -100,13 +103,9 @@ func convert(disk vfs.FS) error {
 	return errors.Join(d.FinishConversion(), d.Close())
 }
 
-// checkInterruptedConversion checks that etcd cannot start empty, and that the conversion finds all of etcd's files and
+// checkInterruptedConversion checks that the conversion finds all of etcd's files and
 // can finish.
 func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
-	if _, err := disk.Open("data/member/wal/0.wal"); err != nil && !isLockedOut(t, disk) {
-		return errors.New("etcd would start without its log")
-	}
-
 	files, err := FindEtcd(disk, "data")
 	if err != nil {
 		return err
@@ -122,8 +121,8 @@ func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 	if files, err := FindEtcd(disk, "data"); files != (EtcdFiles{}) || err != nil || !isLockedOut(t, disk) {
 		return fmt.Errorf("the conversion has not finished: %+v, %w", files, err)
 	}
-	_, databaseErr := disk.Open("data/member/etcd/snap/db")
-	_, logErr := disk.Open("data/member/etcd/wal/0.wal")
+	_, databaseErr := disk.Open("data/member/etcd-snap/db")
+	_, logErr := disk.Open("data/member/wal/0.wal")
 	return errors.Join(databaseErr, logErr)
 }
 

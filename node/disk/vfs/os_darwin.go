@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,6 +14,12 @@ func fileID(path string) (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btim.Sec, s.Btim.Nsec), nil
+}
+
+// IsMountPoint reports whether a file system is mounted at a path. It returns false if it cannot tell.
+func IsMountPoint(path string) bool {
+	var own, parent unix.Stat_t
+	return unix.Lstat(path, &own) == nil && unix.Stat(filepath.Dir(path), &parent) == nil && own.Dev != parent.Dev
 }
 
 // blockBytes returns the unit in which statfs counts blocks.

@@ -18,6 +18,14 @@ func fileID(path string) (string, error) {
 	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btime.Sec, s.Btime.Nsec), nil
 }
 
+// IsMountPoint reports whether a file system is mounted at a path, also by a bind mount. It returns false if it cannot
+// tell, as before Linux 5.8.
+func IsMountPoint(path string) bool {
+	var s unix.Statx_t
+	err := call("statx", path, func() error { return unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, 0, &s) })
+	return err == nil && s.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
+}
+
 // blockBytes returns the unit in which statfs counts blocks. Bsize is only the preferred size of a write: in a
 // directory that a Mac shares with a container it is 1 MiB, and the unit is 4 KiB.
 func blockBytes(s *unix.Statfs_t) int64 { return s.Frsize }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
 )
@@ -194,13 +195,36 @@ func (b *Bootstrapper) lockOutEtcd() *obstacle {
 // finishConversion records that the cluster is open. If that fails, the next start repeats it.
 func (b *Bootstrapper) finishConversion() {
 	s := b.service
-	if err := s.Local.changeDir((*datadir.Dir).FinishConversion); err != nil {
-		s.Logger.Error(err, "cannot record the end of the conversion: do not delete etcd's files yet")
-		return
+	hasConverted, err := s.Local.isEtcdLockedOut() // a converted cluster opens only after that
+	if err == nil {
+		err = s.Local.changeDir((*datadir.Dir).FinishConversion)
 	}
 
-	s.Logger.Info("converted etcd's data: delete etcd's files once you no longer need them",
-		"cluster", s.Local.Cluster().String(),
-		"revision", int64(s.Store.Revision()),
-		"directory", s.Local.dir.KeptEtcdFiles())
+	switch {
+	case err != nil:
+		s.Logger.Error(err, "cannot record the end of the conversion: the next start tries again")
+	case hasConverted:
+		s.Logger.Info("converted etcd's data: delete etcd's files once you no longer need them",
+			"cluster", s.Local.Cluster().String(),
+			"revision", int64(s.Store.Revision()),
+			"directories", s.Local.dir.KeptEtcdFiles())
+	default:
+		logging.Warn(s.Logger, "this member was added to a running cluster, so etcd's files on it were not used",
+			"directories", s.Local.dir.KeptEtcdFiles())
+	}
+}
+
+// checkNoConversion keeps an empty member from founding a cluster in place of an etcd cluster that lists it. Its own
+// list may not lead to the other members: that of kubeadm's first member has only itself. But they dial it.
+func (b *Bootstrapper) checkNoConversion(ctx context.Context, seen survey) *obstacle {
+	isKnown := func(address string) bool { return seen.answers[address].Member != 0 || seen.errors[address] != nil }
+	others := b.surveyAt(ctx, slices.DeleteFunc(b.service.Transport.Inquirers(), isKnown))
+
+	for _, a := range slices.Concat(seen.all(), others.all()) {
+		if a.Etcd != nil {
+			return newObstacle("another member is converting etcd's data, but this member has none: "+
+				"check --data-dir, and see that member's log", "peer", a.Name, "directory", b.DataDir)
+		}
+	}
+	return retryAfter(ctx.Err())
 }

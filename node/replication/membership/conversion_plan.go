@@ -19,8 +19,12 @@ type EtcdState struct {
 	Revision int64  `json:"revision"`
 	// LastRequest is the index of the last entry in the log that changes data or the membership, or else Applied.
 	LastRequest uint64 `json:"lastRequest"`
+	// Last is the index of the last entry of any kind, and at least Applied.
+	Last uint64 `json:"last"`
 	// NeverRan says that the member has never had a leader, as after `etcdutl snapshot restore`.
 	NeverRan bool `json:"neverRan"`
+	// Checksum covers the leases, users and roles, which change without a new revision.
+	Checksum uint32 `json:"checksum"`
 	// Members is the member list at Applied.
 	Members []EtcdPeer `json:"members"`
 }
@@ -33,19 +37,19 @@ type EtcdPeer struct {
 	Learner bool   `json:"learner"`
 }
 
+// isSamePeer ignores the names, because a member publishes its name at every start.
+func isSamePeer(a, b EtcdPeer) bool { return a.ID == b.ID && a.Address == b.Address }
+
 func (e *EtcdState) isAlone() bool { return len(e.Members) == 1 && e.Members[0].ID == e.Member }
 
-// addresses returns the peer addresses of all members. e may be nil.
 func (e *EtcdState) addresses() (all []string) {
-	if e != nil {
-		for _, x := range e.Members {
-			all = append(all, x.Address)
-		}
+	for _, x := range e.Members {
+		all = append(all, x.Address)
 	}
 	return all
 }
 
-// Check returns why the files of this member prevent a conversion if no other member has newer files, or nil.
+// Check returns why the files of this member prevent a conversion, whatever the other members have, or nil.
 func (e *EtcdState) Check() error {
 	if i := slices.IndexFunc(e.Members, func(x EtcdPeer) bool { return x.Learner }); i >= 0 {
 		return fmt.Errorf("member %s is a learner: start etcd again, and promote or remove that member",
@@ -77,19 +81,7 @@ type conversionPlan struct {
 
 // planConversion returns the plan, or why there is none. own describes the files of the member self.
 func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPlan, *obstacle) {
-	// A member that lags may have an old member list. If the list has changed again after the newest database, then
-	// that change is in the logs of the listed members, and checkNothingLost refuses.
-	newest := own
-	for _, a := range seen.all() {
-		if a.Etcd != nil && a.Etcd.Cluster == own.Cluster && a.Etcd.Applied > newest.Applied {
-			newest = a.Etcd
-		}
-	}
-	if err := newest.Check(); err != nil {
-		return conversionPlan{}, refusal(err.Error(), "")
-	}
-
-	voters, blocked := findVoters(self, own, newest.Members, seen)
+	voters, blocked := findVoters(self, own, seen)
 	if blocked != nil {
 		return conversionPlan{}, blocked
 	}
@@ -101,7 +93,7 @@ func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPl
 
 	plan := conversionPlan{cluster: convertedClusterID(voters)}
 	for i, a := range voters {
-		x := newMember(a.Identity, newest.Members[i].Address)
+		x := newMember(a.Identity, own.Members[i].Address)
 		if len(voters) == 1 {
 			x.PeerAddress = self.PeerAddress // see surveyEtcd
 		}
@@ -122,15 +114,19 @@ func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPl
 
 // findVoters returns the answer of each listed member. That a member answers as Raftsman proves that its etcd has
 // stopped.
-func findVoters(self raft.Member, own *EtcdState, listed []EtcdPeer, seen survey) ([]answer, *obstacle) {
-	if !slices.ContainsFunc(listed, func(x EtcdPeer) bool { return x.ID == own.Member }) {
+//
+// All members must have the same list. etcd's --force-new-cluster keeps the IDs of the cluster and of the survivor, so
+// only the lists show that some members belong to the cluster that it has replaced. A change of the list that no
+// database has yet is a request like any other, for which checkNothingLost refuses.
+func findVoters(self raft.Member, own *EtcdState, seen survey) ([]answer, *obstacle) {
+	if !slices.ContainsFunc(own.Members, func(x EtcdPeer) bool { return x.ID == own.Member }) {
 		return nil, refusal("this member is not in etcd's member list, so it was removed or has never joined",
 			"stop it, and add it to the converted cluster with an empty data directory")
 	}
 
 	var voters []answer
 	var silent, addresses []string
-	for _, x := range listed {
+	for _, x := range own.Members {
 		a, answered := seen.answers[x.Address]
 		at := x.Name + " at " + x.Address
 
@@ -140,8 +136,8 @@ func findVoters(self raft.Member, own *EtcdState, listed []EtcdPeer, seen survey
 			addresses = append(addresses, x.Address)
 		case a.Etcd == nil && a.hasCluster():
 			return nil, refusal(fmt.Sprintf("member %s already belongs to the Raftsman cluster %v", at, a.Cluster),
-				"to restore a snapshot, restore it on that member too; to join that cluster instead, "+
-					"stop this member, delete the subdirectory member of its data directory, and start it again")
+				"to restore a snapshot, restore it on that member too; if that cluster has the data that you want, "+
+					"stop this member, move its data directory away, and add it to that cluster")
 		case a.Etcd == nil:
 			return nil, refusal(fmt.Sprintf("member %s has no data", at),
 				"check its --data-dir; if its data is lost, start etcd again, and remove that member; "+
@@ -150,6 +146,10 @@ func findVoters(self raft.Member, own *EtcdState, listed []EtcdPeer, seen survey
 			return nil, refusal(fmt.Sprintf("member %s has the files of another etcd member or cluster", at),
 				"check its --data-dir; to restore a snapshot, use the same --initial-cluster and "+
 					"--initial-cluster-token on all members")
+		case !slices.EqualFunc(a.Etcd.Members, own.Members, isSamePeer):
+			return nil, refusal(fmt.Sprintf("member %s has another member list than this member", at),
+				"stop the members that were removed or replaced; start etcd again on all others, "+
+					"and wait until they have caught up")
 		case x.ID == own.Member && a.Member != self.ID:
 			return nil, refusal(fmt.Sprintf("this member has a copy of the files of member %s", at),
 				"to create a separate cluster from a copy, restore a snapshot")
@@ -175,16 +175,28 @@ func checkSameHistory(founder answer, voters []answer) *obstacle {
 	const advice = "restore the same snapshot with the same flags on all members; if you have restored nothing, " +
 		"start etcd again on all members, and compare them with `etcdctl endpoint hashkv --cluster`"
 
+	confirmed := 0
 	for _, a := range voters {
-		sameIndex := a.Etcd.Applied == founder.Etcd.Applied
+		hasOtherRevision := a.Etcd.Applied == founder.Etcd.Applied && a.Etcd.Revision != founder.Etcd.Revision
+		isOtherSnapshot := a.Etcd.NeverRan && a.Etcd.Checksum != founder.Etcd.Checksum
+
 		switch {
 		case a.Etcd.NeverRan != founder.Etcd.NeverRan:
 			return refusal(fmt.Sprintf("only one of the members %s and %s was restored from a snapshot, "+
 				"or has never run", a.Name, founder.Name), advice)
-		case a.Etcd.Revision > founder.Etcd.Revision, sameIndex && a.Etcd.Revision != founder.Etcd.Revision:
-			return refusal(fmt.Sprintf("the members %s and %s have different data, at the revisions %d and %d",
+		case hasOtherRevision, isOtherSnapshot, a.Etcd.Revision > founder.Etcd.Revision:
+			return refusal(fmt.Sprintf("the members %s and %s have different data (revisions %d and %d)",
 				a.Name, founder.Name, a.Etcd.Revision, founder.Etcd.Revision), advice)
+		case a.Etcd.Last >= founder.Etcd.Applied:
+			confirmed++
 		}
+	}
+
+	// The founder has applied only committed entries, and those are in the logs of a majority. Otherwise that majority
+	// has begun another history, in which etcd may have acknowledged writes since.
+	if 2*confirmed <= len(voters) {
+		return refusal(fmt.Sprintf("member %s is ahead of the logs of the majority, so they have different data",
+			founder.Name), advice)
 	}
 	return nil
 }
@@ -248,10 +260,7 @@ func (p conversionPlan) isComplete(m raft.Membership) bool {
 
 // refusal returns the obstacle of a conversion that needs a person. All members keep running, so that each can log it.
 func refusal(reason, advice string) *obstacle {
-	if advice != "" {
-		reason += ": " + advice
-	}
-	o := newObstacle(ConversionRefused, "reason", reason, "guide", "docs/guides/convert.md")
+	o := newObstacle(ConversionRefused, "reason", reason+": "+advice, "guide", "docs/guides/convert.md")
 	o.needsPerson = true
 	return o
 }

@@ -26,6 +26,7 @@ func stoppedEtcd(size int) survey {
 			Applied:     7,
 			Revision:    5,
 			LastRequest: 7,
+			Last:        7,
 			Members:     append([]EtcdPeer(nil), peers...),
 		}
 		seen.answers[x.Address] = a
@@ -61,6 +62,7 @@ func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 		for i, a := range seen.all() {
 			a.Etcd.Applied = test.applied[i]
 			a.Etcd.LastRequest = test.logged[i]
+			a.Etcd.Last = test.logged[i]
 		}
 
 		plan, obstacle := planOfA(seen)
@@ -80,12 +82,20 @@ func TestConversionObstacles(t *testing.T) {
 
 	for want, cause := range map[string]func(survey){
 		"waitingFor: [c at c]": func(seen survey) { delete(seen.answers, "c") },
-		"waitingFor: [d at d]": func(seen survey) { // only the newest database knows of d
+		"member b at b has another member list": func(seen survey) { // etcd has recovered b with --force-new-cluster
 			b := seen.answers["b"].Etcd
-			b.Applied++
-			b.Members = append(b.Members, EtcdPeer{ID: 4, Name: "d", Address: "d"})
+			b.Members = b.Members[1:2]
 		},
-		"member c is a learner":     func(seen survey) { seen.answers["a"].Etcd.Members[2].Learner = true },
+		"member c is ahead of the logs of the majority": func(seen survey) { // etcd has run on the restored a and b
+			seen.answers["c"].Etcd.Applied = 5000
+			seen.answers["c"].Etcd.Last = 5000
+		},
+		"the members b and a have different data": func(seen survey) { // the snapshots differ only in their users
+			for i, a := range seen.all() {
+				a.Etcd.NeverRan = true
+				a.Etcd.Checksum = uint32(i)
+			}
+		},
 		"member c at c has no data": func(seen survey) { change(seen, "c", func(a *answer) { a.Etcd = nil }) },
 		"already belongs to the Raftsman cluster": func(seen survey) {
 			change(seen, "c", func(a *answer) { *a = answer{Identity: transport.Identity{Member: 9, Cluster: 9}} })
@@ -111,17 +121,6 @@ func TestConversionObstacles(t *testing.T) {
 	}
 }
 
-// A member that lags may still list a learner that was promoted since.
-func TestConversionUsesTheNewestMemberList(t *testing.T) {
-	seen := stoppedEtcd(3)
-	seen.answers["a"].Etcd.Applied--
-	seen.answers["a"].Etcd.Members[2].Learner = true
-
-	if plan, obstacle := planOfA(seen); len(plan.voters) != 3 {
-		t.Errorf("got %d voters and the obstacle %q, want 3 voters", len(plan.voters), obstacle)
-	}
-}
-
 func TestConvertedClusterIDFollowsEtcdsFiles(t *testing.T) {
 	before, _ := planOfA(stoppedEtcd(3))
 	if again, _ := planOfA(stoppedEtcd(3)); again.cluster != before.cluster {
@@ -129,7 +128,7 @@ func TestConvertedClusterIDFollowsEtcdsFiles(t *testing.T) {
 	}
 
 	for name, change := range map[string]func(*answer){
-		"etcd has applied an entry":  func(a *answer) { a.Etcd.Applied++ },
+		"etcd has applied an entry":  func(a *answer) { a.Etcd.Applied-- },
 		"etcd has logged a request":  func(a *answer) { a.Etcd.LastRequest++ },
 		"a member has lost its copy": func(a *answer) { a.Member++ },
 	} {

@@ -93,10 +93,6 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	if newest, exists := seen.newest(); exists {
 		return b.explainCluster(newest, seen)
 	}
-	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Etcd != nil }) {
-		return newObstacle("other members are converting etcd's data, but this member has none: " +
-			"check --data-dir, and see their logs")
-	}
 	if b.joinOnly() && len(seen.errors) > 0 {
 		o := newObstacle("this member must join an existing cluster, but cannot reach any member of it: " +
 			"check that they are running, and check --initial-cluster, the certificates and the firewall")

@@ -111,7 +111,9 @@ func (b *Bootstrapper) checkOtherClusters(ctx context.Context) error {
 		return nil
 	}
 
-	if len(s.Members().Members) == 1 && len(b.InitialCluster) > 1 {
+	// In the conversion of a larger cluster, the other members may still have the cluster of an earlier attempt.
+	staysAlone := len(s.Members().Members) == 1 && (b.Etcd == nil || b.Etcd.isAlone())
+	if staysAlone && len(b.InitialCluster) > 1 {
 		if err := b.checkNoSecondCluster(b.survey(ctx)); err != nil {
 			return err
 		}

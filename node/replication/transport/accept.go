@@ -123,6 +123,9 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	if r == refusedMember {
 		t.recordCaller(in)
 	}
+	if in.kind == kindDescription {
+		t.recordInquirer(in)
+	}
 	if r == notRefused && !isInquiry(in.kind) {
 		r, err = t.checkBoot(in.Identity)
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// maxCallers bounds the addresses that Callers returns.
+// maxCallers bounds the addresses that Callers and Inquirers return.
 const maxCallers = 16
 
 // RequestDescription returns the identity of the member that answers at an address, and the result of its
@@ -85,5 +85,27 @@ func (t *Transport) recordCaller(in hello) {
 	defer t.mu.Unlock()
 	if len(t.mu.callers) < maxCallers && !slices.Contains(t.mu.callers, in.Address) {
 		t.mu.callers = append(t.mu.callers, in.Address)
+	}
+}
+
+// Inquirers returns the addresses of the last members without a cluster that have requested this member's description
+// before it had a cluster. They have named these addresses themselves.
+func (t *Transport) Inquirers() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.mu.inquirers)
+}
+
+func (t *Transport) recordInquirer(in hello) {
+	self := t.cfg.Self()
+	if in.Cluster != 0 || self.Cluster != 0 || in.Member == self.Member || in.Address == "" {
+		return
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !slices.Contains(t.mu.inquirers, in.Address) {
+		all := append(t.mu.inquirers, in.Address)
+		t.mu.inquirers = all[max(0, len(all)-maxCallers):]
 	}
 }

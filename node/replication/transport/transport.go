@@ -163,6 +163,7 @@ type Transport struct {
 		lastAddresses map[raft.MemberID]string   // the known address at which each member answered last
 		conns         map[net.Conn]raft.MemberID // accepted connections; 0 until the peer may send messages
 		callers       []string                   // see Callers
+		inquirers     []string                   // see Inquirers
 		closed        bool
 	}
 }
