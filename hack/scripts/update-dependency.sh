@@ -4,9 +4,9 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ $# -gt 0 ] || { echo "usage: make update-dependency DEP='MODULE@VERSION ...'" >&2; exit 2; }
 
-# Kubernetes and golangci-lint keep the dependencies of their releases. The main module sorts first, so it is updated
-# before the modules that import it.
-files=$(git ls-files go.mod '*/go.mod' ':!hack/devcluster/programs/kube' ':!hack/tools/golangci-lint')
+# Kubernetes, the earlier versions of etcd and golangci-lint keep the dependencies of their releases. The main module
+# sorts first, so it is updated before the modules that import it.
+files=$(git ls-files go.mod '*/go.mod' ':!hack/devcluster/programs/'{kube,'etcd-*'} ':!hack/tools/golangci-lint')
 
 # requires MODULE[@VERSION] FILE... succeeds if one of the go.mod files requires the module.
 requires() { grep -qE "^(require)?[[:space:]]+${1%@*} v" "${@:2}"; }

@@ -43,6 +43,9 @@ func (c Cache) catalogue() []bundle {
 	addon := func(name, takes string) bundle {
 		return single(name, goBuild{module: c.addonModule(), pkg: "./" + name, takes: takes})
 	}
+	earlierEtcd := func(name string) bundle {
+		return single(name, goBuild{module: c.Source + "/" + name, pkg: "go.etcd.io/etcd/server/v3"})
+	}
 
 	return []bundle{
 		c.kubernetes(),
@@ -51,6 +54,14 @@ func (c Cache) catalogue() []bundle {
 		inModule("etcd", "go.etcd.io/etcd/server/v3"),
 		inModule("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
 		inModule("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
+		earlierEtcd("etcd-3.5"),
+		earlierEtcd("etcd-3.6"),
+		{name: "etcd-3.4", programs: []string{"etcd-3.4", "etcdctl-3.4"}, source: condaForge{
+			packages:  []string{"etcd"},
+			version:   "3.4.16",
+			suffix:    "-3.4",
+			otherwise: "set RAFTSMAN_PROGRAMS to a directory that has etcd-3.4 and etcdctl-3.4",
+		}},
 		inModule("coredns", "./coredns"),
 		inModule("provisioner", "./provisioner"),
 		inModule("pause", "./pause"),

@@ -41,6 +41,7 @@ func run(ctx context.Context, dir string, env []string, argv ...string) error {
 type condaForge struct {
 	packages  []string
 	version   string
+	suffix    string // ends the names of the programs in the cache, but not in the packages
 	otherwise string // what the user can do if this fails
 }
 
@@ -71,7 +72,7 @@ func (s condaForge) download(ctx context.Context, work string, _ []string) error
 
 func (s condaForge) build(ctx context.Context, work string, programs []string) error {
 	prefix := filepath.Join(work, "env")
-	if err := collect(filepath.Join(prefix, "bin"), work, programs); err != nil {
+	if err := collect(filepath.Join(prefix, "bin"), work, programs, s.suffix); err != nil {
 		return err
 	}
 
@@ -116,13 +117,14 @@ func (s debian) build(ctx context.Context, work string, programs []string) error
 	if err := run(ctx, work, nil, "dpkg-deb", "--extract", archives[0], "root"); err != nil {
 		return err
 	}
-	return collect(filepath.Join(work, "root", "usr", "bin"), work, programs)
+	return collect(filepath.Join(work, "root", "usr", "bin"), work, programs, "")
 }
 
-// collect moves programs from a directory into the folder bin of work.
-func collect(from, work string, programs []string) error {
+// collect moves programs from a directory into the folder bin of work, and appends a suffix to their names.
+func collect(from, work string, programs []string, suffix string) error {
 	for _, name := range programs {
-		if err := os.Rename(filepath.Join(from, name), filepath.Join(work, "bin", name)); err != nil {
+		original := filepath.Join(from, strings.TrimSuffix(name, suffix))
+		if err := os.Rename(original, filepath.Join(work, "bin", name)); err != nil {
 			return err
 		}
 	}
