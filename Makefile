@@ -29,7 +29,7 @@ GO_TEST := go test -vet=off
 
 # RUN filters tests by name, like `go test -run`. The other targets reject it, rather than run for an hour unfiltered.
 filterable := test test-integration test-e2e race test-root test-clients test-clients-extra test-storage test-etcd \
-	test-guides test-monitoring test-page test-tools torture hostile mutants partial-failures
+	test-drop-in test-guides test-monitoring test-page test-tools torture hostile mutants partial-failures
 ifeq ($(origin RUN),command line)
 ifeq ($(filter $(filterable),$(MAKECMDGOALS)),)
 $(error RUN filters tests, and does not apply to `make $(MAKECMDGOALS)`: see `make help`)
@@ -46,11 +46,11 @@ run_flag = $(if $(value RUN),-run '$(quoted_run)')
 # $(search) COMMAND runs a search for bugs. After a failure it keeps the output, and says how to replay it.
 search = $(CURDIR)/hack/scripts/search.sh $(DIST)/searches/$@ $(call quote,make $@ $(given_options))
 quote = '$(subst ','\'',$(1))'
-search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL SHORT CYCLES SOAK SYSTEM TRIALS PARALLEL RECORD
+search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL SHORT CYCLES ROUNDS SOAK SYSTEM TRIALS PARALLEL RECORD
 given_options = $(strip $(foreach o,$(search_options),$(if $(value $(o)),$(o)=$(call quote,$(value $(o))))))
 random_seed = $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
 # One seed determines each of these searches. It is drawn here, so that it is known however the search ends.
-fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(random_seed))
+fuzz-planner diff torture hostile test-drop-in: override SEED := $(or $(SEED),$(random_seed))
 
 # The packages of the member and the operator that start goroutines.
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
@@ -76,6 +76,11 @@ SHORT_RACE := TestGroupOfThree|TestWriteSurvivesItsLeader|TestStopTransfersLeade
 SHORT_RACE := $(SHORT_RACE)|TestWatchHistory|TestLockOrder|TestAuthOnEveryMember|TestJSONStreams|TestTLS
 SHORT_RACE := $(SHORT_RACE)|TestBackupAndRestore|TestArchiveAtStop|TestLearnerAddedBeforeItsStart
 SHORT_RACE := $(SHORT_RACE)|TestUnhealthyMemberSendsClientsAway|TestDamageFoundWhileRunning
+
+# The sample of `make test-drop-in SHORT=yes` needs no earlier version of etcd.
+SHORT_DROP_IN := TestSwapWithGrowingLists|TestRestoreReplacesMemberDirectory|TestRestoreWithRaisedRevision|TestRejoin
+SHORT_DROP_IN := $(SHORT_DROP_IN)|TestSiteReturns|TestConvertWithTLS|TestAfterConversion|TestEtcdPutBack
+SHORT_DROP_IN := $(SHORT_DROP_IN)|TestRefuseUnappliedRequests
 
 # "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help
@@ -286,6 +291,12 @@ test-storage: ## run Kubernetes' own storage tests against three members
 test-etcd: ## run etcd's own end-to-end tests against Raftsman (root)
 	@hack/scripts/etcdtests.sh '$(or $(quoted_run),$(if $(SHORT),short))'
 
+## RUN=PATTERN  SHORT=yes  PARALLEL=8
+## ROUNDS=20  SEED=N: the random conversions
+.PHONY: test-drop-in
+test-drop-in: ## convert etcd clusters, and follow etcd's procedures (root, micromamba)
+	@SEED=$(SEED) $(search) hack/scripts/suite.sh drop-in '$(or $(quoted_run),$(if $(SHORT),^($(SHORT_DROP_IN))$$))'
+
 ## KEYS=1000000  SEED=N
 .PHONY: test-snapshots
 test-snapshots: ## move keys between etcd and Raftsman through snapshots
@@ -340,9 +351,11 @@ test-all: ## run the suites in full length with all seeds, about 3 hours (root)
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
 	$(MAKE) docs test-clients-extra test-page test-monitoring test-devcluster
 	$(MAKE) test-guides RUN=TestReadme
-	$(MAKE) test-guides RUN=TestKubeadm
+	$(MAKE) test-guides RUN='TestKubeadm$$'
+	$(MAKE) test-guides RUN=TestKubeadmConversion
 	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
 	$(MAKE) test-signer test-root test-etcd
+	$(MAKE) test-drop-in ROUNDS=200
 	hack/upgrade/test.sh
 	$(MAKE) torture ALL=yes
 	$(MAKE) hostile FOR=30s SEED=1

@@ -148,6 +148,7 @@ func TestSampledTestsExist(t *testing.T) {
 	for prefix, dir := range map[string]string{
 		"SHORT_OPERATOR":     "controllers/integration",
 		"SHORT_RACE":         "node/integration",
+		"SHORT_DROP_IN":      "hack/e2e/suites/dropin",
 		"stage test-root":    "node/integration",
 		"stage test-clients": "hack/e2e/suites/clients",
 		"stage test-guides":  "hack/e2e/suites/guides",

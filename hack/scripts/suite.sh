@@ -54,6 +54,18 @@ case ${1:-} in
       -clients.keys "${KEYS:-1000000}" -clients.seed "${SEED:-0}"
     ;;
 
+  drop-in)
+    # The tests have no network, so they cannot download a program when they need it.
+    programs=(etcd etcdctl etcdutl)
+    selected=$(go test -C hack/e2e/suites/dropin . -vet=off -list "${pattern%%/*}.*")
+    [[ $selected != *TestEarlier* ]] || programs+=(etcd-3.4 etcd-3.5 etcd-3.6)
+    go run -C hack/devcluster . tool "${programs[@]}" > /dev/null
+
+    build
+    RAFTSMAN_DROP_IN=$raftsman run_tests hack/e2e/suites/dropin -timeout 0 -parallel "${PARALLEL:-8}" -run "$pattern" \
+      -dropin.rounds "${ROUNDS:-20}" -dropin.seed "${SEED:?run this script through make}"
+    ;;
+
   monitoring)
     build
     RAFTSMAN_MONITORING=$raftsman run_tests hack/e2e/suites/monitoring -timeout 15m -run "$pattern"

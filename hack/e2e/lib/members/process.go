@@ -110,6 +110,17 @@ func (p *Process) AwaitExit() {
 	}
 }
 
+// Runs reports whether the process has been started, and has not exited since.
+func (p *Process) Runs() bool {
+	current := p.current()
+	if current == nil {
+		return false
+	}
+
+	_, done := current.State()
+	return !done
+}
+
 // Crashed reports whether the process has exited unexpectedly, and how.
 func (p *Process) Crashed() (state string, crashed bool) {
 	p.mu.Lock()
