@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// These tests build files by hand, to reach states that a real etcd shows only rarely. The suite in hack/e2e
+// These tests build files by hand, to reach states that a real etcd shows only rarely. `make test-drop-in`
 // converts the files of real members, of every supported version.
 
 // encode returns a message whose fields, from number 1 on, have these values. It omits nil.

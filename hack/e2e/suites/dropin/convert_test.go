@@ -40,7 +40,7 @@ func (c *cluster) requireConverted(watches ...*watch) {
 	c.requireVoters()
 
 	for _, m := range c.members {
-		_, err := os.Stat(m.path("member/etcd/snap/db"))
+		_, err := os.Stat(m.path("member/etcd-snap/db"))
 		nodetest.NoError(c.t, err)
 	}
 }
@@ -115,7 +115,8 @@ func TestAfterConversion(t *testing.T) {
 	c.requireLedger()
 
 	for _, m := range c.members {
-		m.remove("member/etcd")
+		m.remove("member/etcd-snap")
+		m.remove("member/wal")
 	}
 	c.requireEtcdLockedOut(etcd)
 	c.requireLedger()

@@ -160,7 +160,7 @@ func TestRefuseEtcdPutBackTooLate(t *testing.T) {
 	all := c.members
 	ahead, behind := all[0], all[1:]
 	for _, m := range behind {
-		nodetest.NoError(t, os.WriteFile(m.path("member/etcd"), nil, 0o600))
+		nodetest.NoError(t, os.WriteFile(m.path("member/etcd-snap"), nil, 0o600))
 	}
 
 	c.start(raftsman)
@@ -170,7 +170,7 @@ func TestRefuseEtcdPutBackTooLate(t *testing.T) {
 
 	c.members = behind
 	for _, m := range behind {
-		m.remove("member/etcd")
+		m.remove("member/etcd-snap")
 	}
 	c.requireEtcdWorks(etcd)
 	c.stop(syscall.SIGTERM)
@@ -179,9 +179,7 @@ func TestRefuseEtcdPutBackTooLate(t *testing.T) {
 	c.requireRefusal("move etcd's files back")
 
 	ahead.remove("member/snap")
-	for _, name := range []string{"snap", "wal"} {
-		nodetest.NoError(t, os.Rename(ahead.path("member/etcd/"+name), ahead.path("member/"+name)))
-	}
+	nodetest.NoError(t, os.Rename(ahead.path("member/etcd-snap"), ahead.path("member/snap")))
 	c.convert()
 }
 
@@ -362,6 +360,88 @@ func TestRefuseDifferentSnapshots(t *testing.T) {
 	c.start(raftsman)
 	c.requireRestored(later)
 	c.requireLedger()
+}
+
+// TestRefuseMemberThatMissedARestore: etcd has served the restored data without the third member, whose old database
+// has the highest index.
+func TestRefuseMemberThatMissedARestore(t *testing.T) {
+	begin(t)
+	c := startCluster(t, etcd, 3)
+	snapshot := c.members[0].saveSnapshot()
+	c.write()
+	c.awaitServing()
+	c.stop(syscall.SIGTERM)
+
+	restored := c.members[:2]
+	for _, m := range restored {
+		m.remove(".")
+		m.restore("etcdutl", snapshot, m.dir)
+		m.start(etcd)
+	}
+	restored[0].put("after the restore")
+	c.stop(syscall.SIGTERM)
+
+	c.requireRefusal("ahead of the logs of the majority")
+}
+
+// TestRefuseMembersOfAReplacedCluster: etcd has recovered the first member with --force-new-cluster. The other two have
+// the same cluster ID, and a higher index.
+func TestRefuseMembersOfAReplacedCluster(t *testing.T) {
+	begin(t)
+	c := startCluster(t, etcd, 3)
+	survivor, replaced := c.members[0], c.members[1:]
+	survivor.stop(syscall.SIGTERM)
+	for range 20 {
+		replaced[0].put("lost in the recovery")
+	}
+	c.stop(syscall.SIGTERM)
+
+	survivor.start(etcd, forceFlag)
+	survivor.put("after the recovery")
+	survivor.stop(syscall.SIGTERM)
+
+	c.start(raftsman)
+	survivor.awaitServing()
+	survivor.requireKey("after the recovery", true)
+	for _, m := range replaced {
+		m.awaitOutput(refusalMessage)
+	}
+	requireNoWrites(replaced...)
+}
+
+// TestRefuseFirstMemberWithoutData has kubeadm's command lines. The first member lists only itself, so its own settings
+// would let it create an empty cluster.
+func TestRefuseFirstMemberWithoutData(t *testing.T) {
+	begin(t)
+	c := growCluster(t, etcd, 3)
+	c.write()
+	c.stop(syscall.SIGTERM)
+
+	c.members[0].remove(".")
+	c.start(raftsman)
+	c.members[0].awaitOutput("another member is converting etcd's data")
+	requireNoWrites(c.members...)
+}
+
+// TestRefuseSeparateRestores restores each member as a cluster of one, as etcdutl does without its flags.
+func TestRefuseSeparateRestores(t *testing.T) {
+	begin(t)
+	c := startCluster(t, etcd, 3)
+	snapshot := c.members[0].saveSnapshot()
+	c.stop(syscall.SIGTERM)
+
+	for _, m := range c.members {
+		m.remove(".")
+		c.run("etcdutl", "snapshot", "restore", snapshot, "--data-dir="+m.dir)
+	}
+	c.members[0].start(raftsman)
+	c.members[0].awaitServing()
+
+	for _, m := range c.members[1:] {
+		m.start(raftsman)
+		m.ExpectExit()
+		m.awaitOutput("on one member only")
+	}
 }
 
 // TestEarlierV2Keys: the keys of the v2 API are not in etcd's database, but in its log, or in the snapshots of its log.
