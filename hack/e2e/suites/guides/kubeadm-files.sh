@@ -11,7 +11,7 @@ export KUBERNETES=1.34
 mkdir -p "$dir"/{bin,images}
 make image-etcd IMG="$2" DIST="$dir/images"
 install bin/raftsman "$dir/bin"
-bin/devcluster tool kubeadm kubelet kubectl | xargs -d '\n' install -t "$dir/bin"
+bin/devcluster tool kubeadm kubelet kubectl etcdutl | xargs -d '\n' install -t "$dir/bin"
 
 kubeadm=$dir/bin/kubeadm
 images=$("$kubeadm" config images list --kubernetes-version "$("$kubeadm" version -o short | grep -o '^v[0-9.]*')")
@@ -30,3 +30,13 @@ ENV PATH=/usr/local/bin
 ENTRYPOINT ["$name"]
 END
 done
+
+# The real etcd, in the minor version that this kubeadm installs.
+bin/devcluster image --dockerfile /dev/stdin --binary "/etcd=$(bin/devcluster tool etcd-3.6)" \
+  --binary "/etcdctl=$(bin/devcluster tool etcdctl)" \
+  --tag "$(grep '/etcd:3\.6\.' <<< "$images")" --out "$dir/images/real-etcd.tar" << END
+FROM scratch
+COPY --from=build /etcd /usr/local/bin/
+COPY --from=build /etcdctl /usr/local/bin/
+ENV PATH=/usr/local/bin
+END

@@ -13,9 +13,12 @@ import (
 
 	"raftsman.dev/hack/docpage"
 	"raftsman.dev/hack/e2e/lib/members"
+	"raftsman.dev/node/nodetest"
 )
 
 const (
+	kubeadmGuide = "docs/guides/kubeadm.md"
+
 	etcdRepository = "registry.example/raftsman/etcd"
 	upgradedTag    = "2.0.0"
 
@@ -66,13 +69,14 @@ type node struct {
 // TestKubeadm does not run in parallel with other tests, because three control planes keep two cores busy.
 func TestKubeadm(t *testing.T) {
 	skipUnlessEnabled(t)
-	guide := openPage(t, "docs/guides/kubeadm.md")
+	guide := openPage(t, kubeadmGuide)
+	guide.keep(func(heading string) bool { return heading != conversionHeading })
 
-	// There is no registry, so the nodes import the image. TestContainers builds it with Docker.
-	image := regexp.MustCompile(etcdRepository + `:\S+`).FindString(guide.next("Get the image").Text)
+	image := imageOf(guide)
 	nodes := bootNodes(t, image)
 	first, remaining := nodes[0], nodes[1:]
 
+	writeConfiguration(first, guide)
 	join := followInit(first, guide)
 	writers := []*writer{startWriter(first)}
 	for _, n := range remaining {
@@ -98,7 +102,7 @@ func TestKubeadm(t *testing.T) {
 
 	var written []string
 	for _, w := range writers {
-		written = append(written, w.stop()...)
+		written = append(written, w.stop(pauseLimit)...)
 	}
 	requireWrites(remaining, written)
 
@@ -114,6 +118,12 @@ func TestKubeadm(t *testing.T) {
 	for _, heading := range []string{"Start the store", "Point kubeadm to the store", "Check the external store"} {
 		guide.next(heading)
 	}
+}
+
+// imageOf returns the name of the image that the guide builds. There is no registry, so the nodes import the image.
+// TestContainers builds it with Docker.
+func imageOf(guide *page) string {
+	return regexp.MustCompile(etcdRepository + `:\S+`).FindString(guide.next("Get the image").Text)
 }
 
 // bootNodes starts three nodes that have the image, and the load balancer api.example.
@@ -152,12 +162,14 @@ func (n node) logFailure() {
 	}
 }
 
+func writeConfiguration(n node, guide *page) {
+	n.run(strings.Replace(guide.next("Create the cluster").Text, "LOAD-BALANCER", "api.example", 1))
+	n.run(sandboxSettings)
+}
+
 // followInit creates the cluster, and returns the command that kubeadm prints for further control plane nodes.
 func followInit(n node, guide *page) string {
-	const heading = "Create the cluster"
-	n.run(strings.Replace(guide.next(heading).Text, "LOAD-BALANCER", "api.example", 1))
-	n.run(sandboxSettings)
-	out := n.run(strings.TrimSpace(guide.next(heading).Text) + ignoredChecks)
+	out := n.run(strings.TrimSpace(guide.next("Create the cluster").Text) + ignoredChecks)
 
 	join := regexp.MustCompile(`kubeadm join (.*\\\n)+\s*--control-plane.*`).FindString(out)
 	if join == "" {
@@ -181,24 +193,36 @@ func followUpgrade(nodes []node, guide *page, image string) string {
 }
 
 func followBackupAndRestore(nodes []node, guide *page) {
+	const snapshotFile = "/root/backup.db"
 	restored := nodes[0]
 	restored.follow(guide.next("Back up"))
 	restored.run("kubectl create configmap after-the-backup")
+
+	snapshot, err := os.ReadFile(restored.path(snapshotFile))
+	nodetest.NoError(restored.t, err)
+
+	var peers []string
+	for _, n := range nodes {
+		nodetest.NoError(n.t, os.WriteFile(n.path(snapshotFile), snapshot, 0o600))
+		url := n.run("grep -oP -e '--initial-advertise-peer-urls=\\K.*' /etc/kubernetes/manifests/etcd.yaml")
+		peers = append(peers, n.name+"="+strings.TrimSpace(url))
+	}
 
 	stop := guide.next("Restore")
 	for _, n := range nodes {
 		n.follow(stop)
 	}
-	restored.follow(guide.next("Restore"))
 
-	join := guide.next("Restore")
-	for _, n := range nodes[1:] {
-		n.follow(join)
+	restore := guide.next("Restore")
+	restore.Text = regexp.MustCompile(`NAME-A=\S+`).ReplaceAllString(restore.Text, strings.Join(peers, ","))
+	for _, n := range nodes {
+		n.follow(restore)
 	}
 
 	for _, n := range nodes {
 		n.await(n.kubectl("get configmap after-the-backup"), "(NotFound)")
 	}
+	restored.follow(guide.next("Restore"))
 	restored.run("kubectl create configmap after-the-restore")
 }
 

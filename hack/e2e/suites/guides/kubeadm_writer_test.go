@@ -107,8 +107,8 @@ func (w *writer) awaitWrite() {
 		members.Holds(func() bool { return w.progress.Load() > before }))
 }
 
-// stop returns the names of the acknowledged writes. The test fails if they have paused for too long.
-func (w *writer) stop() []string {
+// stop returns the names of the acknowledged writes. The test fails if they have paused for longer than limit.
+func (w *writer) stop(limit time.Duration) []string {
 	w.cancel()
 	w.running.Wait()
 
@@ -118,8 +118,8 @@ func (w *writer) stop() []string {
 	if len(w.failures) > 0 {
 		t.Logf("the first failure: %v", w.failures[0])
 	}
-	if w.longestPause > pauseLimit {
-		t.Errorf("the writes on node %s have paused for more than %v", w.node.name, pauseLimit)
+	if w.longestPause > limit {
+		t.Errorf("the writes on node %s have paused for more than %v", w.node.name, limit)
 	}
 	return w.written
 }

@@ -29,7 +29,7 @@ func TestReadme(t *testing.T) {
 	// scales a cluster in the same way.
 	readme.next("Run it on Kubernetes")
 
-	// TestKubeadmConversion runs this command, which the kubeadm guide has too.
+	// TestKubeadmConversion makes the same change, as part of the steps in the kubeadm guide.
 	readme.next("Use it as a drop-in replacement for etcd")
 
 	// The quickstart's cluster has not been disturbed.

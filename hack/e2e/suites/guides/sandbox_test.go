@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -166,6 +167,11 @@ func openPage(t *testing.T, name string) *page {
 		}
 	})
 	return p
+}
+
+// keep leaves only the blocks whose heading satisfies a condition, for a page that several tests share.
+func (p *page) keep(wanted func(heading string) bool) {
+	p.blocks = slices.DeleteFunc(p.blocks, func(block docpage.Block) bool { return !wanted(block.Heading) })
 }
 
 // next returns the next block, which must be in the section with this heading.
