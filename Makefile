@@ -79,8 +79,7 @@ SHORT_RACE := $(SHORT_RACE)|TestUnhealthyMemberSendsClientsAway|TestDamageFoundW
 
 # The sample of `make test-drop-in SHORT=yes` needs no earlier version of etcd.
 SHORT_DROP_IN := TestSwapWithGrowingLists|TestRestoreReplacesMemberDirectory|TestRestoreWithRaisedRevision|TestRejoin
-SHORT_DROP_IN := $(SHORT_DROP_IN)|TestSiteReturns|TestConvertWithTLS|TestAfterConversion|TestEtcdPutBack
-SHORT_DROP_IN := $(SHORT_DROP_IN)|TestRefuseUnappliedRequests
+SHORT_DROP_IN := $(SHORT_DROP_IN)|TestSiteReturns|TestConvertWithTLS|TestAfterConversion|TestRefuseUnappliedRequests
 
 # "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help

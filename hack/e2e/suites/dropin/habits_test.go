@@ -348,7 +348,7 @@ func (c *cluster) requireEtcdLockedOut(program string) {
 	}))
 
 	for _, m := range c.members {
-		if m.findLine("member/snap") == "" {
+		if m.findLine("member/snap", "not a directory") == "" {
 			c.t.Errorf("%s has exited on %s for another reason than member/snap:\n%s", program, m.name, m.output())
 		}
 	}

@@ -154,7 +154,7 @@ func (r *round) swapAll() {
 	r.load.await(5 + r.random.IntN(40))
 
 	if r.allAtOnce {
-		r.stopAtOnce(r.signal)
+		stopAtOnce(r.signal, r.members)
 		r.start(raftsman)
 		return
 	}
@@ -171,11 +171,11 @@ func (r *round) swapAll() {
 	}
 }
 
-func (r *round) stopAtOnce(signal syscall.Signal) {
-	for _, m := range r.members {
+func stopAtOnce(signal syscall.Signal, victims []*member) {
+	for _, m := range victims {
 		m.End(signal)
 	}
-	for _, m := range r.members {
+	for _, m := range victims {
 		m.AwaitExit()
 	}
 }
@@ -220,22 +220,22 @@ func (r *round) killDuringConversion() {
 		victims = r.members
 	}
 
+	r.endRaftsman(syscall.SIGKILL, victims)
 	for _, m := range victims {
-		r.allowRefusal(m)
-		m.End(syscall.SIGKILL)
-	}
-	for _, m := range victims {
-		m.AwaitExit()
 		r.tally.add("kills "+m.phase(), 1)
 		m.start(raftsman)
 	}
 }
 
-// allowRefusal permits the exit of a member that has refused the conversion.
-func (r *round) allowRefusal(m *member) {
-	if m.findLine(refusalMessage) != "" {
+// endRaftsman ends members at the same time. A member may have exited by itself only with a refusal.
+func (r *round) endRaftsman(signal syscall.Signal, victims []*member) {
+	for _, m := range victims {
+		if state, crashed := m.Crashed(); crashed && m.findLine(refusalMessage) == "" {
+			r.t.Fatalf("member %s has exited without a refusal: %s", m.name, state)
+		}
 		m.ExpectExit()
 	}
+	stopAtOnce(signal, victims)
 }
 
 // phase describes how far a stopped member has come.
@@ -265,10 +265,7 @@ func (m *member) hasEtcdFiles() bool {
 // again, and is replaced a second time.
 func (r *round) tryPuttingEtcdBack() {
 	r.awaitStep()
-	for _, m := range r.members {
-		r.allowRefusal(m)
-	}
-	r.stopAtOnce(syscall.SIGKILL)
+	r.endRaftsman(syscall.SIGKILL, r.members)
 
 	tooLate := slices.ContainsFunc(r.members, func(m *member) bool { return !m.hasEtcdFiles() })
 	if tooLate {
@@ -305,10 +302,7 @@ func (r *round) awaitOutcome() (refused bool) {
 // followRemedy does what the refusal recommends, after which the conversion must succeed.
 func (r *round) followRemedy() {
 	r.load.stop()
-	for _, m := range r.members {
-		m.ExpectExit()
-	}
-	r.stopAtOnce(syscall.SIGTERM)
+	r.endRaftsman(syscall.SIGTERM, r.members)
 
 	r.applyLogs(etcd)
 	r.start(raftsman)
