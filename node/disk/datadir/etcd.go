@@ -125,7 +125,7 @@ func (d *Dir) findEtcdParts() (etcdParts, error) {
 }
 
 // noteConversion records that a member without a cluster has started beside etcd's files. The record distinguishes its
-// future data from that of an older member, over which somebody has copied etcd's files.
+// future data from that of an older member into whose directory etcd's files were copied.
 func (d *Dir) noteConversion() error {
 	found, err := d.findEtcdParts()
 	if err != nil || !found.canStart() || d.id.Cluster != 0 {
