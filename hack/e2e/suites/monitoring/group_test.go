@@ -152,7 +152,7 @@ func (g *group) backUp() {
 func (g *group) fill(m launch.Member, leave int64) (free func()) {
 	var disk syscall.Statfs_t
 	nodetest.NoError(g.t, syscall.Statfs(m.Dir, &disk))
-	ballast := filepath.Join(m.Dir, "lost+found") // the only unknown name that a data directory may contain
+	ballast := filepath.Join(m.Dir, "lost+found") // a member does not warn about this name
 	f, err := os.Create(ballast)
 	nodetest.NoError(g.t, err)
 	defer f.Close()

@@ -142,14 +142,14 @@ func (c *agedCluster) sample(ctx context.Context, i int) (s memberSample, err er
 	s.purgedEvents = metrics[0]
 	s.lastCheck = metrics[1]
 
-	segments, segmentsErr := matches(m.Dir, "log/*.log")
-	manifests, manifestsErr := matches(m.Dir, "store/gen-*/MANIFEST-*")
+	segments, segmentsErr := matches(m.Dir, "member/log/*.log")
+	manifests, manifestsErr := matches(m.Dir, "member/store/gen-*/MANIFEST-*")
 	if err := errors.Join(segmentsErr, manifestsErr); err != nil {
 		return s, err
 	}
 	s.newestSegment = slices.Max(segments)
 	s.manifest = slices.Max(manifests)
-	s.tables, _ = matches(m.Dir, "store/gen-*/*.sst") // a new store has none
+	s.tables, _ = matches(m.Dir, "member/store/gen-*/*.sst") // a new store has none
 	s.diskBytes = members.Allocated(m.Dir)
 	return s, nil
 }

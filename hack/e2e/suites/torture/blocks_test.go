@@ -68,7 +68,7 @@ func writeFails(t *testing.T) {
 
 // endOfManifest returns the last block of Pebble's manifest, which is written again with the next record.
 func (m *member) endOfManifest() []byte {
-	_, content := m.newestFile("store/gen-*/MANIFEST-*")
+	_, content := m.newestFile("member/store/gen-*/MANIFEST-*")
 	return content[len(content)/blockBytes*blockBytes:]
 }
 
@@ -104,7 +104,7 @@ func blockDamaged(t *testing.T) {
 			want := g.keys()
 			g.kill(m)
 
-			path, log := m.newestFile("log/*.log")
+			path, log := m.newestFile("member/log/*.log")
 			offset := bytes.Index(log, []byte(numberedKey("key", damagedPut))) / blockBytes * blockBytes
 			g.must(g.volumes[0].DamageBlock(path, int64(offset), damage == "unreadable"))
 

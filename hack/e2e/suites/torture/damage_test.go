@@ -105,7 +105,7 @@ type record struct {
 // inspect runs `raftsman inspect` on a part of a stopped member's data and calls line for every JSON value.
 func (m *member) inspect(part string, line func(*json.Decoder) error) {
 	m.g.t.Helper()
-	cmd := exec.CommandContext(m.g.t.Context(), os.Getenv(envBinary), "inspect", part, filepath.Join(m.Dir, part))
+	cmd := exec.CommandContext(m.g.t.Context(), os.Getenv(envBinary), "inspect", part, m.Dir)
 	var complaint bytes.Buffer
 	cmd.Stderr = &complaint
 	out, err := cmd.Output()

@@ -260,7 +260,7 @@ func space(t *testing.T, dir string) int64 {
 // fill allocates all free space except for leave bytes. free releases it.
 func fill(t *testing.T, dir string, leave int64) (free func()) {
 	t.Helper()
-	ballast := filepath.Join(dir, "lost+found") // the only unknown name that a data directory may contain
+	ballast := filepath.Join(dir, "lost+found") // a member does not warn about this name
 	f, err := os.Create(ballast)
 	if err != nil {
 		t.Fatal(err)
