@@ -123,11 +123,12 @@ func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 		remedy: fmt.Sprintf("restore it with kubectl raft restore -n %s %s", want.Namespace, want.Name),
 	}
 
-	// The recovery also keeps the entries that the survivor does not know to be committed. They usually are the
-	// archived writes, but they could be entries of a deposed leader. The archive has no log positions that would tell.
+	// The recovery also keeps the entries that the survivor does not know to be committed. They may be the archived
+	// writes, but also the empty entry of a new leader, or entries of a deposed one. The archive has no log positions
+	// that would tell.
 	if unapplied := int64(report.Last - report.Applied); missing <= unapplied {
-		archive.loss = fmt.Sprintf("the archive may have later writes: %s, although its %d further log entries "+
-			"probably contain those writes", lead, unapplied)
+		archive.loss = fmt.Sprintf("the archive may have later writes: %s, and it is unknown whether its %d "+
+			"further log entries contain those writes", lead, unapplied)
 	}
 	return archive, missing > 0
 }

@@ -158,7 +158,7 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"an unreadable archive", "(denied)", func(c *recoveryCase) {
 			c.archive(&admin.ArchiveEnd{Problem: "denied"})
 		}},
-		{"an archive within the unapplied entries", "probably contain", func(c *recoveryCase) {
+		{"an archive within the unapplied entries", "it is unknown whether", func(c *recoveryCase) {
 			c.archive(&admin.ArchiveEnd{Revision: 1})
 			c.report(1).Applied--
 		}},

@@ -70,8 +70,14 @@ func (c cluster) powerOffAfterWrite(t *testing.T, key string) (powerOn func() er
 		t.Fatal(err)
 	}
 
-	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.memberURL(leader)}, Key: key, Value: "1"}); a.Error != "" {
-		t.Fatal(a.Error)
+	// After its restart, the survivor may not know that its last entries are committed. The operator is sure that the
+	// archive is newer only if it has more writes than these entries can hold.
+	const writes = 5
+	put := load.One{Endpoints: []string{c.memberURL(leader)}, Key: key, Value: "1"}
+	for range writes {
+		if a := c.doAsRoot(t, put); a.Error != "" {
+			t.Fatal(a.Error)
+		}
 	}
 	c.archivedUntil(t, time.Now())
 	powerOn = c.powerOffMajority(t)
@@ -117,7 +123,8 @@ func (p plugin) retryRecover(t *testing.T, refusal string, flags ...string) {
 			t.Fatalf("a recovery has begun, want a refusal with %q:\n%s", refusal, out)
 		}
 		if !strings.Contains(string(out), refusal) {
-			return fmt.Errorf("%.400s", out)
+			_, reason, _ := strings.Cut(string(out), "kubectl raft: ")
+			return fmt.Errorf("got the refusal %q", reason)
 		}
 
 		p.say("%s", out)
