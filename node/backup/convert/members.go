@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// v2Snapshot is the newest snapshot of etcd's v2 store. The zero value stands for none.
+// v2Snapshot is a snapshot of etcd's v2 store. The zero value stands for none.
 type v2Snapshot struct {
 	index uint64
 	Root  v2Node
@@ -26,27 +26,32 @@ type v2Node struct {
 	Children map[string]v2Node
 }
 
-// readV2Snapshot reads the newest file with the name TERM-INDEX.snap. It is a protobuf message with the fields 1
-// checksum and 2 data. The data is a snapshot of Raft, whose field 1 has the store as JSON.
-func readV2Snapshot(dir string) (s v2Snapshot, err error) {
+// readV2Snapshot reads the newest intact file with the name TERM-INDEX.snap. It also returns the damaged files that are
+// newer.
+//
+// Such a file is a protobuf message with the fields 1 checksum and 2 data. The data is a snapshot of Raft, whose field
+// 1 has the store as JSON.
+func readV2Snapshot(dir string) (_ v2Snapshot, damaged []numberedFile, err error) {
 	files, err := listNumbered(dir, ".snap")
-	if err != nil || len(files) == 0 {
-		return v2Snapshot{}, err
-	}
-	newest := files[len(files)-1]
-
-	content, err := os.ReadFile(newest.path)
 	if err != nil {
-		return v2Snapshot{}, err
-	}
-	data := message(content).bytes(2)
-	isIntact := crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)) == uint32(message(content).number(1))
-	if !isIntact || json.Unmarshal(message(data).bytes(1), &s) != nil {
-		return v2Snapshot{}, fmt.Errorf("the snapshot %s is damaged", newest.path)
+		return v2Snapshot{}, nil, err
 	}
 
-	s.index = newest.index
-	return s, nil
+	for _, file := range slices.Backward(files) {
+		content, err := os.ReadFile(file.path)
+		if err != nil {
+			return v2Snapshot{}, nil, err
+		}
+
+		s := v2Snapshot{index: file.index}
+		data := message(content).bytes(2)
+		isIntact := crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)) == uint32(message(content).number(1))
+		if isIntact && json.Unmarshal(message(data).bytes(1), &s) == nil {
+			return s, damaged, nil
+		}
+		damaged = append(damaged, file)
+	}
+	return v2Snapshot{}, damaged, nil
 }
 
 // hasV2Keys reports whether clients may have keys in the v2 store.

@@ -52,14 +52,7 @@ func (s *Source) read() error {
 		return err
 	}
 
-	snapshot, err := readV2Snapshot(s.Files.Snapshots)
-	if err != nil {
-		return fmt.Errorf("%w: %s", err, replaceAdvice)
-	}
-	log, err := readLog(s.Files.Log, snapshot.index, database.Applied)
-	if errors.Is(err, errDamagedLog) {
-		return fmt.Errorf("%w: %s", err, replaceAdvice)
-	}
+	snapshot, log, err := readSnapshotAndLog(s.Files, database.Applied)
 	if err != nil {
 		return err
 	}
@@ -87,6 +80,32 @@ func (s *Source) read() error {
 		Members:     members,
 	}
 	return nil
+}
+
+// readSnapshotAndLog reads the snapshot of the v2 store, and the log that follows it. applied is the index in the
+// member's database.
+func readSnapshotAndLog(files datadir.EtcdFiles, applied uint64) (v2Snapshot, *logSummary, error) {
+	snapshot, damaged, err := readV2Snapshot(files.Snapshots)
+	if err != nil {
+		return v2Snapshot{}, nil, fmt.Errorf("%w: %s", err, replaceAdvice)
+	}
+
+	log, err := readLog(files.Log, snapshot.index, applied)
+	if errors.Is(err, errDamagedLog) {
+		return v2Snapshot{}, nil, fmt.Errorf("%w: %s", err, replaceAdvice)
+	}
+	if err != nil {
+		return v2Snapshot{}, nil, err
+	}
+
+	// etcd writes a snapshot under its final name, and records it in the log afterwards. So a kill may leave an
+	// incomplete file that the log does not know. Like etcd, the conversion ignores it.
+	for _, file := range damaged {
+		if file.index <= log.snapshot {
+			return v2Snapshot{}, nil, fmt.Errorf("the snapshot %s is damaged: %s", file.path, replaceAdvice)
+		}
+	}
+	return snapshot, log, nil
 }
 
 var errCorruptAlarm = errors.New("etcd has the alarm CORRUPT, because its members differ " +

@@ -74,14 +74,19 @@ func (w *logWriter) change(index, kind, member int) *logWriter {
 	return w.record(recordEntry, encode(1, 2, index, encode(1, kind, member))).record(recordState, encode(2, 0, index))
 }
 
-func (w *logWriter) read(t *testing.T, from, applied uint64) (*logSummary, error) {
+// write writes the files to a new directory, and returns that.
+func (w *logWriter) write(t *testing.T) string {
 	dir := t.TempDir()
 	for i, name := range w.names {
 		if err := os.WriteFile(filepath.Join(dir, name), w.files[i], 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return readLog(dir, from, applied)
+	return dir
+}
+
+func (w *logWriter) read(t *testing.T, from, applied uint64) (*logSummary, error) {
+	return readLog(w.write(t), from, applied)
 }
 
 func encodeRequest(t *testing.T, request *pb.InternalRaftRequest) []byte {

@@ -54,6 +54,20 @@ func TestSwapOfSingleMember(t *testing.T) {
 	onBoth(t, func(t *testing.T, program string) { swapUnderLoad(startCluster(t, etcd, 1), program) })
 }
 
+// TestSwapWithIncompleteSnapshot has the empty file that etcd leaves if it is killed while it begins a snapshot.
+func TestSwapWithIncompleteSnapshot(t *testing.T) {
+	onBoth(t, func(t *testing.T, program string) {
+		c := startCluster(t, etcd, 1)
+		c.write()
+		c.stop(syscall.SIGTERM)
+		nodetest.WriteFile(t, c.members[0].path("member/snap/0000000000000002-0000000000000005.snap"), nil)
+
+		c.start(program)
+		c.write()
+		c.requireLedger()
+	})
+}
+
 // TestSwapWithGrowingLists has kubeadm's command lines: the first member lists only itself.
 func TestSwapWithGrowingLists(t *testing.T) {
 	onBoth(t, func(t *testing.T, program string) { swapUnderLoad(growCluster(t, etcd, 3), program) })

@@ -1,0 +1,53 @@
+package convert
+
+import (
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/datadir"
+)
+
+func TestDamagedSnapshotIsIgnoredUnlessTheLogRecordsIt(t *testing.T) {
+	data := encode(`{"Root":{}}`)
+	intact := encode(int(crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))), data)
+	half := intact[:len(intact)/2]
+
+	for _, test := range []struct {
+		name      string
+		snapshots map[int][]byte // by index
+		recorded  int            // the index of the last snapshot in the log
+		wantIndex uint64
+		wantError string
+	}{
+		{"an empty file", map[int][]byte{10: intact, 20: nil}, 10, 10, ""},
+		{"half of a file", map[int][]byte{10: intact, 20: half}, 10, 10, ""},
+		{"the first snapshot", map[int][]byte{10: nil}, 0, 0, ""},
+		{"an older snapshot", map[int][]byte{10: half, 20: intact}, 20, 20, ""},
+		{"a recorded snapshot", map[int][]byte{10: intact, 20: half}, 20, 0, "14.snap is damaged"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			files := datadir.EtcdFiles{
+				Snapshots: t.TempDir(),
+				Log:       newLogWriter().record(recordSnapshot, encode(test.recorded, 2)).write(t),
+			}
+			for index, content := range test.snapshots {
+				path := filepath.Join(files.Snapshots, fmt.Sprintf("%016x-%016x.snap", 2, index))
+				if err := os.WriteFile(path, content, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			snapshot, _, err := readSnapshotAndLog(files, 20)
+			if (err == nil) != (test.wantError == "") || !strings.Contains(fmt.Sprint(err), test.wantError) {
+				t.Fatalf("got the error %v, want %q", err, test.wantError)
+			}
+			if snapshot.index != test.wantIndex {
+				t.Errorf("got the snapshot at index %d, want %d", snapshot.index, test.wantIndex)
+			}
+		})
+	}
+}
