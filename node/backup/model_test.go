@@ -76,6 +76,8 @@ var earlierFailures = []uint64{
 	3435, // slow listings, and so long pauses between them, when a copy of the cluster stops
 	3786, // a copy of the cluster reaches the same version of the users with another role
 	5651, // the same after a rollback
+
+	67914716, // a leader extends its branch after scheduled backups have started two later branches
 }
 
 // seedsToRun returns the seeds that the flags ask for, and those that have once found a fault.

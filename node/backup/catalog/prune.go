@@ -283,8 +283,8 @@ type prunePlan struct {
 	expired []format.Manifest
 	// substitutes are the snapshots of the backups that stay in the place of unusable ones, or as bridges.
 	substitutes map[string]bool
-	// counted is the number of kept intact backups that count for the limit, and suspect the number of the other ones.
-	counted, suspect int
+	// counted are the kept backups that count toward Keep.Count.
+	counted []format.Manifest
 	// locked is the number of backups that are kept only because of Object Lock.
 	locked int
 	// oldest has the backup before which the archive of a branch is deleted. ended are the branches whose whole archive
@@ -308,7 +308,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 		lockPeriod:  lockPeriod,
 		now:         own[i].Stored,
 		substitutes: map[string]bool{},
-		counted:     1, // newest
+		counted:     []format.Manifest{own[i]},
 		oldest:      map[*Branch]format.Manifest{},
 		ended:       map[*Branch]bool{},
 		continued:   map[*Branch]format.Segment{},
@@ -317,7 +317,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 
 	// The archive of a branch without scheduled backups lasts as long as a backup at its end would.
 	for _, b := range series[1:] {
-		plan.ended[b] = keep.expires(plan.counted, plan.age(b.lastStored()))
+		plan.ended[b] = keep.expires(intactCount(plan.counted), plan.age(b.lastStored()))
 		first := len(plan.expired)
 		plan.decide(b.OwnBackups())
 
@@ -359,7 +359,7 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 	}
 }
 
-// decide decides about the backups of a branch, which are older than all that it has seen before.
+// decide decides which backups of a branch expire. It must be called for the branches in the order of the series.
 //
 // Only intact backups push out an intact one. But any backups push out one that is not, or those in cold storage would
 // never expire. With a count of 3, the newest first:
@@ -379,24 +379,42 @@ func (p *prunePlan) decide(backups []format.Manifest) {
 			continue
 		}
 
-		newer := p.counted
-		if m.Suspect {
-			newer += p.suspect
-		}
-
-		expired := p.keep.expires(newer, p.age(m.Stored))
+		expired := p.keep.expires(p.countNewer(m), p.age(m.Stored))
 		switch {
 		case expired && p.age(m.Stored) >= p.lockPeriod:
 			p.expired = append(p.expired, m)
 		case expired:
 			p.locked++
 		case m.Schedule == format.AnySchedule: // gaps must not push out the scheduled backups
-		case m.Suspect:
-			p.suspect++
 		default:
-			p.counted++
+			p.counted = append(p.counted, m)
 		}
 	}
+}
+
+// countNewer returns how many of the backups that were kept so far count against m.
+//
+// The series is sorted by the end of each branch. However, a leader extends its branch until it notices a later branch,
+// so the earlier branch can end last. Its backups are older nevertheless, and must not displace m.
+func (p *prunePlan) countNewer(m format.Manifest) int {
+	newer := slices.DeleteFunc(slices.Clone(p.counted), func(kept format.Manifest) bool {
+		return kept.ClusterID == m.ClusterID && kept.Branch < m.Branch
+	})
+	if m.Suspect {
+		return len(newer)
+	}
+	return intactCount(newer)
+}
+
+// intactCount returns the number of backups that are not suspected of damage.
+func intactCount(backups []format.Manifest) int {
+	count := 0
+	for _, m := range backups {
+		if !m.Suspect {
+			count++
+		}
+	}
+	return count
 }
 
 // kept returns a branch's remaining backups of any schedule and its substitutes, the oldest first.

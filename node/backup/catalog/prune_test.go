@@ -202,6 +202,25 @@ func TestPruneAnAbandonedBranch(t *testing.T) {
 	f.wantSegments(20)
 }
 
+// A leader notices a new branch only when it lists the repository again. Until then, it extends the previous branch,
+// which can therefore end later than a branch with a newer backup.
+func TestPruneKeepsANewerBackupOfABranchThatEndedEarlier(t *testing.T) {
+	first := newFixture(t)
+	first.add("a", "own", 10, 5*day)
+	first.add("b", "own", 20, 4*day)
+
+	second := first.rolledBackTo(0)
+	second.add("c", "own", 30, 3*day)
+	first.segment(21, 40, at(first.now.Add(-2*day).Unix(), 40))
+
+	third := second.rolledBackTo(0)
+	third.prune(third.add("d", "own", 40, day), 2)
+	first.wantBackups("b c d") // b is the base for the archive between c and d
+
+	third.prune(third.add("e", "own", 50, 0), 2)
+	first.wantBackups("d e")
+}
+
 // TestPruneEarlierClusters: the backups and the archive of a replaced cluster expire with the same schedule.
 func TestPruneEarlierClusters(t *testing.T) {
 	old := newFixture(t)
