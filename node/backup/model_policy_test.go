@@ -1,6 +1,8 @@
 package backup_test
 
 import (
+	"maps"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -62,8 +64,8 @@ func (w *world) checkPolicy() {
 	before := w.listBranch().ArchiveBackups()
 	pause(2 * w.policy.PruneInterval)
 	b := w.listBranch()
-	if replay := b.Replay(); replay.Bytes > w.policy.MinReplayBytes {
-		w.t.Errorf("a restore replays %d bytes on backup %s", replay.Bytes, replay.Base.Name)
+	if bytes := shortestReplayBytes(b); bytes > w.policy.MinReplayBytes {
+		w.t.Errorf("%d bytes of events follow the newest backup, want at most %d", bytes, w.policy.MinReplayBytes)
 	}
 	if want := len(w.backups); len(b.Backups)-len(b.ArchiveBackups()) != want {
 		w.t.Errorf("some of the %d manual and scheduled backups are gone", want)
@@ -79,6 +81,32 @@ func (w *world) checkPolicy() {
 	if len(old) > 1 {
 		w.t.Errorf("%d backups precede the period that the leader keeps", len(old))
 	}
+}
+
+// shortestReplayBytes returns the size of the events on the shortest path from a branch's newest backup to its end.
+//
+// After a leader change, both leaders may upload the same revisions. A restore may read both copies, but the new leader
+// learns of the other copy only from its next listing. The policy therefore bounds only the shortest path.
+func shortestReplayBytes(b *catalog.Branch) int64 {
+	bytesUpTo := map[int64]int64{b.Replay().Base.Revision: 0}
+	for _, s := range b.Segments {
+		for revision, bytes := range maps.Clone(bytesUpTo) {
+			if revision < s.Start.Revision || revision >= s.End.Revision {
+				continue
+			}
+
+			bytes += int64(s.EventBytes)
+			if known, ok := bytesUpTo[s.End.Revision]; !ok || bytes < known {
+				bytesUpTo[s.End.Revision] = bytes
+			}
+		}
+	}
+
+	bytes, ok := bytesUpTo[b.End.Revision]
+	if !ok { // a gap separates the backup from the end
+		return math.MaxInt64
+	}
+	return bytes
 }
 
 // listBranch returns the only branch of a cluster without faults.

@@ -77,7 +77,8 @@ var earlierFailures = []uint64{
 	3786, // a copy of the cluster reaches the same version of the users with another role
 	5651, // the same after a rollback
 
-	67914716, // a leader extends its branch after scheduled backups have started two later branches
+	67914716,  // a leader extends its branch after scheduled backups have started two later branches
+	189238786, // two leaders upload the same revisions after the newest backup
 }
 
 // seedsToRun returns the seeds that the flags ask for, and those that have once found a fault.
