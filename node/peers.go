@@ -22,13 +22,13 @@ import (
 // peerIdentity is this member's identity in a handshake.
 func (m *Member) peerIdentity() transport.Identity {
 	return transport.Identity{
-		Member:     m.identity.Member,
-		Cluster:    m.membership.Local.Cluster(),
-		Boot:       m.identity.Boot,
-		RunID:      m.runID,
-		Name:       m.identity.Name,
-		Address:    m.cfg.AdvertisePeer,
-		ClientURLs: strings.Join(m.cfg.AdvertiseClient, ","),
+		Member:      m.identity.Member,
+		Cluster:     m.membership.Local.Cluster(),
+		Incarnation: m.identity.Incarnation,
+		RunID:       m.runID,
+		Name:        m.identity.Name,
+		Address:     m.cfg.AdvertisePeer,
+		ClientURLs:  strings.Join(m.cfg.AdvertiseClient, ","),
 	}
 }
 
@@ -71,7 +71,7 @@ func (h handler) Answer(ctx context.Context, from raft.MemberID, q raft.Question
 func (m *Member) reports() membership.Reports {
 	return membership.Reports{
 		Service:       m.membership,
-		Boot:          m.identity.Boot,
+		Incarnation:   m.identity.Incarnation,
 		Program:       m.cfg.Program,
 		DataDir:       m.cfg.DataDir,
 		StorageFailed: m.storageFailed,

@@ -39,12 +39,12 @@ const (
 
 // Status is a member's report about itself. IDs have 16 hex digits; "" means none. Indexes are log indexes.
 type Status struct {
-	MemberID  string `json:"memberID"`
-	ClusterID string `json:"clusterID,omitempty"`
-	Name      string `json:"name"`
-	Version   string `json:"version"`
-	Boot      uint64 `json:"boot"`
-	State     State  `json:"state"`
+	MemberID    string `json:"memberID"`
+	ClusterID   string `json:"clusterID,omitempty"`
+	Name        string `json:"name"`
+	Version     string `json:"version"`
+	Incarnation uint64 `json:"incarnation"`
+	State       State  `json:"state"`
 	// Problem says in one sentence what is wrong and what to do, if State is corrupt, copied or removed, or if the
 	// member has isolated itself because its committed entries conflict with the entries of another member, or because
 	// another cluster has taken the place of its cluster.

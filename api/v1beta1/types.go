@@ -585,9 +585,9 @@ const (
 
 // LastKnownState is the last known state of a member's disk. It helps to decide how to recover from a lost quorum.
 type LastKnownState struct {
-	// Boot is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
+	// Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
 	// disk.
-	Boot int64 `json:"boot"`
+	Incarnation int64 `json:"incarnation"`
 	// Term is the newest Raft term that the member knows.
 	Term int64 `json:"term"`
 	// LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the

@@ -246,7 +246,7 @@ func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
 
 func (r *repositoryFlags) registerPublicKey(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&r.publicKeys, "public-key", "",
-		"file containing one or more public keys; only backups and segments with a matching signature are used")
+		"file containing one or more public keys; only backups and deltas with a matching signature are used")
 }
 
 func (r *repositoryFlags) open(cmd *cobra.Command) (catalog.Repository, error) {

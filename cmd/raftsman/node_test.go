@@ -38,7 +38,7 @@ func TestDataIsPrivate(t *testing.T) {
 	}
 }
 
-// counted reports whether a start has progressed until its boot counter is durable. The log and the store are open
+// counted reports whether a start has progressed until its incarnation counter is durable. The log and the store are open
 // then.
 func counted(dir string, before []byte) bool {
 	_, err := os.Stat(filepath.Join(dir, "member", "home"))

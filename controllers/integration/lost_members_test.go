@@ -172,7 +172,7 @@ func TestQuorumLostAndBack(t *testing.T) {
 		left := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == "demo-0" })
 		return reported == 3 && strings.Contains(message, "demo-2 does not answer") && left >= 0 &&
 			r.Status.Members[left].LastKnownState != nil &&
-			r.Status.Members[left].LastKnownState.Boot > 0 && r.Status.Members[left].LastKnownState.Term > 0 &&
+			r.Status.Members[left].LastKnownState.Incarnation > 0 && r.Status.Members[left].LastKnownState.Term > 0 &&
 			r.Status.Members[left].LastKnownState.LastIndex > 1
 	})
 

@@ -151,9 +151,9 @@ type member struct {
 	namespace, name string
 	version         string
 	disk            *disk
-	// boot increases with each start.
-	boot uint64
-	tls  tlsVolume
+	// incarnation increases with each start.
+	incarnation uint64
+	tls         tlsVolume
 	// archives is true if its Pod has the flag --archive.
 	archives bool
 	// migration is the migration in progress, and migrate its newest request.
@@ -169,14 +169,14 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	defer m.w.mu.Unlock()
 
 	s := admin.Status{
-		MemberID: m.disk.member,
-		Name:     m.name,
-		Version:  m.version,
-		Supports: admin.VersionRange{Highest: m.minorVersion()},
-		Boot:     m.boot,
-		State:    admin.StateUnjoined,
-		Disk:     m.disk.space,
-		TLS:      m.tlsReport(),
+		MemberID:    m.disk.member,
+		Name:        m.name,
+		Version:     m.version,
+		Supports:    admin.VersionRange{Highest: m.minorVersion()},
+		Incarnation: m.incarnation,
+		State:       admin.StateUnjoined,
+		Disk:        m.disk.space,
+		TLS:         m.tlsReport(),
 	}
 
 	g := m.group()

@@ -51,8 +51,8 @@ type simulation struct {
 	fuses   map[string]*crashPlan
 	forms   []admin.BootstrapRequest
 	// broken are the violated invariants.
-	broken []string
-	boots  uint64
+	broken       []string
+	incarnations uint64
 }
 
 // process is a running Pod.
@@ -357,15 +357,15 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
 	}
 
-	w.boots++
+	w.incarnations++
 	m := &member{
-		w:         w,
-		namespace: p.Namespace,
-		name:      p.Name,
-		version:   resource.Tag(memberContainer(p).Image),
-		disk:      d,
-		boot:      w.boots,
-		tls:       volume,
+		w:           w,
+		namespace:   p.Namespace,
+		name:        p.Name,
+		version:     resource.Tag(memberContainer(p).Image),
+		disk:        d,
+		incarnation: w.incarnations,
+		tls:         volume,
 	}
 
 	m.archives = argument(p, "--archive") != ""

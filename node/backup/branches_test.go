@@ -89,7 +89,7 @@ func backUpBranch(
 	put := command.Op{Put: &command.PutRequest{Key: []byte("k"), Value: []byte(name)}}
 	for i, c := range []command.Command{{Open: true}, {Txn: command.Txn{Success: []command.Op{put}}}} {
 		index := uint64(i + 1)
-		c.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
+		c.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
 		_, err := store.Apply([]kv.Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
 		nodetest.NoError(t, err)
 	}

@@ -3,7 +3,7 @@
 //
 //   - restore: loads a backup or a snapshot file into a new store, and replays the archive on it
 //   - catalog: lists a location, chooses the backup for a restore, checks and prunes
-//   - format: the names and bytes of manifests, snapshots and segments
+//   - format: the names and bytes of manifests, snapshots and deltas
 //
 // The other packages of the layer are:
 //

@@ -80,7 +80,7 @@ func (w *world) emptyVolume() volume {
 	store := newStore(w.t)
 	defer store.Close()
 
-	open := command.Command{ID: command.ID{Origin: 1, Boot: 1, Seq: 1}, Open: true}
+	open := command.Command{ID: command.ID{Origin: 1, Incarnation: 1, Seq: 1}, Open: true}
 	nodetest.Expect(w.t, nil)(store.Apply([]kv.Entry{{Index: 1, Term: 1, Command: open.AppendTo(nil)}}, 0, nil))
 
 	first := &state{since: time.Now(), revision: 1, keys: map[string]version{}, leases: map[int64]int64{}}
@@ -218,7 +218,7 @@ func (c *modelCluster) leading() *modelMember {
 func (c *modelCluster) commit(cmd command.Command) {
 	leader := c.leading()
 	index := leader.store.Applied().Index + 1
-	cmd.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
+	cmd.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
 	cmd.Floor = index
 
 	c.mu.Lock()

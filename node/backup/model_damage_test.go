@@ -55,10 +55,10 @@ func (w *world) checkScheduleBesideDamage() {
 		w.flipBit(format.ManifestPath(oldest.ClusterID, oldest.Name))
 	case w.chance(4):
 		w.damageObject()
-	case !w.faults.happened: // the other schedule's states rely on segments whose damage a listing shows
+	case !w.faults.happened: // the other schedule's states rely on deltas whose damage a listing shows
 		if i := slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Schedule == "seldom" }); i >= 0 {
 			retained = backups[i:]
-			w.loseSegmentAfter(backups[i])
+			w.loseDeltaAfter(backups[i])
 		}
 	}
 
@@ -90,11 +90,11 @@ func (w *world) checkLeaderBesideDamage() {
 	w.requireNotPruned(promised, deletedBefore)
 }
 
-// loseSegmentAfter may leave a gap in the archive after a backup. A later backup then bridges it.
-func (w *world) loseSegmentAfter(m format.Manifest) {
-	next, _ := catalog.Chain(w.listBranch().Segments, m.Revision, m.Revision+1)
+// loseDeltaAfter may leave a gap in the archive after a backup. A later backup then bridges it.
+func (w *world) loseDeltaAfter(m format.Manifest) {
+	next, _ := catalog.Chain(w.listBranch().Deltas, m.Revision, m.Revision+1)
 	if len(next) > 0 && w.chance(2) {
-		w.logf("the segment after revision %d is lost", m.Revision)
+		w.logf("the delta after revision %d is lost", m.Revision)
 		w.bucket.change(func() { delete(w.bucket.objects, next[0].Path) })
 	}
 }

@@ -29,10 +29,10 @@ func (w *world) choosePolicy(seed uint64) {
 	}
 
 	w.policy = archive.Policy{
-		MaxReplaySegments: archive.DefaultPolicy().MaxReplaySegments,
-		MinReplayBytes:    120,
-		KeepFor:           promisedPeriod + restoreTime,
-		PruneInterval:     7 * time.Second,
+		MaxReplayDeltas: archive.DefaultPolicy().MaxReplayDeltas,
+		MinReplayBytes:  120,
+		KeepFor:         promisedPeriod + restoreTime,
+		PruneInterval:   7 * time.Second,
 	}
 	if w.volumeBytes > 0 {
 		w.policy.MinReplayBytes = 6 * bulkyValueBytes
@@ -89,7 +89,7 @@ func (w *world) checkPolicy() {
 // learns of the other copy only from its next listing. The policy therefore bounds only the shortest path.
 func shortestReplayBytes(b *catalog.Branch) int64 {
 	bytesUpTo := map[int64]int64{b.Replay().Base.Revision: 0}
-	for _, s := range b.Segments {
+	for _, s := range b.Deltas {
 		for revision, bytes := range maps.Clone(bytesUpTo) {
 			if revision < s.Start.Revision || revision >= s.End.Revision {
 				continue

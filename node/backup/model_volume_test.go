@@ -19,7 +19,7 @@ const (
 	// A small volume holds this many values. A cluster has five keys, and a write puts three at most.
 	minVolumeValues, maxVolumeValues = 16, 28
 	// reserveBytes is the part of a volume that a member's data may not use. A member may have purged the values that
-	// the first write of a segment replaces, so a restore holds three values more, and a few small rows.
+	// the first write of a delta replaces, so a restore holds three values more, and a few small rows.
 	reserveBytes = 5 * bulkyValueBytes
 
 	// noRoom is a directory for temporary files in which none can be created.

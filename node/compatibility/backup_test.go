@@ -69,13 +69,13 @@ const (
 	writtenSecond  = 1_000_000_000
 )
 
-// reportWritten writes a backup and a segment of the recorded store. The release must be able to read them.
+// reportWritten writes a backup and a delta of the recorded store. The release must be able to read them.
 func reportWritten(t *testing.T, r release) string {
 	store, err := kv.Open(filepath.Join(r.unpack(t, "member.zip"), "member", "store"), kv.Options{CacheSlots: 16})
 	nodetest.NoError(t, err)
 	defer store.Close()
 
-	return describeNewBackup(t, store) + describeNewSegment(t, store)
+	return describeNewBackup(t, store) + describeNewDelta(t, store)
 }
 
 // varyingFields matches the fields of a manifest that are random, or depend on the compressor.
@@ -99,7 +99,7 @@ func describeNewBackup(t *testing.T, store *kv.Store) string {
 	return fmt.Sprintf("manifest %ssnapshot %s\n", varyingFields.ReplaceAll(manifest, []byte("$1...")), quote(snapshot))
 }
 
-func describeNewSegment(t *testing.T, store *kv.Store) string {
+func describeNewDelta(t *testing.T, store *kv.Store) string {
 	view := store.View()
 	defer view.Close()
 
@@ -112,7 +112,7 @@ func describeNewSegment(t *testing.T, store *kv.Store) string {
 	mark := format.Mark{Time: writtenSecond, Revision: int64(view.Revision()), Repeated: true}
 	nodetest.NoError(t, draft.AddMark(mark, store.Auth()))
 
-	s, object, err := format.Keys{}.EncodeSegment(writtenCluster, 1, nil, draft)
+	s, object, err := format.Keys{}.EncodeDelta(writtenCluster, 1, nil, draft)
 	nodetest.NoError(t, err)
 
 	const zstdMagic = "\x28\xb5\x2f\xfd"
@@ -123,6 +123,6 @@ func describeNewSegment(t *testing.T, store *kv.Store) string {
 
 	const varying = 33 // characters with the size and the checksum
 	stem, suffix, _ := strings.Cut(s.Path, ".")
-	return fmt.Sprintf("segment %s...%s\n\tstart %x\n\theader %s\n\tevents %s\n",
+	return fmt.Sprintf("delta %s...%s\n\tstart %x\n\theader %s\n\tevents %s\n",
 		stem[:len(stem)-varying], suffix, start, header, quote(events))
 }

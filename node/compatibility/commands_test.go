@@ -64,7 +64,7 @@ func newStore(t *testing.T) *kv.Store {
 	store, err := kv.Open("store", kv.Options{
 		Engine:                   memory.New(),
 		CacheSlots:               16,
-		SegmentKeys:              4,
+		RegionKeys:               4,
 		ValueSeparationThreshold: 512,
 	})
 	nodetest.NoError(t, err)

@@ -9,7 +9,7 @@
 //	member.txt      the state of a member that starts on it, and the formats in which that member writes
 //	backups.zip     two locations with a backup and an archive; one is encrypted and signed, with keys for this test
 //	restores.txt    the states that restores from them return
-//	written.txt     the backup and the segment that are written for the store in member.zip
+//	written.txt     the backup and the delta that are written for the store in member.zip
 //
 // The tests compute each text again from the recorded bytes, and compare. Here a build has raised the work of a scan
 // from 100 to 101:
@@ -46,7 +46,7 @@
 //
 //	a rule of apply, a row of the store            meta.version in node/store/kv
 //	the encoding of a command, a new kind or flag  Command.Version, both to encode and to decode
-//	a backup, the archive                          Manifest.Version, Draft.version and Segment.Version
+//	a backup, the archive                          Manifest.Version, Draft.version and Delta.Version
 //	                                               in node/backup/format
 //	any other file, a message between members      Store.Version; the reader accepts both forms
 //

@@ -56,9 +56,9 @@ func reportMember(t *testing.T, r release) string {
 	manifest := repository.MustCreate(backup.Request{Name: "new", Source: source})
 	cluster.Stop(memberName)
 
-	segment, err := format.ParseSegmentName("", filepath.Base(glob(t, repository.Dir, "*/archive/*.seg")[0]))
+	delta, err := format.ParseDeltaName("", filepath.Base(glob(t, repository.Dir, "*/archive/*.delta")[0]))
 	nodetest.NoError(t, err)
-	fmt.Fprintf(&text, "written:\n\tbackup %v\n\tarchive %v\n", manifest.Version, segment.Version)
+	fmt.Fprintf(&text, "written:\n\tbackup %v\n\tarchive %v\n", manifest.Version, delta.Version)
 	text.WriteString(describeFormats(t, cfg.DataDir))
 	return text.String()
 }

@@ -127,9 +127,9 @@ func (s *script) alarms() {
 }
 
 func (s *script) duplicates() {
-	from := func(boot, sequence, floor uint64) command.Command {
+	from := func(incarnation, sequence, floor uint64) command.Command {
 		c := txn(put("a", ""))
-		c.ID = command.ID{Origin: 7, Boot: boot, Seq: sequence}
+		c.ID = command.ID{Origin: 7, Incarnation: incarnation, Seq: sequence}
 		c.Floor = floor
 		return c
 	}
@@ -137,7 +137,7 @@ func (s *script) duplicates() {
 	s.add("twice, and out of order", from(1, 3, 0), from(1, 3, 0), from(1, 2, 0))
 	s.add("below the floor, and at it", from(1, 100, 70), from(1, 69, 0), from(1, 70, 0))
 	s.add("beyond the window, and at its end", from(1, 70+kv.MaxInFlight, 0), from(1, 69+kv.MaxInFlight, 0))
-	s.add("a newer boot, and an older one", from(2, 1, 0), from(1, 101, 0))
+	s.add("a newer incarnation, and an older one", from(2, 1, 0), from(1, 101, 0))
 	s.add("a floor above its own sequence", from(2, 70, 500), from(2, 200, 0))
 	s.rows()
 }

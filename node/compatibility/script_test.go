@@ -65,7 +65,7 @@ func (s *script) add(title string, commands ...command.Command) {
 // encode gives a command the version of this release and the next ID, unless it has its own.
 func (s *script) encode(c command.Command) []byte {
 	c.Version = cmp.Or(c.Version, version.Highest)
-	c.ID = cmp.Or(c.ID, command.ID{Origin: 1, Boot: 2, Seq: s.nextIndex()})
+	c.ID = cmp.Or(c.ID, command.ID{Origin: 1, Incarnation: 2, Seq: s.nextIndex()})
 	return c.AppendTo(nil)
 }
 

@@ -217,11 +217,11 @@ func testSilentAddressDelaysNoOtherMember(t *testing.T) {
 }
 
 // The cluster cannot know whether the lost directory has used the ID, so the next directory must not get it.
-func TestClaimantThatLosesItsDiskIsReplaced(t *testing.T) {
-	inVirtualTime(t, testClaimantThatLosesItsDiskIsReplaced)
+func TestAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
+	inVirtualTime(t, testAssigneeThatLosesItsDiskIsReplaced)
 }
 
-func testClaimantThatLosesItsDiskIsReplaced(t *testing.T) {
+func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	cfg := c.NewConfig("b")
 	lost := c.add(cfg.ListenPeer, false)

@@ -168,7 +168,7 @@ func archivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repo
 	return cluster, client, r
 }
 
-func TestDamagedSegment(t *testing.T) {
+func TestDamagedDelta(t *testing.T) {
 	t.Parallel()
 	cluster, client, r := archivedMember(t)
 	nodetest.Put(t, client, "k", "later")
@@ -184,7 +184,7 @@ func TestDamagedSegment(t *testing.T) {
 		}
 	}
 
-	t.Errorf("revision 2 has no segment: %v", r.Files("archive"))
+	t.Errorf("revision 2 has no delta: %v", r.Files("archive"))
 }
 
 // TestDamagedNewestBackup: the restore replays the archive on the older backup, and says so.

@@ -51,12 +51,12 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 	return b
 }
 
-// handshake returns a hello, and a last-seen message that has seen this boot of the receiver.
-func (f forger) handshake(kind byte, seenBoot uint64) []byte {
+// handshake returns a hello, and a last-seen message that has seen this incarnation of the receiver.
+func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
-		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Boot))
+		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Incarnation))
 	return append(withChecksum(append(hello, 0, 0, 0, 0)),
-		withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)
+		withChecksum(append(appendIntegers(nil, f.as.RunID, seenIncarnation, 0, 0, 0, 0), 0))...)
 }
 
 // The kinds of frames that the tests name.
@@ -125,7 +125,7 @@ func fieldsOfEveryKind(n uint64) map[byte]array {
 
 // frame returns a handshake and one frame.
 func (f forger) frame(x forgedFrame) []byte {
-	envelope := array{x.term, uint64(f.as.Boot)}
+	envelope := array{x.term, uint64(f.as.Incarnation)}
 	body := slices.Concat(envelope.appendTo(nil), x.fields.appendTo(nil), x.entries)
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), x.kind, 0, 0, 0)
 	return slices.Concat(f.handshake(1, 0), head, withChecksum(slices.Concat(head, body))[len(head)+len(body):], body)
@@ -165,7 +165,7 @@ func (f forger) sendImpossible() {
 	term := uint64(s.Term)
 	last := uint64(s.Last)
 	garbage := []byte("garbage")
-	future := command.Command{ID: command.ID{Origin: uint64(f.as.Member), Boot: math.MaxUint64, Seq: 1}, Open: true}
+	future := command.Command{ID: command.ID{Origin: uint64(f.as.Member), Incarnation: math.MaxUint64, Seq: 1}, Open: true}
 	ref := uint64(1)
 
 	frames := map[string]forgedFrame{
@@ -186,7 +186,7 @@ func (f forger) sendImpossible() {
 			term:   term,
 			fields: array{array{array{ref, false, false, garbage}}},
 		},
-		"a forwarded command of a later boot": {
+		"a forwarded command of a later incarnation": {
 			kind:   frameForward,
 			term:   term,
 			fields: array{array{array{ref, false, false, future.AppendTo(nil)}}},
@@ -221,8 +221,8 @@ func (f forger) sendImpossible() {
 	f.send("no question", append(f.handshake(5, 0), bytes.Repeat(garbage, 9)...), true)
 	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
 	f.sendSnapshotOfAnotherMembership()
-	f.as.Boot = math.MaxUint64
-	f.send("a far boot", f.frame(forgedFrame{kind: frameHeartbeatReply}), true)
+	f.as.Incarnation = math.MaxUint64
+	f.send("a far incarnation", f.frame(forgedFrame{kind: frameHeartbeatReply}), true)
 }
 
 func (f forger) sendSnapshotOfAnotherMembership() {
@@ -304,10 +304,10 @@ func TestForgedFrames(t *testing.T) {
 		}
 
 		cluster.Stop(name)
-		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later boot
+		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later incarnation
 			f := forger{t, m.PeerIdentity(), other}
-			f.as.Boot += raft.Boot(30 * time.Minute.Milliseconds())
-			f.send("a later boot", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), false)
+			f.as.Incarnation += raft.Incarnation(30 * time.Minute.Milliseconds())
+			f.send("a later incarnation", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), false)
 		}
 
 		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {

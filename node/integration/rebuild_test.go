@@ -176,7 +176,7 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	at := s.Applied()
 
 	c := command.Command{
-		ID:    command.ID{Origin: 1, Boot: 1, Seq: 1},
+		ID:    command.ID{Origin: 1, Incarnation: 1, Seq: 1},
 		Floor: 1,
 		Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
 			Key:   []byte("key7"),

@@ -33,7 +33,7 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 
 	for i, key := range keys {
 		c := command.Command{
-			ID:  command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)},
+			ID:  command.ID{Origin: 1, Incarnation: 1, Seq: uint64(i + 1)},
 			Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte(key)}}}},
 		}
 

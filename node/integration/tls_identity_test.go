@@ -39,7 +39,7 @@ func helloOf(m, to *nodetest.Member, kind byte) []byte {
 	b := append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff)
 	for _, v := range []uint64{
 		uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member),
-		uint64(m.Identity.Boot),
+		uint64(m.Identity.Incarnation),
 	} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
@@ -280,8 +280,8 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	before := cluster.Status("a")
 
 	const forgedTerm = 100
-	// In msgpack: [term, boot, any boot of the receiver], and [] for a heartbeat whose fields are all zero.
-	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Boot))
+	// In msgpack: [term, incarnation, any incarnation of the receiver], and [] for a heartbeat whose fields are all zero.
+	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Incarnation))
 	body = append(body, 0, 0x90)
 	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
 	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,

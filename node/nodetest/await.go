@@ -26,7 +26,7 @@ func (c *Cluster) AwaitReady(names ...string) {
 }
 
 // AwaitConnected waits until a member and all others are connected in both directions. Then the others have recorded
-// its boot.
+// its incarnation.
 func (c *Cluster) AwaitConnected(name string) {
 	c.t.Helper()
 	m := c.Member(name)

@@ -134,13 +134,13 @@ func awaitStoreClosed(t testing.TB, dataDir string) {
 	}
 }
 
-// AddBoots records n more starts in the data directory of the named member, which must not run.
-func AddBoots(t testing.TB, name, dir string, n int) {
+// AddIncarnations records n more starts in the data directory of the named member, which must not run.
+func AddIncarnations(t testing.TB, name, dir string, n int) {
 	t.Helper()
 	for range n {
-		d, err := datadir.Open(vfs.OS(), dir, name, raft.Boot(time.Now().UnixMilli()), datadir.Random64)
+		d, err := datadir.Open(vfs.OS(), dir, name, raft.Incarnation(time.Now().UnixMilli()), datadir.Random64)
 		NoError(t, err)
-		NoError(t, errors.Join(d.PersistBoot(), d.Close()))
+		NoError(t, errors.Join(d.PersistIncarnation(), d.Close()))
 	}
 }
 
@@ -162,7 +162,7 @@ func (c *Cluster) CopyMembers(names ...string) map[string]node.Config {
 		cfg.DataDir = CopyDir(c.t, c.Config(name).DataDir)
 		cfg.ListenPeer = peers[i].Address
 		cfg.InitialCluster = peers
-		AddBoots(c.t, name, cfg.DataDir, 2) // the copy's next boot is higher than the original's
+		AddIncarnations(c.t, name, cfg.DataDir, 2) // the copy's next incarnation is higher than the original's
 		copies[name] = cfg
 	}
 

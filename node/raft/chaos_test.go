@@ -84,7 +84,7 @@ func (w *world) chaosStep(step int) {
 		w.propose(n, fmt.Sprintf("%d:%d", n.id, step))
 	case dice < 95:
 		n.reads++
-		w.readWithRef(n, uint64(n.id)<<32|n.reads) // each boot uses the same refs again, as a real member does
+		w.readWithRef(n, uint64(n.id)<<32|n.reads) // each incarnation uses the same refs again, as a real member does
 	case dice < 98:
 		w.deliverAgain()
 	default:
@@ -147,7 +147,7 @@ func (w *world) request(n *node) {
 		w.nextRef++
 		w.input(n, func(core *Core) { core.Transfer(w.nextRef, 0) })
 	default:
-		w.pollClaims(n)
+		w.pollAssignments(n)
 	}
 }
 
@@ -281,9 +281,9 @@ func (w *world) randomChange() {
 		dice := w.rng.IntN(6)
 		switch {
 		case !ok && dice == 0 && w.nodes[id].core.BasicStatus().Last == 0:
-			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id), Unclaimed: id%2 == 0})
-		case m.Unclaimed, m.Claimant != 0 && dice == 5: // the leader must refuse a second claim
-			c.Claims = append(c.Claims, Claim{ID: id, Claimant: 100*id + MemberID(dice)})
+			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id), Unassigned: id%2 == 0})
+		case m.Unassigned, m.Assignee != 0 && dice == 5: // the leader must refuse a second claim
+			c.Assignments = append(c.Assignments, Assignment{ID: id, Assignee: 100*id + MemberID(dice)})
 		case ok && m.Suffrage == SuffrageLearner && dice < 4:
 			c.Promote = append(c.Promote, id)
 		case ok && m.Suffrage == SuffrageVoter && dice == 0 && len(in.Members) > 3:
@@ -294,11 +294,11 @@ func (w *world) randomChange() {
 	w.change(n, c)
 }
 
-// pollClaims asks a member about each claim that it knows, on behalf of the claimant.
-func (w *world) pollClaims(n *node) {
+// pollAssignments asks a member about each claim that it knows, on behalf of the assignee.
+func (w *world) pollAssignments(n *node) {
 	for _, x := range n.core.Membership().Members {
-		if n.core.Answer(x.Claimant, Question{Report: ReportClaimed}).Verdict == VerdictYes {
-			w.rules.ConfirmedClaim(n.id, x.ID, x.Claimant)
+		if n.core.Answer(x.Assignee, Question{Report: ReportAssigned}).Verdict == VerdictYes {
+			w.rules.ConfirmedAssignment(n.id, x.ID, x.Assignee)
 		}
 	}
 }
@@ -337,7 +337,7 @@ func (w *world) dump() string {
 	s := ""
 	for _, id := range w.ids {
 		n := w.nodes[id]
-		s += fmt.Sprintf("%v up=%v boot=%d applied=%d %+v\n", id, n.up, n.boot, n.applied, n.core.Status())
+		s += fmt.Sprintf("%v up=%v incarnation=%d applied=%d %+v\n", id, n.up, n.incarnation, n.applied, n.core.Status())
 	}
 	return s
 }

@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 )
 
-// Config configures a core. ID and Boot are its identity. The other settings change speed and timeouts, never data.
+// Config configures a core. ID and Incarnation are its identity. The other settings change speed and timeouts, never data.
 type Config struct {
-	ID   MemberID
-	Boot Boot
+	ID          MemberID
+	Incarnation Incarnation
 	// ElectionTicks is the base election timeout. Each timeout is drawn at random from [1, 2) times this value, so that
 	// members rarely campaign together and split the votes (thesis §3.4). Default 10.
 	ElectionTicks int
@@ -51,8 +51,8 @@ func (c *Config) Validate() error {
 	switch {
 	case c.ID == 0:
 		return fmt.Errorf("raft: the member ID is zero")
-	case c.Boot == 0:
-		return fmt.Errorf("raft: the boot is zero; the first start of a data directory is boot 1")
+	case c.Incarnation == 0:
+		return fmt.Errorf("raft: the incarnation is zero; the first start of a data directory is incarnation 1")
 	case c.Rand == nil:
 		return fmt.Errorf("raft: a random source is required to spread election timeouts")
 	case c.HeartbeatTicks < 1 || c.ElectionTicks <= c.HeartbeatTicks:

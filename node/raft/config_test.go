@@ -51,7 +51,7 @@ func TestValidate(t *testing.T) {
 	}{
 		"as it is":                         {func(*Config) {}, false},
 		"no ID":                            {func(c *Config) { c.ID = 0 }, true},
-		"no boot":                          {func(c *Config) { c.Boot = 0 }, true},
+		"no incarnation":                   {func(c *Config) { c.Incarnation = 0 }, true},
 		"no random source":                 {func(c *Config) { c.Rand = nil }, true},
 		"heartbeat of 1":                   {func(c *Config) { c.HeartbeatTicks = 1 }, false},
 		"heartbeat below 1":                {func(c *Config) { c.HeartbeatTicks = -1 }, true},
@@ -69,7 +69,7 @@ func TestValidate(t *testing.T) {
 		"tail of 1":                        {func(c *Config) { c.TailBytes = 1 }, false},
 		"tail below 1":                     {func(c *Config) { c.TailBytes = -1 }, true},
 	} {
-		cfg := Config{ID: 1, Boot: 1, Rand: rand.New(rand.NewPCG(1, 1))}
+		cfg := Config{ID: 1, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}
 		cfg.Default()
 		c.change(&cfg)
 		_, err := New(cfg, Restored{})
@@ -80,7 +80,7 @@ func TestValidate(t *testing.T) {
 	for name, zero := range map[string]Config{
 		"append": {
 			ID:                  1,
-			Boot:                1,
+			Incarnation:         1,
 			ElectionTicks:       10,
 			HeartbeatTicks:      1,
 			MaxInflightMessages: 1,
@@ -90,7 +90,7 @@ func TestValidate(t *testing.T) {
 		},
 		"messages": {
 			ID:                  1,
-			Boot:                1,
+			Incarnation:         1,
 			ElectionTicks:       10,
 			HeartbeatTicks:      1,
 			MaxAppendBytes:      1,
@@ -100,7 +100,7 @@ func TestValidate(t *testing.T) {
 		},
 		"bytes": {
 			ID:                  1,
-			Boot:                1,
+			Incarnation:         1,
 			ElectionTicks:       10,
 			HeartbeatTicks:      1,
 			MaxAppendBytes:      1,
@@ -110,7 +110,7 @@ func TestValidate(t *testing.T) {
 		},
 		"pending": {
 			ID:                  1,
-			Boot:                1,
+			Incarnation:         1,
 			ElectionTicks:       10,
 			HeartbeatTicks:      1,
 			MaxAppendBytes:      1,
@@ -120,7 +120,7 @@ func TestValidate(t *testing.T) {
 		},
 		"tail": {
 			ID:                  1,
-			Boot:                1,
+			Incarnation:         1,
 			ElectionTicks:       10,
 			HeartbeatTicks:      1,
 			MaxAppendBytes:      1,
@@ -192,7 +192,7 @@ func TestRestoredMustFitTogether(t *testing.T) {
 			true,
 		},
 	} {
-		core, err := New(Config{ID: 1, Boot: 1, Rand: rand.New(rand.NewPCG(1, 1))}, c.r)
+		core, err := New(Config{ID: 1, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}, c.r)
 		if (err != nil) != c.bad || (err != nil && (!errors.Is(err, ErrMalformed) || core != nil)) {
 			t.Errorf("%s: error %v, want one: %v", name, err, c.bad)
 		}

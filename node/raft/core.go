@@ -56,9 +56,9 @@ type Core struct {
 	votes            map[MemberID]bool
 	leaderState
 
-	readSeq            uint64   // number of the newest read round; never decreases in one boot
+	readSeq            uint64   // number of the newest read round; never decreases in one incarnation
 	remoteReads        []uint64 // refs of reads that the leader has not answered yet
-	boots              map[MemberID]Boot
+	incarnations       map[MemberID]Incarnation
 	stepDowns          uint64
 	lastStepDownReason string
 
@@ -118,7 +118,7 @@ func New(cfg Config, r Restored) (*Core, error) {
 			submittedHard: r.Hard,
 			durableHard:   r.Hard,
 		},
-		boots: map[MemberID]Boot{},
+		incarnations: map[MemberID]Incarnation{},
 	}
 
 	c.findLost(r.Entries)
@@ -434,24 +434,24 @@ func (c *Core) sendAfterPersist(to MemberID, b Body) {
 	c.out.MessagesAfterPersist = append(c.out.MessagesAfterPersist, c.message(to, b))
 }
 
-// maxRecordedBoots is how many boots are recorded before the boots of non-members are dropped. Senders choose their
+// maxRecordedIncarnations is how many incarnations are recorded before the incarnations of non-members are dropped. Senders choose their
 // IDs, so the map needs a bound. It has room for the two memberships that isMember considers.
-const maxRecordedBoots = 2 * maxMembers
+const maxRecordedIncarnations = 2 * maxMembers
 
-// RecordBoot records the boot of another member, as a new connection or a message shows it. The disk of a restarted
+// RecordIncarnation records the incarnation of another member, as a new connection or a message shows it. The disk of a restarted
 // member may have lost entries that it had acknowledged, so a leader starts to probe its log again. The commit index
 // does not change.
 //
-// Messages only raise the boot. A connection that this member has opened may also lower it. Otherwise one message with
-// a false boot would lock out the real member.
-func (c *Core) RecordBoot(id MemberID, boot Boot) {
-	if boot == c.boots[id] {
+// Messages only raise the incarnation. A connection that this member has opened may also lower it. Otherwise one message with
+// a false incarnation would lock out the real member.
+func (c *Core) RecordIncarnation(id MemberID, incarnation Incarnation) {
+	if incarnation == c.incarnations[id] {
 		return
 	}
-	if len(c.boots) > maxRecordedBoots {
-		maps.DeleteFunc(c.boots, func(other MemberID, _ Boot) bool { return !c.isMember(other) })
+	if len(c.incarnations) > maxRecordedIncarnations {
+		maps.DeleteFunc(c.incarnations, func(other MemberID, _ Incarnation) bool { return !c.isMember(other) })
 	}
-	c.boots[id] = boot
+	c.incarnations[id] = incarnation
 	delete(c.stateCheck.sums, id) // its state may have been replaced
 	if p := c.peer(id); p != nil {
 		p.reset()
@@ -460,11 +460,11 @@ func (c *Core) RecordBoot(id MemberID, boot Boot) {
 
 func (c *Core) message(to MemberID, b Body) Message {
 	return Message{
-		From:     c.cfg.ID,
-		To:       to,
-		FromBoot: c.cfg.Boot,
-		ToBoot:   c.boots[to],
-		Term:     c.hard.Term,
-		Body:     b,
+		From:            c.cfg.ID,
+		To:              to,
+		FromIncarnation: c.cfg.Incarnation,
+		ToIncarnation:   c.incarnations[to],
+		Term:            c.hard.Term,
+		Body:            b,
 	}
 }

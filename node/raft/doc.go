@@ -27,7 +27,7 @@
 //	Append, Heartbeat   AppendEntries; an ack is an AppendReply that reports success
 //	match, next         matchIndex, nextIndex
 //	7@3                 the entry with index 7 and term 3
-//	boot                one run of a member's process
+//	incarnation                one run of a member's process
 //	ref                 a number with which the caller matches an answer to its request
 //
 // # Reading order

@@ -20,7 +20,7 @@ func Example() {
 
 	cores := map[raft.MemberID]*raft.Core{}
 	for _, m := range membership.Members {
-		config := raft.Config{ID: m.ID, Boot: 1, Rand: rand.New(rand.NewPCG(1, uint64(m.ID)))}
+		config := raft.Config{ID: m.ID, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, uint64(m.ID)))}
 		disk := raft.Restored{Hard: raft.HardState{Term: 1, Commit: 1}, Entries: []raft.Entry{first}}
 		core, err := raft.New(config, disk)
 		if err != nil {

@@ -70,7 +70,7 @@ func newHarness(t testing.TB, id MemberID, m Membership, terms ...Term) *harness
 
 func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
 	t.Helper()
-	cfg.Boot, cfg.Rand = 1, rand.New(rand.NewPCG(1, uint64(cfg.ID)))
+	cfg.Incarnation, cfg.Rand = 1, rand.New(rand.NewPCG(1, uint64(cfg.ID)))
 	c, err := New(cfg, r)
 	if err != nil {
 		t.Fatal(err)
@@ -84,11 +84,11 @@ func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
 func (l *harness) step(from MemberID, term Term, b Body) {
 	l.t.Helper()
 	if err := l.Step(Message{
-		From:     from,
-		To:       l.cfg.ID,
-		FromBoot: 1,
-		Term:     term,
-		Body:     b,
+		From:            from,
+		To:              l.cfg.ID,
+		FromIncarnation: 1,
+		Term:            term,
+		Body:            b,
 	}); err != nil {
 		l.t.Fatalf("%T from %d: %v", b, uint64(from), err)
 	}

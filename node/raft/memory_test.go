@@ -29,7 +29,7 @@ func restored(n, size int) Restored {
 func TestMemoryAfterTheStart(t *testing.T) {
 	const tail, size = 1 << 20, 1 << 10
 	before := heap()
-	c, err := New(Config{ID: 1, Boot: 1, TailBytes: tail, Rand: rand.New(rand.NewPCG(1, 1))}, restored(50_000, size))
+	c, err := New(Config{ID: 1, Incarnation: 1, TailBytes: tail, Rand: rand.New(rand.NewPCG(1, 1))}, restored(50_000, size))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,11 +94,11 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 		}
 
 		if err := c.Step(Message{
-			From:     2,
-			To:       1,
-			FromBoot: 1,
-			Term:     c.hard.Term,
-			Body:     AppendReply{Match: c.log.last.Index},
+			From:            2,
+			To:              1,
+			FromIncarnation: 1,
+			Term:            c.hard.Term,
+			Body:            AppendReply{Match: c.log.last.Index},
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -120,17 +120,17 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
-// TestRecordedBootsAreBounded: a sender may be a new member that is not known here yet, so its boot is recorded. But
-// senders choose their IDs: a flood of them must neither fill the memory nor push out the boot of a member.
-func TestRecordedBootsAreBounded(t *testing.T) {
+// TestRecordedIncarnationsAreBounded: a sender may be a new member that is not known here yet, so its incarnation is recorded. But
+// senders choose their IDs: a flood of them must neither fill the memory nor push out the incarnation of a member.
+func TestRecordedIncarnationsAreBounded(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	most := 0
-	for id := MemberID(2); id < 10*maxRecordedBoots; id++ {
-		l.RecordBoot(id, 7)
-		most = max(most, len(l.boots))
+	for id := MemberID(2); id < 10*maxRecordedIncarnations; id++ {
+		l.RecordIncarnation(id, 7)
+		most = max(most, len(l.incarnations))
 	}
-	if most != maxRecordedBoots+1 || l.boots[2] != 7 {
-		t.Errorf("up to %d boots, and member 2 has boot %d; want %d and 7", most, l.boots[2], maxRecordedBoots+1)
+	if most != maxRecordedIncarnations+1 || l.incarnations[2] != 7 {
+		t.Errorf("up to %d incarnations, and member 2 has incarnation %d; want %d and 7", most, l.incarnations[2], maxRecordedIncarnations+1)
 	}
 }
 

@@ -3,15 +3,15 @@ package raft
 // Message is a message from one member to another: its body, and the envelope that all kinds share.
 type Message struct {
 	From, To MemberID
-	// FromBoot is the sender's boot. ToBoot is the boot of the receiver that the message is meant for: the last
-	// boot that the sender knows, or 0 for any. A ReadReply names the boot that has asked. A receiver drops a
-	// message that is meant for another boot.
+	// FromIncarnation is the sender's incarnation. ToIncarnation is the incarnation of the receiver that the message is meant for: the last
+	// incarnation that the sender knows, or 0 for any. A ReadReply names the incarnation that has asked. A receiver drops a
+	// message that is meant for another incarnation.
 	//
-	// The numbers of campaigns, read rounds and refs start again in each boot. Without ToBoot, a late answer to a read
+	// The numbers of campaigns, read rounds and refs start again in each incarnation. Without ToIncarnation, a late answer to a read
 	// from before a restart could grant a new read with the same ref, at an outdated index.
-	FromBoot, ToBoot Boot
-	Term             Term // of the sender; the request and the grant of a pre-vote name a future term
-	Body             Body
+	FromIncarnation, ToIncarnation Incarnation
+	Term                           Term // of the sender; the request and the grant of a pre-vote name a future term
+	Body                           Body
 }
 
 // Body is one of the message bodies below. Package transport sends their fields in the order of their declaration, so
@@ -20,7 +20,7 @@ type Body interface{ body() }
 
 // VoteRequest requests a vote or, with Pre, a pre-vote (thesis §3.4, §9.6). Transfer is set in a campaign that was
 // started by TimeoutNow: members grant their vote even if they have a leader (thesis §3.10, §4.2.3). Campaign is copied
-// into the reply. A member never uses the same number twice in one boot.
+// into the reply. A member never uses the same number twice in one incarnation.
 type VoteRequest struct {
 	Pre, Transfer bool
 	Campaign      uint64
@@ -91,7 +91,7 @@ type ForwardRefused struct {
 }
 
 // ReadRequest requests a read index from the leader for the clients of a follower. Ref is chosen by the follower, which
-// never uses the same number twice in one boot.
+// never uses the same number twice in one incarnation.
 type ReadRequest struct {
 	Ref uint64
 }

@@ -72,7 +72,7 @@ func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 			l := inRole(t, role)
 			b := body(l, c.kind, l.hard.Term)
 			before := fingerprint(l)
-			err := l.Step(Message{To: 1, FromBoot: 1, Term: l.hard.Term, Body: b})
+			err := l.Step(Message{To: 1, FromIncarnation: 1, Term: l.hard.Term, Body: b})
 			l.run()
 			if !errors.Is(err, ErrMalformed) || fingerprint(l) != before {
 				t.Errorf("%s without a sender to a %v: error %v, want %v and no change",
@@ -215,8 +215,8 @@ func passInput(l *harness, kind string) {
 		l.SnapshotSent(2, Position{}, true)
 	case "Compacted":
 		l.Compacted(LogStart{Position: Position{1, 1}, Config: 1, Membership: voters(3)})
-	case "RecordBoot":
-		l.RecordBoot(2, 2)
+	case "RecordIncarnation":
+		l.RecordIncarnation(2, 2)
 	case "ClearDivergence":
 		l.ClearDivergence()
 	case "Unreachable":
@@ -237,7 +237,7 @@ func passInput(l *harness, kind string) {
 // fingerprint formats the state of a member that messages may change.
 func fingerprint(l *harness) string {
 	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v %v",
-		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots, l.backlogged,
+		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.incarnations, l.backlogged,
 		l.placement)
 }
 
@@ -267,11 +267,11 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 	if c.term == "" {
 		passInput(l, c.kind)
 	} else if err := l.Step(Message{
-		From:     2,
-		To:       1,
-		FromBoot: 1,
-		Term:     term,
-		Body:     body(l, c.kind, term),
+		From:            2,
+		To:              1,
+		FromIncarnation: 1,
+		Term:            term,
+		Body:            body(l, c.kind, term),
 	}); err != nil {
 		return "malformed"
 	}
@@ -534,7 +534,7 @@ func inputTable() []cell {
 		}},
 		{"SnapshotSent", "", all("ignored")},
 		{"Compacted", "", all("updates its state")},
-		{"RecordBoot", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
+		{"RecordIncarnation", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
 		{"PeerStopped", "", [4]string{

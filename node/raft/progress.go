@@ -44,7 +44,7 @@ type progress struct {
 	delay          int   // as last reported, see placement.go
 	advantage      int   // over this leader, see compareDelays
 
-	divergence       Divergence       // where its state was found to differ, in its current boot
+	divergence       Divergence       // where its state was found to differ, in its current incarnation
 	matchAtHeartbeat Index            // match at the last heartbeat tick
 	inflight         []inflightAppend // in order of index; stream only
 	inflightBytes    int
@@ -77,7 +77,7 @@ func (p *progress) becomeProbe(next Index) {
 	p.inflight, p.inflightBytes = p.inflight[:0], 0
 }
 
-// reset resets what the peer has acknowledged and reported, because it runs another boot. The next probe begins
+// reset resets what the peer has acknowledged and reported, because it runs another incarnation. The next probe begins
 // where the stream was.
 func (p *progress) reset() {
 	p.match = 0

@@ -22,9 +22,9 @@ type readRound struct {
 
 // pendingRead is a read of this member (from is 0) or a ReadRequest of a follower.
 type pendingRead struct {
-	from MemberID
-	boot Boot
-	ref  uint64
+	from        MemberID
+	incarnation Incarnation
+	ref         uint64
 }
 
 // Read requests a linearizable read index for this member's clients. A follower requests it from the leader. The answer
@@ -46,7 +46,7 @@ func (c *Core) handleReadRequest(m Message, req ReadRequest) {
 		c.send(m.From, ReadReply{Ref: req.Ref, Reason: RefusedNoLeader})
 		return
 	}
-	c.newReads = append(c.newReads, pendingRead{from: m.From, boot: m.FromBoot, ref: req.Ref})
+	c.newReads = append(c.newReads, pendingRead{from: m.From, incarnation: m.FromIncarnation, ref: req.Ref})
 }
 
 // startReadRound starts one round for all reads since the last Take. Reads wait until the no-op of the term is
@@ -107,8 +107,8 @@ func (c *Core) answerRead(r pendingRead, index Index, reason Refusal) {
 	switch {
 	case r.from != 0:
 		m := c.message(r.from, ReadReply{Ref: r.ref, Index: index, Reason: reason})
-		// The reply is for the boot that asked: after a restart the follower uses the same refs for other reads.
-		m.ToBoot = r.boot
+		// The reply is for the incarnation that asked: after a restart the follower uses the same refs for other reads.
+		m.ToIncarnation = r.incarnation
 		c.out.Messages = append(c.out.Messages, m)
 	case reason != NotRefused:
 		c.refuse(r.ref, reason)

@@ -228,11 +228,11 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 func TestAppendOfAHigherTermThanItsLeader(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	m := Message{
-		From:     2,
-		To:       1,
-		FromBoot: 1,
-		Term:     2,
-		Body:     Append{Prev: Position{1, 1}, Entries: commands(1, 2, 3)},
+		From:            2,
+		To:              1,
+		FromIncarnation: 1,
+		Term:            2,
+		Body:            Append{Prev: Position{1, 1}, Entries: commands(1, 2, 3)},
 	}
 
 	if err := l.Step(m); !errors.Is(err, ErrMalformed) {
@@ -292,52 +292,52 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 	}
 }
 
-// TestRestartedMembersReconnect: member 1 knows an earlier boot of member 2, and the messages of member 2 are
-// meant for an earlier boot of member 1. Each dropped all messages of the other. Seed 269350650862041 of node/sim.
+// TestRestartedMembersReconnect: member 1 knows an earlier incarnation of member 2, and the messages of member 2 are
+// meant for an earlier incarnation of member 1. Each dropped all messages of the other. Seed 269350650862041 of node/sim.
 func TestRestartedMembersReconnect(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
-	receive := func(boot, to Boot) []Message {
+	receive := func(incarnation, to Incarnation) []Message {
 		t.Helper()
 		if err := l.Step(Message{
-			From:     2,
-			To:       1,
-			FromBoot: boot,
-			ToBoot:   to,
-			Term:     2,
-			Body:     Heartbeat{},
+			From:            2,
+			To:              1,
+			FromIncarnation: incarnation,
+			ToIncarnation:   to,
+			Term:            2,
+			Body:            Heartbeat{},
 		}); err != nil {
 			t.Fatal(err)
 		}
 		return l.Take().Messages
 	}
 
-	mine := l.cfg.Boot
-	receive(3, mine) // an earlier boot of member 2 is known
+	mine := l.cfg.Incarnation
+	receive(3, mine) // an earlier incarnation of member 2 is known
 	replies := receive(4, mine+1)
-	if len(replies) != 1 || replies[0].ToBoot != 4 {
-		t.Fatalf("a heartbeat of boot 4 to another boot is answered by %+v, want an answer to boot 4", replies)
+	if len(replies) != 1 || replies[0].ToIncarnation != 4 {
+		t.Fatalf("a heartbeat of incarnation 4 to another incarnation is answered by %+v, want an answer to incarnation 4", replies)
 	}
 
 	// A candidate gets an answer, too: it might need this member's vote, and would send its requests to the earlier
-	// boot for ever (seed 6).
+	// incarnation for ever (seed 6).
 	if err := l.Step(Message{
-		From:     2,
-		To:       1,
-		FromBoot: 4,
-		ToBoot:   mine + 1,
-		Term:     3,
-		Body:     VoteRequest{Pre: true, Last: Position{9, 2}},
+		From:            2,
+		To:              1,
+		FromIncarnation: 4,
+		ToIncarnation:   mine + 1,
+		Term:            3,
+		Body:            VoteRequest{Pre: true, Last: Position{9, 2}},
 	}); err != nil {
 		t.Fatal(err)
 	}
 
-	if replies := l.Take(); len(replies.Messages) != 1 || replies.Messages[0].ToBoot != 4 ||
+	if replies := l.Take(); len(replies.Messages) != 1 || replies.Messages[0].ToIncarnation != 4 ||
 		len(replies.MessagesAfterPersist) != 0 {
-		t.Fatalf("a vote request to another boot is answered by %+v and %+v, want one message with the new boot",
+		t.Fatalf("a vote request to another incarnation is answered by %+v and %+v, want one message with the new incarnation",
 			replies.Messages, replies.MessagesAfterPersist)
 	}
 	if late := receive(3, mine); len(late) != 0 {
-		t.Fatalf("a heartbeat of boot 3 after one of boot 4 is answered by %+v", late)
+		t.Fatalf("a heartbeat of incarnation 3 after one of incarnation 4 is answered by %+v", late)
 	}
 }
 

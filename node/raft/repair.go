@@ -203,7 +203,7 @@ func (c *Core) others() []MemberID {
 		}
 	}
 
-	for id := range c.boots {
+	for id := range c.incarnations {
 		ids = append(ids, id)
 	}
 

@@ -205,18 +205,18 @@ func TestTruncatedIsNotLost(t *testing.T) {
 	c := l.Core
 	for _, m := range []Message{
 		{
-			From:     3,
-			To:       1,
-			FromBoot: 1,
-			Term:     1,
-			Body:     RepairReply{First: 1, Entries: commands(2, 1)},
+			From:            3,
+			To:              1,
+			FromIncarnation: 1,
+			Term:            1,
+			Body:            RepairReply{First: 1, Entries: commands(2, 1)},
 		},
 		{
-			From:     2,
-			To:       1,
-			FromBoot: 1,
-			Term:     2,
-			Body:     Append{Prev: Position{2, 1}, Entries: commands(2, 2)},
+			From:            2,
+			To:              1,
+			FromIncarnation: 1,
+			Term:            2,
+			Body:            Append{Prev: Position{2, 1}, Entries: commands(2, 2)},
 		},
 	} {
 		if err := c.Step(m); err != nil {
@@ -261,29 +261,29 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	}
 	for _, bad := range []RepairRequest{{From: 0, To: 1}, {From: 2, To: 1}} {
 		if err := l.Step(Message{
-			From:     2,
-			To:       1,
-			FromBoot: 1,
-			Term:     1,
-			Body:     bad,
+			From:            2,
+			To:              1,
+			FromIncarnation: 1,
+			Term:            1,
+			Body:            bad,
 		}); !errors.Is(err, ErrMalformed) {
 			t.Errorf("request %+v: got %v, want ErrMalformed", bad, err)
 		}
 	}
 	if err := l.Step(Message{
-		From:     2,
-		To:       1,
-		FromBoot: 1,
-		Term:     1,
-		Body:     Append{Prev: l.log.last, Entries: []Entry{{Index: 15, Term: 1}}},
+		From:            2,
+		To:              1,
+		FromIncarnation: 1,
+		Term:            1,
+		Body:            Append{Prev: l.log.last, Entries: []Entry{{Index: 15, Term: 1}}},
 	}); !errors.Is(err, ErrMalformed) {
 		t.Errorf("an append of a lost entry: %v", err)
 	}
 }
 
-// The disk of a restarted peer may have lost entries that an earlier boot acknowledged. So its match is reset, and
+// The disk of a restarted peer may have lost entries that an earlier incarnation acknowledged. So its match is reset, and
 // nothing is committed with its help before it acknowledges again. The commit index does not change.
-func TestMatchStartsOverWithANewBoot(t *testing.T) {
+func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
 	l.ack(2, 3)
@@ -294,18 +294,18 @@ func TestMatchStartsOverWithANewBoot(t *testing.T) {
 		t.Fatalf("commit %d, want 2: one of three holds 3@2 durably", l.commit)
 	}
 
-	l.input(func(core *Core) { core.RecordBoot(2, 7) })
+	l.input(func(core *Core) { core.RecordIncarnation(2, 7) })
 	l.flush()
 	if l.commit != 2 || l.peer(2).match != 0 {
-		t.Fatalf("commit %d with match %d of the new boot, want 2 and 0", l.commit, l.peer(2).match)
+		t.Fatalf("commit %d with match %d of the new incarnation, want 2 and 0", l.commit, l.peer(2).match)
 	}
 
 	if err := l.Step(Message{
-		From:     2,
-		To:       1,
-		FromBoot: 7,
-		Term:     l.hard.Term,
-		Body:     AppendReply{Match: 2},
+		From:            2,
+		To:              1,
+		FromIncarnation: 7,
+		Term:            l.hard.Term,
+		Body:            AppendReply{Match: 2},
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -515,7 +515,7 @@ func TestStartReadsChunks(t *testing.T) {
 		entries[i].Payload = nil
 	}
 
-	c, err := New(Config{ID: 1, Boot: 1, Rand: rand.New(rand.NewPCG(1, 1))}, Restored{
+	c, err := New(Config{ID: 1, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}, Restored{
 		LogStart: start,
 		Hard:     HardState{Term: 1, Commit: 28},
 		Entries:  entries,

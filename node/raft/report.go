@@ -25,19 +25,19 @@ const (
 	// ReportStoreReplaceable: this member may replace its store by a snapshot at Question.Index or later.
 	// Question.Term is a random number that names the question. Package repair answers it.
 	ReportStoreReplaceable
-	// ReportClaimed: the membership in the answer has a claim of this member, which has no cluster yet, and that claim
+	// ReportAssigned: the membership in the answer has a claim of this member, which has no cluster yet, and that claim
 	// is committed.
-	ReportClaimed
+	ReportAssigned
 )
 
 // String returns the name of the report.
 func (c Report) String() string {
-	if c > ReportClaimed {
+	if c > ReportAssigned {
 		c = 0
 	}
 	return [...]string{
 		"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy", "store replaceable",
-		"claimed",
+		"assigned",
 	}[c]
 }
 
@@ -71,8 +71,8 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 	switch q.Report {
 	case ReportAdded:
 		yes = c.isMember(from)
-	case ReportClaimed:
-		yes = c.hasCommittedClaim(from)
+	case ReportAssigned:
+		yes = c.hasCommittedAssignment(from)
 	case ReportRemoved:
 		// An older membership may be from before the member was added.
 		yes = !c.isMember(from)

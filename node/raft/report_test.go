@@ -48,11 +48,11 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 		last := l.log.last
 
 		err := l.Step(Message{
-			From:     3,
-			To:       1,
-			FromBoot: 1,
-			Term:     5,
-			Body:     body(l, "Append", 5),
+			From:            3,
+			To:              1,
+			FromIncarnation: 1,
+			Term:            5,
+			Body:            body(l, "Append", 5),
 		})
 
 		l.wantRole(RoleFollower, 5)
@@ -65,11 +65,11 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 func TestFutureReadRoundIsRejected(t *testing.T) {
 	l := inRole(t, RoleLeader)
 	err := l.Step(Message{
-		From:     2,
-		To:       1,
-		FromBoot: 1,
-		Term:     5,
-		Body:     HeartbeatReply{Read: l.readSeq + 1},
+		From:            2,
+		To:              1,
+		FromIncarnation: 1,
+		Term:            5,
+		Body:            HeartbeatReply{Read: l.readSeq + 1},
 	})
 
 	l.run()
@@ -188,11 +188,11 @@ func FuzzStep(f *testing.F) {
 				l.Answer(from, Question{Report(in.number()), in.index(), Term(in.number()), uint32(in.number())})
 			default:
 				m := Message{
-					From:     from,
-					To:       1,
-					FromBoot: l.boots[from] + Boot(in.number()/9),
-					Term:     term + Term(in.number()/9),
-					Body:     in.body(l),
+					From:            from,
+					To:              1,
+					FromIncarnation: l.incarnations[from] + Incarnation(in.number()/9),
+					Term:            term + Term(in.number()/9),
+					Body:            in.body(l),
 				}
 				err := l.Step(m)
 				if err != nil && (!errors.Is(err, ErrMalformed) || l.hard.Term != term || l.commit != commit) {

@@ -49,7 +49,7 @@ import (
 //	compact ID at=INDEX      compact its log
 //	unreachable ID peer=ID   its transport reports lost messages to a peer
 //	stopped ID peer=ID       its transport reports that the process of a peer has ended
-//	send from=ID to=ID term=N kind=KIND [boot=N] [pre] [transfer] [prev=INDEX] [prevterm=N] [commit=N]
+//	send from=ID to=ID term=N kind=KIND [incarnation=N] [pre] [transfer] [prev=INDEX] [prevterm=N] [commit=N]
 //	    deliver this message
 //	state [ID...]            role, term and log of members
 //	log [ID...]              entries of members
@@ -362,12 +362,12 @@ func (s *script) send() {
 
 	from, to := s.id("from"), s.id("to")
 	m := Message{
-		From:     from,
-		To:       to,
-		FromBoot: s.w.nodes[from].boot,
-		ToBoot:   Boot(s.number("boot", 0)),
-		Term:     Term(s.number("term", 0)),
-		Body:     bodies[i],
+		From:            from,
+		To:              to,
+		FromIncarnation: s.w.nodes[from].incarnation,
+		ToIncarnation:   Incarnation(s.number("incarnation", 0)),
+		Term:            Term(s.number("term", 0)),
+		Body:            bodies[i],
 	}
 
 	s.w.forged = true

@@ -32,13 +32,13 @@ type BasicStatus struct {
 // Status is the complete status of a core.
 type Status struct {
 	BasicStatus
-	ID         MemberID
-	Boot       Boot
-	Vote       MemberID
-	Applied    Index
-	LastTerm   Term      // of the last entry in the log
-	StateHash  StateHash // the newest checksum of this member
-	Membership Membership
+	ID          MemberID
+	Incarnation Incarnation
+	Vote        MemberID
+	Applied     Index
+	LastTerm    Term      // of the last entry in the log
+	StateHash   StateHash // the newest checksum of this member
+	Membership  Membership
 	// ConfigCommitted is set if the entry of the membership in force is known to be committed.
 	ConfigCommitted    bool
 	Progress           []Progress // of each other member; leader only
@@ -93,7 +93,7 @@ func (c *Core) Status() Status {
 	s := Status{
 		BasicStatus:        c.BasicStatus(),
 		ID:                 c.cfg.ID,
-		Boot:               c.cfg.Boot,
+		Incarnation:        c.cfg.Incarnation,
 		Vote:               c.hard.Vote,
 		Applied:            c.applied,
 		LastTerm:           c.log.last.Term,

@@ -14,16 +14,16 @@ func (c *Core) Step(m Message) error {
 		return fmt.Errorf("message for member %v reached member %v: %w", m.To, c.cfg.ID, ErrMalformed)
 	case m.From == 0 || m.From == c.cfg.ID:
 		return fmt.Errorf("message to member %v names member %v as its sender: %w", m.To, m.From, ErrMalformed)
-	case m.FromBoot < c.boots[m.From]:
-		return nil // from an earlier boot of the sender
+	case m.FromIncarnation < c.incarnations[m.From]:
+		return nil // from an earlier incarnation of the sender
 	}
 
-	// Record the boot also if the message is meant for an earlier boot of this member. Otherwise two members that each
-	// know only an earlier boot of the other would drop each other's messages for ever.
-	c.RecordBoot(m.From, m.FromBoot)
-	if m.ToBoot != 0 && m.ToBoot != c.cfg.Boot {
-		// The message belongs to an earlier boot and is dropped. A leader or candidate that has not noticed the restart
-		// gets an answer with the new boot: it might need this very member.
+	// Record the incarnation also if the message is meant for an earlier incarnation of this member. Otherwise two members that each
+	// know only an earlier incarnation of the other would drop each other's messages for ever.
+	c.RecordIncarnation(m.From, m.FromIncarnation)
+	if m.ToIncarnation != 0 && m.ToIncarnation != c.cfg.Incarnation {
+		// The message belongs to an earlier incarnation and is dropped. A leader or candidate that has not noticed the restart
+		// gets an answer with the new incarnation: it might need this very member.
 		switch m.Body.(type) {
 		case Heartbeat, VoteRequest:
 			c.send(m.From, HeartbeatReply{Space: c.space})

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Claims of the thesis that thesis_test.go and thesis_change_test.go do not cover, in its order.
+// Assignments of the thesis that thesis_test.go and thesis_change_test.go do not cover, in its order.
 
 // ---- §3.4, elections
 

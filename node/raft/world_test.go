@@ -31,7 +31,7 @@ type world struct {
 	streams      []stream                         // snapshots that are being sent
 	holdStreams  bool                             // snapshots are not delivered
 	hashInterval Index                            // interval of the stores' state checksums in entries, 0: none
-	tuning       Config                           // settings of all members; ID, Boot and Rand are filled in
+	tuning       Config                           // settings of all members; ID, Incarnation and Rand are filled in
 	trace        func(format string, args ...any) // receives the trace; nil: no trace
 
 	repaired struct{ entries, stores int } // how many that disks had lost were restored
@@ -50,7 +50,7 @@ type Rules interface {
 	Synced(id MemberID, hard HardState, last Position, lost []Index)
 	Applied(MemberID, Position)
 	Installed(MemberID, LogStart)
-	ConfirmedClaim(by, id, claimant MemberID)
+	ConfirmedAssignment(by, id, assignee MemberID)
 	ReadBegan() int
 	ReadGranted(id MemberID, read int, index Index)
 	Reached() map[string]int
@@ -61,24 +61,24 @@ var NewRules func(first Membership, fail func(error)) Rules
 
 // stream is one snapshot that is being sent to a peer, with the sender's state when the stream began.
 type stream struct {
-	from, to MemberID
-	boot     Boot // of the sender: a restart of the sender ends the stream
-	start    LogStart
+	from, to    MemberID
+	incarnation Incarnation // of the sender: a restart of the sender ends the stream
+	start       LogStart
 }
 
 type node struct {
-	id         MemberID
-	core       *Core
-	up         bool
-	boot       Boot
-	disk       Restored // durable
-	queue      []job    // given to the writer, not durable
-	applied    Index
-	reads      uint64 // requested by chaosStep in this boot
-	removed    bool
-	hung       bool   // the disk answers nothing
-	commit     Index  // as last traced
-	hashOffset uint32 // added to the store's checksums to make its state differ; survives a restart
+	id          MemberID
+	core        *Core
+	up          bool
+	incarnation Incarnation
+	disk        Restored // durable
+	queue       []job    // given to the writer, not durable
+	applied     Index
+	reads       uint64 // requested by chaosStep in this incarnation
+	removed     bool
+	hung        bool   // the disk answers nothing
+	commit      Index  // as last traced
+	hashOffset  uint32 // added to the store's checksums to make its state differ; survives a restart
 }
 
 type job struct {
@@ -138,10 +138,10 @@ func (w *world) add(id MemberID, r Restored) {
 
 func (w *world) start(id MemberID) {
 	n := w.nodes[id]
-	n.boot++
+	n.incarnation++
 	cfg := w.tuning
 	cfg.ID = id
-	cfg.Boot = n.boot
+	cfg.Incarnation = n.incarnation
 	cfg.Rand = rand.New(rand.NewPCG(w.rng.Uint64(), 2))
 	r := n.disk
 	r.Applied = n.applied
@@ -176,13 +176,13 @@ func (w *world) reportDisk(n *node, written []Entry) {
 	w.rules.Synced(n.id, n.disk.Hard, last, lost)
 }
 
-// connect reports to all members that can reach each other which boots they run, as the transport's handshake does.
+// connect reports to all members that can reach each other which incarnations they run, as the transport's handshake does.
 func (w *world) connect() {
 	for _, a := range w.ids {
 		for _, b := range w.ids {
 			x, y := w.nodes[a], w.nodes[b]
 			if a != b && x.up && y.up && !w.cut[[2]MemberID{a, b}] {
-				w.input(x, func(core *Core) { core.RecordBoot(b, y.boot) })
+				w.input(x, func(core *Core) { core.RecordIncarnation(b, y.incarnation) })
 			}
 		}
 	}
@@ -339,7 +339,7 @@ func (w *world) snapshot(n *node, to MemberID) {
 	if !ok {
 		w.t.Fatalf("member %v: cannot describe its state at %d", n.id, n.applied)
 	}
-	w.streams = append(w.streams, stream{from: n.id, to: to, boot: n.boot, start: start})
+	w.streams = append(w.streams, stream{from: n.id, to: to, incarnation: n.incarnation, start: start})
 }
 
 // endStream ends a snapshot stream. The snapshot arrives if ok is set and the receiver can be reached.
@@ -347,7 +347,7 @@ func (w *world) endStream(i int, ok bool) {
 	s := w.streams[i]
 	w.streams = slices.Delete(w.streams, i, i+1)
 	from, to := w.nodes[s.from], w.nodes[s.to]
-	if !from.up || from.boot != s.boot {
+	if !from.up || from.incarnation != s.incarnation {
 		return
 	}
 

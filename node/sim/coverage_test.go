@@ -95,8 +95,8 @@ func coveredFaults() []coveredFault {
 		{"clock jumps", []string{"clock jumps"}}, {"clock drifts", []string{"clock drifts"}},
 		{"clock frozen", []string{"clock frozen"}},
 		{"member added", []string{"membership change: add"}}, {"member removed", []string{"membership change: remove"}},
-		{"member added before its start", []string{"claimed ID taken"}},
-		{"claimant loses its disk", []string{"claimant loses its disk"}},
+		{"member added before its start", []string{"assigned ID taken"}},
+		{"assignee loses its disk", []string{"assignee loses its disk"}},
 		{"member moved", []string{"membership change: move"}},
 		{"member promoted", []string{"membership change: promote", "learner promoted"}},
 		{"member replaced", []string{"lost member replaced"}},
@@ -156,7 +156,7 @@ func (s *summary) checkCoverage(t *testing.T) {
 func TestEveryRecoveryOccurs(t *testing.T) {
 	t.Parallel()
 	const maxSeeds = 100
-	missing := []string{"snapshot installed", "lost entries repaired", "damaged store quarantined", "claimed ID taken"}
+	missing := []string{"snapshot installed", "lost entries repaired", "damaged store quarantined", "assigned ID taken"}
 
 	for seed := uint64(1); len(missing) > 0 && !t.Failed(); seed++ {
 		if seed > maxSeeds {

@@ -187,7 +187,7 @@ func (h *host) startFailed(err error) {
 		return
 	}
 	if !h.diskFault.explains(err) {
-		w.fail("member %d boot %d: %w", h.id, h.boot, err)
+		w.fail("member %d incarnation %d: %w", h.id, h.incarnation, err)
 		return
 	}
 

@@ -36,7 +36,7 @@ func (b backend) options(pebble bool) kv.Options {
 	o := kv.Options{
 		CacheSlots:               64,
 		ValueSeparationThreshold: valueSeparationThreshold,
-		SegmentKeys:              2, // so that they are split and merged
+		RegionKeys:               2, // so that they are split and merged
 		PartialBatchBytes:        partialBatchBytes,
 		ExportChunkBytes:         exportChunkBytes,
 		Versions:                 version.Range{Lowest: version.First, Highest: nextVersion},

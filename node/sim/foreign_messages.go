@@ -20,7 +20,7 @@ func (h *host) receiveForeignMessage() {
 	}
 
 	b := h.replica.BasicStatus()
-	from := transport.Identity{Member: pick(w, w.hosts).id, Cluster: otherCluster, Boot: 1 << 20}
+	from := transport.Identity{Member: pick(w, w.hosts).id, Cluster: otherCluster, Incarnation: 1 << 20}
 	intended := h.id
 	if w.rng.IntN(4) == 0 { // of our cluster, but addressed to another member
 		from.Cluster, intended = ourCluster, pick(w, w.hosts).id
@@ -30,11 +30,11 @@ func (h *host) receiveForeignMessage() {
 	}
 
 	m := raft.Message{
-		From:     from.Member,
-		To:       h.id,
-		FromBoot: from.Boot,
-		Term:     b.Term + 100,
-		Body:     w.harmfulMessage(b),
+		From:            from.Member,
+		To:              h.id,
+		FromIncarnation: from.Incarnation,
+		Term:            b.Term + 100,
+		Body:            w.harmfulMessage(b),
 	}
 	if w.net.handshake(h, from, intended) {
 		h.receive(m, true)

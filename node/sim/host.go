@@ -19,11 +19,11 @@ import (
 
 // host is the machine of one member: the disk, which survives a power loss, and the process, which does not.
 type host struct {
-	w    *World
-	id   raft.MemberID
-	name string
-	boot raft.Boot
-	salt uint64 // of its log
+	w           *World
+	id          raft.MemberID
+	name        string
+	incarnation raft.Incarnation
+	salt        uint64 // of its log
 	volume
 	alteration alteration
 	// Its log has harmless damage: further damage could remove the only remaining proof of a write.
@@ -142,7 +142,7 @@ func (h *host) start() {
 	h.rebuilding = h.replica.BasicStatus().Rebuilding
 	h.storage.SetCatchUpIndex(h.replica.BasicStatus().Commit)
 	h.w.checker.checkStart(h, restored)
-	h.w.trace(h.id, "up, boot %d, %+v", h.boot, h.replica.BasicStatus())
+	h.w.trace(h.id, "up, incarnation %d, %+v", h.incarnation, h.replica.BasicStatus())
 	h.later(h.w.between(0, tick), h.tick)
 	h.proposeLeaseDecisions()
 	h.measureSpace()
@@ -153,14 +153,14 @@ func (h *host) newReplica(restored raft.Restored) error {
 	r, err := replica.New(replica.Config{
 		Core: raft.Config{
 			ID:               h.id,
-			Boot:             h.boot,
+			Incarnation:      h.incarnation,
 			ElectionTicks:    10,
 			HeartbeatTicks:   1,
 			CaughtUpLag:      8,
 			TailBytes:        h.w.plan.TailBytes,
 			MaxAppendBytes:   h.w.plan.InflightBytes / appendsInFlight,
 			MaxInflightBytes: h.w.plan.InflightBytes,
-			Rand:             rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.boot))),
+			Rand:             rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.incarnation))),
 		},
 		Log:      h.log,
 		Store:    h.store,
@@ -193,7 +193,7 @@ const segmentBytes = 8 << 10
 // what it applies back from the log.
 const keepBytes = 256
 
-// identify opens the data directory and reads the member's identity and boot.
+// identify opens the data directory and reads the member's identity and incarnation.
 func (h *host) identify() bool {
 	h.runID++
 	h.process = process{
@@ -203,13 +203,13 @@ func (h *host) identify() bool {
 	}
 
 	h.faulty = vfstest.NewFaulty(h.disk, h.diskFault.rule)
-	dir, err := datadir.Open(h.faulty, "data", h.name, raft.Boot(h.runID), func() uint64 { return uint64(h.id) })
+	dir, err := datadir.Open(h.faulty, "data", h.name, raft.Incarnation(h.runID), func() uint64 { return uint64(h.id) })
 	if err != nil {
 		h.startFailed(err)
 		return false
 	}
 
-	h.dir, h.boot = dir, dir.Identity().Boot
+	h.dir, h.incarnation = dir, dir.Identity().Incarnation
 	h.salt = dir.LogSalt()
 	if dir.Identity().Member != h.id {
 		h.w.fail("the process of member %d opened the data directory of member %d without an error",
@@ -223,11 +223,11 @@ func (h *host) identify() bool {
 func (h *host) identity() transport.Identity {
 	id := h.dir.Identity()
 	return transport.Identity{
-		Member:  id.Member,
-		Cluster: id.Cluster,
-		Boot:    id.Boot,
-		RunID:   uint64(h.runID),
-		Name:    id.Name,
+		Member:      id.Member,
+		Cluster:     id.Cluster,
+		Incarnation: id.Incarnation,
+		RunID:       uint64(h.runID),
+		Name:        id.Name,
 	}
 }
 

@@ -187,10 +187,10 @@ func (n *network) deliver(p packet) {
 		return
 	}
 
-	newBoot := p.from.Boot > h.peers[p.m.From].boot
+	newIncarnation := p.from.Incarnation > h.peers[p.m.From].incarnation
 	h.recordPeer(p.from, p.m)
 	p.m.To = h.id // only the handshake checks the intended receiver
-	h.receive(p.m, newBoot)
+	h.receive(p.m, newIncarnation)
 }
 
 // handshake performs the handshake between two members. An unjoined member joins the cluster of the dialler.
@@ -265,7 +265,7 @@ func (n *network) disconnect(l link) {
 
 	from.stepLater(n.w.between(millisecond, second), func() {
 		if to := n.w.host(l.to); to.up() && n.canReach(l.from, l.to) {
-			from.replica.Connected(l.to, to.boot)
+			from.replica.Connected(l.to, to.incarnation)
 		}
 	})
 }

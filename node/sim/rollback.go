@@ -11,10 +11,10 @@ import (
 var errRollbackUnknown = errors.New("no reachable peer has seen a later state of this member")
 
 // peerRecord is what a member has learned about another one since its own process started. record is the
-// transport's. boot is the newest boot, which defines when a rollback must be detected.
+// transport's. incarnation is the newest incarnation, which defines when a rollback must be detected.
 type peerRecord struct {
-	record transport.PeerRecord
-	boot   raft.Boot
+	record      transport.PeerRecord
+	incarnation raft.Incarnation
 }
 
 // recordPeer records what a message reveals about its sender.
@@ -22,12 +22,12 @@ func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 	s, history := h.peers[from.Member], h.peerHistory[from.Member]
 	b := h.replica.BasicStatus()
 	for _, seen := range []*transport.PeerRecord{&s.record, &history} {
-		seen.RecordRun(from.Boot, from.RunID)
-		if m.FromBoot == from.Boot {
+		seen.RecordRun(from.Incarnation, from.RunID)
+		if m.FromIncarnation == from.Incarnation {
 			seen.RecordMessage(&m, b.Commit, b.Term)
 		}
 	}
-	s.boot = max(s.boot, from.Boot)
+	s.incarnation = max(s.incarnation, from.Incarnation)
 	h.peers[from.Member], h.peerHistory[from.Member] = s, history
 }
 
@@ -39,7 +39,7 @@ func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason e
 			continue
 		}
 		s := p.peers[h.id]
-		promised = promised || s.boot > held.Boot
+		promised = promised || s.incarnation > held.Incarnation
 		if reason == nil {
 			reason = s.record.CheckRollback(h.identity(), held)
 		}
@@ -50,11 +50,11 @@ func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason e
 // checkRollback is the last step of a start. If a peer has seen a later state of this member, the volume is an older
 // copy. A volume that was not rolled back must never be rejected, whatever any member has ever seen.
 func (h *host) checkRollback(restored raft.Restored) error {
-	held := transport.DiskStateOf(h.dir.LastBoot(), restored)
+	held := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
 	promised, reason := h.checkWithPeers(held)
 	switch {
 	case promised && reason == nil:
-		h.w.fail("member %d boot %d runs on a rolled-back volume although a peer has seen a later boot", h.id, h.boot)
+		h.w.fail("member %d incarnation %d runs on a rolled-back volume although a peer has seen a later incarnation", h.id, h.incarnation)
 	case h.diskFault.rolledBack && reason != nil:
 		h.diskFault.damaged = true
 		return reason
@@ -64,8 +64,8 @@ func (h *host) checkRollback(restored raft.Restored) error {
 
 	for _, p := range h.w.hosts {
 		if err := p.peerHistory[h.id].CheckRollback(h.identity(), held); err != nil {
-			h.w.fail("member %d boot %d is reported as rolled back by member %d, but its volume is the newest: %w",
-				h.id, h.boot, p.id, err)
+			h.w.fail("member %d incarnation %d is reported as rolled back by member %d, but its volume is the newest: %w",
+				h.id, h.incarnation, p.id, err)
 		}
 	}
 

@@ -7,10 +7,10 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// receive passes a message to the core. A message addressed to an earlier boot of this member must change nothing,
-// since it answers a request that this boot did not send. If it also announces a new boot of its sender (newBoot), it
+// receive passes a message to the core. A message addressed to an earlier incarnation of this member must change nothing,
+// since it answers a request that this incarnation did not send. If it also announces a new incarnation of its sender (newIncarnation), it
 // may change the state.
-func (h *host) receive(m raft.Message, newBoot bool) {
+func (h *host) receive(m raft.Message, newIncarnation bool) {
 	err := replica.CheckMessage(&m, h.supported())
 	if h.isTooOld(err) {
 		return
@@ -20,18 +20,18 @@ func (h *host) receive(m raft.Message, newBoot bool) {
 		return
 	}
 
-	stale := m.ToBoot != 0 && m.ToBoot != h.boot && !newBoot
+	stale := m.ToIncarnation != 0 && m.ToIncarnation != h.incarnation && !newIncarnation
 	var before raft.Status
 	if stale {
-		h.w.countFault("message for an earlier boot")
+		h.w.countFault("message for an earlier incarnation")
 		before = h.replica.Status()
 	}
 
 	h.w.checker.rules.Received(m)
 	h.replica.Receive([]raft.Message{m})
 	if stale && !isSameState(before, h.replica.Status()) {
-		h.w.fail("member %d boot %d accepts a %T of member %d that is addressed to boot %d: its state was %+v",
-			h.id, h.boot, m.Body, m.From, m.ToBoot, before)
+		h.w.fail("member %d incarnation %d accepts a %T of member %d that is addressed to incarnation %d: its state was %+v",
+			h.id, h.incarnation, m.Body, m.From, m.ToIncarnation, before)
 	}
 
 	h.endStep()

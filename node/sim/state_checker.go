@@ -48,7 +48,7 @@ func newStateChecker(w *World) stateChecker {
 func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 	s := &h.checked
 	if err := c.checkRestored(h, found); err != nil {
-		c.w.fail("member %d boot %d: %w", h.id, h.boot, err)
+		c.w.fail("member %d incarnation %d: %w", h.id, h.incarnation, err)
 	}
 	for before, e := range withPredecessors(found) {
 		c.rules.Wrote(h.id, before, []raft.Entry{e})

@@ -9154,9 +9154,9 @@ spec:
                       description: LastKnownState is the last known state of the member's
                         disk while the quorum is lost, from its newest report.
                       properties:
-                        boot:
+                        incarnation:
                           description: |-
-                            Boot is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
+                            Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
                             disk.
                           format: int64
                           type: integer
@@ -9193,7 +9193,7 @@ spec:
                           format: int64
                           type: integer
                       required:
-                      - boot
+                      - incarnation
                       - commitIndex
                       - lastIndex
                       - term

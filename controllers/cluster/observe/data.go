@@ -257,14 +257,14 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 // logOf returns the part of a report that describes the member's log. Its size is fixed, whichever program has sent it.
 func logOf(r *admin.Status) *admin.Status {
 	return &admin.Status{
-		MemberID:  fmt.Sprintf("%.16s", r.MemberID),
-		ClusterID: fmt.Sprintf("%.16s", r.ClusterID),
-		Boot:      r.Boot,
-		Term:      r.Term,
-		LastTerm:  r.LastTerm,
-		Last:      r.Last,
-		Commit:    r.Commit,
-		Revision:  r.Revision,
+		MemberID:    fmt.Sprintf("%.16s", r.MemberID),
+		ClusterID:   fmt.Sprintf("%.16s", r.ClusterID),
+		Incarnation: r.Incarnation,
+		Term:        r.Term,
+		LastTerm:    r.LastTerm,
+		Last:        r.Last,
+		Commit:      r.Commit,
+		Revision:    r.Revision,
 	}
 }
 

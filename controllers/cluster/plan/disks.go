@@ -96,7 +96,7 @@ func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 
 func lastKnownState(r *admin.Status) *api.LastKnownState {
 	return &api.LastKnownState{
-		Boot:        int64(r.Boot),
+		Incarnation: int64(r.Incarnation),
 		Term:        int64(r.Term),
 		LastTerm:    int64(r.LastTerm),
 		LastIndex:   int64(r.Last),

@@ -228,7 +228,7 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 }
 
 // planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, the end
-// of every log that answers, and the discarded copies. It does not cover terms and boots, which change while nothing is
+// of every log that answers, and the discarded copies. It does not cover terms and incarnations, which change while nothing is
 // written.
 func planHash(seen Observation, members []string, copies []discardedCopy) string {
 	facts := []any{seen.Persisted.ClusterID}

@@ -228,7 +228,7 @@ func TestRecoveryHash(t *testing.T) {
 			c.report(1).Last++
 		}},
 		{"an election", false, func(c *recoveryCase) { c.report(0).Term = 9 }},
-		{"a restart", false, func(c *recoveryCase) { c.report(1).Boot++ }},
+		{"a restart", false, func(c *recoveryCase) { c.report(1).Incarnation++ }},
 		{"a member with an empty volume", true, func(c *recoveryCase) {
 			c.seen.Pods[2].Report = &admin.Status{MemberID: "fresh", State: admin.StateUnjoined}
 		}},

@@ -145,12 +145,12 @@ func (w *world) pod(s *snapshot, n int) Pod {
 
 	r := &s.reports[n]
 	*r = admin.Status{
-		MemberID: c.member,
-		State:    admin.StateUnjoined,
-		Version:  tagOf(p.minor),
-		Supports: admin.VersionRange{Highest: clusterVersionOf(p.minor)},
-		Boot:     c.boot,
-		Progress: r.Progress[:0],
+		MemberID:    c.member,
+		State:       admin.StateUnjoined,
+		Version:     tagOf(p.minor),
+		Supports:    admin.VersionRange{Highest: clusterVersionOf(p.minor)},
+		Incarnation: c.incarnation,
+		Progress:    r.Progress[:0],
 	}
 	if c.disk.LowBytes > 0 {
 		r.Disk = &c.disk

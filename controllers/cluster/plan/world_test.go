@@ -156,7 +156,7 @@ type claimState struct {
 	missedIterations int
 	// size is the requested size, capacity the size of the volume.
 	size, capacity resource.Quantity
-	boot           uint64
+	incarnation    uint64
 	disk           admin.Disk
 	// removed is true if the running member knows that it was removed from its group.
 	removed bool
@@ -415,7 +415,7 @@ func (w *world) runMember(n int32) {
 	starting := !p.running
 	p.running = true
 	if starting {
-		c.boot++
+		c.incarnation++
 	}
 	if c.member == "" {
 		c.member = w.id("m")
@@ -445,7 +445,7 @@ func (w *world) runMember(n int32) {
 				createdEmpty: c.createdEmpty,
 				size:         c.size,
 				capacity:     c.capacity,
-				boot:         c.boot,
+				incarnation:  c.incarnation,
 			}
 		}
 	}
@@ -606,14 +606,14 @@ func (w *world) startCluster() {
 		w.pods[n] = &podState{uid: w.id("pod"), revision: w.revision, minor: w.minor, running: true}
 
 		w.claims[n] = &claimState{
-			uid:       w.id("claim"),
-			annotated: id,
-			member:    id,
-			cluster:   g.id,
-			caughtUp:  true,
-			size:      w.want.Storage,
-			capacity:  w.want.Storage,
-			boot:      1,
+			uid:         w.id("claim"),
+			annotated:   id,
+			member:      id,
+			cluster:     g.id,
+			caughtUp:    true,
+			size:        w.want.Storage,
+			capacity:    w.want.Storage,
+			incarnation: 1,
 		}
 
 		g.membership.Members = append(g.membership.Members, admin.Member{

@@ -307,7 +307,7 @@ func (s *suite) backupLatency(t *testing.T) {
 		}
 	}
 
-	boots, r := c.boots(t, 3), c.load(t)
+	incarnations, r := c.incarnations(t, 3), c.load(t)
 	r.awaitWrites(2000) // until the compactions after the fill have ended
 	stolen := r.watchSteal()
 	var done []api.RaftBackupStatus
@@ -323,7 +323,7 @@ func (s *suite) backupLatency(t *testing.T) {
 	}
 
 	result := r.stopAndCheckHistory()
-	c.sameBoots(t, boots)
+	c.sameIncarnations(t, incarnations)
 	var busy []history.Gap
 	for i, b := range done {
 		took, _ := time.ParseDuration(b.Duration)

@@ -230,7 +230,7 @@ func (s *suite) namespaceCopied(t *testing.T) {
 
 	c := s.inNamespace(t, "original-copy", name)
 	original.whileStopped(t, func(ordinal int, dir string) { c.copyClaim(t, original, ordinal, dir) })
-	unchanged, boots := original.rememberIDs(t, 3), original.boots(t, 3)
+	unchanged, incarnations := original.rememberIDs(t, 3), original.incarnations(t, 3)
 	c.copyObjects(t, original)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{}"))
 
@@ -259,7 +259,7 @@ func (s *suite) namespaceCopied(t *testing.T) {
 	original.put(t, "original", "1")
 	c.checkKeys(t, "copy", "saved")
 	original.checkKeys(t, "original", "saved")
-	original.sameBoots(t, boots)
+	original.sameIncarnations(t, incarnations)
 	unchanged()
 }
 

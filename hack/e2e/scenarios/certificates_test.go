@@ -17,7 +17,7 @@ func (s *suite) certManager(t *testing.T) {
 	s.enable(t, "cert-manager")
 	d := s.newDeployment(t, "certificates", name)
 	d.install(t)
-	boots := d.boots(t, 3)
+	incarnations := d.incarnations(t, 3)
 
 	// credentials returns the files of the client's Secret, with the bundle as ca.crt if there is one.
 	credentials := func(name, bundle string) *load.Credentials {
@@ -58,5 +58,5 @@ func (s *suite) certManager(t *testing.T) {
 
 	d.application = after
 	d.checkAfterGuide(t)
-	d.sameBoots(t, boots)
+	d.sameIncarnations(t, incarnations)
 }

@@ -126,7 +126,7 @@ func (c cluster) recoverWithFaults(t *testing.T, r runningLoad) {
 	})
 
 	c.archivedUntil(t, time.Now()) // the new cluster has a backup
-	c.killLeader(t)                // the restore replays the segments of two leaders
+	c.killLeader(t)                // the restore replays the deltas of two leaders
 	r.awaitWrites(200)
 }
 

@@ -65,7 +65,7 @@ func (s *suite) volumeFills(t *testing.T) {
 	s.kubectl(t, "annotate", "pv", "tight-0", "tight-1", "tight-2", "pv.kubernetes.io/provisioned-by="+provisioner)
 	c.patch(t, `{"spec":{"storage":{"maxSize":"256Mi"}}}`)
 	c.awaitReady(t, 3)
-	boots := c.boots(t, 3)
+	incarnations := c.incarnations(t, 3)
 
 	r := c.load(t)
 	r.during(planned, "a volume fills, and all grow from 96Mi to 256Mi", func() {
@@ -86,7 +86,7 @@ func (s *suite) volumeFills(t *testing.T) {
 
 	r.awaitWrites(300)
 	r.requireSteadyWrites(r.stop())
-	c.sameBoots(t, boots)
+	c.sameIncarnations(t, incarnations)
 }
 
 // classChanged changes the StorageClass under load: first to one that provides no volumes, then to one that does.

@@ -37,8 +37,8 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	const enough = 40 * time.Second
 	err = kube.Wait(enough, c.out).For(leader.Name+" is ready again").Until(ctx, func(ctx context.Context) error {
 		now, err := c.k.Member(ctx, c.podNamed(leader.Name), admin.StatusOptions{})
-		if err == nil && ((now.Boot == leader.Boot && now.MemberID == leader.MemberID) || !now.Ready) {
-			err = fmt.Errorf("boot %d, ready %v", now.Boot, now.Ready)
+		if err == nil && ((now.Incarnation == leader.Incarnation && now.MemberID == leader.MemberID) || !now.Ready) {
+			err = fmt.Errorf("incarnation %d, ready %v", now.Incarnation, now.Ready)
 		}
 		return err
 	})

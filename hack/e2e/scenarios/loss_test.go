@@ -37,7 +37,7 @@ func (c cluster) killLeader(t *testing.T) {
 // kill kills the containers of the given Pods at the same time and waits until they have restarted.
 func (c cluster) kill(t *testing.T, pods ...string) {
 	t.Helper()
-	boots := map[string]uint64{}
+	incarnations := map[string]uint64{}
 	for _, p := range pods {
 		// A member can lead before the kubelet has reported the container that the signal is sent to.
 		c.kubectl(t, "wait", "-n", c.namespace, "pod/"+p, "--timeout=2m", "--for=jsonpath={.status.phase}=Running")
@@ -46,7 +46,7 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		boots[p] = before.Boot
+		incarnations[p] = before.Incarnation
 	}
 
 	c.say("  SIGKILL to %v", pods)
@@ -61,15 +61,17 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 
 	all.Wait()
 	for _, p := range pods {
-		c.until(t, p+" runs again", func(ctx context.Context) error { return c.checkRestarted(ctx, p, boots[p]) })
+		c.until(t, p+" runs again", func(ctx context.Context) error {
+			return c.checkRestarted(ctx, p, incarnations[p])
+		})
 	}
 }
 
-// checkRestarted returns nil if the member has restarted since the given boot.
+// checkRestarted returns nil if the member has restarted since the given incarnation.
 func (c cluster) checkRestarted(ctx context.Context, pod string, before uint64) error {
 	now, err := c.k.Member(ctx, c.podNamed(pod), admin.StatusOptions{})
-	if err == nil && now.Boot == before {
-		err = fmt.Errorf("it still has boot number %d", now.Boot)
+	if err == nil && now.Incarnation == before {
+		err = fmt.Errorf("it still has incarnation %d", now.Incarnation)
 	}
 	return err
 }
@@ -138,9 +140,9 @@ func (s *suite) allKilled(t *testing.T) {
 	c.oneCluster(t, 3, id)
 
 	for i, m := range c.members(t, 3, admin.StatusOptions{}) {
-		if m.MemberID != before[i].MemberID || m.Boot <= before[i].Boot {
-			t.Errorf("%s was member %s with boot number %d, and is %s with %d",
-				m.Name, before[i].MemberID, before[i].Boot, m.MemberID, m.Boot)
+		if m.MemberID != before[i].MemberID || m.Incarnation <= before[i].Incarnation {
+			t.Errorf("%s was member %s with incarnation %d, and is %s with %d",
+				m.Name, before[i].MemberID, before[i].Incarnation, m.MemberID, m.Incarnation)
 		}
 	}
 }

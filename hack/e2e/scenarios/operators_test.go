@@ -150,7 +150,7 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 	}
 	defer s.upgrade(t) // even if the scenario fails
 
-	pods, boots := c.uids(t), c.boots(t, 3)
+	pods, incarnations := c.uids(t), c.incarnations(t, 3)
 	r := c.load(t)
 	r.during(planned, "spec.image set", func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
@@ -175,7 +175,7 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 
 	r.requireSteadyWrites(r.stop())
 	c.samePods(t, pods)
-	c.sameBoots(t, boots)
+	c.sameIncarnations(t, incarnations)
 	c.oneCluster(t, 3, id)
 }
 

@@ -179,7 +179,7 @@ func (d *deployment) lowerMemoryLimit(t *testing.T) {
 	d.kubectl(t, "wait", "-n", d.namespace, pod, "--timeout=2m",
 		"--for=jsonpath={.status.containerStatuses[0].resources.limits.memory}=160Mi")
 	d.awaitReady(t, 3)
-	boots := d.boots(t, 3)
+	incarnations := d.incarnations(t, 3)
 
 	var lists sync.WaitGroup
 	for range 2 {
@@ -190,7 +190,7 @@ func (d *deployment) lowerMemoryLimit(t *testing.T) {
 		})
 	}
 	lists.Wait()
-	d.sameBoots(t, boots)
+	d.sameIncarnations(t, incarnations)
 }
 
 // checkClients runs helm test and the plugin, and scrapes a member. It does so by the name in the chart's PodMonitor,

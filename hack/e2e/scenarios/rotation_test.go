@@ -26,7 +26,7 @@ func (s *suite) rotation(t *testing.T) {
 		"{replicas: 3, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
 	kept := c.rememberIDs(t, 3)
 	pods := c.uids(t)
-	boots := c.boots(t, 3)
+	incarnations := c.incarnations(t, 3)
 	from := len(s.seen.Of(c.namespace, c.name, 0))
 	r := c.inPlainText().load(t)
 	c.requireNoService(t)
@@ -47,7 +47,7 @@ func (s *suite) rotation(t *testing.T) {
 	c.inPlainText().put(t, "plain", "again")
 	r.requireSteadyWrites(r.stop())
 	c.samePods(t, pods)
-	c.sameBoots(t, boots)
+	c.sameIncarnations(t, incarnations)
 	for _, live := range s.seen.Of(c.namespace, c.name, from) { // the operator must not lose contact either
 		if is := condition(live, api.ConditionAvailable); is.Status != "True" {
 			t.Errorf("Available was %s in step %q: %s", is.Status, live.Status.TLS.Rotation, is.Message)

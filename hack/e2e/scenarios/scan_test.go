@@ -178,11 +178,11 @@ func (c cluster) memberTargets(t *testing.T, n int) []target {
 		at := slices.IndexFunc(members, func(m admin.Status) bool { return m.Name == x.pod.Name })
 		to, from := members[at], members[(at+1)%n]
 		all[i].forgery = scan.Forgery{
-			Cluster: number(to.ClusterID),
-			From:    number(from.MemberID),
-			To:      number(to.MemberID),
-			Boot:    from.Boot,
-			Term:    from.Term,
+			Cluster:     number(to.ClusterID),
+			From:        number(from.MemberID),
+			To:          number(to.MemberID),
+			Incarnation: from.Incarnation,
+			Term:        from.Term,
 		}
 	}
 
@@ -261,8 +261,9 @@ func TestListeningPortIsFound(t *testing.T) {
 func (c cluster) fingerprint(t *testing.T) (all []string) {
 	t.Helper()
 	for _, m := range c.requireEqualStates(t, 3) {
-		all = append(all, fmt.Sprintf("%s: %s, boot %d, term %d, %s, revision %d, state %s, access %+v, membership %+v",
-			m.Name, m.State, m.Boot, m.Term, m.Role, m.Revision, m.StateHash, m.Access, m.Membership))
+		all = append(all, fmt.Sprintf(
+			"%s: %s, incarnation %d, term %d, %s, revision %d, state %s, access %+v, membership %+v",
+			m.Name, m.State, m.Incarnation, m.Term, m.Role, m.Revision, m.StateHash, m.Access, m.Membership))
 	}
 	const restarts = "jsonpath={.items[*].metadata.uid} {.items[*].status.containerStatuses[*].restartCount}"
 	return append(all,

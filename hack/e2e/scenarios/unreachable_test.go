@@ -208,9 +208,9 @@ func (s *suite) stoppedBriefly(t *testing.T) {
 	r.awaitWrites(300)
 	r.requireSteadyWrites(r.stop())
 	after := c.requireEqualStates(t, 3)[victim]
-	if after.Boot != before.Boot || after.Snapshots != before.Snapshots {
-		t.Errorf("%s had boot number %d and %d snapshots, and now has %d and %d: it did not catch up from the log",
-			after.Name, before.Boot, before.Snapshots, after.Boot, after.Snapshots)
+	if after.Incarnation != before.Incarnation || after.Snapshots != before.Snapshots {
+		t.Errorf("%s had incarnation %d and %d snapshots, and now has %d and %d: it did not catch up from the log",
+			after.Name, before.Incarnation, before.Snapshots, after.Incarnation, after.Snapshots)
 	}
 
 	if after.Applied <= before.Applied {

@@ -95,14 +95,14 @@ func (s *suite) upgraded(t *testing.T) {
 	c.awaitRelease(t, next, next)
 	c.checkGrantedTTL(t, raisedTTL)
 
-	pods, boots := c.uids(t), c.boots(t, 3)
+	pods, incarnations := c.uids(t), c.incarnations(t, 3)
 	r.during(planned, "helm rollback, refused", func() {
 		s.rollBack(t)
 		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, this+" is rejected")
 		s.demo().awaitRelease(t, this, this)
 	})
 	c.samePods(t, pods)
-	c.sameBoots(t, boots)
+	c.sameIncarnations(t, incarnations)
 	c.survivesUncheckedDowngrade(t, r, next)
 
 	r.stop()

@@ -24,7 +24,7 @@ const reportedWithin = 30 * time.Second
 func (s *suite) growVolumes(t *testing.T) {
 	c := s.demo()
 	id := c.awaitReady(t, 3).Status.ClusterID
-	before, boots := c.uids(t), c.boots(t, 3)
+	before, incarnations := c.uids(t), c.incarnations(t, 3)
 	size := c.get(t).Spec.Storage.Size
 	was := size.String()
 	size.Add(size)
@@ -51,7 +51,7 @@ func (s *suite) growVolumes(t *testing.T) {
 	c.awaitReady(t, 3)
 	r.requireSteadyWrites(r.stop())
 	c.samePods(t, before)
-	c.sameBoots(t, boots)
+	c.sameIncarnations(t, incarnations)
 	c.oneCluster(t, 3, id)
 	c.resize(t, 5) // the re-created StatefulSet still creates Pods, with volumes of the new size
 	c.awaitVolumes(t, 5)
@@ -59,21 +59,21 @@ func (s *suite) growVolumes(t *testing.T) {
 	c.awaitVolumes(t, 3)
 }
 
-// boots returns the boot numbers of the members by ID.
-func (c cluster) boots(t *testing.T, n int) map[string]uint64 {
+// incarnations returns the incarnations of the members by ID.
+func (c cluster) incarnations(t *testing.T, n int) map[string]uint64 {
 	t.Helper()
 	all := map[string]uint64{}
 	for _, m := range c.members(t, n, admin.StatusOptions{}) {
-		all[m.MemberID] = m.Boot
+		all[m.MemberID] = m.Incarnation
 	}
 	return all
 }
 
-// sameBoots checks that the members are the same and that none has restarted.
-func (c cluster) sameBoots(t *testing.T, before map[string]uint64) {
+// sameIncarnations checks that the members are the same and that none has restarted.
+func (c cluster) sameIncarnations(t *testing.T, before map[string]uint64) {
 	t.Helper()
-	if now := c.boots(t, len(before)); !maps.Equal(now, before) {
-		t.Errorf("the boot numbers of the members are %v, were %v", now, before)
+	if now := c.incarnations(t, len(before)); !maps.Equal(now, before) {
+		t.Errorf("the incarnations of the members are %v, were %v", now, before)
 	}
 }
 
@@ -368,7 +368,7 @@ func (c cluster) disksReported(live *api.RaftCluster, left int, ids, stopped []s
 	}
 
 	r := live.Status.Members[i].LastKnownState
-	if r == nil || r.Boot < 1 || r.Term < 1 || r.LastIndex < 1 || r.CommitIndex > r.LastIndex {
+	if r == nil || r.Incarnation < 1 || r.Term < 1 || r.LastIndex < 1 || r.CommitIndex > r.LastIndex {
 		return fmt.Errorf("%s has the field lastKnownState with %+v", c.pod(left).Name, r)
 	}
 	return nil

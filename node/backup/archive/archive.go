@@ -2,12 +2,12 @@
 // to any second or revision. Package backup defines the format.
 //
 // Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
-// uploads. It reads the events from the store's history, and holds one segment in memory. A leader that stops or steps
+// uploads. It reads the events from the store's history, and holds one delta in memory. A leader that stops or steps
 // down uploads once more, because it may have no successor. So does any other member that stops (stop.go).
 //
-// A new leader lists the repository, and continues after the last segment that is part of its own history. It begins a
+// A new leader lists the repository, and continues after the last delta that is part of its own history. It begins a
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
-// lost objects, and verifies each object that the newest state needs once. Whenever its segments do not lead back to
+// lost objects, and verifies each object that the newest state needs once. Whenever its deltas do not lead back to
 // an intact backup, it takes one.
 //
 // The leader also takes a backup when the archive has outgrown the newest backup, which bounds the time of a restore.
@@ -15,7 +15,7 @@
 //
 // Writes never wait for the archive. If the location fails, or is slower than the writes, the status and the log say
 // so. Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a
-// gap, and begins again from a new backup. So it does at a revision that is too large for a segment
+// gap, and begins again from a new backup. So it does at a revision that is too large for a delta
 // (maxCompressedBytes).
 package archive
 
@@ -42,7 +42,7 @@ import (
 type Config struct {
 	// Location names the repository, see package objectstore; "" disables the archive.
 	Location string
-	// Recipients are the public keys to which segments and backups are encrypted.
+	// Recipients are the public keys to which deltas and backups are encrypted.
 	Recipients []string
 	// SigningKeyFile has the private key with which they are signed; "" signs nothing.
 	SigningKeyFile string

@@ -210,7 +210,7 @@ func (m *soloMember) apply(c command.Command) {
 	defer m.applying.Unlock()
 
 	index := m.store.Applied().Index + 1
-	c.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
+	c.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
 	c.Floor = index
 
 	results, err := m.store.Apply([]kv.Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
@@ -234,33 +234,33 @@ func advance(d time.Duration) {
 	synctest.Wait()
 }
 
-// storedSegment is the content of a segment.
-type storedSegment struct {
-	format.Segment
+// storedDelta is the content of a delta.
+type storedDelta struct {
+	format.Delta
 	marks []format.Mark
 	// revisions has the revision of each event.
 	revisions []int64
 }
 
-// segments reads the archive by the format in the documentation of package format.
-func (m *soloMember) segments() []storedSegment {
+// deltas reads the archive by the format in the documentation of package format.
+func (m *soloMember) deltas() []storedDelta {
 	m.t.Helper()
 	c, err := m.repository.Catalog(m.t.Context(), clusterID)
 	nodetest.NoError(m.t, err)
 
-	var all []storedSegment
-	for _, s := range c.Branches[0].Segments {
+	var all []storedDelta
+	for _, s := range c.Branches[0].Deltas {
 		prefix := fmt.Sprintf("1-%016d-%016d-%d-%d-", s.Start.Revision+1, s.End.Revision, s.From, s.Until)
 		for _, path := range m.repository.Files("archive") {
 			if strings.HasPrefix(filepath.Base(path), prefix) {
-				all = append(all, readSegment(m.t, s, path))
+				all = append(all, readDelta(m.t, s, path))
 			}
 		}
 	}
 	return all
 }
 
-func readSegment(t *testing.T, s format.Segment, path string) storedSegment {
+func readDelta(t *testing.T, s format.Delta, path string) storedDelta {
 	t.Helper()
 	file, err := os.Open(path)
 	nodetest.NoError(t, err)
@@ -274,10 +274,10 @@ func readSegment(t *testing.T, s format.Segment, path string) storedSegment {
 	in := bufio.NewReader(content)
 	line, err := in.ReadBytes('\n')
 	nodetest.NoError(t, err)
-	var header format.SegmentHeader
+	var header format.DeltaHeader
 	nodetest.NoError(t, json.Unmarshal(line, &header))
 
-	stored := storedSegment{Segment: s, marks: header.Marks}
+	stored := storedDelta{Delta: s, marks: header.Marks}
 	for event, err := range etcdfile.ReadEvents(in) {
 		nodetest.NoError(t, err)
 		stored.revisions = append(stored.revisions, int64(event.ModRevision))
@@ -289,7 +289,7 @@ func readSegment(t *testing.T, s format.Segment, path string) storedSegment {
 func (m *soloMember) wantEvents(want ...int64) {
 	m.t.Helper()
 	var got []int64
-	for _, s := range m.segments() {
+	for _, s := range m.deltas() {
 		got = append(got, s.revisions...)
 	}
 	if !slices.Equal(got, want) {
@@ -301,7 +301,7 @@ func (m *soloMember) wantEvents(want ...int64) {
 func (m *soloMember) marks(start time.Time) map[int64]int64 {
 	m.t.Helper()
 	revisions := map[int64]int64{}
-	for _, s := range m.segments() {
+	for _, s := range m.deltas() {
 		for _, mark := range s.marks {
 			revisions[mark.Time-start.Unix()] = mark.Revision
 		}
@@ -309,9 +309,9 @@ func (m *soloMember) marks(start time.Time) map[int64]int64 {
 	return revisions
 }
 
-// TestSegmentsEndBetweenTransactions: a backlog is split into segments. None ends within a transaction, and none has a
+// TestDeltasEndBetweenTransactions: a backlog is split into deltas. None ends within a transaction, and none has a
 // mark of a later revision.
-func TestSegmentsEndBetweenTransactions(t *testing.T) {
+func TestDeltasEndBetweenTransactions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
@@ -328,19 +328,19 @@ func TestSegmentsEndBetweenTransactions(t *testing.T) {
 		m.wantEvents(want...)
 
 		withEvents := 0
-		for _, s := range m.segments() {
+		for _, s := range m.deltas() {
 			if int64(len(s.revisions)) != (s.End.Revision-s.Start.Revision)*int64(len(keys)) {
-				t.Errorf("the segment up to %d has events of the revisions %v", s.End.Revision, s.revisions)
+				t.Errorf("the delta up to %d has events of the revisions %v", s.End.Revision, s.revisions)
 			}
 			if slices.ContainsFunc(s.marks, func(mark format.Mark) bool { return mark.Revision > s.End.Revision }) {
-				t.Errorf("the segment up to %d has the marks %+v", s.End.Revision, s.marks)
+				t.Errorf("the delta up to %d has the marks %+v", s.End.Revision, s.marks)
 			}
 			if len(s.revisions) > 0 {
 				withEvents++
 			}
 		}
 		if withEvents < 2 {
-			t.Errorf("the backlog is in %d segments", withEvents)
+			t.Errorf("the backlog is in %d deltas", withEvents)
 		}
 	})
 }
@@ -429,7 +429,7 @@ func TestChangeOfLeader(t *testing.T) {
 	})
 }
 
-// TestIdleCluster: without writes the leader uploads one segment a minute. It has the marks of all those seconds.
+// TestIdleCluster: without writes the leader uploads one delta a minute. It has the marks of all those seconds.
 func TestIdleCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -438,8 +438,8 @@ func TestIdleCluster(t *testing.T) {
 		m.term.Store(1)
 		advance(2*time.Minute + 30*time.Second)
 
-		if segments := m.segments(); len(segments) != 4 {
-			t.Errorf("%d segments, want the first one, one with the first mark, and one for each minute", len(segments))
+		if deltas := m.deltas(); len(deltas) != 4 {
+			t.Errorf("%d deltas, want the first one, one with the first mark, and one for each minute", len(deltas))
 		}
 		if marks := m.marks(start); len(marks) != 122 {
 			t.Errorf("%d seconds of one interval and two minutes have a mark", len(marks))
@@ -636,7 +636,7 @@ func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 	return int64(before)
 }
 
-// TestLostObjects: the leader notices the loss of its backup or of an earlier segment, and takes a new backup.
+// TestLostObjects: the leader notices the loss of its backup or of an earlier delta, and takes a new backup.
 func TestLostObjects(t *testing.T) {
 	t.Parallel()
 	for dir, index := range map[string]int{"backups": 0, "data": 0, "archive": 2} {
@@ -660,7 +660,7 @@ func TestLostObjects(t *testing.T) {
 	}
 }
 
-// TestLastUploadAfterALoss: a leader that steps down uploads its last changes even if the segment before them is gone.
+// TestLastUploadAfterALoss: a leader that steps down uploads its last changes even if the delta before them is gone.
 func TestLastUploadAfterALoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

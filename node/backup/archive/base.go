@@ -20,10 +20,10 @@ const (
 
 // base is the state of the backup on which the archive is replayed.
 type base struct {
-	// missing says that the segments which the uploader writes do not lead back to a backup.
+	// missing says that the deltas which the uploader writes do not lead back to a backup.
 	missing bool
 	// replay leads from the newest backup to the cursor, unless that backup is missing. Each listing computes it
-	// again, so it includes the segments of earlier leaders, and begins again at a scheduled or manual backup.
+	// again, so it includes the deltas of earlier leaders, and begins again at a scheduled or manual backup.
 	replay catalog.Replay
 	// neededToPrune is the result of Policy.needsBackupToPrune.
 	neededToPrune bool
@@ -33,8 +33,8 @@ type base struct {
 	// result receives the outcome of the running attempt, and cancel ends it. Both are nil while none runs.
 	result chan backupResult
 	cancel context.CancelFunc
-	// meanwhile are the segments that were uploaded during the running attempt.
-	meanwhile []format.Segment
+	// meanwhile are the deltas that were uploaded during the running attempt.
+	meanwhile []format.Delta
 
 	pause       time.Duration
 	nextAttempt time.Time
@@ -46,8 +46,8 @@ type backupResult struct {
 	err      error
 }
 
-// addSegment counts a segment that the uploader has stored.
-func (b *base) addSegment(s format.Segment) {
+// addDelta counts a delta that the uploader has stored.
+func (b *base) addDelta(s format.Delta) {
 	b.replay.Add(s)
 	if b.result != nil {
 		b.meanwhile = append(b.meanwhile, s)
@@ -75,7 +75,7 @@ func (b *base) await(ctx context.Context) {
 }
 
 // startBackupIfDue begins to take a backup beside the uploads, if the archive needs one. The branch must have a
-// segment, so that the backup is placed in it.
+// delta, so that the backup is placed in it.
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
 	// With a rival the backup would begin a branch of its own.

@@ -10,19 +10,19 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// segmentBytes is the size of events after which a segment ends with the current revision.
-const segmentBytes = 4 << 20
+// deltaBytes is the size of events after which a delta ends with the current revision.
+const deltaBytes = 4 << 20
 
-// maxCompressedBytes bounds the compressed events of a segment, which is in memory twice during its upload. Only the
+// maxCompressedBytes bounds the compressed events of a delta, which is in memory twice during its upload. Only the
 // deletion of about a million keys or more reaches it. The archive then has a gap at that revision, and continues from
 // a new backup.
 const maxCompressedBytes = 16 << 20
 
-// errTooLarge means that a revision does not fit in a segment.
+// errTooLarge means that a revision does not fit in a delta.
 var errTooLarge = errors.New("a revision deletes too many keys for the archive")
 
-// segment is the next segment.
-type segment struct {
+// delta is the next delta.
+type delta struct {
 	*format.Draft
 	marks []mark
 	// more says that the store has events after its end.
@@ -33,7 +33,7 @@ type segment struct {
 	backupUsers *auth.State
 }
 
-// boundary is the state of the member's last backup. A segment ends there, because a listing must download each segment
+// boundary is the state of the member's last backup. A delta ends there, because a listing must download each delta
 // within which a backup lies. With a backup after every 256 MiB, a restore to a time would read 1/64 of the archive.
 type boundary struct {
 	store *kv.Store
@@ -56,8 +56,8 @@ func (b *boundary) View() *kv.View {
 	return view
 }
 
-// segmentEnd returns the last revision of a segment that follows a revision, and its backupUsers.
-func (b *boundary) segmentEnd(after kv.Revision, view *kv.View) (kv.Revision, *auth.State) {
+// deltaEnd returns the last revision of a delta that follows a revision, and its backupUsers.
+func (b *boundary) deltaEnd(after kv.Revision, view *kv.View) (kv.Revision, *auth.State) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -67,9 +67,9 @@ func (b *boundary) segmentEnd(after kv.Revision, view *kv.View) (kv.Revision, *a
 	return view.Revision(), nil
 }
 
-// cut collects the next segment. The view is closed before the upload, which may take long. The error matches
-// kv.ErrCompacted if the store has purged the events that come next, and errTooLarge if they do not fit in a segment.
-func (u *uploader) cut() (*segment, error) {
+// cut collects the next delta. The view is closed before the upload, which may take long. The error matches
+// kv.ErrCompacted if the store has purged the events that come next, and errTooLarge if they do not fit in a delta.
+func (u *uploader) cut() (*delta, error) {
 	if u.revision+1 == u.tooLarge {
 		return nil, fmt.Errorf("revision %d: %w", u.tooLarge, errTooLarge)
 	}
@@ -78,7 +78,7 @@ func (u *uploader) cut() (*segment, error) {
 	view := u.member.Store.View()
 	defer view.Close()
 
-	until, backupUsers := u.boundary.segmentEnd(u.revision, view)
+	until, backupUsers := u.boundary.deltaEnd(u.revision, view)
 	s, err := u.collect(view, until)
 	if errors.Is(err, errTooLarge) { // the states before a large deletion are those that a user may want back
 		tooLarge, _ := s.End()
@@ -101,22 +101,22 @@ func (u *uploader) cut() (*segment, error) {
 	return s, s.addMarks(view, marks)
 }
 
-// collect returns a segment with the next events, up to a revision at most. It also returns the segment with an error.
-func (u *uploader) collect(view *kv.View, until kv.Revision) (*segment, error) {
-	s := &segment{Draft: format.NewDraft(view.Version(), u.revision, u.historySum, u.member.Clock())}
+// collect returns a delta with the next events, up to a revision at most. It also returns the delta with an error.
+func (u *uploader) collect(view *kv.View, until kv.Revision) (*delta, error) {
+	s := &delta{Draft: format.NewDraft(view.Version(), u.revision, u.historySum, u.member.Clock())}
 	return s, s.addEvents(view, until)
 }
 
 // addEvents adds the next events up to a revision at most, and the TTLs of their leases.
-func (s *segment) addEvents(view *kv.View, until kv.Revision) error {
+func (s *delta) addEvents(view *kv.View, until kv.Revision) error {
 	leases := map[int64]bool{}
 	var addErr error
 
 	after, _ := s.End()
 	err := view.RetainedEvents(after, func(e kv.Event) bool {
-		// A segment ends only between two revisions, so that it never has a part of a transaction.
+		// A delta ends only between two revisions, so that it never has a part of a transaction.
 		last, _ := s.End()
-		full := s.EventBytes() >= segmentBytes && e.KV.ModRevision > last
+		full := s.EventBytes() >= deltaBytes && e.KV.ModRevision > last
 		if full || e.KV.ModRevision > until {
 			s.more = true
 			return false
@@ -143,9 +143,9 @@ func (s *segment) addEvents(view *kv.View, until kv.Revision) error {
 	})
 }
 
-// addMarks adds the marks that belong to the segment, and the users and roles at its end. Those are the ones of the
+// addMarks adds the marks that belong to the delta, and the users and roles at its end. Those are the ones of the
 // first later mark, or else the view's.
-func (s *segment) addMarks(view *kv.View, marks []mark) error {
+func (s *delta) addMarks(view *kv.View, marks []mark) error {
 	last, _ := s.End()
 	for _, m := range marks {
 		if m.revision > last {
@@ -167,7 +167,7 @@ func (s *segment) addMarks(view *kv.View, marks []mark) error {
 
 // endWith sets the users and roles at the end. Those of a backup take precedence over later users and roles, which the
 // cluster may never have had at that revision.
-func (s *segment) endWith(later *auth.State) error {
+func (s *delta) endWith(later *auth.State) error {
 	switch {
 	case s.backupUsers == nil:
 		return s.SetAuth(later)

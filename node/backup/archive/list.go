@@ -124,13 +124,13 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	return nil
 }
 
-// ownBranch returns the branch to which this uploader has written; nil if it has not, or if its last segment is gone.
+// ownBranch returns the branch to which this uploader has written; nil if it has not, or if its last delta is gone.
 func (u *uploader) ownBranch(c *catalog.Catalog) *catalog.Branch {
 	if u.previous == nil {
 		return nil
 	}
 	for _, b := range c.Branches {
-		if slices.ContainsFunc(b.OwnSegments(), u.previous.Is) {
+		if slices.ContainsFunc(b.OwnDeltas(), u.previous.Is) {
 			return b
 		}
 	}
@@ -166,7 +166,7 @@ func (u *uploader) enter(placement catalog.Placement, next cursor) {
 	u.checkBase(b, runStart)
 }
 
-// checkBase finds out whether the segments from a revision on continue a backup. b is nil for a new branch.
+// checkBase finds out whether the deltas from a revision on continue a backup. b is nil for a new branch.
 func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	wasMissing := u.base.missing
 	u.base.missing = b == nil || !u.repository.HasBackupSince(b, runStart)
@@ -227,15 +227,15 @@ func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 	return number
 }
 
-// findCursor returns the newest end of a segment in some branches that is part of a view's retained history. Without
+// findCursor returns the newest end of a delta in some branches that is part of a view's retained history. Without
 // one it returns the newest such backup, or else the view's own position. It ignores positions before the revision
 // oldest.
 func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, oldest kv.Revision) (cursor, error) {
-	var segments, backups []candidate
+	var deltas, backups []candidate
 	for _, b := range branches {
-		for i, s := range b.Segments {
+		for i, s := range b.Deltas {
 			if s.Intact() && s.End.Revision >= int64(oldest) {
-				segments = append(segments, candidate{position: s.End, segment: &b.Segments[i]})
+				deltas = append(deltas, candidate{position: s.End, delta: &b.Deltas[i]})
 			}
 		}
 		for _, m := range b.Backups {
@@ -245,8 +245,8 @@ func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, 
 		}
 	}
 
-	// The last segment nearly always fits, and trying it alone reads little history.
-	for _, candidates := range [][]candidate{segments[max(len(segments)-1, 0):], segments, backups} {
+	// The last delta nearly always fits, and trying it alone reads little history.
+	for _, candidates := range [][]candidate{deltas[max(len(deltas)-1, 0):], deltas, backups} {
 		found, ok, err := newestInHistory(ctx, view, candidates)
 		if err != nil || ok {
 			return found, err
@@ -255,10 +255,10 @@ func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, 
 	return cursor{revision: view.Revision(), historySum: view.HistorySum()}, nil
 }
 
-// candidate is the position of a backup, or the end of a segment.
+// candidate is the position of a backup, or the end of a delta.
 type candidate struct {
 	position format.Position
-	segment  *format.Segment
+	delta    *format.Delta
 }
 
 // newestInHistory returns the cursor at the newest candidate that is part of a view's retained history. Of equal ones
@@ -276,7 +276,7 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 	for i, c := range candidates {
 		sum, known := sums[revisions[i]]
 		if known && format.PositionAt(revisions[i], sum) == c.position && revisions[i] >= newest.revision {
-			newest = cursor{revision: revisions[i], historySum: sum, previous: c.segment}
+			newest = cursor{revision: revisions[i], historySum: sum, previous: c.delta}
 			ok = true
 		}
 	}
@@ -284,7 +284,7 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 }
 
 // rivalTimeout is how long other branches must not grow before their writer counts as stopped. An idle one writes a
-// segment every idleInterval.
+// delta every idleInterval.
 const rivalTimeout = 3 * idleInterval
 
 // rivals watches the branches of a copy of the cluster, which has the same ID and writes to the same location.

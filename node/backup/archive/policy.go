@@ -17,9 +17,9 @@ type Policy struct {
 	// MinReplayBytes. All sizes are without compression.
 	ReplayFactor   int64
 	MinReplayBytes int64
-	// A backup is also due when more than MaxReplaySegments segments follow the newest backup. That bounds the requests
+	// A backup is also due when more than MaxReplayDeltas deltas follow the newest backup. That bounds the requests
 	// of a restore and the memory of a listing.
-	MaxReplaySegments int
+	MaxReplayDeltas int
 	// KeepFor is how long a state stays restorable if the cluster has no scheduled backups.
 	KeepFor       time.Duration
 	PruneInterval time.Duration
@@ -33,7 +33,7 @@ func DefaultPolicy() Policy {
 		// Otherwise a small, busy store would be backed up every few seconds.
 		MinReplayBytes: 256 << 20,
 		// With the default interval, a cluster with a daily backup stays below this.
-		MaxReplaySegments: 20_000,
+		MaxReplayDeltas: 20_000,
 		// A week is promised. The further day lets a restore of its first second finish.
 		KeepFor:       (7 + 1) * 24 * time.Hour,
 		PruneInterval: time.Hour,
@@ -42,7 +42,7 @@ func DefaultPolicy() Policy {
 
 // isTooLong reports whether a replay makes a backup due.
 func (p Policy) isTooLong(r catalog.Replay) bool {
-	return r.Segments > p.MaxReplaySegments || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
+	return r.Deltas > p.MaxReplayDeltas || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
 }
 
 // needsBackupToPrune reports whether the leaders have taken no backup of a branch for KeepFor, because it has few
@@ -111,9 +111,9 @@ func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) e
 		logging.Warn(a.member.Log, "backups are damaged, keeping older ones: check the backup storage",
 			"backup", pruned.Damaged[0], "backups", len(pruned.Damaged))
 	}
-	if len(pruned.Backups)+pruned.Segments > 0 {
+	if len(pruned.Backups)+pruned.Deltas > 0 {
 		a.member.Log.Info("deleted the old part of the archive",
-			"backups", len(pruned.Backups), "segments", pruned.Segments)
+			"backups", len(pruned.Backups), "deltas", pruned.Deltas)
 	}
 	return err
 }

@@ -27,10 +27,10 @@ import (
 // smallPolicy makes a backup due after 10 KiB, whatever the size of the store.
 func smallPolicy() archive.Policy {
 	return archive.Policy{
-		MinReplayBytes:    10 << 10,
-		MaxReplaySegments: archive.DefaultPolicy().MaxReplaySegments,
-		KeepFor:           time.Hour,
-		PruneInterval:     time.Minute,
+		MinReplayBytes:  10 << 10,
+		MaxReplayDeltas: archive.DefaultPolicy().MaxReplayDeltas,
+		KeepFor:         time.Hour,
+		PruneInterval:   time.Minute,
 	}
 }
 
@@ -203,7 +203,7 @@ func (s slowSnapshots) Put(ctx context.Context, name string, content io.Reader, 
 	return s.Store.Put(ctx, name, content, maxBytes)
 }
 
-// TestWritesDuringABackup: they count for the next backup. A segment ends with exactly the state of each backup.
+// TestWritesDuringABackup: they count for the next backup. A delta ends with exactly the state of each backup.
 func TestWritesDuringABackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -224,11 +224,11 @@ func TestWritesDuringABackup(t *testing.T) {
 			t.Errorf("with %d backups the leader reports %d bytes, want %d", len(b.Backups), got, replay.Bytes)
 		}
 
-		endsAtBase := func(s format.Segment) bool {
+		endsAtBase := func(s format.Delta) bool {
 			return s.End == replay.Base.Position && s.AuthVersion == replay.Base.AuthVersion
 		}
-		if !slices.ContainsFunc(b.Segments, endsAtBase) {
-			t.Errorf("no segment ends with the state of revision %d", replay.Base.Revision)
+		if !slices.ContainsFunc(b.Deltas, endsAtBase) {
+			t.Errorf("no delta ends with the state of revision %d", replay.Base.Revision)
 		}
 	})
 }
@@ -279,7 +279,7 @@ func TestLeaderPrunes(t *testing.T) {
 		advance(policy.PruneInterval)
 		b := m.branch()
 		own := b.ArchiveBackups()
-		if own[0].Revision == 1 || b.Segments[0].Start.Revision == 1 || len(b.Backups)-len(own) != manual {
+		if own[0].Revision == 1 || b.Deltas[0].Start.Revision == 1 || len(b.Backups)-len(own) != manual {
 			t.Errorf("after pruning %v, with the backups %v", b, repository.Files("backups"))
 		}
 		if status := m.archiver.Status(); status.PruneProblem != "" || status.Notice != "" {
@@ -289,12 +289,12 @@ func TestLeaderPrunes(t *testing.T) {
 	})
 }
 
-// TestManySmallSegments: their number makes a backup due, although they are too small for that. Each leader continues
+// TestManySmallDeltas: their number makes a backup due, although they are too small for that. Each leader continues
 // the count of the previous one.
-func TestManySmallSegments(t *testing.T) {
+func TestManySmallDeltas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		policy := archive.DefaultPolicy()
-		policy.MaxReplaySegments = 10
+		policy.MaxReplayDeltas = 10
 		m := startLeader(t, nodetest.NewRepository(t), policy)
 
 		for write := range 60 {
@@ -302,9 +302,9 @@ func TestManySmallSegments(t *testing.T) {
 			m.put("v", "k")
 			advance(2 * uploadInterval)
 
-			// One more segment makes the backup due, and the next one may be uploaded before it has begun.
-			if got, want := m.branch().Replay().Segments, policy.MaxReplaySegments+2; got > want {
-				t.Fatalf("after %d writes a restore replays %d segments, want at most %d", write+1, got, want)
+			// One more delta makes the backup due, and the next one may be uploaded before it has begun.
+			if got, want := m.branch().Replay().Deltas, policy.MaxReplayDeltas+2; got > want {
+				t.Fatalf("after %d writes a restore replays %d deltas, want at most %d", write+1, got, want)
 			}
 		}
 

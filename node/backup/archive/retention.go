@@ -145,15 +145,15 @@ func (a *Archiver) newestArchived(ctx context.Context) (_ kv.Revision, found boo
 	if err != nil || len(c.Branches) == 0 {
 		return 0, false
 	}
-	segments := c.Branches[len(c.Branches)-1].Segments
-	if len(segments) == 0 {
+	deltas := c.Branches[len(c.Branches)-1].Deltas
+	if len(deltas) == 0 {
 		return 0, false
 	}
 
 	view := a.member.Store.View()
 	defer view.Close()
 
-	end := segments[len(segments)-1].End
+	end := deltas[len(deltas)-1].End
 	head, err := catalog.HeadOf(ctx, view, []int64{end.Revision})
 	return kv.Revision(end.Revision), err == nil && head.Includes(end)
 }

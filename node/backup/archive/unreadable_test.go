@@ -49,7 +49,7 @@ func (m *soloMember) writeSlowlyFor(d time.Duration) {
 	}
 }
 
-// TestUnreadableObjects: the leader does without its only backup or its last segment, and all writes can be restored.
+// TestUnreadableObjects: the leader does without its only backup or its last delta, and all writes can be restored.
 func TestUnreadableObjects(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{"backups", "data", "archive"} {

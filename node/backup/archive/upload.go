@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// idleInterval is the time between two segments that have only marks.
+	// idleInterval is the time between two deltas that have only marks.
 	idleInterval = time.Minute
 	// stallTime is how long a step, or catching up with the writes, may take before the archive counts as failing.
 	stallTime = 30 * time.Second
@@ -22,7 +22,7 @@ const (
 	finishTimeout = 3 * time.Second
 )
 
-// uploader uploads segments during one term of leadership.
+// uploader uploads deltas during one term of leadership.
 type uploader struct {
 	*Archiver
 	term uint64
@@ -32,9 +32,9 @@ type uploader struct {
 	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
 	nextListing time.Time
-	// distrusted are segments that this uploader has found damaged.
-	distrusted []format.Segment
-	// readsBack says that the last check of a segment has failed, so that the next one is checked at once.
+	// distrusted are deltas that this uploader has found damaged.
+	distrusted []format.Delta
+	// readsBack says that the last check of a delta has failed, so that the next one is checked at once.
 	readsBack    bool
 	rivals       rivals
 	verification verification
@@ -43,18 +43,18 @@ type uploader struct {
 	branch int
 	cursor
 	base base
-	// tooLarge is the newest revision that did not fit in a segment, or 0. The archive continues after it.
+	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after it.
 	tooLarge kv.Revision
 
 	status archiveState
 }
 
-// cursor is where the next segment begins.
+// cursor is where the next delta begins.
 type cursor struct {
 	revision   kv.Revision
 	historySum uint64
-	// previous is the segment that ends there; nil if the next one begins a run.
-	previous *format.Segment
+	// previous is the delta that ends there; nil if the next one begins a run.
+	previous *format.Delta
 	// nextMark is the number of the first mark that is not uploaded.
 	nextMark int
 	// uploaded is when this uploader has stored previous; zero if another one has.
@@ -67,7 +67,7 @@ func (u *uploader) leads() bool { return u.member.LeaderTerm() == u.term }
 // iterate uploads all changes so far, and reports the state of the archive.
 func (u *uploader) iterate(ctx context.Context) {
 	err := u.catchUp(ctx)
-	hasGap := errors.Is(err, kv.ErrCompacted) || errors.Is(err, errTooLarge) || errors.Is(err, errLostSegment)
+	hasGap := errors.Is(err, kv.ErrCompacted) || errors.Is(err, errTooLarge) || errors.Is(err, errLostDelta)
 	if hasGap { // the listing shows how to go on
 		u.relist()
 		err = u.catchUp(ctx)
@@ -99,7 +99,7 @@ func (u *uploader) reportStatus(uploadErr error) {
 var errBehind = errors.New("the archive has fallen behind the writes: " +
 	"if it does not catch up, check the bandwidth to its location and the leader's CPU")
 
-// catchUp uploads segments until the archive has all changes, or the leadership has ended.
+// catchUp uploads deltas until the archive has all changes, or the leadership has ended.
 func (u *uploader) catchUp(ctx context.Context) error {
 	began := time.Now()
 	for u.leads() {
@@ -117,7 +117,7 @@ func (u *uploader) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// step uploads one segment. Under constant writes an iteration may never end, so each step also does what else is due.
+// step uploads one delta. Under constant writes an iteration may never end, so each step also does what else is due.
 func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	// A location that hangs returns an error only after minutes.
 	stalled := u.status
@@ -157,7 +157,7 @@ func (u *uploader) uploadRest(ctx context.Context) error {
 	u.uploaded = time.Time{} // the last marks are due too
 	for u.branch != 0 {
 		more, err := u.uploadNext(ctx)
-		if errors.Is(err, errLostSegment) { // a gap makes a restore refuse, but a missing end would go unnoticed
+		if errors.Is(err, errLostDelta) { // a gap makes a restore refuse, but a missing end would go unnoticed
 			u.previous = nil
 			more, err = u.uploadNext(ctx)
 		}
@@ -168,7 +168,7 @@ func (u *uploader) uploadRest(ctx context.Context) error {
 	return nil
 }
 
-// uploadNext uploads one segment, if there is a reason to. more is true if it could not take all events.
+// uploadNext uploads one delta, if there is a reason to. more is true if it could not take all events.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	s, err := u.cut()
 	if err != nil {
@@ -190,7 +190,7 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	u.status.Revision = int64(u.revision)
 	u.retention.setArchived(u.revision)
 
-	// The marks count even if they wait for the next segment: the archive has their state.
+	// The marks count even if they wait for the next delta: the archive has their state.
 	if n := len(s.marks); n > 0 && !u.base.missing {
 		u.status.Until = time.Unix(s.marks[n-1].time, 0).UTC()
 		u.status.untilRecorded = s.marks[n-1].recorded
@@ -198,8 +198,8 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	return s.more, nil
 }
 
-// due reports whether a segment must be uploaded now.
-func (u *uploader) due(s *segment) bool {
+// due reports whether a delta must be uploaded now.
+func (u *uploader) due(s *delta) bool {
 	if u.previous == nil {
 		return true
 	}
@@ -210,9 +210,9 @@ func (u *uploader) due(s *segment) bool {
 	return hasChanges || marksAreDue || u.lastMarkedRevision(s) > u.status.RestorableRevision
 }
 
-// lastMarkedRevision returns the revision of a segment's last mark; 0 if it has none that follows the backup. The first
+// lastMarkedRevision returns the revision of a delta's last mark; 0 if it has none that follows the backup. The first
 // mark after a write is uploaded at once, so that the latest restorable time of an idle cluster includes every write.
-func (u *uploader) lastMarkedRevision(s *segment) int64 {
+func (u *uploader) lastMarkedRevision(s *delta) int64 {
 	n := len(s.marks)
 	if n == 0 || u.base.missing || int64(s.marks[n-1].revision) < u.base.replay.Base.Revision {
 		return 0
@@ -220,14 +220,14 @@ func (u *uploader) lastMarkedRevision(s *segment) int64 {
 	return int64(s.marks[n-1].revision)
 }
 
-// upload stores a segment, and moves the cursor to its end.
-func (u *uploader) upload(ctx context.Context, s *segment) error {
-	if err := u.checkSegment(ctx, u.previous); err != nil {
+// upload stores a delta, and moves the cursor to its end.
+func (u *uploader) upload(ctx context.Context, s *delta) error {
+	if err := u.checkDelta(ctx, u.previous); err != nil {
 		return err
 	}
-	stored, err := u.repository.PutSegment(ctx, u.member.Cluster(), u.branch, u.previous, s.Draft)
+	stored, err := u.repository.PutDelta(ctx, u.member.Cluster(), u.branch, u.previous, s.Draft)
 	if err == nil && u.readsBack { // a location that returns nothing new must not pass for a healthy one
-		err = u.checkSegment(ctx, &stored)
+		err = u.checkDelta(ctx, &stored)
 		u.readsBack = err != nil
 	}
 	if err != nil {
@@ -236,7 +236,7 @@ func (u *uploader) upload(ctx context.Context, s *segment) error {
 
 	u.revision, u.historySum = s.End()
 	u.previous = &stored
-	u.base.addSegment(stored)
+	u.base.addDelta(stored)
 	u.uploaded = time.Now()
 	if n := len(s.marks); n > 0 {
 		u.nextMark = s.marks[n-1].number + 1
@@ -248,28 +248,28 @@ func (u *uploader) upload(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// errLostSegment matches the error of checkSegment.
-var errLostSegment = errors.New("check that the location is intact, and that no other program changes it")
+// errLostDelta matches the error of checkDelta.
+var errLostDelta = errors.New("check that the location is intact, and that no other program changes it")
 
-// maxDistrusted bounds the number of damaged segments that an uploader remembers.
+// maxDistrusted bounds the number of damaged deltas that an uploader remembers.
 const maxDistrusted = 100
 
-// checkSegment reads a segment back, unless it is nil. It may be damaged, inaccessible, or gone, as when a volume is
+// checkDelta reads a delta back, unless it is nil. It may be damaged, inaccessible, or gone, as when a volume is
 // unmounted or a bucket is emptied. The next upload would then succeed, and leave a gap.
-func (u *uploader) checkSegment(ctx context.Context, s *format.Segment) error {
+func (u *uploader) checkDelta(ctx context.Context, s *format.Delta) error {
 	if s == nil {
 		return nil
 	}
 
-	lost, err := u.repository.CheckSegment(ctx, *s)
+	lost, err := u.repository.CheckDelta(ctx, *s)
 	if lost == nil {
 		return err
 	}
 
 	u.distrusted = append(u.distrusted[max(len(u.distrusted)+1-maxDistrusted, 0):], *s)
 	u.readsBack = true
-	err = fmt.Errorf("the archive in %s has lost its segment up to revision %d: %w: %w",
-		u.repository.Store, s.End.Revision, errLostSegment, lost)
-	u.member.Log.Error(err, "a segment of the archive is missing or damaged")
+	err = fmt.Errorf("the archive in %s has lost its delta up to revision %d: %w: %w",
+		u.repository.Store, s.End.Revision, errLostDelta, lost)
+	u.member.Log.Error(err, "a delta of the archive is missing or damaged")
 	return err
 }

@@ -20,7 +20,7 @@ import (
 // untilVerified is enough for a listing, the verification after it, and a new backup.
 const untilVerified = time.Minute + 5*uploadInterval
 
-// TestDamagedObjects: a wrong bit in the only backup or in an old segment makes the archive unhealthy until the leader
+// TestDamagedObjects: a wrong bit in the only backup or in an old delta makes the archive unhealthy until the leader
 // has taken another backup.
 func TestDamagedObjects(t *testing.T) {
 	t.Parallel()

@@ -15,15 +15,15 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestFallbackInALongArchive: a restore first lists only the segments shortly before the newest backup. If that backup
-// is damaged, it lists the older segments too, and begins at an older backup.
+// TestFallbackInALongArchive: a restore first lists only the deltas shortly before the newest backup. If that backup
+// is damaged, it lists the older deltas too, and begins at an older backup.
 func TestFallbackInALongArchive(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
 		m.term.Store(1)
 		advance(uploadInterval) // the first backup
-		m.writeSlowlyFor((catalog.RecentSegments + 10) * uploadInterval)
+		m.writeSlowlyFor((catalog.RecentDeltas + 10) * uploadInterval)
 
 		source := backup.StoreSource{Store: m.store, Cluster: clusterID, SortBytes: 1 << 20, Barrier: m.barrier}
 		newest := m.repository.MustCreate(backup.Request{Name: "newest", Source: source})
@@ -56,7 +56,7 @@ func TestLargeRevision(t *testing.T) {
 	})
 }
 
-// TestTooLargeRevision: the archive keeps the last second before a revision that does not fit in a segment, and
+// TestTooLargeRevision: the archive keeps the last second before a revision that does not fit in a delta, and
 // continues from a new backup.
 func TestTooLargeRevision(t *testing.T) {
 	t.Parallel()

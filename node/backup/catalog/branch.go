@@ -15,17 +15,17 @@ type Branch struct {
 	ID      string
 	Cluster string
 	Number  int
-	// Backups and Segments are sorted by revision. They include the objects of earlier branches from before this one
+	// Backups and Deltas are sorted by revision. They include the objects of earlier branches from before this one
 	// diverged.
-	Backups  []format.Manifest
-	Segments []format.Segment
-	End      format.End
+	Backups []format.Manifest
+	Deltas  []format.Delta
+	End     format.End
 }
 
 // findEnd returns the end of the branch's own objects.
 func (b *Branch) findEnd() format.End {
 	var end format.End
-	for _, s := range b.OwnSegments() {
+	for _, s := range b.OwnDeltas() {
 		earlier := end.Time
 		end = s.BranchEnd()
 		if end.Time.IsZero() {
@@ -46,9 +46,9 @@ func (b *Branch) OwnBackups() []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool { return m.Branch != b.Number })
 }
 
-// OwnSegments returns the segments that were written in this branch.
-func (b *Branch) OwnSegments() []format.Segment {
-	return slices.DeleteFunc(slices.Clone(b.Segments), func(s format.Segment) bool { return s.Branch != b.Number })
+// OwnDeltas returns the deltas that were written in this branch.
+func (b *Branch) OwnDeltas() []format.Delta {
+	return slices.DeleteFunc(slices.Clone(b.Deltas), func(s format.Delta) bool { return s.Branch != b.Number })
 }
 
 // Beginning returns the first revision that the branch itself has recorded, and its first time.
@@ -61,7 +61,7 @@ func (b *Branch) Beginning() (revision int64, began time.Time) {
 		}
 	}
 
-	for _, s := range b.OwnSegments() {
+	for _, s := range b.OwnDeltas() {
 		revision = min(revision, s.Start.Revision)
 		if s.From != 0 && format.Second(s.From).Before(began) {
 			began = format.Second(s.From)
@@ -77,7 +77,7 @@ func (b *Branch) lastStored() time.Time {
 	for _, m := range b.OwnBackups() {
 		times = append(times, m.Stored)
 	}
-	for _, s := range b.OwnSegments() {
+	for _, s := range b.OwnDeltas() {
 		times = append(times, s.Stored)
 	}
 	return slices.MaxFunc(times, time.Time.Compare)
@@ -132,7 +132,7 @@ func (b *Branch) recordEnd(ends map[string]format.End) {
 	for _, m := range b.OwnBackups() {
 		times = append(times, m.Started)
 	}
-	for _, s := range b.OwnSegments() {
+	for _, s := range b.OwnDeltas() {
 		times = append(times, s.BranchEnd().Time)
 	}
 
@@ -146,20 +146,20 @@ func (b *Branch) recordEnd(ends map[string]format.End) {
 // Replay is the work of a restore after it has loaded a backup.
 type Replay struct {
 	Base format.Manifest
-	// Segments is the number of segments that the backup does not make unnecessary.
-	Segments int
+	// Deltas is the number of deltas that the backup does not make unnecessary.
+	Deltas int
 	// Bytes is the size of the events that the restore reads, without compression.
 	Bytes int64
 
 	reached int64
 }
 
-// Add counts the next segments of the backup's branch. Like Chain, it skips the events of a segment that ends no later
-// than an earlier segment.
-func (r *Replay) Add(segments ...format.Segment) {
-	for _, s := range segments {
+// Add counts the next deltas of the backup's branch. Like Chain, it skips the events of a delta that ends no later
+// than an earlier delta.
+func (r *Replay) Add(deltas ...format.Delta) {
+	for _, s := range deltas {
 		if !s.Precedes(r.Base) {
-			r.Segments++
+			r.Deltas++
 		}
 		if s.End.Revision > max(r.Base.Revision, r.reached) {
 			r.Bytes += int64(s.EventBytes)
@@ -177,7 +177,7 @@ func (b *Branch) Replay() Replay {
 		}
 	}
 
-	r.Add(b.Segments...)
+	r.Add(b.Deltas...)
 	return r
 }
 
@@ -196,10 +196,10 @@ func unreplaced(branches []*Branch) []*Branch {
 	return slices.DeleteFunc(slices.Clone(branches), func(b *Branch) bool { return replacementOf(b, branches) != nil })
 }
 
-// Chain returns the segments that lead from one revision toward another, and the last revision in them.
-func Chain(segments []format.Segment, from, to int64) (chain []format.Segment, reached int64) {
+// Chain returns the deltas that lead from one revision toward another, and the last revision in them.
+func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached int64) {
 	reached = from
-	for _, s := range segments {
+	for _, s := range deltas {
 		continues := s.Start.Revision <= reached && s.End.Revision > reached
 		if continues && reached < to {
 			chain = append(chain, s)
@@ -209,9 +209,9 @@ func Chain(segments []format.Segment, from, to int64) (chain []format.Segment, r
 	return chain, reached
 }
 
-// intactSegments returns those with which the listing shows nothing wrong.
-func (b *Branch) intactSegments() []format.Segment {
-	return slices.DeleteFunc(slices.Clone(b.Segments), func(s format.Segment) bool { return s.Suspect })
+// intactDeltas returns those with which the listing shows nothing wrong.
+func (b *Branch) intactDeltas() []format.Delta {
+	return slices.DeleteFunc(slices.Clone(b.Deltas), func(s format.Delta) bool { return s.Suspect })
 }
 
 // Range is a range of states that can be restored: a backup, and the archive that continues it.
@@ -223,7 +223,7 @@ type Range struct {
 
 // Ranges returns what can be restored as far as the listing shows, the oldest first. Gaps in the archive separate them.
 func (b *Branch) Ranges() []Range {
-	segments := b.intactSegments()
+	deltas := b.intactDeltas()
 
 	var ranges []Range
 	for _, m := range b.Backups {
@@ -231,7 +231,7 @@ func (b *Branch) Ranges() []Range {
 			continue
 		}
 		if n := len(ranges); n == 0 || m.Revision > ranges[n-1].Last {
-			ranges = append(ranges, rangeFrom(m, segments))
+			ranges = append(ranges, rangeFrom(m, deltas))
 		}
 
 		current := &ranges[len(ranges)-1]
@@ -245,7 +245,7 @@ func (b *Branch) Ranges() []Range {
 // LastMark returns the latest time in one of the branch's ranges that a Point can name; zero if the listing shows none.
 // Range.Until may instead be the time of a backup.
 func (b *Branch) LastMark(r Range) time.Time {
-	for _, s := range slices.Backward(b.OwnSegments()) {
+	for _, s := range slices.Backward(b.OwnDeltas()) {
 		isInRange := r.First <= s.Start.Revision && s.End.Revision <= r.Last
 		if isInRange && s.Intact() && format.Second(s.Until).After(r.From) {
 			return format.Second(s.Until)
@@ -255,15 +255,15 @@ func (b *Branch) LastMark(r Range) time.Time {
 }
 
 // rangeFrom returns the range that begins with a backup.
-func rangeFrom(m format.Manifest, segments []format.Segment) Range {
+func rangeFrom(m format.Manifest, deltas []format.Delta) Range {
 	r := Range{First: m.Revision, Last: m.Revision, From: m.Started, Until: m.Started}
-	for _, s := range segments {
+	for _, s := range deltas {
 		if !s.Covers(r.Last) {
 			continue
 		}
 		r.Last = s.End.Revision
 
-		// A segment that ends at the backup may be older than the backup.
+		// A delta that ends at the backup may be older than the backup.
 		isLater := r.Last > m.Revision || format.Second(s.Until).After(m.Started)
 		if s.Until != 0 && isLater {
 			r.Until = format.Second(s.Until)
@@ -313,12 +313,12 @@ func (r Range) String() string {
 	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format.Time(r.From), format.Time(r.Until))
 }
 
-// RunStart returns the earliest revision from which the archive leads to another one without a gap, with segments that
+// RunStart returns the earliest revision from which the archive leads to another one without a gap, with deltas that
 // are encrypted to the repository's recipients.
 func (r Repository) RunStart(b *Branch, to int64) int64 {
 	recipients := format.RecipientsSum(r.Keys.Recipients)
 	start := to
-	for _, s := range slices.Backward(b.intactSegments()) {
+	for _, s := range slices.Backward(b.intactDeltas()) {
 		if s.Covers(start) && s.RecipientsSum == recipients {
 			start = s.Start.Revision
 		}

@@ -24,10 +24,10 @@ type Catalog struct {
 
 	// keys have verified the objects.
 	keys format.Keys
-	// partial says that segments before the newest backups are left out.
+	// partial says that deltas before the newest backups are left out.
 	partial bool
-	// firstSegments has the first trusted segment of each branch number, even if it is left out.
-	firstSegments map[int]format.Segment
+	// firstDeltas has the first trusted delta of each branch number, even if it is left out.
+	firstDeltas map[int]format.Delta
 	// ancestors are the clusters that this one came from, the nearest first.
 	ancestors []string
 	// abandoned and predecessors combine those fields of all its manifests.
@@ -43,13 +43,13 @@ type Catalog struct {
 	unreadable []unreadableBackup
 	// damaged are the names of the backups in which verifyBackup has found a wrong checksum.
 	damaged []string
-	// unknownSegment is the newest object that is named like a segment, but whose name cannot be decoded.
-	unknownSegment objectstore.Object
-	// laterSegments is the error for the segments of a later release, if the archive has any. It names that release.
-	laterSegments error
-	// untrusted are the manifests, and untrustedSegments the number of segments, that no trusted key has signed.
-	untrusted         []format.Manifest
-	untrustedSegments int
+	// unknownDelta is the newest object that is named like a delta, but whose name cannot be decoded.
+	unknownDelta objectstore.Object
+	// laterDeltas is the error for the deltas of a later release, if the archive has any. It names that release.
+	laterDeltas error
+	// untrusted are the manifests, and untrustedDeltas the number of deltas, that no trusted key has signed.
+	untrusted       []format.Manifest
+	untrustedDeltas int
 	// orphans are the objects in the directory data that no manifest names.
 	orphans []objectstore.Object
 }
@@ -59,7 +59,7 @@ func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 	return r.catalogs(ctx, math.MaxInt)
 }
 
-func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catalog, error) {
+func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog, error) {
 	ids, err := r.Clusters(ctx)
 	if err != nil {
 		return nil, err
@@ -67,13 +67,13 @@ func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catal
 
 	var all []*Catalog
 	for _, id := range ids {
-		c, err := r.catalog(ctx, id, earlierSegments)
+		c, err := r.catalog(ctx, id, earlierDeltas)
 		switch {
 		case isInaccessible(err):
 			all = append(all, &Catalog{Cluster: id, unlisted: err})
 		case err != nil:
 			return nil, err
-		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.ignored() > 0, c.unknownSegment.Name != "":
+		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.ignored() > 0, c.unknownDelta.Name != "":
 			all = append(all, c)
 		}
 	}
@@ -83,30 +83,30 @@ func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catal
 	return all, nil
 }
 
-// Catalog lists one cluster. It reads the manifests, and those few segments in which a backup or another segment ends.
+// Catalog lists one cluster. It reads the manifests, and those few deltas in which a backup or another delta ends.
 // An object that cannot be used does not prevent the use of the others. Errors come from the store.
 func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, error) {
 	return r.catalog(ctx, cluster, math.MaxInt)
 }
 
-// RecentSegments is how many segments from before the newest backup of a branch RecentCatalog has: enough for a few
+// RecentDeltas is how many deltas from before the newest backup of a branch RecentCatalog has: enough for a few
 // hours.
-const RecentSegments = 2000
+const RecentDeltas = 2000
 
-// RecentCatalog is Catalog for a writer. It leaves out most segments before the newest backup of each branch, so its
+// RecentCatalog is Catalog for a writer. It leaves out most deltas before the newest backup of each branch, so its
 // memory does not grow with the length of the archive.
 func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog, error) {
-	c, err := r.catalog(ctx, cluster, RecentSegments)
+	c, err := r.catalog(ctx, cluster, RecentDeltas)
 	if err != nil || len(c.Branches) > 0 || c.ignored() == 0 {
 		return c, err
 	}
 
-	c.unverified, err = r.unverified().catalog(ctx, cluster, RecentSegments)
+	c.unverified, err = r.unverified().catalog(ctx, cluster, RecentDeltas)
 	return c, err
 }
 
-// catalog lists a cluster, with a number of the segments before the newest backup of each branch.
-func (r Repository) catalog(ctx context.Context, cluster string, earlierSegments int) (*Catalog, error) {
+// catalog lists a cluster, with a number of the deltas before the newest backup of each branch.
+func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas int) (*Catalog, error) {
 	c := &Catalog{Cluster: cluster, keys: r.Keys}
 	backups, err := r.listManifests(ctx, c)
 	if err != nil {
@@ -124,12 +124,12 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierSegments
 	if err := r.listData(ctx, c, backups); err != nil {
 		return nil, err
 	}
-	segments, err := r.listSegments(ctx, c, backups, earlierSegments)
+	deltas, err := r.listDeltas(ctx, c, backups, earlierDeltas)
 	if err != nil {
 		return nil, err
 	}
 
-	c.Branches, err = r.findBranches(ctx, cluster, backups, segments)
+	c.Branches, err = r.findBranches(ctx, cluster, backups, deltas)
 	return c, err
 }
 
@@ -213,11 +213,11 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 	return nil
 }
 
-// listSegments returns the trusted segments, and counts the others in the catalog. Of the segments that precede the
+// listDeltas returns the trusted deltas, and counts the others in the catalog. Of the deltas that precede the
 // newest backup of a branch, it keeps only a number of the last ones.
-func (r Repository) listSegments(
+func (r Repository) listDeltas(
 	ctx context.Context, c *Catalog, backups []format.Manifest, keep int,
-) ([]format.Segment, error) {
+) ([]format.Delta, error) {
 	newest := map[int]format.Manifest{}
 	for _, m := range backups {
 		if !m.Suspect && m.BranchEnd().Exceeds(newest[m.Branch].BranchEnd()) {
@@ -225,22 +225,22 @@ func (r Repository) listSegments(
 		}
 	}
 
-	var all []format.Segment
-	addIfTrusted := func(s format.Segment) {
-		if r.Keys.TrustsSegment(s) {
+	var all []format.Delta
+	addIfTrusted := func(s format.Delta) {
+		if r.Keys.TrustsDelta(s) {
 			all = append(all, s)
 		} else {
-			c.untrustedSegments++
+			c.untrustedDeltas++
 		}
 	}
 
-	earlier := map[int][]format.Segment{}
-	c.firstSegments = map[int]format.Segment{}
-	err := r.eachSegment(ctx, c, func(s format.Segment) {
-		first, found := c.firstSegments[s.Branch]
-		isFirst := !found || format.CompareSegments(s, first) < 0
-		if isFirst && r.Keys.TrustsSegment(s) {
-			c.firstSegments[s.Branch] = s
+	earlier := map[int][]format.Delta{}
+	c.firstDeltas = map[int]format.Delta{}
+	err := r.eachDelta(ctx, c, func(s format.Delta) {
+		first, found := c.firstDeltas[s.Branch]
+		isFirst := !found || format.CompareDeltas(s, first) < 0
+		if isFirst && r.Keys.TrustsDelta(s) {
+			c.firstDeltas[s.Branch] = s
 		}
 
 		if !s.Precedes(newest[s.Branch]) {
@@ -250,34 +250,34 @@ func (r Repository) listSegments(
 		earlier[s.Branch] = append(earlier[s.Branch], s)
 		c.partial = c.partial || len(earlier[s.Branch]) > keep
 		if len(earlier[s.Branch])/2 > keep {
-			earlier[s.Branch] = lastSegments(earlier[s.Branch], keep)
+			earlier[s.Branch] = lastDeltas(earlier[s.Branch], keep)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	for _, segments := range earlier {
-		for _, s := range lastSegments(segments, keep) {
+	for _, deltas := range earlier {
+		for _, s := range lastDeltas(deltas, keep) {
 			addIfTrusted(s)
 		}
 	}
-	slices.SortFunc(all, format.CompareSegments)
+	slices.SortFunc(all, format.CompareDeltas)
 	return all, nil
 }
 
-// eachSegment lists the segments of a cluster in any order, without verifying them. It notes in the catalog those whose
+// eachDelta lists the deltas of a cluster in any order, without verifying them. It notes in the catalog those whose
 // names it cannot decode.
-func (r Repository) eachSegment(ctx context.Context, c *Catalog, visit func(format.Segment)) error {
+func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format.Delta)) error {
 	return r.Store.Each(ctx, path.Join(c.Cluster, format.ArchiveDir), func(o objectstore.Object) {
-		s, err := format.ParseSegmentName(c.Cluster, o.Name)
+		s, err := format.ParseDeltaName(c.Cluster, o.Name)
 		if version.IsUnsupported(err) {
-			c.laterSegments = fmt.Errorf("the archive of cluster %s has segments of a later release: %w",
+			c.laterDeltas = fmt.Errorf("the archive of cluster %s has deltas of a later release: %w",
 				c.Cluster, err)
 		}
 		if err != nil {
-			if format.HasSegmentSuffix(o.Name) && o.Modified.After(c.unknownSegment.Modified) {
-				c.unknownSegment = o
+			if format.HasDeltaSuffix(o.Name) && o.Modified.After(c.unknownDelta.Modified) {
+				c.unknownDelta = o
 			}
 			return
 		}
@@ -288,14 +288,14 @@ func (r Repository) eachSegment(ctx context.Context, c *Catalog, visit func(form
 	})
 }
 
-// lastSegments removes all but a number of the last segments.
-func lastSegments(segments []format.Segment, count int) []format.Segment {
-	slices.SortFunc(segments, format.CompareSegments)
-	return slices.Delete(segments, 0, max(len(segments)-count, 0))
+// lastDeltas removes all but a number of the last deltas.
+func lastDeltas(deltas []format.Delta, count int) []format.Delta {
+	slices.SortFunc(deltas, format.CompareDeltas)
+	return slices.Delete(deltas, 0, max(len(deltas)-count, 0))
 }
 
 // ignored returns the number of objects that no trusted key has signed.
-func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedSegments }
+func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedDeltas }
 
 // Ancestors returns the clusters that this one was restored or recovered from, the nearest first. Only backups name
 // them.
@@ -320,10 +320,10 @@ func (c *Catalog) NewestEnd() []int64 {
 	return nil
 }
 
-// Distrust treats a segment as damaged, although the listing shows nothing wrong with it.
-func (c *Catalog) Distrust(s format.Segment) { c.setSuspect(map[string]bool{s.Path: true}) }
+// Distrust treats a delta as damaged, although the listing shows nothing wrong with it.
+func (c *Catalog) Distrust(s format.Delta) { c.setSuspect(map[string]bool{s.Path: true}) }
 
-// setSuspect records for some snapshots and segments, by their paths, whether they cannot be used.
+// setSuspect records for some snapshots and deltas, by their paths, whether they cannot be used.
 func (c *Catalog) setSuspect(lost map[string]bool) {
 	for _, b := range c.Branches {
 		for i, m := range b.Backups {
@@ -331,9 +331,9 @@ func (c *Catalog) setSuspect(lost map[string]bool) {
 				b.Backups[i].Suspect = suspect
 			}
 		}
-		for i, s := range b.Segments {
+		for i, s := range b.Deltas {
 			if suspect, checked := lost[s.Path]; checked {
-				b.Segments[i].Suspect = suspect
+				b.Deltas[i].Suspect = suspect
 			}
 		}
 	}

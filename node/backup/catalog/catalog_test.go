@@ -5,36 +5,36 @@ import (
 	"testing"
 )
 
-// TestCatalogOfAWriter: it has a bounded number of the segments before the newest backup, all later ones, and the same
+// TestCatalogOfAWriter: it has a bounded number of the deltas before the newest backup, all later ones, and the same
 // end.
 func TestCatalogOfAWriter(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 3, day)
 	f.add("new", "", 25, 0)
 	for revision := int64(2); revision <= 30; revision++ {
-		f.segment(revision, revision, at(revision, revision))
+		f.delta(revision, revision, at(revision, revision))
 	}
 
 	c, err := f.Repository.catalog(t.Context(), testCluster, 4)
 	must(t, err)
 	b := c.Branches[0]
-	if len(b.Segments) != 10 || b.Segments[0].End.Revision != 21 || !b.End.Equal(f.catalog().Branches[0].End) {
-		t.Errorf("%d segments, of %v", len(b.Segments), b)
+	if len(b.Deltas) != 10 || b.Deltas[0].End.Revision != 21 || !b.End.Equal(f.catalog().Branches[0].End) {
+		t.Errorf("%d deltas, of %v", len(b.Deltas), b)
 	}
-	if count := b.Replay().Segments; count != 6 {
-		t.Errorf("%d segments follow the backup", count)
+	if count := b.Replay().Deltas; count != 6 {
+		t.Errorf("%d deltas follow the backup", count)
 	}
 }
 
 // TestReplay: it begins at the newest intact backup, and counts the same revisions of two leaders once.
 func TestReplay(t *testing.T) {
 	f := newFixture(t)
-	f.segment(2, 10)
+	f.delta(2, 10)
 	f.add("intact", "", 10, day)
-	f.segment(11, 20)
-	f.segment(11, 20, at(20, 20))
+	f.delta(11, 20)
+	f.delta(11, 20, at(20, 20))
 	must(t, os.Remove(f.file(f.add("lost", "", 20, 0).DataPath())))
-	f.segment(21, 30)
+	f.delta(21, 30)
 
 	want := int64(f.draft(11, 30).EventBytes())
 	if got := f.catalog().Branches[0].Replay(); got.Base.Name != "intact" || got.Bytes != want {

@@ -24,7 +24,7 @@ type Findings struct {
 	Problems []string
 	// Warnings are objects that a restore ignores.
 	Warnings []string
-	// Objects is the number of snapshots and segments. The checksums of Read of them were compared.
+	// Objects is the number of snapshots and deltas. The checksums of Read of them were compared.
 	Objects, Read int
 }
 
@@ -36,7 +36,7 @@ const minObjectCost = 64 << 10
 
 // Check finds missing, damaged and inaccessible objects. It compares all sizes, opens all snapshots, and compares the
 // checksums of as many of the newest objects as fit into readBytes. It needs no private key. It cannot notice that the
-// newest segment is gone. The branches of the catalogs no longer count on the objects that it has found. Errors come
+// newest delta is gone. The branches of the catalogs no longer count on the objects that it has found. Errors come
 // from the store.
 func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) (Findings, error) {
 	var findings Findings
@@ -88,7 +88,7 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", u.name, u.err))
 	}
 	for _, b := range c.Branches {
-		f.Problems = append(f.Problems, b.missingSegments()...)
+		f.Problems = append(f.Problems, b.missingDeltas()...)
 		if len(b.Backups) == 0 {
 			f.Problems = append(f.Problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed",
 				b.ID))
@@ -99,12 +99,12 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 		f.Warnings = append(f.Warnings, fmt.Sprintf("backup %s of cluster %s is ignored: it fails verification, and %s",
 			m.Name, c.Cluster, describeSigner(m)))
 	}
-	if c.untrustedSegments > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("%d segments of cluster %s are ignored: they fail verification",
-			c.untrustedSegments, c.Cluster))
+	if c.untrustedDeltas > 0 {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("%d deltas of cluster %s are ignored: they fail verification",
+			c.untrustedDeltas, c.Cluster))
 	}
-	if c.unknownSegment.Name != "" {
-		f.Warnings = append(f.Warnings, c.describeUnknownSegment())
+	if c.unknownDelta.Name != "" {
+		f.Warnings = append(f.Warnings, c.describeUnknownDelta())
 	}
 	for _, o := range c.orphans {
 		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
@@ -119,10 +119,10 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 	}
 }
 
-// missingSegments describes the segments that others continue, but that are neither listed nor pruned.
-func (b *Branch) missingSegments() []string {
+// missingDeltas describes the deltas that others continue, but that are neither listed nor pruned.
+func (b *Branch) missingDeltas() []string {
 	listed := map[uint32]bool{}
-	for _, s := range b.Segments {
+	for _, s := range b.Deltas {
 		listed[s.ID()] = true
 	}
 	// Pruning deletes from the beginning, up to the oldest backup of a schedule.
@@ -132,17 +132,17 @@ func (b *Branch) missingSegments() []string {
 	}
 
 	var missing []string
-	for _, s := range b.OwnSegments() {
+	for _, s := range b.OwnDeltas() {
 		if s.Previous != 0 && !listed[s.Previous] && s.Start.Revision > prunedUpTo {
 			missing = append(missing, fmt.Sprintf(
-				"archive of branch %s: the segment that ends at revision %d is missing",
+				"archive of branch %s: the delta that ends at revision %d is missing",
 				b.ID, s.Start.Revision))
 		}
 	}
 	return missing
 }
 
-// checkedObject is a snapshot or a segment.
+// checkedObject is a snapshot or a delta.
 type checkedObject struct {
 	path        string
 	description string
@@ -154,15 +154,15 @@ type checkedObject struct {
 	read        func(context.Context, *progress.Meter) error
 }
 
-// objectsOf returns each snapshot and segment of a catalog once.
+// objectsOf returns each snapshot and delta of a catalog once.
 func (r Repository) objectsOf(c *Catalog) []checkedObject {
 	var all []checkedObject
 	for _, b := range c.Branches {
 		for _, m := range b.Backups {
 			all = append(all, r.snapshotObject(m))
 		}
-		for _, s := range b.Segments {
-			all = append(all, r.segmentObject(s))
+		for _, s := range b.Deltas {
+			all = append(all, r.deltaObject(s))
 		}
 	}
 
@@ -203,7 +203,7 @@ type interrupter struct{ ctx context.Context }
 
 func (i interrupter) Write(p []byte) (int, error) { return len(p), i.ctx.Err() }
 
-func (r Repository) segmentObject(s format.Segment) checkedObject {
+func (r Repository) deltaObject(s format.Delta) checkedObject {
 	read := func(ctx context.Context, meter *progress.Meter) error {
 		defer meter.Add(int64(s.Bytes))
 		_, err := r.fetch(ctx, s)
@@ -212,7 +212,7 @@ func (r Repository) segmentObject(s format.Segment) checkedObject {
 
 	return checkedObject{
 		path:        s.Path,
-		description: fmt.Sprintf("segment that ends at revision %d", s.End.Revision),
+		description: fmt.Sprintf("delta that ends at revision %d", s.End.Revision),
 		bytes:       int64(s.Bytes),
 		stored:      s.Stored,
 		suspect:     s.Suspect,

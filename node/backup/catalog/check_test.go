@@ -11,20 +11,20 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// archived returns a repository with one backup and three segments that continue each other.
-func archived(t *testing.T) (fixture, format.Manifest, []format.Segment) {
+// archived returns a repository with one backup and three deltas that continue each other.
+func archived(t *testing.T) (fixture, format.Manifest, []format.Delta) {
 	f := newFixture(t)
 	m := f.add("base", "daily", 5, day)
 
-	var segments []format.Segment
-	var previous *format.Segment
+	var deltas []format.Delta
+	var previous *format.Delta
 	for first := int64(2); first < 30; first += 10 {
-		s, err := f.PutSegment(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
+		s, err := f.PutDelta(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
 		must(t, err)
-		segments = append(segments, s)
+		deltas = append(deltas, s)
 		previous = &s
 	}
-	return f, m, segments
+	return f, m, deltas
 }
 
 func (f fixture) check(readBytes int64) (Findings, *Branch) {
@@ -60,17 +60,17 @@ func TestCheck(t *testing.T) {
 		"missing manifest":   {harm: remove, object: "manifest", want: "manifest of backup base"},
 		"truncated manifest": {harm: truncate, object: "manifest", want: "is damaged"},
 		"missing first":      {harm: remove, object: "first", want: "revision 11 is missing", lastState: 5},
-		"missing segment":    {harm: remove, object: "segment", want: "revision 21 is missing", lastState: 11},
-		"truncated segment":  {harm: truncate, object: "segment", want: "is damaged", lastState: 11},
-		"flipped segment": {
+		"missing delta":      {harm: remove, object: "delta", want: "revision 21 is missing", lastState: 11},
+		"truncated delta":    {harm: truncate, object: "delta", want: "is damaged", lastState: 11},
+		"flipped delta": {
 			harm:      fixture.flipLastBit,
-			object:    "segment",
+			object:    "delta",
 			readBytes: 1 << 20,
 			want:      "is damaged",
 			lastState: 11,
 		},
 	} {
-		f, m, segments := archived(t)
+		f, m, deltas := archived(t)
 		if findings, _ := f.check(ReadEverything); len(findings.Problems)+len(findings.Warnings) > 0 ||
 			findings.Read != 4 {
 			t.Fatalf("without a fault: %+v", findings)
@@ -79,8 +79,8 @@ func TestCheck(t *testing.T) {
 		test.harm(f, map[string]string{
 			"snapshot": m.DataPath(),
 			"manifest": format.ManifestPath(testCluster, m.Name),
-			"first":    segments[0].Path,
-			"segment":  segments[1].Path,
+			"first":    deltas[0].Path,
+			"delta":    deltas[1].Path,
 		}[test.object])
 
 		findings, branch := f.check(test.readBytes)
@@ -106,12 +106,12 @@ func (s versionedStore) GetOriginal(ctx context.Context, name string) (io.ReadCl
 
 // TestJunkOverVersionedObjects: every kind of object is read from its original version.
 func TestJunkOverVersionedObjects(t *testing.T) {
-	f, m, segments := archived(t)
+	f, m, deltas := archived(t)
 	originals := newFixture(t)
 	must(t, os.CopyFS(originals.Store.String(), os.DirFS(f.Store.String())))
 	f.Store = versionedStore{Store: f.Store, originals: originals.Store}
 
-	for _, object := range []string{format.ManifestPath(testCluster, m.Name), m.DataPath(), segments[1].Path} {
+	for _, object := range []string{format.ManifestPath(testCluster, m.Name), m.DataPath(), deltas[1].Path} {
 		f.put(object, []byte("junk"), 0)
 	}
 
@@ -121,13 +121,13 @@ func TestJunkOverVersionedObjects(t *testing.T) {
 	}
 }
 
-// TestCheckAfterPrune: pruned segments are not missing.
+// TestCheckAfterPrune: pruned deltas are not missing.
 func TestCheckAfterPrune(t *testing.T) {
 	f, _, _ := archived(t)
 	pruned, err := f.Prune(t.Context(), f.add("next", "daily", 25, 0), Keep{Count: 1})
 	must(t, err)
 
-	if findings, _ := f.check(ReadEverything); pruned.Segments != 2 || len(findings.Problems) > 0 {
-		t.Errorf("pruned %+v and found %+v, want 2 segments and no problem", pruned, findings)
+	if findings, _ := f.check(ReadEverything); pruned.Deltas != 2 || len(findings.Problems) > 0 {
+		t.Errorf("pruned %+v and found %+v, want 2 deltas and no problem", pruned, findings)
 	}
 }

@@ -22,7 +22,7 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 			continue
 		}
 
-		other, err := r.unverified().catalog(ctx, id, RecentSegments)
+		other, err := r.unverified().catalog(ctx, id, RecentDeltas)
 		if isInaccessible(err) {
 			other = &Catalog{Cluster: id, unlisted: err}
 		} else if err != nil {

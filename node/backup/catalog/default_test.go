@@ -19,11 +19,11 @@ func (f fixture) wantConflict(want string) {
 func TestAbandonedClusterGoesOn(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "", 10, 2*day)
-	old.segment(11, 12, at(20, 12))
+	old.delta(11, 12, at(20, 12))
 	live := old.abandonedFor(otherCluster)
 	live.add("b", "", 100, day)
-	live.segment(101, 105, at(110, 105))
-	old.segment(13, 14, at(110, 13), at(120, 14))
+	live.delta(101, 105, at(110, 105))
+	old.delta(13, 14, at(110, 13), at(120, 14))
 
 	old.wantRoutes(map[Point]string{
 		{}:                           "c2-1: b+1=105",
@@ -119,7 +119,7 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 	} {
 		damaged := newFixture(t)
 		damaged.add("a", "", 10, day)
-		damaged.segment(11, 12, at(20, 12))
+		damaged.delta(11, 12, at(20, 12))
 		salvaged := damaged.unrelated(otherCluster)
 		salvaged.salvage = &c.salvage
 		salvaged.add("s", "", c.revision, 0)

@@ -16,7 +16,7 @@ import (
 // It returns an error if there is not exactly one such backup, if it is the last intact one of a branch that is not
 // replaced, or if the store fails.
 func (r Repository) Delete(ctx context.Context, cluster, name string) (string, error) {
-	all, err := r.catalogs(ctx, RecentSegments)
+	all, err := r.catalogs(ctx, RecentDeltas)
 	if err != nil {
 		return "", err
 	}

@@ -1,12 +1,12 @@
 // Package catalog lists a backup location and sorts its objects into histories. It makes every decision that follows
-// from such a listing: where a writer continues (place.go), which backup and segments lead to a state (route.go), which
+// from such a listing: where a writer continues (place.go), which backup and deltas lead to a state (route.go), which
 // objects are damaged (check.go, verify.go), and which may be deleted (prune.go, prune_archive.go, prune_verify.go).
 //
 // # Histories, branches and lineages
 //
 // A revision does not identify a state: after a rollback of all its volumes, a cluster uses the same revisions for
 // other writes. A format.Position does. It is a revision with a digest of all writes up to it. A backup names its
-// position, and a segment of the archive those that it leads from and to. A replay joins two objects only where their
+// position, and a delta of the archive those that it leads from and to. A replay joins two objects only where their
 // positions are equal, so it cannot mix two histories.
 //
 // The objects of one history form a Branch. A writer continues the cluster's newest branch if the end of that branch is
@@ -30,7 +30,7 @@
 // The backup with the highest revision is not always the right one. It may belong to an abandoned history, and the
 // archive after it may have a gap. Here a cluster reached revision 50, and was then rolled back to revision 20:
 //
-//	branch 1:  A@10  [11-20]  [21-30]  gap  B@40  [41-50]      A@10 is a backup, [11-20] a segment
+//	branch 1:  A@10  [11-20]  [21-30]  gap  B@40  [41-50]      A@10 is a backup, [11-20] a delta
 //	branch 2:                 [21-25]  C@25  [26-28]           it inherits A and [11-20]
 //
 //	point                  branch  bases
@@ -42,17 +42,17 @@
 //
 // FindRoute first chooses the branch (point.go), then the revision (mark.go, if the point is a time), and then the
 // bases (route.go). A restore loads the first base that it can read. If C is damaged, it loads A and replays three
-// segments instead of one. That takes longer, and gives the same state.
+// deltas instead of one. That takes longer, and gives the same state.
 //
 // Invariants (Route.CheckInvariants):
 //
 //  1. The route has the lineage, the branch and the revision that the point names. It never substitutes a nearby state.
 //  2. The newest state is the end of its branch. Unless the point names that branch, no other one that the point may
 //     mean replaces it. Otherwise B would bring back the writes that were rolled back.
-//  3. The branch is one history. Objects that end at the same revision have the same digest there. If segments continue
+//  3. The branch is one history. Objects that end at the same revision have the same digest there. If deltas continue
 //     from that revision, one of them begins with that digest.
-//  4. The bases are exactly the backups from which segments lead to the revision without a gap, the newest first. A
+//  4. The bases are exactly the backups from which deltas lead to the revision without a gap, the newest first. A
 //     point that names a backup admits no other one. There is at least one base.
 //
-// Names do not show the digests inside a segment. So the replay compares positions again at each segment.
+// Names do not show the digests inside a delta. So the replay compares positions again at each delta.
 package catalog

@@ -121,12 +121,12 @@ func (c *Catalog) describeRemains() []string {
 			path.Join(c.Cluster, format.DataDir, newest.Name)))
 	}
 
-	if c.untrustedSegments > 0 {
-		found = append(found, fmt.Sprintf("%d segments of cluster %s are not signed by the given keys",
-			c.untrustedSegments, c.Cluster))
+	if c.untrustedDeltas > 0 {
+		found = append(found, fmt.Sprintf("%d deltas of cluster %s are not signed by the given keys",
+			c.untrustedDeltas, c.Cluster))
 	}
-	if c.unknownSegment.Name != "" {
-		found = append(found, c.describeUnknownSegment())
+	if c.unknownDelta.Name != "" {
+		found = append(found, c.describeUnknownDelta())
 	}
 	return found
 }

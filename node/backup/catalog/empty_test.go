@@ -84,7 +84,7 @@ func TestSnapshotsWithoutManifests(t *testing.T) {
 
 	remedy := "the file field) to " + newest.DataPath()
 	f.wantNotEmpty(remedy)
-	f.segment(21, 30)
+	f.delta(21, 30)
 	f.wantNotEmpty(remedy)
 
 	ofEtcd := newFixture(t).at("backups")
@@ -156,7 +156,7 @@ func TestUnusedDataOfEarlierClusters(t *testing.T) {
 	} {
 		first := newFixture(t)
 		first.add("a", "", 10, 3*day)
-		first.segment(11, 30)
+		first.delta(11, 30)
 
 		next := first.restoredAs(otherCluster)
 		next.inherited = inherited

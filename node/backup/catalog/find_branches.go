@@ -18,12 +18,12 @@ const (
 	maxRivals   = 8
 )
 
-// object is a backup or a segment. Exactly one of the pointers is set.
+// object is a backup or a delta. Exactly one of the pointers is set.
 type object struct {
-	backup  *format.Manifest
-	segment *format.Segment
-	branch  int
-	end     format.Position
+	backup *format.Manifest
+	delta  *format.Delta
+	branch int
+	end    format.Position
 }
 
 // branchFinder sorts the objects of a cluster into histories. The number in an object says which branch its writer has
@@ -32,17 +32,17 @@ type branchFinder struct {
 	repository Repository
 	cluster    string
 	objects    []object
-	// last is the segment that was read last. Several objects often end in the same one.
-	last format.FetchedSegment
+	// last is the delta that was read last. Several objects often end in the same one.
+	last format.FetchedDelta
 }
 
 // findBranches returns the branches of a cluster, sorted by number.
 func (r Repository) findBranches(
-	ctx context.Context, cluster string, backups []format.Manifest, segments []format.Segment,
+	ctx context.Context, cluster string, backups []format.Manifest, deltas []format.Delta,
 ) ([]*Branch, error) {
 	f := branchFinder{repository: r, cluster: cluster}
-	for i, s := range segments {
-		f.objects = append(f.objects, object{segment: &segments[i], branch: s.Branch, end: s.End})
+	for i, s := range deltas {
+		f.objects = append(f.objects, object{delta: &deltas[i], branch: s.Branch, end: s.End})
 	}
 	for i, m := range backups {
 		f.objects = append(f.objects, object{backup: &backups[i], branch: m.Branch, end: m.Position})
@@ -113,7 +113,7 @@ func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (r
 		}
 	}
 
-	slices.SortFunc(b.Segments, format.CompareSegments)
+	slices.SortFunc(b.Deltas, format.CompareDeltas)
 	slices.SortFunc(b.Backups, compareBackups)
 	b.End = b.findEnd()
 	return rivals, nil
@@ -150,7 +150,7 @@ func (b *Branch) add(o object) {
 	if o.backup != nil {
 		b.Backups = append(b.Backups, *o.backup)
 	} else {
-		b.Segments = append(b.Segments, *o.segment)
+		b.Deltas = append(b.Deltas, *o.delta)
 	}
 }
 
@@ -169,14 +169,14 @@ func compareBackups(a, b format.Manifest) int {
 type history struct {
 	// end is the end of the object that was added last.
 	end format.Position
-	// open are the segments that begin at or before that position.
-	open []format.Segment
+	// open are the deltas that begin at or before that position.
+	open []format.Delta
 }
 
 func (h *history) add(o object) {
 	h.end = o.end
-	if o.segment != nil && o.segment.Start != o.segment.End {
-		h.open = append(h.open, *o.segment)
+	if o.delta != nil && o.delta.Start != o.delta.End {
+		h.open = append(h.open, *o.delta)
 	}
 }
 
@@ -188,7 +188,7 @@ func (f *branchFinder) positionIn(
 		return h.end, true, nil
 	}
 
-	h.open = slices.DeleteFunc(h.open, func(s format.Segment) bool { return s.Start.Revision > revision })
+	h.open = slices.DeleteFunc(h.open, func(s format.Delta) bool { return s.Start.Revision > revision })
 	for _, s := range h.open {
 		if s.Start.Revision == revision {
 			return s.Start, true, nil

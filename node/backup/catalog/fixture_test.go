@@ -143,7 +143,7 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 	return sum
 }
 
-// draft returns a segment with the revisions first to last.
+// draft returns a delta with the revisions first to last.
 func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
 	d := format.NewDraft(f.version, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
@@ -156,9 +156,9 @@ func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
 	return d
 }
 
-// segment stores a segment with the revisions first to last.
-func (f fixture) segment(first, last int64, marks ...format.Mark) format.Segment {
-	s, err := f.PutSegment(f.t.Context(), f.cluster, f.branch, nil, f.draft(first, last, marks...))
+// delta stores a delta with the revisions first to last.
+func (f fixture) delta(first, last int64, marks ...format.Mark) format.Delta {
+	s, err := f.PutDelta(f.t.Context(), f.cluster, f.branch, nil, f.draft(first, last, marks...))
 	must(f.t, err)
 	return s
 }

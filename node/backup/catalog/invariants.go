@@ -40,7 +40,7 @@ func (b *Branch) checkOneHistory() error {
 		ends = append(ends, m.Position)
 	}
 	starts := map[int64][]format.Digest{}
-	for _, s := range b.Segments {
+	for _, s := range b.Deltas {
 		ends = append(ends, s.End)
 		if s.Start.Revision < s.End.Revision {
 			starts[s.Start.Revision] = append(starts[s.Start.Revision], s.Start.Digest)
@@ -64,7 +64,7 @@ func (b *Branch) checkOneHistory() error {
 // checkBases walks backwards from the state, so that it shares no code with findBases, which walks forwards.
 func (way *Route) checkBases() error {
 	earliest := way.Revision
-	for _, s := range slices.Backward(way.Branch.Segments) {
+	for _, s := range slices.Backward(way.Branch.Deltas) {
 		if s.Covers(earliest) {
 			earliest = s.Start.Revision
 		}

@@ -9,15 +9,15 @@ import (
 func documented(t *testing.T) fixture {
 	f := newFixture(t)
 	f.add("A", "", 10, 3*day)
-	f.segment(11, 20)
-	f.segment(21, 30)
+	f.delta(11, 20)
+	f.delta(21, 30)
 	f.add("B", "", 40, 2*day)
-	f.segment(41, 50)
+	f.delta(41, 50)
 
 	next := f.rolledBackTo(20)
-	next.segment(21, 25)
+	next.delta(21, 25)
 	next.add("C", "", 25, day)
-	next.segment(26, 28)
+	next.delta(26, 28)
 	return f
 }
 
@@ -37,11 +37,11 @@ func TestViolatedInvariants(t *testing.T) {
 	f := documented(t)
 	for want, spoil := range map[string]func(*Route){
 		"not the requested point": func(way *Route) { way.Revision-- },
-		"two states":              func(way *Route) { way.Branch.Segments[1].End.Digest++ },
-		"another history":         func(way *Route) { way.Branch.Segments[1].Start.Digest++ },
+		"two states":              func(way *Route) { way.Branch.Deltas[1].End.Digest++ },
+		"another history":         func(way *Route) { way.Branch.Deltas[1].Start.Digest++ },
 		`bases are ["C"]`:         func(way *Route) { way.Bases = way.Bases[:1] },
 		`bases are ["A" "C"]`:     func(way *Route) { slices.Reverse(way.Bases) },
-		`backups ["C"] lead`:      func(way *Route) { way.Branch.Segments = way.Branch.Segments[1:] },
+		`backups ["C"] lead`:      func(way *Route) { way.Branch.Deltas = way.Branch.Deltas[1:] },
 		"replaces it": func(way *Route) {
 			way.Branch = way.catalog.Branches[0]
 			way.Revision = way.Branch.End.Revision

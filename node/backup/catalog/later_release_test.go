@@ -19,12 +19,12 @@ func (f fixture) upgraded() fixture {
 	return f
 }
 
-// TestSegmentsOfALaterRelease: the states before them can be restored, but do not pass for the newest one.
-func TestSegmentsOfALaterRelease(t *testing.T) {
+// TestDeltasOfALaterRelease: the states before them can be restored, but do not pass for the newest one.
+func TestDeltasOfALaterRelease(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, day)
-	f.segment(11, 20)
-	f.upgraded().segment(21, 30)
+	f.delta(11, 20)
+	f.upgraded().delta(21, 30)
 
 	f.wantRoutes(map[Point]string{
 		{}:                           runLater,

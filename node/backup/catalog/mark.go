@@ -33,10 +33,10 @@ func (s markedState) String() string {
 
 // stateAt returns the state of a branch at a second for which hasTime is true.
 func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedState, error) {
-	segments := slices.DeleteFunc(b.OwnSegments(), func(s format.Segment) bool { return s.Until == 0 })
+	deltas := slices.DeleteFunc(b.OwnDeltas(), func(s format.Delta) bool { return s.Until == 0 })
 
 	var marks []markedState
-	for _, s := range around(segments, at) {
+	for _, s := range around(deltas, at) {
 		more, err := r.marks(ctx, s)
 		if err != nil {
 			return markedState{}, err
@@ -48,11 +48,11 @@ func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedSta
 	if err != nil {
 		return markedState{}, err
 	}
-	return state, r.checkUndisputed(ctx, segments, state)
+	return state, r.checkUndisputed(ctx, deltas, state)
 }
 
-// marks reads the marks of a segment.
-func (r Repository) marks(ctx context.Context, s format.Segment) ([]markedState, error) {
+// marks reads the marks of a delta.
+func (r Repository) marks(ctx context.Context, s format.Delta) ([]markedState, error) {
 	h, err := r.ReadHeader(ctx, s)
 	if IsLost(err) {
 		return nil, fmt.Errorf("the timestamps up to %s cannot be read: %w; restore to another time, or to a revision",
@@ -76,11 +76,11 @@ func (r Repository) marks(ctx context.Context, s format.Segment) ([]markedState,
 	return all, nil
 }
 
-// around returns the segments whose marks span a second, or else the nearest ones on both sides.
-func around(segments []format.Segment, at int64) []format.Segment {
-	var spanning []format.Segment
-	var before, after format.Segment
-	for _, s := range segments {
+// around returns the deltas whose marks span a second, or else the nearest ones on both sides.
+func around(deltas []format.Delta, at int64) []format.Delta {
+	var spanning []format.Delta
+	var before, after format.Delta
+	for _, s := range deltas {
 		switch {
 		case s.From <= at && at <= s.Until:
 			spanning = append(spanning, s)
@@ -92,7 +92,7 @@ func around(segments []format.Segment, at int64) []format.Segment {
 	}
 
 	if len(spanning) == 0 {
-		return []format.Segment{before, after} // hasTime has checked that both exist
+		return []format.Delta{before, after} // hasTime has checked that both exist
 	}
 	return spanning
 }
@@ -124,8 +124,8 @@ func nearestState(marks []markedState, at int64) (markedState, error) {
 
 // checkUndisputed returns an error if a later state has an earlier time, or an earlier state a later time. One of the
 // two marks then comes from a wrong clock, and nothing shows which one.
-func (r Repository) checkUndisputed(ctx context.Context, segments []format.Segment, state markedState) error {
-	for _, s := range segments {
+func (r Repository) checkUndisputed(ctx context.Context, deltas []format.Delta, state markedState) error {
+	for _, s := range deltas {
 		if !mayDispute(s, state) {
 			continue
 		}
@@ -152,8 +152,8 @@ func (s markedState) disputedBy(other markedState) bool {
 	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
 }
 
-// mayDispute reports whether the name of a segment leaves it open that one of its marks disputes a state.
-func mayDispute(s format.Segment, state markedState) bool {
+// mayDispute reports whether the name of a delta leaves it open that one of its marks disputes a state.
+func mayDispute(s format.Delta, state markedState) bool {
 	near := s.From <= state.time+disputeWindow && s.Until >= state.time-disputeWindow
 	laterState := s.End.Revision > state.revision || s.AuthVersion > state.users.Version()
 	earlierState := s.Start.Revision < state.revision ||

@@ -32,27 +32,27 @@ func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m f
 	return m, err
 }
 
-// PutSegment stores a draft in a branch of a cluster. previous is the segment that it continues, or nil. It returns an
-// error if a recipient is invalid or the store fails. Storing the same segment twice is not an error.
-func (r Repository) PutSegment(
-	ctx context.Context, cluster string, branch int, previous *format.Segment, d *format.Draft,
-) (format.Segment, error) {
-	s, object, err := r.Keys.EncodeSegment(cluster, branch, previous, d)
+// PutDelta stores a draft in a branch of a cluster. previous is the delta that it continues, or nil. It returns an
+// error if a recipient is invalid or the store fails. Storing the same delta twice is not an error.
+func (r Repository) PutDelta(
+	ctx context.Context, cluster string, branch int, previous *format.Delta, d *format.Draft,
+) (format.Delta, error) {
+	s, object, err := r.Keys.EncodeDelta(cluster, branch, previous, d)
 	if err != nil {
-		return format.Segment{}, err
+		return format.Delta{}, err
 	}
 
 	// The name contains the checksum, so an existing object has the same content.
 	err = r.Store.PutIfAbsent(ctx, s.Path, object)
 	if err != nil && !errors.Is(err, objectstore.ErrExists) {
-		return format.Segment{}, err
+		return format.Delta{}, err
 	}
 	return s, nil
 }
 
-// CheckSegment reads a segment. lost is the reason if it is missing, damaged or inaccessible. Other errors come from
+// CheckDelta reads a delta. lost is the reason if it is missing, damaged or inaccessible. Other errors come from
 // the store.
-func (r Repository) CheckSegment(ctx context.Context, s format.Segment) (lost, err error) {
+func (r Repository) CheckDelta(ctx context.Context, s format.Delta) (lost, err error) {
 	_, err = r.fetch(ctx, s)
 	if IsLost(err) {
 		return err, nil
@@ -63,72 +63,72 @@ func (r Repository) CheckSegment(ctx context.Context, s format.Segment) (lost, e
 	return nil, err
 }
 
-// fetch reads a whole segment, so that nothing of a damaged one is used. Errors come from Read.
-func (r Repository) fetch(ctx context.Context, s format.Segment) (fetched format.FetchedSegment, err error) {
+// fetch reads a whole delta, so that nothing of a damaged one is used. Errors come from Read.
+func (r Repository) fetch(ctx context.Context, s format.Delta) (fetched format.FetchedDelta, err error) {
 	err = r.Read(ctx, s.Path, func(in io.Reader) error {
 		// A buffer that grows would take twice the memory. The size in the name may be forged.
 		object := bytes.NewBuffer(make([]byte, 0, min(s.Bytes, readAheadBytes)+bytes.MinRead))
-		_, err := object.ReadFrom(io.LimitReader(in, min(int64(s.Bytes)+1, format.MaxSegmentBytes)))
+		_, err := object.ReadFrom(io.LimitReader(in, min(int64(s.Bytes)+1, format.MaxDeltaBytes)))
 		if err != nil {
 			return err
 		}
-		fetched, err = format.SplitSegment(s, object.Bytes())
+		fetched, err = format.SplitDelta(s, object.Bytes())
 		return err
 	})
 	return fetched, err
 }
 
-// ReadHeader returns the header of a segment. Errors come from fetch and OpenSegment.
-func (r Repository) ReadHeader(ctx context.Context, s format.Segment) (header format.SegmentHeader, err error) {
+// ReadHeader returns the header of a delta. Errors come from fetch and OpenDelta.
+func (r Repository) ReadHeader(ctx context.Context, s format.Delta) (header format.DeltaHeader, err error) {
 	fetched, err := r.fetch(ctx, s)
 	if err != nil {
-		return format.SegmentHeader{}, err
+		return format.DeltaHeader{}, err
 	}
-	err = r.OpenSegment(fetched, func(h format.SegmentHeader, _ iter.Seq2[kv.KeyValue, error]) error {
+	err = r.OpenDelta(fetched, func(h format.DeltaHeader, _ iter.Seq2[kv.KeyValue, error]) error {
 		header = h
 		return nil
 	})
 	return header, err
 }
 
-// OpenSegment passes the content of a segment to visit. The error names the object.
-func (r Repository) OpenSegment(f format.FetchedSegment, visit format.SegmentVisitor) error {
-	if err := r.Keys.OpenSegment(f, visit); err != nil {
+// OpenDelta passes the content of a delta to visit. The error names the object.
+func (r Repository) OpenDelta(f format.FetchedDelta, visit format.DeltaVisitor) error {
+	if err := r.Keys.OpenDelta(f, visit); err != nil {
 		return fmt.Errorf("%s: %w", r.URL(f.Path), err)
 	}
 	return nil
 }
 
-// readAheadBytes bounds the size of the segments that a replay or a check holds in memory, unless a single one is
+// readAheadBytes bounds the size of the deltas that a replay or a check holds in memory, unless a single one is
 // larger.
 const readAheadBytes = 12 << 20
 
-// FetchAll yields segments in order, each with the error of fetch. It reads ahead, up to parallelReads segments
+// FetchAll yields deltas in order, each with the error of fetch. It reads ahead, up to parallelReads deltas
 // and readAheadBytes.
-func (r Repository) FetchAll(ctx context.Context, segments []format.Segment) iter.Seq2[format.FetchedSegment, error] {
+func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Seq2[format.FetchedDelta, error] {
 	type result struct {
-		fetched format.FetchedSegment
+		fetched format.FetchedDelta
 		err     error
 	}
 
-	return func(yield func(format.FetchedSegment, error) bool) {
+	return func(yield func(format.FetchedDelta, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 
-		results := make([]chan result, len(segments))
+		results := make([]chan result, len(deltas))
 		start := func(i int) {
 			results[i] = make(chan result, 1)
 			go func() {
-				fetched, err := r.fetch(ctx, segments[i])
-				fetched.Segment = segments[i]
+				fetched, err := r.fetch(ctx, deltas[i])
+				fetched.Delta = deltas[i]
 				results[i] <- result{fetched: fetched, err: cmp.Or(err, ctx.Err())}
 			}()
 		}
 
 		started, held := 0, int64(0)
-		for i, s := range segments {
-			for ; started < min(i+parallelReads, len(segments)); started++ {
-				size := int64(segments[started].Bytes)
+		for i, s := range deltas {
+			for ; started < min(i+parallelReads, len(deltas)); started++ {
+				size := int64(deltas[started].Bytes)
 				if started > i && held+size > readAheadBytes {
 					break
 				}

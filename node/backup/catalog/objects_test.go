@@ -24,23 +24,23 @@ func (s countingStore) Get(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(strings.NewReader("")), nil
 }
 
-// TestReadAheadIsBounded: a replay holds many small segments in memory, but only a few large ones.
+// TestReadAheadIsBounded: a replay holds many small deltas in memory, but only a few large ones.
 func TestReadAheadIsBounded(t *testing.T) {
 	store := newFixture(t).Store
 	for size, want := range map[uint32]int{1 << 10: parallelReads, 4 << 20: 3, 16 << 20: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests atomic.Int64
 			r := Repository{Store: countingStore{store, &requests}}
-			segments := make([]format.Segment, parallelReads+2)
-			for i := range segments {
-				segments[i] = format.Segment{Path: "segment", Bytes: size}
+			deltas := make([]format.Delta, parallelReads+2)
+			for i := range deltas {
+				deltas[i] = format.Delta{Path: "delta", Bytes: size}
 			}
 
 			replayed := 0
-			for range r.FetchAll(t.Context(), segments) {
+			for range r.FetchAll(t.Context(), deltas) {
 				synctest.Wait()
-				if held := int(requests.Load()) - replayed; held != min(want, len(segments)-replayed) {
-					t.Errorf("after %d segments of %d bytes, %d are in memory, want %d", replayed, size, held, want)
+				if held := int(requests.Load()) - replayed; held != min(want, len(deltas)-replayed) {
+					t.Errorf("after %d deltas of %d bytes, %d are in memory, want %d", replayed, size, held, want)
 				}
 				replayed++
 			}
@@ -57,21 +57,21 @@ func (s stalledStore) Get(ctx context.Context, _ string) (io.ReadCloser, error) 
 	return nil, ctx.Err()
 }
 
-// TestCheckHoldsFewLargeSegments: a check needs no more memory than a replay.
-func TestCheckHoldsFewLargeSegments(t *testing.T) {
+// TestCheckHoldsFewLargeDeltas: a check needs no more memory than a replay.
+func TestCheckHoldsFewLargeDeltas(t *testing.T) {
 	store := newFixture(t).Store
 	for size, want := range map[uint32]int64{1 << 10: parallelReads, 4 << 20: 3, 16 << 20: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests atomic.Int64
 			r := Repository{Store: stalledStore{store, &requests}}
-			segment := r.segmentObject(format.Segment{Path: "segment", Bytes: size})
+			delta := r.deltaObject(format.Delta{Path: "delta", Bytes: size})
 
 			// The reads end with the test.
-			go func() { _, _ = r.readAll(t.Context(), slices.Repeat([]checkedObject{segment}, parallelReads+2), 0) }()
+			go func() { _, _ = r.readAll(t.Context(), slices.Repeat([]checkedObject{delta}, parallelReads+2), 0) }()
 
 			synctest.Wait()
 			if got := requests.Load(); got != want {
-				t.Errorf("%d segments of %d bytes are read at the same time, want %d", got, size, want)
+				t.Errorf("%d deltas of %d bytes are read at the same time, want %d", got, size, want)
 			}
 		})
 	}

@@ -221,7 +221,7 @@ func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m forma
 	if len(m.EarlierClusters()) == 0 && own.ignored() == 0 {
 		return nil, nil
 	}
-	all, err := r.unverified().catalogs(ctx, RecentSegments)
+	all, err := r.unverified().catalogs(ctx, RecentDeltas)
 	if err != nil {
 		return nil, err
 	}

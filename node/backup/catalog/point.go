@@ -229,7 +229,7 @@ func (b *Branch) fits(p Point) bool {
 func (b *Branch) hasTime(at int64) bool {
 	began := false
 	last := int64(0)
-	for _, s := range b.OwnSegments() {
+	for _, s := range b.OwnDeltas() {
 		if s.Until != 0 {
 			began = began || s.From <= at
 			last = s.Until
@@ -241,7 +241,7 @@ func (b *Branch) hasTime(at int64) bool {
 // hasRevision reports whether a revision is between the branch's first own state and its end.
 func (b *Branch) hasRevision(revision int64) bool {
 	began := slices.ContainsFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Revision <= revision }) ||
-		slices.ContainsFunc(b.OwnSegments(), func(s format.Segment) bool { return s.Start.Revision < revision })
+		slices.ContainsFunc(b.OwnDeltas(), func(s format.Delta) bool { return s.Start.Revision < revision })
 	return began && revision <= b.End.Revision
 }
 

@@ -21,9 +21,9 @@ func (f fixture) wantRoutes(want map[Point]string) {
 		if err == nil {
 			must(f.t, way.CheckInvariants())
 			base := way.Bases[0]
-			segments, _ := Chain(way.Branch.Segments, base.Revision, way.Revision)
+			deltas, _ := Chain(way.Branch.Deltas, base.Revision, way.Revision)
 			got = fmt.Sprintf("%s: %s+%d=%d",
-				strings.TrimLeft(way.Branch.ID, "0"), base.Name, len(segments), way.Revision)
+				strings.TrimLeft(way.Branch.ID, "0"), base.Name, len(deltas), way.Revision)
 		}
 		if !strings.Contains(got, text) {
 			f.t.Errorf("%+v: %s\nwant %s", p, got, text)
@@ -36,9 +36,9 @@ func TestRoute(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, 2*day)
 	f.add("new", "", 50, day)
-	f.segment(5, 20, at(100, 8), at(101, 12), at(102, 20))
-	f.segment(15, 30, at(102, 19), at(104, 25), at(106, 25))
-	f.segment(41, 60, at(110, 45), at(111, 55))
+	f.delta(5, 20, at(100, 8), at(101, 12), at(102, 20))
+	f.delta(15, 30, at(102, 19), at(104, 25), at(106, 25))
+	f.delta(41, 60, at(110, 45), at(111, 55))
 
 	summary := f.catalog().Branches[0].String()
 	if !strings.Contains(summary, "revisions 10 to 30 (") || !strings.Contains(summary, "revisions 50 to 60 (") {
@@ -71,7 +71,7 @@ func TestRoute(t *testing.T) {
 func TestRouteToARecentTime(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 100, time.Minute) // it has started in second 100
-	f.segment(101, 120, at(101, 110), at(102, 120))
+	f.delta(101, 120, at(101, 110), at(102, 120))
 	f.Clock = func() time.Time { return format.Second(130) }
 
 	f.wantRoutes(map[Point]string{
@@ -84,12 +84,12 @@ func TestRouteToARecentTime(t *testing.T) {
 func TestRouteAfterARollback(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 5, 3*day)
-	f.segment(2, 10, at(100, 10))
-	f.segment(11, 30, at(101, 20), at(102, 30))
+	f.delta(2, 10, at(100, 10))
+	f.delta(11, 30, at(101, 20), at(102, 30))
 	f.add("abandoned", "", 15, 2*day)
 
 	next := f.rolledBackTo(10)
-	next.segment(11, 20, at(110, 12), at(111, 20))
+	next.delta(11, 20, at(110, 12), at(111, 20))
 	f.wantRoutes(map[Point]string{
 		{}:                           "c1-2: base+2=20",
 		{Time: format.Second(101)}:   "c1-1: abandoned+1=20",
@@ -107,7 +107,7 @@ func TestRouteAfterARollback(t *testing.T) {
 	next.add("own", "", 19, day)
 	f.wantRoutes(map[Point]string{{}: "c1-2: own+1=20"})
 
-	f.segment(31, 31)
+	f.delta(31, 31)
 	f.wantRoutes(map[Point]string{{}: "none began after all others had ended"})
 }
 
@@ -115,12 +115,12 @@ func TestRouteAfterARollback(t *testing.T) {
 func TestRouteBetweenCopies(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 5, day)
-	f.segment(2, 10)
-	f.segment(11, 20)
-	f.segment(21, 30)
+	f.delta(2, 10)
+	f.delta(11, 20)
+	f.delta(21, 30)
 	rival := f.copiedAt(10)
-	rival.segment(11, 15)
-	rival.segment(16, 25)
+	rival.delta(11, 15)
+	rival.delta(16, 25)
 	rival.add("rival", "", 22, 0)
 
 	branches := f.catalog().Branches
@@ -140,10 +140,10 @@ func TestRouteBetweenCopies(t *testing.T) {
 func TestRouteBesideAnotherCluster(t *testing.T) {
 	f := newFixture(t)
 	f.add("dead", "", 5, day)
-	f.segment(2, 10, at(100, 10))
+	f.delta(2, 10, at(100, 10))
 	other := f.unrelated(otherCluster)
 	other.add("alive", "", 5, day)
-	other.segment(2, 20, at(100, 10), at(101, 20))
+	other.delta(2, 20, at(100, 10), at(101, 20))
 
 	f.wantRoutes(map[Point]string{
 		{}:                         "unrelated: set the branch",
@@ -161,7 +161,7 @@ func TestRouteBesideAnotherCluster(t *testing.T) {
 func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, day)
-	f.unrelated(otherCluster).segment(1000, 1005)
+	f.unrelated(otherCluster).delta(1000, 1005)
 
 	f.wantRoutes(map[Point]string{
 		{}:                     "unrelated: set the branch",
@@ -177,12 +177,12 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 func TestRouteFollowsTheLineage(t *testing.T) {
 	first := newFixture(t)
 	first.add("a", "", 10, 3*day)
-	first.segment(11, 12, at(20, 12))
+	first.delta(11, 12, at(20, 12))
 	next := first.restoredAs(otherCluster)
 	next.add("b", "", 100, 2*day)
 	last := next.restoredAs(thirdCluster)
 	last.add("c", "", 200, day)
-	last.segment(201, 205, at(210, 205))
+	last.delta(201, 205, at(210, 205))
 
 	first.wantRoutes(map[Point]string{
 		{}:                           "c3-1: c+1=205",
@@ -210,14 +210,14 @@ func TestRouteBesideACopy(t *testing.T) {
 	staging := original.restoredAs(otherCluster)
 	staging.add("b", "", 100, 2*day)
 
-	original.segment(11, 10, at(50, 10))
+	original.delta(11, 10, at(50, 10))
 	original.wantRoutes(map[Point]string{
 		{}:                      "set the branch",
 		{Cluster: testCluster}:  "set the branch",
 		{Cluster: otherCluster}: "c2-1: b+0=100",
 	})
 
-	original.segment(11, 12, at(150, 12))
+	original.delta(11, 12, at(150, 12))
 	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: a+1=12"})
 }
 
@@ -253,11 +253,11 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: went-on+0=200"})
 }
 
-// TestRouteBesideAForgedEnd: an unsigned segment in the future does not hide that the original has gone on.
+// TestRouteBesideAForgedEnd: an unsigned delta in the future does not hide that the original has gone on.
 func TestRouteBesideAForgedEnd(t *testing.T) {
 	forger := newFixture(t)
 	forger.now = format.Second(50)
-	forger.segment(11, 900, at(4_000_000_000, 900))
+	forger.delta(11, 900, at(4_000_000_000, 900))
 	original := forger
 	_, original.Keys.SigningKey = newSigningKey(t)
 	original.add("a", "own", 10, 3*day)
@@ -300,8 +300,8 @@ func TestUnusedData(t *testing.T) {
 func TestRouteToARepeatedSecond(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 2, day)
-	f.segment(2, 10, at(140, 10))
-	f.segment(11, 11,
+	f.delta(2, 10, at(140, 10))
+	f.delta(11, 11,
 		format.Mark{Time: 139, Revision: 10, Repeated: true},
 		format.Mark{Time: 140, Revision: 11, Repeated: true})
 
@@ -342,9 +342,9 @@ func TestRouteWithAWrongClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			f.add("base", "", 2, day)
-			f.segment(2, 10, at(90, 5), at(91, 6), at(100, 10))
-			f.segment(11, 11, at(test.wrong, 11))
-			f.segment(12, 30, at(110, 15), at(140, 20), at(150, 30))
+			f.delta(2, 10, at(90, 5), at(91, 6), at(100, 10))
+			f.delta(11, 11, at(test.wrong, 11))
+			f.delta(12, 30, at(110, 15), at(140, 20), at(150, 30))
 			f.wantRoutes(test.want)
 		})
 	}

@@ -34,8 +34,8 @@ const orphanAge = 7 * 24 * time.Hour
 type Pruned struct {
 	// Backups are the names of the deleted backups.
 	Backups []string
-	// Segments is the number of deleted segments.
-	Segments int
+	// Deltas is the number of deleted deltas.
+	Deltas int
 	// Locked is the number of backups that are kept only because of Object Lock.
 	Locked int
 	// Unreadable are the names of the backups that are kept because their manifests cannot be read now. The archives of
@@ -47,7 +47,7 @@ type Pruned struct {
 
 // Describe says what was deleted and what was not. r and err are the receiver and the error of Prune.
 func (p Pruned) Describe(r Repository, err error) string {
-	text := fmt.Sprintf("deleted %d older backups and %d segments of the archive", len(p.Backups), p.Segments)
+	text := fmt.Sprintf("deleted %d older backups and %d deltas of the archive", len(p.Backups), p.Deltas)
 	if p.Locked > 0 {
 		text += fmt.Sprintf("; %d backups are still protected by Object Lock", p.Locked)
 	}
@@ -168,13 +168,13 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 			return err
 		}
 
-		// The revision of an unreadable backup is unknown, so it may need any segment.
+		// The revision of an unreadable backup is unknown, so it may need any delta.
 		unreadable := c.returningBackups()
 		p.pruned.Unreadable = append(p.pruned.Unreadable, unreadable...)
 		if len(unreadable) > 0 {
 			continue
 		}
-		if err := p.deleteSegments(ctx, c); err != nil {
+		if err := p.deleteDeltas(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -291,8 +291,8 @@ type prunePlan struct {
 	// is.
 	oldest map[*Branch]format.Manifest
 	ended  map[*Branch]bool
-	// continued has the segment after which the archive of a branch continues.
-	continued map[*Branch]format.Segment
+	// continued has the delta after which the archive of a branch continues.
+	continued map[*Branch]format.Delta
 }
 
 // planPrune decides about the backups that precede newest. They are sorted by revision, because times are wrong after
@@ -311,7 +311,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 		counted:     []format.Manifest{own[i]},
 		oldest:      map[*Branch]format.Manifest{},
 		ended:       map[*Branch]bool{},
-		continued:   map[*Branch]format.Segment{},
+		continued:   map[*Branch]format.Delta{},
 	}
 	plan.decide(own[:i])
 
@@ -327,7 +327,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	}
 
 	for _, b := range series {
-		plan.continued[b] = b.continuedSegment()
+		plan.continued[b] = b.continuedDelta()
 	}
 	plan.findOldest()
 	return plan
@@ -430,10 +430,10 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 	})
 }
 
-// needs reports whether a segment of a cluster must stay. Its own branch decides that: what a later branch has
+// needs reports whether a delta of a cluster must stay. Its own branch decides that: what a later branch has
 // inherited is of use only with a backup that the own branch keeps too. A branch outside the series needs all its
-// segments.
-func (p *prunePlan) needs(c *Catalog, s format.Segment) bool {
+// deltas.
+func (p *prunePlan) needs(c *Catalog, s format.Delta) bool {
 	if p.age(s.Stored) < p.lockPeriod {
 		return true
 	}
@@ -444,7 +444,7 @@ func (p *prunePlan) needs(c *Catalog, s format.Segment) bool {
 			continue
 		}
 		known = true
-		isAtEnd := format.CompareSegments(s, p.continued[b]) >= 0
+		isAtEnd := format.CompareDeltas(s, p.continued[b]) >= 0
 		if !p.ended[b] && (!s.Precedes(p.oldest[b]) || isAtEnd) {
 			return true
 		}
@@ -452,12 +452,12 @@ func (p *prunePlan) needs(c *Catalog, s format.Segment) bool {
 	return !known
 }
 
-// deleteSegments deletes the segments of a cluster that the plan does not need, the oldest first. It lists them again,
+// deleteDeltas deletes the deltas of a cluster that the plan does not need, the oldest first. It lists them again,
 // because the catalog has only the recent ones.
-func (p *pruner) deleteSegments(ctx context.Context, c *Catalog) error {
-	var unneeded []format.Segment
-	err := p.eachSegment(ctx, c, func(s format.Segment) {
-		if !p.plan.needs(c, s) && c.keys.TrustsSegment(s) {
+func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
+	var unneeded []format.Delta
+	err := p.eachDelta(ctx, c, func(s format.Delta) {
+		if !p.plan.needs(c, s) && c.keys.TrustsDelta(s) {
 			unneeded = append(unneeded, s)
 		}
 	})
@@ -465,22 +465,22 @@ func (p *pruner) deleteSegments(ctx context.Context, c *Catalog) error {
 		return err
 	}
 
-	slices.SortFunc(unneeded, format.CompareSegments)
+	slices.SortFunc(unneeded, format.CompareDeltas)
 	for _, s := range unneeded {
 		deleted, err := p.delete(ctx, s.Path)
 		if err != nil {
 			return err
 		}
 		if deleted {
-			p.pruned.Segments++
+			p.pruned.Deltas++
 		}
 	}
 	return nil
 }
 
-// continuedSegment returns the segment after which the archive continues: the last one that was stored at its end.
-func (b *Branch) continuedSegment() (last format.Segment) {
-	for _, s := range b.Segments {
+// continuedDelta returns the delta after which the archive continues: the last one that was stored at its end.
+func (b *Branch) continuedDelta() (last format.Delta) {
+	for _, s := range b.Deltas {
 		if s.End != last.End || !s.Stored.Before(last.Stored) {
 			last = s
 		}

@@ -27,7 +27,7 @@ func (b *Branch) ArchiveBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Schedule != format.AnySchedule })
 }
 
-// PruneArchive is Prune for a cluster without a schedule. It deletes those segments and ArchiveBackups of the newest
+// PruneArchive is Prune for a cluster without a schedule. It deletes those deltas and ArchiveBackups of the newest
 // branch that no state of a period needs. A limit on their number would leave only minutes under heavy writes. The
 // period ends at the newest of these backups, so nothing expires while backups fail. With a period of 8 days:
 //
@@ -97,7 +97,7 @@ func (r Repository) planArchivePrune(
 			now:        newest.Stored,
 			expired:    expired,
 			oldest:     map[*Branch]format.Manifest{b: base},
-			continued:  map[*Branch]format.Segment{b: b.continuedSegment()},
+			continued:  map[*Branch]format.Delta{b: b.continuedDelta()},
 		}
 		if len(expired) == 0 && !plan.cutsArchive(c) {
 			delete(plan.oldest, b) // only orphans are deleted
@@ -122,7 +122,7 @@ func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
 		}
 	}
 
-	// Credentials that may not delete would cost a request for every segment, in every attempt.
+	// Credentials that may not delete would cost a request for every delta, in every attempt.
 	if p.refused != nil && len(p.pruned.Backups) == 0 {
 		return p.refused
 	}
@@ -134,5 +134,5 @@ func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
 	if err := p.deleteOrphans(ctx, c); err != nil {
 		return err
 	}
-	return p.deleteSegments(ctx, c)
+	return p.deleteDeltas(ctx, c)
 }

@@ -20,8 +20,8 @@ func newUnscheduled(t *testing.T) fixture {
 
 		revision := int64(10 * (i + 1))
 		f.add(name, schedule, revision, time.Duration(4-i)*day)
-		f.segment(revision+1, revision+5)
-		f.segment(revision+6, revision+10, at(revision+9, revision+9))
+		f.delta(revision+1, revision+5)
+		f.delta(revision+6, revision+10, at(revision+9, revision+9))
 	}
 	return f
 }
@@ -104,7 +104,7 @@ func TestPruneArchive(t *testing.T) {
 				t.Errorf("the error is %v", err)
 			}
 			f.wantBackups(test.want)
-			if from := f.catalog().Branches[0].Segments[0].Start.Revision; from != test.from {
+			if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
 				t.Errorf("the archive begins after revision %d, want %d", from, test.from)
 			}
 		})

@@ -44,22 +44,22 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 // archiveRun is a range of revisions in which the archive has no gap.
 type archiveRun struct{ first, last int64 }
 
-// listRuns returns the runs of a branch's own archive. It lists the segments again, because the catalog has only the
+// listRuns returns the runs of a branch's own archive. It lists the deltas again, because the catalog has only the
 // recent ones.
 func (r Repository) listRuns(ctx context.Context, c *Catalog, b *Branch) ([]archiveRun, error) {
-	var segments []archiveRun
-	err := r.eachSegment(ctx, c, func(s format.Segment) {
-		if s.Branch == b.Number && s.Intact() && c.keys.TrustsSegment(s) {
-			segments = append(segments, archiveRun{first: s.Start.Revision, last: s.End.Revision})
+	var deltas []archiveRun
+	err := r.eachDelta(ctx, c, func(s format.Delta) {
+		if s.Branch == b.Number && s.Intact() && c.keys.TrustsDelta(s) {
+			deltas = append(deltas, archiveRun{first: s.Start.Revision, last: s.End.Revision})
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(segments, func(a, b archiveRun) int { return cmp.Compare(a.first, b.first) })
+	slices.SortFunc(deltas, func(a, b archiveRun) int { return cmp.Compare(a.first, b.first) })
 
 	var runs []archiveRun
-	for _, s := range segments {
+	for _, s := range deltas {
 		if n := len(runs); n > 0 && s.first <= runs[n-1].last {
 			runs[n-1].last = max(runs[n-1].last, s.last)
 		} else {

@@ -100,7 +100,7 @@ func TestPruneKeepsALaterState(t *testing.T) {
 	}
 }
 
-func TestPruneOrphansAndSegments(t *testing.T) {
+func TestPruneOrphansAndDeltas(t *testing.T) {
 	f := newFixture(t)
 	f.add("expired", "own", 5, 20*day)
 	f.add("other", "other", 21, 10*day)
@@ -109,17 +109,17 @@ func TestPruneOrphansAndSegments(t *testing.T) {
 	f.put(path.Join(testCluster, format.DataDir, "failed-x.db.zst.tmp1"), nil, 8*day)
 	f.put(path.Join(testCluster, format.DataDir, "running-x.db.zst.tmp1"), nil, day)
 	for first := int64(2); first < 40; first += 10 {
-		f.segment(first, first+9)
+		f.delta(first, first+9)
 	}
 
 	f.prune(f.add("own", "own", 50, 0), 1)
-	f.wantSegments(31, 41)
+	f.wantDeltas(31, 41)
 	if got := f.names(format.DataDir); got != "damaged other own running" {
 		t.Errorf("data %q", got)
 	}
 
 	f.prune(f.add("other2", "other", 60, 0), 1)
-	f.wantSegments(41) // the archive continues after its last segment
+	f.wantDeltas(41) // the archive continues after its last delta
 }
 
 func (f fixture) prune(newest format.Manifest, count int) {
@@ -127,13 +127,13 @@ func (f fixture) prune(newest format.Manifest, count int) {
 	must(f.t, err)
 }
 
-// wantSegments checks the last revisions of the cluster's segments.
-func (f fixture) wantSegments(want ...int64) {
+// wantDeltas checks the last revisions of the cluster's deltas.
+func (f fixture) wantDeltas(want ...int64) {
 	f.t.Helper()
-	segments, err := f.listSegments(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
-	endsAt := func(s format.Segment, last int64) bool { return s.End.Revision == last }
-	if err != nil || !slices.EqualFunc(segments, want, endsAt) {
-		f.t.Errorf("segments %q, want those that end at %v: %v", f.names(format.ArchiveDir), want, err)
+	deltas, err := f.listDeltas(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
+	endsAt := func(s format.Delta, last int64) bool { return s.End.Revision == last }
+	if err != nil || !slices.EqualFunc(deltas, want, endsAt) {
+		f.t.Errorf("deltas %q, want those that end at %v: %v", f.names(format.ArchiveDir), want, err)
 	}
 }
 
@@ -144,27 +144,27 @@ func (f fixture) wantBackups(want string) {
 	}
 }
 
-// TestPruneAnIdleCluster: segments that have only the marks from before the oldest backup are deleted too.
+// TestPruneAnIdleCluster: deltas that have only the marks from before the oldest backup are deleted too.
 func TestPruneAnIdleCluster(t *testing.T) {
 	f := newFixture(t)
 	for _, second := range []int64{30, 40, 50, 60} {
-		f.segment(51, 50, at(second, 50))
+		f.delta(51, 50, at(second, 50))
 	}
 
 	f.prune(f.add("a", "own", 50, 0), 1)
-	f.wantSegments(50, 50)
+	f.wantDeltas(50, 50)
 }
 
-// TestPruneKeepsWhatTheLeaderContinues: its last segment may have no mark, and so seem older than others.
+// TestPruneKeepsWhatTheLeaderContinues: its last delta may have no mark, and so seem older than others.
 func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 	f := newFixture(t)
-	earlier := f.segment(2, 10, at(5, 10))
+	earlier := f.delta(2, 10, at(5, 10))
 	must(t, os.Chtimes(f.file(earlier.Path), f.now, f.now.Add(-time.Minute)))
-	last := f.segment(11, 10)
+	last := f.delta(11, 10)
 
 	f.prune(f.add("a", "own", 20, 0), 1)
-	if lost, err := f.CheckSegment(t.Context(), last); lost != nil || err != nil {
-		t.Errorf("the last segment is gone: %v, %v", lost, err)
+	if lost, err := f.CheckDelta(t.Context(), last); lost != nil || err != nil {
+		t.Errorf("the last delta is gone: %v, %v", lost, err)
 	}
 }
 
@@ -183,23 +183,23 @@ func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 func TestPruneAnAbandonedBranch(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "other", 5, 5*day)
-	f.segment(2, 10)
-	f.segment(11, 50)
+	f.delta(2, 10)
+	f.delta(11, 50)
 	f.add("b", "own", 40, 4*day)
 	f.add("c", "own", 50, 3*day)
 
 	next := f.rolledBackTo(10)
-	next.segment(11, 20)
+	next.delta(11, 20)
 	f.prune(next.add("d", "own", 15, 2*day), 2)
 	f.wantBackups("a c d")
 
 	f.prune(next.add("e", "own", 18, day), 2)
 	f.wantBackups("a d e")
-	f.wantSegments(10, 20, 50)
+	f.wantDeltas(10, 20, 50)
 
 	f.prune(next.add("f", "other", 20, 0), 1)
 	f.wantBackups("d e f")
-	f.wantSegments(20)
+	f.wantDeltas(20)
 }
 
 // A leader notices a new branch only when it lists the repository again. Until then, it extends the previous branch,
@@ -211,7 +211,7 @@ func TestPruneKeepsANewerBackupOfABranchThatEndedEarlier(t *testing.T) {
 
 	second := first.rolledBackTo(0)
 	second.add("c", "own", 30, 3*day)
-	first.segment(21, 40, at(first.now.Add(-2*day).Unix(), 40))
+	first.delta(21, 40, at(first.now.Add(-2*day).Unix(), 40))
 
 	third := second.rolledBackTo(0)
 	third.prune(third.add("d", "own", 40, day), 2)
@@ -227,8 +227,8 @@ func TestPruneEarlierClusters(t *testing.T) {
 	old.add("a", "own", 10, 5*day)
 	old.add("b", "own", 20, 4*day)
 	old.add("manual", "", 20, 4*day)
-	old.segment(11, 15)
-	old.segment(16, 30)
+	old.delta(11, 15)
+	old.delta(16, 30)
 	unrelated := old.unrelated(thirdCluster)
 	unrelated.add("x", "own", 10, 9*day)
 
@@ -239,11 +239,11 @@ func TestPruneEarlierClusters(t *testing.T) {
 
 	next.prune(next.add("d", "own", 110, 2*day), 3)
 	old.wantBackups("b manual")
-	old.wantSegments(30)
+	old.wantDeltas(30)
 
 	next.prune(next.add("e", "own", 120, day), 3)
 	old.wantBackups("manual")
-	old.wantSegments()
+	old.wantDeltas()
 	unrelated.wantBackups("x")
 }
 
@@ -252,7 +252,7 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 9*day)
 	old.add("b", "own", 20, 8*day)
-	old.segment(21, 30)
+	old.delta(21, 30)
 
 	next := old.restoredAs(otherCluster)
 	next.add("c", "own", 100, day)
@@ -297,11 +297,11 @@ func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
 	original.add("b", "own", 20, 8*day)
 	staging := original.restoredAs(otherCluster)
 	staging.add("x", "own", 100, 2*day)
-	original.segment(21, 30)
+	original.delta(21, 30)
 
 	staging.prune(staging.add("y", "own", 110, 0), 1)
 	original.wantBackups("a b")
-	original.wantSegments(30)
+	original.wantDeltas(30)
 }
 
 // TestPruneKeepsABridge: the first backup after a gap stays as long as another schedule keeps the archive there.
@@ -311,9 +311,9 @@ func TestPruneKeepsABridge(t *testing.T) {
 	f.add("b", "own", 20, 4*day)
 	f.add("c", "own", 30, 3*day)
 	f.add("d", "own", 40, 2*day)
-	f.segment(11, 20)
-	f.segment(31, 40)
-	f.segment(41, 60)
+	f.delta(11, 20)
+	f.delta(31, 40)
+	f.delta(41, 60)
 
 	f.prune(f.add("e", "own", 50, day), 1)
 	f.wantBackups("a c e")

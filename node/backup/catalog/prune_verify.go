@@ -121,7 +121,7 @@ func (p *prunePlan) isSubstitute(m format.Manifest) bool { return p.substitutes[
 
 // cutsArchive reports whether the plan deletes the beginning of a branch's archive.
 func (p *prunePlan) cutsArchive(c *Catalog) bool {
-	for _, first := range c.firstSegments {
+	for _, first := range c.firstDeltas {
 		if !p.needs(c, first) {
 			return true
 		}
@@ -131,7 +131,7 @@ func (p *prunePlan) cutsArchive(c *Catalog) bool {
 
 // archiveReachesBackTo reports whether the cluster has an archive that begins no later than a backup.
 func (c *Catalog) archiveReachesBackTo(m format.Manifest) bool {
-	for _, first := range c.firstSegments {
+	for _, first := range c.firstDeltas {
 		if first.Start.Revision <= m.Revision {
 			return true
 		}

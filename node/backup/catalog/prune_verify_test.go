@@ -27,7 +27,7 @@ func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manif
 	for i, name := range strings.Split("abcde", "") {
 		revision := int64(10 * (i + 1))
 		newest = f.add(name, schedule, revision, time.Duration(4-i)*day)
-		f.segment(revision+1, revision+10)
+		f.delta(revision+1, revision+10)
 		schedule = "own"
 	}
 	return f, newest
@@ -58,7 +58,7 @@ func TestPruneBesideDamagedSnapshots(t *testing.T) {
 		pruned, err := f.Prune(t.Context(), newest, test.keep)
 		wantText(t, pruned.Describe(f.Repository, err), "damaged")
 		f.wantBackups(test.want)
-		if from := f.catalog().Branches[0].Segments[0].Start.Revision; from != test.from {
+		if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
 			t.Errorf("%+v: the archive begins after revision %d", test, from)
 		}
 	}

@@ -41,12 +41,12 @@ func (r Repository) FindRoute(ctx context.Context, p Point) (Route, error) {
 	return r.FindRouteIn(ctx, p, math.MaxInt)
 }
 
-// FindRouteIn is FindRoute with a number of the segments before the newest backup of each branch.
-func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierSegments int) (Route, error) {
+// FindRouteIn is FindRoute with a number of the deltas before the newest backup of each branch.
+func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int) (Route, error) {
 	if err := p.check(); err != nil {
 		return Route{}, err
 	}
-	all, err := r.catalogs(ctx, earlierSegments)
+	all, err := r.catalogs(ctx, earlierDeltas)
 	if err != nil {
 		return Route{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
@@ -149,7 +149,7 @@ func (way *Route) findBases(p Point) error {
 
 		// A suspect backup stays a base, because the bucket may have kept its original version.
 		preceded = true
-		if _, reached := Chain(way.Branch.Segments, m.Revision, way.Revision); reached >= way.Revision {
+		if _, reached := Chain(way.Branch.Deltas, m.Revision, way.Revision); reached >= way.Revision {
 			way.Bases = append(way.Bases, m)
 		}
 	}
@@ -217,5 +217,5 @@ func (way *Route) CatalogsFor(p Point) []*Catalog {
 	})
 }
 
-// IsPartial reports whether the listing has left out segments, through which older backups may lead to the state.
+// IsPartial reports whether the listing has left out deltas, through which older backups may lead to the state.
 func (way *Route) IsPartial() bool { return way.catalog.partial }

@@ -53,7 +53,7 @@ func (c *Catalog) returningBackups() (names []string) {
 	return names
 }
 
-// unreadableSince returns the error of an unreadable backup, or of a later release's segment, that may have a state of
+// unreadableSince returns the error of an unreadable backup, or of a later release's delta, that may have a state of
 // a time or later; nil if there is none. The time is by the clock of the store.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
@@ -61,20 +61,20 @@ func (c *Catalog) unreadableSince(since time.Time) error {
 			return u.err
 		}
 	}
-	if c.laterSegments != nil && !c.unknownSegment.Modified.Before(since) {
-		return c.laterSegments
+	if c.laterDeltas != nil && !c.unknownDelta.Modified.Before(since) {
+		return c.laterDeltas
 	}
 	return c.unlisted
 }
 
-// laterRelease returns the error of a backup or a segment that only a later release can read; nil if there is none.
+// laterRelease returns the error of a backup or a delta that only a later release can read; nil if there is none.
 func (c *Catalog) laterRelease() error {
 	for _, u := range c.unreadable {
 		if version.IsUnsupported(u.err) {
 			return u.err
 		}
 	}
-	return c.laterSegments
+	return c.laterDeltas
 }
 
 // withLaterRelease adds to the error for a point that was not found that a later release may find it, if that is so.
@@ -149,10 +149,10 @@ func (b *Branch) intactBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Suspect })
 }
 
-func (c *Catalog) describeUnknownSegment() string {
-	if c.laterSegments != nil {
-		return c.laterSegments.Error()
+func (c *Catalog) describeUnknownDelta() string {
+	if c.laterDeltas != nil {
+		return c.laterDeltas.Error()
 	}
 	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest written at %s",
-		c.Cluster, format.Time(c.unknownSegment.Modified))
+		c.Cluster, format.Time(c.unknownDelta.Modified))
 }

@@ -150,12 +150,12 @@ func TestUnlistedCluster(t *testing.T) {
 func TestNewerDataOfAnUnknownKind(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 30, day)
-	f.put(path.Join(testCluster, format.ArchiveDir, "upload.seg.tmp1"), nil, 0)
+	f.put(path.Join(testCluster, format.ArchiveDir, "upload.delta.tmp1"), nil, 0)
 	if unused := f.unused(Point{}); unused != "" {
 		t.Errorf("a temporary file is reported: %s", unused)
 	}
 
-	f.put(path.Join(testCluster, format.ArchiveDir, "version4.seg"), nil, 0)
+	f.put(path.Join(testCluster, format.ArchiveDir, "version4.delta"), nil, 0)
 	wantText(t, f.unused(Point{}), "unknown format")
 
 	// This backup was taken after a rollback, while the other one could not be read.
@@ -218,8 +218,8 @@ func TestPruneBesideAnUnreadableManifest(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "own", 5, 30*day)
 	f.add("b", "own", 15, 20*day)
-	f.segment(2, 10)
-	f.segment(11, 30)
+	f.delta(2, 10)
+	f.delta(11, 30)
 	newest := f.add("c", "own", 20, 0)
 
 	pruned, err := f.without(format.ManifestPath(testCluster, "a")).Prune(t.Context(), newest, Keep{Count: 1})
@@ -230,7 +230,7 @@ func TestPruneBesideAnUnreadableManifest(t *testing.T) {
 
 	f.prune(newest, 1)
 	f.wantBackups("c")
-	f.wantSegments(30)
+	f.wantDeltas(30)
 }
 
 // TestPruneBesideAnUnreadableOriginal: only a backup that the copy cannot read shows that the original still runs.
@@ -250,7 +250,7 @@ func TestPruneKeepsAReadableBase(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 9*day)
 	cold := old.add("b", "own", 20, 8*day)
-	old.segment(11, 30)
+	old.delta(11, 30)
 
 	next := old.restoredAs(otherCluster).without(cold.DataPath())
 	next.add("c", "own", 100, day)
@@ -273,7 +273,7 @@ func TestPruneGoesOnAfterARefusal(t *testing.T) {
 	must(t, err)
 }
 
-// TestBackupWithALowerRevision: it shows a rollback only if it has followed the segments. The last writes of a segment
+// TestBackupWithALowerRevision: it shows a rollback only if it has followed the deltas. The last writes of a delta
 // are later than its last mark, so a backup between the two has a later time and a lower revision without any fault.
 func TestBackupWithALowerRevision(t *testing.T) {
 	for _, test := range []struct {
@@ -281,12 +281,12 @@ func TestBackupWithALowerRevision(t *testing.T) {
 		age      time.Duration
 		rollback bool
 	}{
-		{"stored before the segment", day, false},
-		{"stored after the segment", -day, true},
+		{"stored before the delta", day, false},
+		{"stored after the delta", -day, true},
 	} {
 		f := newFixture(t)
 		f.add("first", "", 10, 2*day)
-		f.segment(11, 20, at(11, 11))
+		f.delta(11, 20, at(11, 11))
 		f.add("second", "", 15, test.age)
 
 		if notes := f.unused(Point{}); strings.Contains(notes, "for example after a rollback") != test.rollback {

@@ -23,11 +23,11 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	}
 
 	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch. The time alone
-	// does not show that: the last writes of a segment follow its last mark, and a backup may begin between the two.
-	segments := way.Branch.OwnSegments()
+	// does not show that: the last writes of a delta follow its last mark, and a backup may begin between the two.
+	deltas := way.Branch.OwnDeltas()
 	isLater := func(m format.Manifest) bool {
-		storedLater := func(s format.Segment) bool { return s.Stored.After(m.Stored) }
-		return m.Revision < way.Revision && m.Started.After(end.Time) && !slices.ContainsFunc(segments, storedLater)
+		storedLater := func(s format.Delta) bool { return s.Stored.After(m.Stored) }
+		return m.Revision < way.Revision && m.Started.After(end.Time) && !slices.ContainsFunc(deltas, storedLater)
 	}
 	if i := slices.IndexFunc(way.Branch.Backups, isLater); i >= 0 {
 		m := way.Branch.Backups[i]
@@ -154,8 +154,8 @@ func (way *Route) successorOf(ancestor string) (successor string, inherited int6
 func (c *Catalog) unusable(after time.Time) []string {
 	var notes []string
 	if c.ignored() > 0 {
-		notes = append(notes, fmt.Sprintf("%d backups and %d segments of cluster %s are not signed by the given keys",
-			len(c.untrusted), c.untrustedSegments, c.Cluster))
+		notes = append(notes, fmt.Sprintf("%d backups and %d deltas of cluster %s are not signed by the given keys",
+			len(c.untrusted), c.untrustedDeltas, c.Cluster))
 	}
 
 	if c.unlisted != nil {
@@ -168,8 +168,8 @@ func (c *Catalog) unusable(after time.Time) []string {
 			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.name, c.Cluster, u.err))
 		}
 	}
-	if c.unknownSegment.Name != "" && !c.unknownSegment.Modified.Before(after) {
-		notes = append(notes, c.describeUnknownSegment())
+	if c.unknownDelta.Name != "" && !c.unknownDelta.Modified.Before(after) {
+		notes = append(notes, c.describeUnknownDelta())
 	}
 
 	for _, o := range c.orphans {

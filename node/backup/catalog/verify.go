@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Verdicts remembers the snapshots and segments that a process has verified, so that it downloads each only once. To
+// Verdicts remembers the snapshots and deltas that a process has verified, so that it downloads each only once. To
 // verify an object is to read all of it and to compare its checksum, as a restore does. The checksum covers the stored
 // bytes, so that needs no private key.
 //
@@ -81,7 +81,7 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 		for _, m := range b.Backups {
 			note(m.DataPath(), m.DataStored)
 		}
-		for _, s := range b.Segments {
+		for _, s := range b.Deltas {
 			note(s.Path, s.Stored)
 		}
 	}
@@ -126,7 +126,7 @@ func (r Repository) verifyBackup(ctx context.Context, c *Catalog, m format.Manif
 }
 
 // VerifyNewest verifies what a restore of a branch's end needs: the newest intact backup that the repository's
-// recipients can read, and the segments after it. It holds one segment in memory. lost describes the first object that
+// recipients can read, and the deltas after it. It holds one delta in memory. lost describes the first object that
 // cannot be used. Other errors come from the store.
 func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err error) {
 	bases := slices.DeleteFunc(b.intactBackups(), func(m format.Manifest) bool {
@@ -141,14 +141,14 @@ func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err erro
 	}
 
 	// The last gap decides whether a new backup is needed.
-	for _, s := range slices.Backward(b.Segments) {
+	for _, s := range slices.Backward(b.Deltas) {
 		if s.Suspect || s.Precedes(base) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if lost, err := r.verify(ctx, r.segmentObject(s)); lost != nil || err != nil {
+		if lost, err := r.verify(ctx, r.deltaObject(s)); lost != nil || err != nil {
 			return lost, err
 		}
 	}

@@ -29,7 +29,7 @@ func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
 	return public, private
 }
 
-// fixture encodes the segments of one history.
+// fixture encodes the deltas of one history.
 type fixture struct {
 	t    testing.TB
 	keys Keys
@@ -60,7 +60,7 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 	return sum
 }
 
-// draft returns a segment with the revisions first to last.
+// draft returns a delta with the revisions first to last.
 func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
 	d := NewDraft(version.First, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
@@ -76,14 +76,14 @@ func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
 // at returns a mark.
 func at(second, revision int64) Mark { return Mark{Time: second, Revision: revision} }
 
-func (f fixture) encode(d *Draft) (Segment, []byte) {
-	s, object, err := f.keys.EncodeSegment(testCluster, 1, nil, d)
+func (f fixture) encode(d *Draft) (Delta, []byte) {
+	s, object, err := f.keys.EncodeDelta(testCluster, 1, nil, d)
 	must(f.t, err)
 	return s, object
 }
 
-// segment returns the description of a segment with the revisions first to last.
-func (f fixture) segment(first, last int64, marks ...Mark) Segment {
+// delta returns the description of a delta with the revisions first to last.
+func (f fixture) delta(first, last int64, marks ...Mark) Delta {
 	s, _ := f.encode(f.draft(first, last, marks...))
 	return s
 }

@@ -42,35 +42,35 @@ func FuzzManifest(f *testing.F) {
 	})
 }
 
-// FuzzSegmentName: a name is rejected, or it describes a segment whose parts can be looked up.
-func FuzzSegmentName(f *testing.F) {
-	name := path.Base(fixture{t: f}.segment(2, 3, at(100, 2)).Path)
+// FuzzDeltaName: a name is rejected, or it describes a delta whose parts can be looked up.
+func FuzzDeltaName(f *testing.F) {
+	name := path.Base(fixture{t: f}.delta(2, 3, at(100, 2)).Path)
 	f.Add(name)
 	f.Add(name + ".tmp1")
 	f.Add(strings.Replace(name, "0002-", "0009-", 1))
 
 	f.Fuzz(func(t *testing.T, name string) {
-		s, err := ParseSegmentName(testCluster, name)
+		s, err := ParseDeltaName(testCluster, name)
 		if err != nil {
 			return
 		}
 
-		object := append([]byte(segmentMagic), make([]byte, 4*digestBytes)...)
-		s.sum = segmentSum(object)
-		if fetched, err := SplitSegment(s, object); err == nil {
+		object := append([]byte(deltaMagic), make([]byte, 4*digestBytes)...)
+		s.sum = deltaSum(object)
+		if fetched, err := SplitDelta(s, object); err == nil {
 			fetched.PositionAt(s.Start.Revision)
 			fetched.PositionAt(s.End.Revision)
 		}
 	})
 }
 
-// FuzzSegment gives any content the right checksum, and uses all parts of it as a restore does. Nothing may panic.
-func FuzzSegment(f *testing.F) {
+// FuzzDelta gives any content the right checksum, and uses all parts of it as a restore does. Nothing may panic.
+func FuzzDelta(f *testing.F) {
 	fixture := fixture{t: f}
 	d := fixture.draft(2, 3, at(100, 2))
-	template := fixture.segment(2, 3, at(100, 2))
+	template := fixture.delta(2, 3, at(100, 2))
 
-	for _, h := range []SegmentHeader{
+	for _, h := range []DeltaHeader{
 		d.header,
 		{Marks: []Mark{{Time: 100, Revision: 2, Auth: 1}}, Auth: d.header.Auth},
 		{Marks: []Mark{{Time: 100, Revision: 2, Auth: -1}}, Auth: d.header.Auth},
@@ -82,27 +82,27 @@ func FuzzSegment(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, content []byte) {
-		object := bytes.NewBufferString(segmentMagic)
+		object := bytes.NewBufferString(deltaMagic)
 		object.Write(d.chain.digests())
 		must(t, compress(object, func(out io.Writer) error {
 			_, err := out.Write(content)
 			return err
 		}))
 
-		if _, err := SplitSegment(template, append(object.Bytes(), 0)); !errors.Is(err, ErrDamaged) {
+		if _, err := SplitDelta(template, append(object.Bytes(), 0)); !errors.Is(err, ErrDamaged) {
 			t.Errorf("with a wrong checksum: %v", err)
 		}
 
 		s := template
-		s.sum = segmentSum(object.Bytes())
-		fetched, err := SplitSegment(s, object.Bytes())
+		s.sum = deltaSum(object.Bytes())
+		fetched, err := SplitDelta(s, object.Bytes())
 		must(t, err)
-		_ = Keys{}.OpenSegment(fetched, useSegment) // most inputs are rejected
+		_ = Keys{}.OpenDelta(fetched, useDelta) // most inputs are rejected
 	})
 }
 
-// useSegment decodes the users and roles at each mark and at the end of a segment, and all its events.
-func useSegment(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+// useDelta decodes the users and roles at each mark and at the end of a delta, and all its events.
+func useDelta(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
 	_, all := DecodeAuth(h.LastAuth())
 	for _, m := range h.Marks {
 		_, err := DecodeAuth(h.Auth[m.Auth])

@@ -43,9 +43,9 @@ func (k Keys) NewDataName(backup string) string {
 	return backup + "-" + strings.ToLower(rand.Text()[:8]) + snapshotSuffix + k.suffix()
 }
 
-// HasSegmentSuffix reports whether an object is named like a segment of any version.
-func HasSegmentSuffix(name string) bool {
-	return strings.HasSuffix(strings.TrimSuffix(name, encryptedSuffix), segmentSuffix)
+// HasDeltaSuffix reports whether an object is named like a delta of any version.
+func HasDeltaSuffix(name string) bool {
+	return strings.HasSuffix(strings.TrimSuffix(name, encryptedSuffix), deltaSuffix)
 }
 
 // IsEncrypted reports whether the name of an object shows that it is encrypted.

@@ -73,8 +73,8 @@ func (m Manifest) BranchEnd() End {
 	return End{Position: m.Position, AuthVersion: m.AuthVersion, Time: m.Started}
 }
 
-// BranchEnd returns the end of a branch whose newest object is this segment.
-func (s Segment) BranchEnd() End {
+// BranchEnd returns the end of a branch whose newest object is this delta.
+func (s Delta) BranchEnd() End {
 	e := End{Position: s.End, AuthVersion: s.AuthVersion}
 	if s.Until != 0 {
 		e.Time = Second(s.Until)

@@ -12,7 +12,7 @@ import (
 // What is signed begins with the kind of the object, so that no signature is valid for another kind.
 const (
 	signedManifest = "raftsman manifest\n"
-	signedSegment  = "raftsman segment\n"
+	signedDelta    = "raftsman delta\n"
 )
 
 // ReadSigningKey sets SigningKey from a PEM file, unless path is "". It returns an error if the file cannot be read or

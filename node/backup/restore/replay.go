@@ -37,7 +37,7 @@ type replayer struct {
 	// at is the position of the loaded state, and time the last one at which the cluster had no later state.
 	at   format.Position
 	time time.Time
-	// users come from the last segment; nil before the first one. usersBranch is the branch number of that segment.
+	// users come from the last delta; nil before the first one. usersBranch is the branch number of that delta.
 	users       *auth.State
 	usersBranch int
 	ttls        map[int64]int64
@@ -59,7 +59,7 @@ func (r restorer) replay(
 
 	completion := kv.Completion{Auth: contents.Auth, Leases: contents.Leases}
 	if base.Revision < way.Revision {
-		if err := p.replaySegments(ctx); err != nil {
+		if err := p.replayDeltas(ctx); err != nil {
 			return kv.Completion{}, format.End{}, err
 		}
 
@@ -78,56 +78,56 @@ func (r restorer) replay(
 	return completion, reached, err
 }
 
-// errOtherHistory matches the error for a segment that does not continue the loaded state.
+// errOtherHistory matches the error for a delta that does not continue the loaded state.
 var errOtherHistory = errors.New("it belongs to a different history")
 
-// replaySegments replays up to the route's revision. If a segment is lost, it continues with others that overlap it.
-func (p *replayer) replaySegments(ctx context.Context) error {
+// replayDeltas replays up to the route's revision. If a delta is lost, it continues with others that overlap it.
+func (p *replayer) replayDeltas(ctx context.Context) error {
 	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.way.Revision-p.at.Revision)
 	defer p.meter.Done()
 
-	available := slices.Clone(p.way.Branch.Segments)
+	available := slices.Clone(p.way.Branch.Deltas)
 	var lost error
 	for p.at.Revision < p.way.Revision {
-		segments, reached := catalog.Chain(available, p.at.Revision, p.way.Revision)
+		deltas, reached := catalog.Chain(available, p.at.Revision, p.way.Revision)
 		if reached < p.way.Revision {
 			return p.way.Refuse(lost)
 		}
 
-		failed, err := p.replayChain(ctx, segments)
+		failed, err := p.replayChain(ctx, deltas)
 		if err != nil && !catalog.IsLost(err) && !errors.Is(err, errOtherHistory) {
 			return err
 		}
 		if err != nil {
 			lost = err
 			p.way.MarkLost(failed.Path)
-			available = slices.DeleteFunc(available, func(s format.Segment) bool { return s.Path == failed.Path })
+			available = slices.DeleteFunc(available, func(s format.Delta) bool { return s.Path == failed.Path })
 		}
 	}
 	return nil
 }
 
-// replayChain replays segments in order. With an error it returns the segment that has failed.
-func (p *replayer) replayChain(ctx context.Context, segments []format.Segment) (failed format.Segment, _ error) {
-	for fetched, err := range p.repository.FetchAll(ctx, segments) {
+// replayChain replays deltas in order. With an error it returns the delta that has failed.
+func (p *replayer) replayChain(ctx context.Context, deltas []format.Delta) (failed format.Delta, _ error) {
+	for fetched, err := range p.repository.FetchAll(ctx, deltas) {
 		if err == nil {
-			err = p.replaySegment(fetched)
+			err = p.replayDelta(fetched)
 		}
 		if err != nil {
-			return fetched.Segment, err
+			return fetched.Delta, err
 		}
 	}
-	return format.Segment{}, nil
+	return format.Delta{}, nil
 }
 
-// replaySegment applies the events of a segment, up to the route's revision.
-func (p *replayer) replaySegment(s format.FetchedSegment) error {
+// replayDelta applies the events of a delta, up to the route's revision.
+func (p *replayer) replayDelta(s format.FetchedDelta) error {
 	if s.PositionAt(p.at.Revision) != p.at {
 		return fmt.Errorf("%s: %w", p.repository.URL(s.Path), errOtherHistory)
 	}
 	last := min(s.End.Revision, p.way.Revision)
 
-	err := p.repository.OpenSegment(s, func(h format.SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+	err := p.repository.OpenDelta(s, func(h format.DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
 		p.usersBranch = s.Branch
 		if err := p.applyHeader(h); err != nil {
 			return err
@@ -144,7 +144,7 @@ func (p *replayer) replaySegment(s format.FetchedSegment) error {
 }
 
 // forgetUnusedLeases drops the TTLs of the leases without keys, once there are more than a cluster usually has. A later
-// segment that attaches a key to one of them names its TTL again.
+// delta that attaches a key to one of them names its TTL again.
 func (p *replayer) forgetUnusedLeases() error {
 	if len(p.ttls) <= max(maxTTLs, p.neededTTLs+p.neededTTLs/4) {
 		return nil
@@ -168,7 +168,7 @@ func (p *replayer) setTTLs(leases []kv.Lease) {
 
 // applyHeader notes the leases, the users and the time. Users have no revision, so the users of a revision are the
 // first that were recorded at or after it.
-func (p *replayer) applyHeader(h format.SegmentHeader) (err error) {
+func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	maps.Copy(p.ttls, h.LeaseTTLs)
 	for _, m := range h.Marks {
 		if p.at.Revision <= m.Revision && m.Revision <= p.way.Revision {
@@ -185,10 +185,10 @@ func (p *replayer) applyHeader(h format.SegmentHeader) (err error) {
 }
 
 // applyEvents applies the events up to a revision. It reads the later events too, because only the end shows that the
-// segment is complete.
+// delta is complete.
 //
 // It then purges the history, which the new cluster does not serve. So the store holds a state that the old cluster
-// once had and one segment, however long the archive is.
+// once had and one delta, however long the archive is.
 func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Revision) error {
 	for e, err := range events {
 		if err != nil {
@@ -222,9 +222,9 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		return p.users, nil
 	}
 
-	// They have changed after the last event, so a segment without events may have them.
+	// They have changed after the last event, so a delta without events may have them.
 	lost := errors.New("its newest users and roles are only in a backup that cannot be used")
-	for _, s := range slices.Backward(way.Branch.OwnSegments()) {
+	for _, s := range slices.Backward(way.Branch.OwnDeltas()) {
 		if s.AuthVersion != way.AuthVersion {
 			continue
 		}

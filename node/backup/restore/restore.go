@@ -118,7 +118,7 @@ func Into(ctx context.Context, from catalog.Repository, into Loader, req Request
 		return r.restoreEmpty(ctx, into)
 	}
 
-	return r.restorePoint(ctx, into, req, catalog.RecentSegments)
+	return r.restorePoint(ctx, into, req, catalog.RecentDeltas)
 }
 
 // restorer has the steps of a restore from a repository.
@@ -145,13 +145,13 @@ func loadEmpty(into Loader) error {
 // errNoBase matches the error of a restore that has failed because no backup of its route can be read.
 var errNoBase = errors.New("no earlier backup can be read")
 
-// restorePoint restores a point. A long archive takes much memory, so it first lists only a number of the segments
+// restorePoint restores a point. A long archive takes much memory, so it first lists only a number of the deltas
 // before the newest backup, if that may be enough.
-func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, earlierSegments int) (Result, error) {
+func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, earlierDeltas int) (Result, error) {
 	if !req.Point.Time.IsZero() || req.Point.Revision != 0 {
-		earlierSegments = math.MaxInt
+		earlierDeltas = math.MaxInt
 	}
-	way, err := r.FindRouteIn(ctx, req.Point, earlierSegments)
+	way, err := r.FindRouteIn(ctx, req.Point, earlierDeltas)
 	if err != nil {
 		return Result{}, err
 	}

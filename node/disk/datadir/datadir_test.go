@@ -47,8 +47,8 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	first := d.Identity()
-	if first.Boot != 1 || first.Member == 0 || first.Cluster != 0 {
-		t.Fatalf("new identity: got %+v, want boot 1, a member ID and no cluster", first)
+	if first.Incarnation != 1 || first.Member == 0 || first.Cluster != 0 {
+		t.Fatalf("new identity: got %+v, want incarnation 1, a member ID and no cluster", first)
 	}
 	if err := errors.Join(d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
@@ -60,10 +60,10 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := again.Identity(); got.Member != first.Member || got.Cluster != 7 || got.Boot != 2 {
+		if got := again.Identity(); got.Member != first.Member || got.Cluster != 7 || got.Incarnation != 2 {
 			t.Fatalf("coin %d: found %+v, was %+v in cluster 7", coin, got, first)
 		}
-		if err := errors.Join(again.PersistBoot(), again.Close()); err != nil {
+		if err := errors.Join(again.PersistIncarnation(), again.Close()); err != nil {
 			t.Fatal(err)
 		}
 
@@ -71,8 +71,8 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := next.Identity().Boot; got != 3 {
-			t.Fatalf("coin %d: boot %d follows a counted boot 2", coin, got)
+		if got := next.Identity().Incarnation; got != 3 {
+			t.Fatalf("coin %d: incarnation %d follows a counted incarnation 2", coin, got)
 		}
 	}
 }
@@ -194,8 +194,8 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := again.Identity(); got.Member == first.Member || got.Cluster != 0 || got.Boot != 1 {
-		t.Fatalf("identity after the removal: got %+v, want a new member ID, no cluster and boot 1", got)
+	if got := again.Identity(); got.Member == first.Member || got.Cluster != 0 || got.Incarnation != 1 {
+		t.Fatalf("identity after the removal: got %+v, want a new member ID, no cluster and incarnation 1", got)
 	}
 	if salt := again.LogSalt(); salt == d.LogSalt() || salt == uint64(again.Identity().Member) {
 		t.Fatalf("salt after the removal: got %x, want neither the old salt nor the member ID", salt)
@@ -207,13 +207,13 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 
 func TestGolden(t *testing.T) {
 	const want = "5241465449444e04070000000000000009000000000000000300000000000000050000000000000000010061374b2993"
-	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}, 5)); got != want {
+	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}, 5)); got != want {
 		t.Fatalf("the format has changed (version 4 is frozen): %s", got)
 	}
 }
 
 func TestNewerVersionIsNotCorruption(t *testing.T) {
-	id := Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}
+	id := Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}
 	flipped := encode(id, 5)
 	flipped[7] ^= 4
 	if _, _, err := decode(flipped); !errors.Is(err, ErrCorrupt) {
@@ -231,8 +231,8 @@ func TestNewerVersionIsNotCorruption(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}, 5))
-	f.Add(encode(Identity{Member: 1 << 63, Boot: 1, Name: strings.Repeat("n", maxNameBytes), Removed: true}, 5))
+	f.Add(encode(Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}, 5))
+	f.Add(encode(Identity{Member: 1 << 63, Incarnation: 1, Name: strings.Repeat("n", maxNameBytes), Removed: true}, 5))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		id, salt, err := decode(b)
 		if err == nil && !bytes.Equal(encode(id, salt), b) {
@@ -248,11 +248,11 @@ func FuzzDecode(f *testing.F) {
 // changed.
 func TestEveryFlippedBitIsFound(t *testing.T) {
 	whole := encode(Identity{
-		Member:  7,
-		Cluster: 9,
-		Boot:    3,
-		Name:    "member-0",
-		Removed: true,
+		Member:      7,
+		Cluster:     9,
+		Incarnation: 3,
+		Name:        "member-0",
+		Removed:     true,
 	}, 5)
 
 	damaged := [][]byte{append(bytes.Clone(whole), 0)}
@@ -301,7 +301,7 @@ func TestAccessErrorsAreNotCorruption(t *testing.T) {
 		}
 	}
 
-	if again := open(t, disk, "a"); again.Identity().Boot != 2 {
+	if again := open(t, disk, "a"); again.Identity().Incarnation != 2 {
 		t.Errorf("found %+v after failed starts", again.Identity())
 	}
 }
@@ -345,11 +345,11 @@ func TestConcurrentStartsShareIdentity(t *testing.T) {
 
 // usage records how a member has used its directory, and thereby what must be there after a power loss.
 type usage struct {
-	member    raft.MemberID // the first identity
-	joined    bool          // Join has returned
-	boot      raft.Boot     // the last boot that is known to be durable
-	removed   bool          // MarkRemoved has been called
-	newMember raft.MemberID // the identity after the removal, once Open has returned it
+	member      raft.MemberID    // the first identity
+	joined      bool             // Join has returned
+	incarnation raft.Incarnation // the last incarnation that is known to be durable
+	removed     bool             // MarkRemoved has been called
+	newMember   raft.MemberID    // the identity after the removal, once Open has returned it
 }
 
 func (l *usage) run(disk vfs.FS) error {
@@ -358,20 +358,20 @@ func (l *usage) run(disk vfs.FS) error {
 		return err
 	}
 
-	l.member, l.boot = d.Identity().Member, 1
+	l.member, l.incarnation = d.Identity().Member, 1
 	err = d.Join(7)
 	l.joined = err == nil
 	if err := errors.Join(err, d.Close()); err != nil {
 		return err
 	}
 	if d, err = Open(disk, "data", "a", 0, seededRandom(4)); err == nil {
-		err = d.PersistBoot()
+		err = d.PersistIncarnation()
 	}
 	if err != nil {
 		return err
 	}
 
-	l.boot = 2
+	l.incarnation = 2
 	l.removed = true
 	if err := errors.Join(d.MarkRemoved(), d.Close()); err != nil {
 		return err
@@ -398,8 +398,8 @@ func (l *usage) check(disk vfs.FS) error {
 		return fmt.Errorf("found %+v, the new identity was %v", id, l.newMember)
 	case id.Member != l.member && !l.removed:
 		return fmt.Errorf("found %+v, the identity was %v", id, l.member)
-	case id.Member == l.member && (id.Boot <= l.boot || (l.joined && id.Cluster != 7)):
-		return fmt.Errorf("found %+v after boot %d, joined %v", id, l.boot, l.joined)
+	case id.Member == l.member && (id.Incarnation <= l.incarnation || (l.joined && id.Cluster != 7)):
+		return fmt.Errorf("found %+v after incarnation %d, joined %v", id, l.incarnation, l.joined)
 	case id.Member != l.member && id.Cluster != 0:
 		return fmt.Errorf("a new identity is in a cluster: %+v", id)
 	}

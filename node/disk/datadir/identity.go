@@ -21,7 +21,7 @@ func encode(id Identity, salt uint64) []byte {
 	b := []byte(magic)
 	b = binary.LittleEndian.AppendUint64(b, uint64(id.Member))
 	b = binary.LittleEndian.AppendUint64(b, uint64(id.Cluster))
-	b = binary.LittleEndian.AppendUint64(b, uint64(id.Boot))
+	b = binary.LittleEndian.AppendUint64(b, uint64(id.Incarnation))
 	b = binary.LittleEndian.AppendUint64(b, salt)
 	b = codec.AppendBool(b, id.Removed)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(id.Name)))
@@ -41,7 +41,7 @@ func decode(b []byte) (id Identity, salt uint64, err error) {
 	d := codec.NewDecoder(b[len(magic):])
 	id.Member = raft.MemberID(d.Uint64())
 	id.Cluster = raft.ClusterID(d.Uint64())
-	id.Boot = raft.Boot(d.Uint64())
+	id.Incarnation = raft.Incarnation(d.Uint64())
 	salt = d.Uint64()
 	id.Removed = d.Flags(1) != 0
 	id.Name = string(b[fixedSize : len(b)-checksumSize])

@@ -75,7 +75,7 @@ func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) erro
 // FinishNewCluster makes the directory usable for a member again. It also removes the record of the old member's home,
 // and the mark that its volume was rolled back: the new member has not voted or acknowledged anything yet.
 func (d *Dir) FinishNewCluster() error {
-	for _, name := range []string{homeFile, rolledBackFile, bootGapsFile, convertingFile, unfinishedFile} {
+	for _, name := range []string{homeFile, rolledBackFile, incarnationGapsFile, convertingFile, unfinishedFile} {
 		if err := d.remove(name); err != nil {
 			return fmt.Errorf("finish the new cluster in data directory %s: %w", d.root, err)
 		}

@@ -8,32 +8,32 @@ import (
 )
 
 const (
-	rolledBackFile = "rolled-back"
-	bootGapsFile   = "boot-gaps"
-	// maxBootGaps bounds the file. The first gap comes from a rollback, and later gaps come from restarts after it.
-	maxBootGaps = 16
+	rolledBackFile      = "rolled-back"
+	incarnationGapsFile = "incarnation-gaps"
+	// maxIncarnationGaps bounds the file. The first gap comes from a rollback, and later gaps come from restarts after it.
+	maxIncarnationGaps = 16
 )
 
-// RecordBootGap records durably that the directory had no boot between the previous start and this one. A peer that has
-// seen such a boot proves a rollback, and without the record the next start would take that boot for one of its own.
+// RecordIncarnationGap records durably that the directory had no incarnation between the previous start and this one. A peer that has
+// seen such an incarnation proves a rollback, and without the record the next start would take that incarnation for one of its own.
 // The record is true whether or not the volume was rolled back, and prevents no start.
-func (d *Dir) RecordBootGap(boot raft.Boot) error {
-	gaps, err := d.BootGaps()
-	if err != nil || len(gaps) >= maxBootGaps {
+func (d *Dir) RecordIncarnationGap(incarnation raft.Incarnation) error {
+	gaps, err := d.IncarnationGaps()
+	if err != nil || len(gaps) >= maxIncarnationGaps {
 		return err
 	}
 	var text strings.Builder
-	for _, gap := range append(gaps, [2]raft.Boot{d.lastBoot, boot}) {
+	for _, gap := range append(gaps, [2]raft.Incarnation{d.lastIncarnation, incarnation}) {
 		fmt.Fprintln(&text, gap[0], gap[1])
 	}
-	return d.writeMark(bootGapsFile, text.String())
+	return d.writeMark(incarnationGapsFile, text.String())
 }
 
-// BootGaps returns the pairs of consecutive boots that RecordBootGap has recorded.
-func (d *Dir) BootGaps() (gaps [][2]raft.Boot, err error) {
-	text, err := d.readMark(bootGapsFile, "")
+// IncarnationGaps returns the pairs of consecutive incarnations that RecordIncarnationGap has recorded.
+func (d *Dir) IncarnationGaps() (gaps [][2]raft.Incarnation, err error) {
+	text, err := d.readMark(incarnationGapsFile, "")
 	for line := range strings.Lines(text) {
-		var gap [2]raft.Boot
+		var gap [2]raft.Incarnation
 		if _, err := fmt.Sscan(line, &gap[0], &gap[1]); err == nil {
 			gaps = append(gaps, gap)
 		}

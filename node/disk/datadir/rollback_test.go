@@ -14,7 +14,7 @@ import (
 func TestRolledBackDirectoryIsRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
-	reason := "member b has seen boot 9, and this is boot 4"
+	reason := "member b has seen incarnation 9, and this is incarnation 4"
 	err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close())
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestAnotherMembersVolume(t *testing.T) {
 	if !errors.Is(err, ErrForeign) || !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"b"`) {
 		t.Fatalf("Open with another name: got %v, want ErrForeign and ErrCorrupt that name b", err)
 	}
-	if got := open(t, disk, "b").Identity(); got.Boot != 2 || got.Name != "b" {
-		t.Fatalf("identity after the refused Open: got %+v, want boot 2 and the name b", got)
+	if got := open(t, disk, "b").Identity(); got.Incarnation != 2 || got.Name != "b" {
+		t.Fatalf("identity after the refused Open: got %+v, want incarnation 2 and the name b", got)
 	}
 }

@@ -64,16 +64,16 @@ func (c *Checker) member(id raft.MemberID) *member {
 	return c.members[id]
 }
 
-func newInbox(boot raft.Boot) inbox {
+func newInbox(incarnation raft.Incarnation) inbox {
 	return inbox{
-		boot:       boot,
-		peerBoots:  map[raft.MemberID]raft.Boot{},
-		candidates: map[origin]raft.Position{},
-		preVotes:   map[origin]bool{},
-		votes:      map[origin]bool{},
-		acks:       map[origin]raft.Index{},
-		rounds:     map[origin]uint64{},
-		asked:      map[origin]uint64{},
+		incarnation:      incarnation,
+		peerIncarnations: map[raft.MemberID]raft.Incarnation{},
+		candidates:       map[origin]raft.Position{},
+		preVotes:         map[origin]bool{},
+		votes:            map[origin]bool{},
+		acks:             map[origin]raft.Index{},
+		rounds:           map[origin]uint64{},
+		asked:            map[origin]uint64{},
 	}
 }
 

@@ -59,8 +59,8 @@ func (c *Checker) noteReceived(m *member, msg raft.Message) {
 		r.fromLeader = msg.Body
 	}
 
-	restarted := msg.FromBoot > m.inbox.peerBoots[msg.From]
-	c.note(7, msg.ToBoot != 0 && msg.ToBoot != s.Boot)
+	restarted := msg.FromIncarnation > m.inbox.peerIncarnations[msg.From]
+	c.note(7, msg.ToIncarnation != 0 && msg.ToIncarnation != s.Incarnation)
 	c.note(25, restarted && m.inbox.acks[origin{msg.From, s.Term}] > 0 && s.Role == raft.RoleLeader)
 
 	switch b := msg.Body.(type) {

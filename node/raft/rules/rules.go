@@ -11,7 +11,7 @@
 //
 // A server of the paper writes to its disk before it does anything else. A member here has two states. Its memory
 // changes first, in a step: the handling of one message, tick or request. Its disk follows later. After a crash only
-// the disk is left, and the member begins a new boot. So the rules restrict both what a member decides in a step, and
+// the disk is left, and the member begins a new incarnation. So the rules restrict both what a member decides in a step, and
 // what must be on its disk before it tells others.
 //
 // The paper's AppendEntries is two messages here. An append carries entries, and an ack is its successful reply. A
@@ -73,7 +73,7 @@ type member struct {
 	id     raft.MemberID
 	memory state
 	disk   state
-	// history is its memory at the end of each term that it has been in during this boot, and in its current term.
+	// history is its memory at the end of each term that it has been in during this incarnation, and in its current term.
 	history map[raft.Term]state
 	// lost lists the entries of which a damaged disk has kept only the position (departure 13).
 	lost []raft.Index
@@ -91,17 +91,17 @@ type state struct {
 	commit raft.Index
 }
 
-// inbox is what a member has received in its current boot.
+// inbox is what a member has received in its current incarnation.
 type inbox struct {
-	boot       raft.Boot
-	peerBoots  map[raft.MemberID]raft.Boot
-	candidates map[origin]raft.Position // the logs of the candidates that have requested its vote
-	preVotes   map[origin]bool
-	votes      map[origin]bool
-	acks       map[origin]raft.Index // the highest index that a follower has acknowledged
-	rounds     map[origin]uint64     // the newest read round that a follower has answered
-	asked      map[origin]uint64     // a leader's newest read round, unless the member had left its term
-	timeoutNow raft.Term             // the last term whose leader has told it to campaign
+	incarnation      raft.Incarnation
+	peerIncarnations map[raft.MemberID]raft.Incarnation
+	candidates       map[origin]raft.Position // the logs of the candidates that have requested its vote
+	preVotes         map[origin]bool
+	votes            map[origin]bool
+	acks             map[origin]raft.Index // the highest index that a follower has acknowledged
+	rounds           map[origin]uint64     // the newest read round that a follower has answered
+	asked            map[origin]uint64     // a leader's newest read round, unless the member had left its term
+	timeoutNow       raft.Term             // the last term whose leader has told it to campaign
 }
 
 // origin is the sender of a message, and the term that the message names.
@@ -119,7 +119,7 @@ func (c *Checker) Started(s raft.Status, applied raft.Index) {
 	m.memory = stateOf(s)
 	m.history = map[raft.Term]state{s.Term: m.memory}
 	m.applied = applied
-	m.inbox = newInbox(s.Boot)
+	m.inbox = newInbox(s.Incarnation)
 	c.noteStart(s)
 
 	sameVote := m.memory.term == m.disk.term && m.memory.vote == m.disk.vote
@@ -135,15 +135,15 @@ func (c *Checker) Received(msg raft.Message) {
 	c.noteReceived(m, msg)
 
 	// A member that has restarted may have lost entries, so its earlier acks no longer count (departure 25).
-	if msg.FromBoot > in.peerBoots[msg.From] {
-		in.peerBoots[msg.From] = msg.FromBoot
+	if msg.FromIncarnation > in.peerIncarnations[msg.From] {
+		in.peerIncarnations[msg.From] = msg.FromIncarnation
 		delete(in.acks, origin{msg.From, m.memory.term})
 	}
 
-	// A message from an earlier boot, or for an earlier boot, allows nothing (departure 7). ToBoot is 0 if the
-	// sender knows no boot of the receiver yet.
-	forThisBoot := msg.ToBoot == 0 || msg.ToBoot == in.boot
-	if !forThisBoot || msg.FromBoot < in.peerBoots[msg.From] {
+	// A message from an earlier incarnation, or for an earlier incarnation, allows nothing (departure 7). ToIncarnation is 0 if the
+	// sender knows no incarnation of the receiver yet.
+	forThisIncarnation := msg.ToIncarnation == 0 || msg.ToIncarnation == in.incarnation
+	if !forThisIncarnation || msg.FromIncarnation < in.peerIncarnations[msg.From] {
 		return
 	}
 
@@ -198,7 +198,7 @@ func (c *Checker) Stepped(s raft.Status) {
 		c.checkLogChange(m, before, now)
 	}
 
-	c.require(m, "a commit index never decreases within one boot (§3.5)", now.commit >= before.commit)
+	c.require(m, "a commit index never decreases within one incarnation (§3.5)", now.commit >= before.commit)
 	if led && now.commit > before.commit {
 		c.checkCommit(m, before)
 	}
@@ -370,7 +370,7 @@ func (c *Checker) checkHeartbeat(m *member, msg raft.Message, b raft.Heartbeat) 
 	if !c.checkLeads(m, msg.Term) {
 		return
 	}
-	if msg.ToBoot >= m.inbox.peerBoots[msg.To] { // otherwise its receiver drops it
+	if msg.ToIncarnation >= m.inbox.peerIncarnations[msg.To] { // otherwise its receiver drops it
 		c.require(m, "a heartbeat commits only entries that its receiver has acknowledged (departure 17)",
 			b.Commit <= m.inbox.acks[origin{msg.To, msg.Term}])
 	}
@@ -536,7 +536,7 @@ func (c *Checker) checkMembershipChange(m *member, before state, next membership
 	// Adding a learner or changing an address leaves the voters as they are.
 	c.require(m, "voters change only through a joint membership (§4.3, departure 4)",
 		slices.Equal(next.oldVoters, previous.newVoters) && !(previous.isJoint() && next.isJoint()))
-	c.checkClaims(m, previous, next)
+	c.checkAssignments(m, previous, next)
 	c.memberships = append(c.memberships, next)
 }
 
@@ -558,37 +558,37 @@ func (ms membership) isQuorum(meets func(raft.MemberID) bool) bool {
 }
 
 // Claiming an ID. All rules above assume that a member has one disk. A member that is added before its start gets its
-// disk later: an empty data directory, the claimant, takes its ID once members confirm the claim.
+// disk later: an empty data directory, the assignee, takes its ID once members confirm the claim.
 
-// checkClaims checks the members that a leader keeps from one membership to the next.
-func (c *Checker) checkClaims(m *member, previous, next membership) {
+// checkAssignments checks the members that a leader keeps from one membership to the next.
+func (c *Checker) checkAssignments(m *member, previous, next membership) {
 	for _, now := range next.members {
 		i := slices.IndexFunc(previous.members, func(x raft.Member) bool { return x.ID == now.ID })
-		if i < 0 || previous.members[i].Unclaimed {
+		if i < 0 || previous.members[i].Unassigned {
 			continue
 		}
 
-		sameClaimant := now.Claimant == 0 || now.Claimant == previous.members[i].Claimant
+		sameAssignee := now.Assignee == 0 || now.Assignee == previous.members[i].Assignee
 		c.require(m, "a member that has a data directory is never offered to another one (departure 29)",
-			!now.Unclaimed && sameClaimant)
+			!now.Unassigned && sameAssignee)
 	}
 }
 
-// ConfirmedClaim reports that a member has told a claimant that it may take an ID.
-func (c *Checker) ConfirmedClaim(by, id, claimant raft.MemberID) {
+// ConfirmedAssignment reports that a member has told a assignee that it may take an ID.
+func (c *Checker) ConfirmedAssignment(by, id, assignee raft.MemberID) {
 	m := c.member(by)
 	c.note(29, true)
 
-	isClaim := func(x raft.Member) bool { return x.ID == id && x.Claimant == claimant }
+	isAssignment := func(x raft.Member) bool { return x.ID == id && x.Assignee == assignee }
 	committed := slices.ContainsFunc(c.memberships, func(ms membership) bool {
-		return c.isCommitted(ms.at) && slices.ContainsFunc(ms.members, isClaim)
+		return c.isCommitted(ms.at) && slices.ContainsFunc(ms.members, isAssignment)
 	})
 	c.require(m, "a member confirms only a committed claim (departure 29)", committed)
 
 	// This should follow from the two rules before.
 	c.require(m, "a member ID belongs to at most one data directory (departure 29)",
-		c.owners[id] == 0 || c.owners[id] == claimant)
-	c.owners[id] = claimant
+		c.owners[id] == 0 || c.owners[id] == assignee)
+	c.owners[id] = assignee
 }
 
 // Reading. A leader may have been deposed without noticing. So it sends a numbered round of heartbeats, and if a quorum

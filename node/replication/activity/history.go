@@ -15,13 +15,13 @@ const (
 	maxSamples = 15 * 60
 )
 
-// cursorFormat has the boot, and the numbers of events and samples that were added in it.
+// cursorFormat has the incarnation, and the numbers of events and samples that were added in it.
 const cursorFormat = "%d-%d-%d"
 
 // history holds the newest events and samples. It is safe for concurrent use.
 type history struct {
-	boot raft.Boot
-	mu   struct {
+	incarnation raft.Incarnation
+	mu          struct {
 		sync.Mutex
 		events        recent[admin.Event]
 		samples       recent[admin.Sample]
@@ -48,8 +48,8 @@ func (h *history) addSample(s admin.Sample, latencyBounds []float64) {
 
 // fill sets the events and samples after a cursor, and the next cursor.
 func (h *history) fill(a *admin.Activity, cursor string) {
-	var boot, events, samples uint64
-	if _, err := fmt.Sscanf(cursor, cursorFormat, &boot, &events, &samples); err != nil || boot != uint64(h.boot) {
+	var incarnation, events, samples uint64
+	if _, err := fmt.Sscanf(cursor, cursorFormat, &incarnation, &events, &samples); err != nil || incarnation != uint64(h.incarnation) {
 		events, samples = 0, 0
 	}
 
@@ -59,7 +59,7 @@ func (h *history) fill(a *admin.Activity, cursor string) {
 	a.Events = h.mu.events.after(events)
 	a.Samples = h.mu.samples.after(samples)
 	a.LatencyBounds = h.mu.latencyBounds
-	a.Cursor = fmt.Sprintf(cursorFormat, uint64(h.boot), h.mu.events.added, h.mu.samples.added)
+	a.Cursor = fmt.Sprintf(cursorFormat, uint64(h.incarnation), h.mu.events.added, h.mu.samples.added)
 }
 
 // recent holds the last elements of a sequence. An element is never overwritten, so readers can share the slice.

@@ -13,8 +13,8 @@ const contactTicks = 3
 
 // Config configures a Recorder.
 type Config struct {
-	Self raft.MemberID
-	Boot raft.Boot
+	Self        raft.MemberID
+	Incarnation raft.Incarnation
 	// TickInterval is the length of a tick of the core.
 	TickInterval time.Duration
 }
@@ -44,7 +44,7 @@ type Recorder struct {
 // NewRecorder returns a recorder whose first event is the start of the member.
 func NewRecorder(cfg Config) *Recorder {
 	r := &Recorder{cfg: cfg}
-	r.history.boot = cfg.Boot
+	r.history.incarnation = cfg.Incarnation
 	r.tracer.self = cfg.Self
 	r.tracer.tickInterval = cfg.TickInterval
 

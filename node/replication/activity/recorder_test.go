@@ -32,7 +32,7 @@ func threeVoters() raft.Membership {
 
 // newFollower returns the recorder of a, which follows b in term 1.
 func newFollower() *Recorder {
-	r := NewRecorder(Config{Self: 1, Boot: 7, TickInterval: tick})
+	r := NewRecorder(Config{Self: 1, Incarnation: 7, TickInterval: tick})
 	r.Event(raft.ConfigChanged{Index: 1, Membership: threeVoters()})
 	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 1, Leader: 2})
 	return r

@@ -29,9 +29,9 @@ import (
 const (
 	// promotionWait is how long Add waits for the promotion of a running member. etcdctl gives up after 5 s.
 	promotionWait = 3 * time.Second
-	// maxUnclaimed bounds the members that were added but have not started, because every member keeps dialing them. It
+	// maxUnassigned bounds the members that were added but have not started, because every member keeps dialing them. It
 	// allows a cluster of one to grow to nine at once.
-	maxUnclaimed = 8
+	maxUnassigned = 8
 )
 
 // Add adds a member as a learner, and returns it. If asVoter is set, the leader promotes it once it has caught up.
@@ -60,7 +60,7 @@ func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raf
 		return raft.Member{}, raft.Membership{}, err
 	}
 
-	if asVoter && !x.Unclaimed {
+	if asVoter && !x.Unassigned {
 		s.awaitStatus(ctx, promotionWait, func(now *runner.Status) bool {
 			return now.ConfigSettled() && now.Suffrage(x.ID) != raft.SuffrageLearner
 		})
@@ -74,7 +74,7 @@ func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raf
 	return added, all, nil
 }
 
-// findNewMember returns the empty member that answers at one of the URLs, or else an unclaimed member with a new ID.
+// findNewMember returns the empty member that answers at one of the URLs, or else an unassigned member with a new ID.
 func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Member, error) {
 	addresses, err := peerAddresses(peerURLs)
 	if err != nil {
@@ -105,7 +105,7 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 	return raft.Member{
 		ID:          raft.MemberID(datadir.RandomID()),
 		PeerAddress: addresses[0],
-		Unclaimed:   true,
+		Unassigned:  true,
 	}, nil
 }
 
@@ -129,7 +129,7 @@ func checkAddition(m raft.Membership, x raft.Member) error {
 			x.Name, x.PeerAddress)}
 	case len(replaced) > 0:
 		return nil
-	case x.Unclaimed && countUnclaimed(m) >= maxUnclaimed:
+	case x.Unassigned && countUnassigned(m) >= maxUnassigned:
 		return outcome.ErrTooManyLearners
 	}
 	return checkAddressFree(m, x.PeerAddress, 0)
@@ -137,9 +137,9 @@ func checkAddition(m raft.Membership, x raft.Member) error {
 
 func hasVote(x raft.Member) bool { return x.Suffrage != raft.SuffrageLearner }
 
-func countUnclaimed(m raft.Membership) (n int) {
+func countUnassigned(m raft.Membership) (n int) {
 	for _, x := range m.Members {
-		if x.Unclaimed {
+		if x.Unassigned {
 			n++
 		}
 	}
@@ -175,12 +175,12 @@ func promotion(m raft.Membership, id raft.MemberID) raft.Change {
 
 // predecessors returns the other members with the name and the address of a member.
 func predecessors(m raft.Membership, x raft.Member) (all []raft.Member) {
-	if x.Unclaimed {
+	if x.Unassigned {
 		return nil // it has no name yet
 	}
 
 	for _, old := range m.Members {
-		isOther := old.ID != x.ID && old.Claimant != x.ID
+		isOther := old.ID != x.ID && old.Assignee != x.ID
 		if isOther && old.Name == x.Name && old.PeerAddress == x.PeerAddress {
 			all = append(all, old)
 		}

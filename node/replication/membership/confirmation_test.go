@@ -15,7 +15,7 @@ func (s *testService) reports() (Reports, *atomic.Int64) {
 	var rejections atomic.Int64
 	return Reports{
 		Service:         s.Service,
-		Boot:            1,
+		Incarnation:     1,
 		RejectClients:   func() { rejections.Add(1) },
 		Fail:            func(err error) { s.t.Errorf("the member stops: %v", err) },
 		StorageFailed:   s.StorageFailed,
@@ -53,7 +53,7 @@ func TestFirstReportIsolates(t *testing.T) {
 	reports, rejections := s.reports()
 
 	reports.Copied(errors.New("another process answers"))
-	reports.RolledBack(errors.New("a later boot was seen"))
+	reports.RolledBack(errors.New("a later incarnation was seen"))
 
 	isolation := s.PendingReports.Isolation.Load()
 	if isolation == nil || isolation.Report != raft.ReportCopy || rejections.Load() != 1 {

@@ -245,7 +245,7 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	for _, x := range newest.membership.Members {
 		_, addressAnswers := seen.answers[x.PeerAddress]
 		switch {
-		case seen.answered(x.ID) || x.Unclaimed:
+		case seen.answered(x.ID) || x.Unassigned:
 		case addressAnswers: // with another ID
 			votes[x.ID] = false
 			lost = append(lost, x.Name)
@@ -294,9 +294,9 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	i := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
 		return x.Name == self.Name && !seen.answered(x.ID)
 	})
-	unclaimed := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool { return x.Unclaimed })
-	if i < 0 && unclaimed >= 0 {
-		x := newest.membership.Members[unclaimed]
+	unassigned := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool { return x.Unassigned })
+	if i < 0 && unassigned >= 0 {
+		x := newest.membership.Members[unassigned]
 		return newObstacle("this member is empty, and the cluster expects a new member at another peer URL: "+
 			"if that URL is a mistake, correct it with the command; otherwise add this member too",
 			"cluster", newest.Cluster.String(),

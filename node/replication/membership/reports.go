@@ -11,8 +11,8 @@ import (
 
 // Reports submits the reports of peers about this member for confirmation, and defines the effect of each.
 type Reports struct {
-	Service *Service
-	Boot    raft.Boot
+	Service     *Service
+	Incarnation raft.Incarnation
 	// Program and DataDir appear in errors.
 	Program, DataDir string
 	// RejectClients ends the clients' streams, fails the requests that wait for a leader, and drains the client port,
@@ -73,7 +73,7 @@ func (r Reports) isolated(report raft.Report, problem error) {
 	log.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted",
 		"report", report.String())
 
-	if err := r.Service.Local.dir.RecordBootGap(r.Boot); err != nil {
+	if err := r.Service.Local.dir.RecordIncarnationGap(r.Incarnation); err != nil {
 		log.Error(err, "cannot record this start: the next start may not detect a rollback of the volume")
 	}
 }

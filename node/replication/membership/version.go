@@ -32,7 +32,7 @@ func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 	for _, x := range now.Members {
 		supported, ok := connected[x.ID]
 		switch {
-		case x.Unclaimed:
+		case x.Unassigned:
 			return fmt.Errorf("%w to %v: member %v was added but has not started: start it or remove it",
 				ErrCannotFinalize, to, x.ID)
 		case !ok || !s.answers(ctx, x.ID):

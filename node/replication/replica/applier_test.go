@@ -132,7 +132,7 @@ func TestIterationEndsWithTheBatch(t *testing.T) {
 
 	run := payloads(0, 0, 0, 0)
 	for i := range run.entries {
-		c := command.Command{ID: command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, Txn: puts}
+		c := command.Command{ID: command.ID{Origin: 1, Incarnation: 1, Seq: uint64(i + 1)}, Txn: puts}
 		run.entries[i].Payload = c.AppendTo(nil)
 	}
 
@@ -159,7 +159,7 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 
 	entry := func(c command.Command) raft.Entry {
 		index++
-		c.ID, c.Floor = command.ID{Origin: 1, Boot: 1, Seq: uint64(index)}, uint64(index)-1
+		c.ID, c.Floor = command.ID{Origin: 1, Incarnation: 1, Seq: uint64(index)}, uint64(index)-1
 		return raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: c.AppendTo(nil)}
 	}
 

@@ -45,9 +45,9 @@ func checkForwarded(m *raft.Message, proposals []raft.Proposal, supported versio
 			return fmt.Errorf("forwarded proposal: %w", err)
 		}
 
-		// After a command with a later boot, the store would drop the commands of that origin as duplicates.
-		if id.Origin != uint64(m.From) || id.Boot != uint64(m.FromBoot) {
-			return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w", raft.ErrMalformed)
+		// After a command with a later incarnation, the store would drop the commands of that origin as duplicates.
+		if id.Origin != uint64(m.From) || id.Incarnation != uint64(m.FromIncarnation) {
+			return fmt.Errorf("forwarded proposal is of another member or incarnation than its sender: %w", raft.ErrMalformed)
 		}
 	}
 	return nil

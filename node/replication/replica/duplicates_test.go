@@ -16,13 +16,13 @@ func (w *world) deliverLate(m raft.Message, to *host) {
 	w.checkEqual()
 	last, revision := to.replica.BasicStatus().Last, to.store.Revision()
 
-	// The core drops messages of earlier boots and of the member itself. The window of command IDs does not rely on
+	// The core drops messages of earlier incarnations and of the member itself. The window of command IDs does not rely on
 	// that, so the copy gets another sender.
 	from := w.hosts[to.id%3+1]
 	m.From = from.id
-	m.FromBoot = from.boot
+	m.FromIncarnation = from.incarnation
 	m.To = to.id
-	m.ToBoot = to.boot
+	m.ToIncarnation = to.incarnation
 	to.replica.Receive([]raft.Message{m})
 	to.replica.Pump()
 	if got := to.replica.BasicStatus().Last; got != last+1 {

@@ -106,11 +106,11 @@ func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 	leader.must(err)
 	s := leader.replica.Status()
 	h.replica.Receive([]raft.Message{{
-		From:     leader.id,
-		To:       h.id,
-		FromBoot: s.Boot,
-		Term:     s.Term,
-		Body:     raft.Append{Prev: missed.Prev, Commit: s.Commit, Entries: missed.Entries},
+		From:            leader.id,
+		To:              h.id,
+		FromIncarnation: s.Incarnation,
+		Term:            s.Term,
+		Body:            raft.Append{Prev: missed.Prev, Commit: s.Commit, Entries: missed.Entries},
 	}})
 
 	for attempt := 0; h.installed == 0; attempt++ { // a transfer may fail at random

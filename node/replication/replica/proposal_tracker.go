@@ -16,8 +16,8 @@ import (
 // Proposal is one command of this member's clients from its registration to its outcome.
 //
 // When a leader fails, this member cannot know whether the command has reached the log, and sends it again. So the log
-// may hold it twice. Every copy has the same ID (member, boot, sequence number), and the store applies only the first
-// copy. These are the sessions of thesis §6.3, with one boot of a member as the client.
+// may hold it twice. Every copy has the same ID (member, incarnation, sequence number), and the store applies only the first
+// copy. These are the sessions of thesis §6.3, with one incarnation of a member as the client.
 type Proposal struct {
 	seq       uint64
 	encoded   raft.Proposal
@@ -58,14 +58,14 @@ type proposalTracker struct {
 		bytes   int
 		stopped bool
 	}
-	origin   raft.MemberID
-	boot     raft.Boot
-	maxCount int
-	maxBytes int
+	origin      raft.MemberID
+	incarnation raft.Incarnation
+	maxCount    int
+	maxBytes    int
 }
 
-func newProposalTracker(origin raft.MemberID, boot raft.Boot, maxCount, maxBytes int) *proposalTracker {
-	t := &proposalTracker{origin: origin, boot: boot, maxCount: maxCount, maxBytes: maxBytes}
+func newProposalTracker(origin raft.MemberID, incarnation raft.Incarnation, maxCount, maxBytes int) *proposalTracker {
+	t := &proposalTracker{origin: origin, incarnation: incarnation, maxCount: maxCount, maxBytes: maxBytes}
 	t.mu.pending = map[uint64]*Proposal{}
 	t.mu.next, t.mu.low = 1, 1
 	return t
@@ -97,7 +97,7 @@ func (t *proposalTracker) register(
 	}
 
 	p := &Proposal{seq: t.mu.next, encoded: kind, done: make(chan Outcome, 1), deadlineTick: deadline}
-	cmd.ID = command.ID{Origin: uint64(t.origin), Boot: uint64(t.boot), Seq: p.seq}
+	cmd.ID = command.ID{Origin: uint64(t.origin), Incarnation: uint64(t.incarnation), Seq: p.seq}
 	cmd.Floor = t.mu.low // the store may forget the IDs below it, and rejects late copies of them
 	p.encoded.Ref = p.seq
 	p.encoded.Payload = cmd.AppendTo(nil)
@@ -107,9 +107,9 @@ func (t *proposalTracker) register(
 	return p, nil
 }
 
-// isOwn reports whether id belongs to a command of this member in this boot. Safe for concurrent use.
+// isOwn reports whether id belongs to a command of this member in this incarnation. Safe for concurrent use.
 func (t *proposalTracker) isOwn(id command.ID) bool {
-	return id.Origin == uint64(t.origin) && id.Boot == uint64(t.boot)
+	return id.Origin == uint64(t.origin) && id.Incarnation == uint64(t.incarnation)
 }
 
 // markUnneededAnswers marks the entries for which no client waits on this member. Every member applies every command,
@@ -128,7 +128,7 @@ func (t *proposalTracker) markUnneededAnswers(entries []kv.Entry) {
 	}
 }
 
-// applied delivers results of this boot's commands to their proposals.
+// applied delivers results of this incarnation's commands to their proposals.
 func (t *proposalTracker) applied(id command.ID, result kv.Result) {
 	if !t.isOwn(id) {
 		return

@@ -56,7 +56,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	floor := func(p *Proposal) uint64 {
 		t.Helper()
 		c, err := command.Decode(p.encoded.Payload)
-		if err != nil || c.ID != (command.ID{Origin: 7, Boot: 3, Seq: p.seq}) {
+		if err != nil || c.ID != (command.ID{Origin: 7, Incarnation: 3, Seq: p.seq}) {
 			t.Fatalf("command %+v: %v", c.ID, err)
 		}
 		return c.Floor
@@ -70,7 +70,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 
 	answer := func(seq uint64) {
-		w.applied(command.ID{Origin: 7, Boot: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
+		w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
 	}
 	answer(2)
 	if p := mustRegister(t, w, 100); floor(p) != 1 {
@@ -94,15 +94,15 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 }
 
-// TestOnlyOwnResultsCount: results of another origin or another boot, and of duplicates, do not answer a
+// TestOnlyOwnResultsCount: results of another origin or another incarnation, and of duplicates, do not answer a
 // proposal.
 func TestOnlyOwnResultsCount(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)
 	p := mustRegister(t, w, 100)
-	w.applied(command.ID{Origin: 8, Boot: 3, Seq: 1}, kv.Result{})
-	w.applied(command.ID{Origin: 7, Boot: 2, Seq: 1}, kv.Result{})
-	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{Duplicate: true})
-	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
+	w.applied(command.ID{Origin: 8, Incarnation: 3, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Incarnation: 2, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{Duplicate: true})
+	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
 	if o := outcomeOf(p); o != nil {
 		t.Fatalf("outcome %+v, want none", o)
 	}
@@ -118,11 +118,11 @@ func TestRoomForProposals(t *testing.T) {
 		t.Fatalf("a third of two: %v", err)
 	}
 	// An answer to sequence 2 makes no room: the window begins at the lowest sequence number without an outcome.
-	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("a third of two behind a hole: %v", err)
 	}
-	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 
 	size := len(first.encoded.Payload)
@@ -132,7 +132,7 @@ func TestRoomForProposals(t *testing.T) {
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("bytes over the bound: %v", err)
 	}
-	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 	if w.mu.bytes != 2*size {
 		t.Fatalf("%d bytes are counted, want %d", w.mu.bytes, 2*size)
@@ -197,7 +197,7 @@ func TestStopAnswersAllProposals(t *testing.T) {
 	a := mustRegister(t, w, 50)
 	b := mustRegister(t, w, 50)
 	c := mustRegister(t, w, 50)
-	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
 	w.stop()
 
 	for _, p := range []*Proposal{a, c} {

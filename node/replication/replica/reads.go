@@ -39,7 +39,7 @@ const maxRounds = 4
 //	a write is committed at 8 and acknowledged
 //	a barrier arrives: it must see 8, but round 1 will grant 7
 //
-// For the same reason no ref is used twice in one boot: the late grant of an abandoned round must match no newer round.
+// For the same reason no ref is used twice in one incarnation: the late grant of an abandoned round must match no newer round.
 type readRounds struct {
 	waiting []*Barrier           // not in a round yet
 	rounds  map[uint64]readRound // in flight, by ref

@@ -211,12 +211,12 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 
 	s := f.replica.BasicStatus()
 	reply := raft.Message{
-		From:     lead.id,
-		To:       f.id,
-		FromBoot: lead.boot,
-		ToBoot:   f.boot,
-		Term:     s.Term,
-		Body:     raft.ReadReply{Ref: out[0], Index: s.Commit},
+		From:            lead.id,
+		To:              f.id,
+		FromIncarnation: lead.incarnation,
+		ToIncarnation:   f.incarnation,
+		Term:            s.Term,
+		Body:            raft.ReadReply{Ref: out[0], Index: s.Commit},
 	}
 
 	f.replica.Receive([]raft.Message{reply})

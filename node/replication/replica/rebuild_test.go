@@ -13,7 +13,7 @@ const logSalt = 0x5a17
 
 // walOptions returns the log's options, with the position that the store covers.
 func (h *host) walOptions() wal.Options {
-	o := wal.Options{Create: h.boot == 1, Salt: logSalt, SegmentBytes: 16 << 10, KeepBytes: 256}
+	o := wal.Options{Create: h.incarnation == 1, Salt: logSalt, SegmentBytes: 16 << 10, KeepBytes: 256}
 	if applied := h.store.Applied(); applied.Index > 0 {
 		start, err := LogStartOf(applied)
 		h.must(err)

@@ -141,7 +141,7 @@ func New(cfg Config) (*Replica, error) {
 		return nil, fmt.Errorf("start the core: %w", err)
 	}
 
-	proposals := newProposalTracker(cfg.Core.ID, cfg.Core.Boot, cfg.Tuning.MaxProposals, cfg.Tuning.MaxProposalBytes)
+	proposals := newProposalTracker(cfg.Core.ID, cfg.Core.Incarnation, cfg.Tuning.MaxProposals, cfg.Tuning.MaxProposalBytes)
 	r := &Replica{
 		core:          core,
 		coreCfg:       cfg.Core,
@@ -278,11 +278,11 @@ func (r *Replica) Fetched(f raft.Fetch, s raft.Span) { r.core.Fetched(f, s) }
 // oneFullTick is how many calls of Tick it takes until a whole tick has surely passed: the first may come at once.
 const oneFullTick = 2
 
-// Connected reports a new connection to a peer, and the boot that the peer runs. Requests to the leader may have been
+// Connected reports a new connection to a peer, and the incarnation that the peer runs. Requests to the leader may have been
 // lost with the previous connection. They are sent again after one full tick, in which the leader can reconnect for its
 // answers, too.
-func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) {
-	r.core.RecordBoot(peer, boot)
+func (r *Replica) Connected(peer raft.MemberID, incarnation raft.Incarnation) {
+	r.core.RecordIncarnation(peer, incarnation)
 	if peer == r.lastStatus.Leader {
 		r.resendAt = r.now + oneFullTick
 	}

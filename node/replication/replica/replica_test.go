@@ -247,7 +247,7 @@ func TestStoreBehindLog(t *testing.T) {
 	w.until("a first member that has applied something", func() bool { return h.store.Applied().Index > 0 })
 
 	_, err = New(Config{
-		Core:     raft.Config{ID: 1, Boot: 2, Rand: rand.New(rand.NewPCG(1, 1))},
+		Core:     raft.Config{ID: 1, Incarnation: 2, Rand: rand.New(rand.NewPCG(1, 1))},
 		Log:      log,
 		Store:    h.store,
 		Env:      h,

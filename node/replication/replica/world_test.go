@@ -31,11 +31,11 @@ type world struct {
 
 // host is one member: its disks, which survive a power failure, and its running parts, which do not.
 type host struct {
-	w    *world
-	id   raft.MemberID
-	boot raft.Boot
-	log  *vfstest.Mem
-	disk *pebblefs.MemFS
+	w           *world
+	id          raft.MemberID
+	incarnation raft.Incarnation
+	log         *vfstest.Mem
+	disk        *pebblefs.MemFS
 
 	replica     *Replica
 	wal         *wal.Log
@@ -73,7 +73,7 @@ func (w *world) add(id raft.MemberID) *host {
 
 func (h *host) start() {
 	h.w.t.Helper()
-	h.boot++
+	h.incarnation++
 	var restored raft.Restored
 	var err error
 
@@ -100,11 +100,11 @@ func (h *host) start() {
 	h.replica, err = New(Config{
 		Core: raft.Config{
 			ID:             h.id,
-			Boot:           h.boot,
+			Incarnation:    h.incarnation,
 			ElectionTicks:  10,
 			HeartbeatTicks: 2,
 			CaughtUpLag:    8,
-			Rand:           rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<8|uint64(h.boot))),
+			Rand:           rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<8|uint64(h.incarnation))),
 		},
 		Log:      h.wal,
 		Store:    h.store,
@@ -172,7 +172,7 @@ func (h *host) step() {
 
 func (h *host) must(err error) {
 	if err != nil {
-		h.w.t.Fatalf("seed %d: member %d, boot %d: %v", h.w.seed, h.id, h.boot, err)
+		h.w.t.Fatalf("seed %d: member %d, incarnation %d: %v", h.w.seed, h.id, h.incarnation, err)
 	}
 }
 

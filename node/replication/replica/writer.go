@@ -50,7 +50,7 @@ func (w *Writer) queue(b raft.Batch, delayed []raft.Message) {
 // supersedes reports whether an ack replaces the previous ack: both are sent after the same sync, and an ack covers
 // everything up to its match.
 func supersedes(m, before *raft.Message) bool {
-	if m.To != before.To || m.Term != before.Term || m.ToBoot != before.ToBoot {
+	if m.To != before.To || m.Term != before.Term || m.ToIncarnation != before.ToIncarnation {
 		return false
 	}
 	a, ok := m.Body.(raft.AppendReply)

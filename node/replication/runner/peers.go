@@ -28,9 +28,9 @@ func (p Peers) AwaitReceived(ctx context.Context) error {
 	return p.runOnMainLoop(ctx, func(*replica.Replica) {})
 }
 
-// Connected reports the boot of a peer to which this member is connected.
-func (p Peers) Connected(peer raft.MemberID, boot raft.Boot) {
-	p.inbox.call(func(x *replica.Replica) { x.Connected(peer, boot) })
+// Connected reports the incarnation of a peer to which this member is connected.
+func (p Peers) Connected(peer raft.MemberID, incarnation raft.Incarnation) {
+	p.inbox.call(func(x *replica.Replica) { x.Connected(peer, incarnation) })
 }
 
 // Accepted reports a new connection from a peer.

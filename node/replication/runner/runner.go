@@ -139,7 +139,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	r.running, r.stop = context.WithCancel(context.Background())
 	r.activity = activity.NewRecorder(activity.Config{
 		Self:         cfg.Core.ID,
-		Boot:         cfg.Core.Boot,
+		Incarnation:  cfg.Core.Incarnation,
 		TickInterval: cfg.TickInterval,
 	})
 

@@ -85,7 +85,7 @@ func newRunnerIn(t *testing.T, env Env, options kv.Options) *Runner {
 	r, err := New(Config{
 		Core: raft.Config{
 			ID:             dir.Identity().Member,
-			Boot:           dir.Identity().Boot,
+			Incarnation:    dir.Identity().Incarnation,
 			ElectionTicks:  5,
 			HeartbeatTicks: 1,
 			Rand:           rand.New(rand.NewPCG(1, 2)),

@@ -61,7 +61,7 @@ func (s *Status) Name(id raft.MemberID) string {
 	if id == 0 {
 		return ""
 	}
-	if x, ok := s.Membership.Find(id); ok && !x.Unclaimed {
+	if x, ok := s.Membership.Find(id); ok && !x.Unassigned {
 		return x.Name
 	}
 	return id.String()

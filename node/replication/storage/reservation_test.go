@@ -40,7 +40,7 @@ func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
 	}
 
 	for i, c := range []command.Command{{Grant: &kv.Lease{ID: 1, TTL: 10}}, {Txn: puts}} {
-		c.ID = command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}
+		c.ID = command.ID{Origin: 1, Incarnation: 1, Seq: uint64(i + 1)}
 		results, err := store.Apply([]kv.Entry{{Index: c.ID.Seq, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
 		if err != nil || results[0].Err != nil {
 			t.Fatalf("apply command %d: results %v, error %v, want no error", i, results, err)

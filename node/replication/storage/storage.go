@@ -162,7 +162,7 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 		cfg.DiscardStore = false
 		return Open(cfg)
 	}
-	if err := cfg.Dir.PersistBoot(); err != nil {
+	if err := cfg.Dir.PersistIncarnation(); err != nil {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())
 	}
 

@@ -127,7 +127,7 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		t.recordInquirer(in)
 	}
 	if r == notRefused && !isInquiry(in.kind) {
-		r, err = t.checkBoot(in.Identity)
+		r, err = t.checkIncarnation(in.Identity)
 		if err != nil {
 			return hello{}, err
 		}
@@ -143,34 +143,34 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	return in, c.SetDeadline(time.Time{})
 }
 
-// checkBoot verifies the boot of a dialer, unless it is the recorded boot. A restarted member and a copy of a running
-// member send the same hello: a known ID with a later boot. They differ in who answers at the member's known address:
+// checkIncarnation verifies the incarnation of a dialer, unless it is the recorded incarnation. A restarted member and a copy of a running
+// member send the same hello: a known ID with a later incarnation. They differ in who answers at the member's known address:
 //
 //	dialer   answers there
-//	boot 6   boot 6          a restart: accepted
-//	boot 6   boot 5          a copy, and the original still runs: refusedDuplicate
-//	boot 6   no member       the member has moved: accepted, unless the boot is too far ahead (ErrFrame)
+//	incarnation 6   incarnation 6          a restart: accepted
+//	incarnation 6   incarnation 5          a copy, and the original still runs: refusedDuplicate
+//	incarnation 6   no member       the member has moved: accepted, unless the incarnation is too far ahead (ErrFrame)
 //
-// Accepting the copy would lock out the original, because the core drops messages of an earlier boot.
-func (t *Transport) checkBoot(dialer Identity) (refusal, error) {
-	if t.handshaker.records.of(dialer.Member).Boot == dialer.Boot {
+// Accepting the copy would lock out the original, because the core drops messages of an earlier incarnation.
+func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
+	if t.handshaker.records.of(dialer.Member).Incarnation == dialer.Incarnation {
 		return notRefused, nil
 	}
 
-	answering := t.bootAtKnownAddress(dialer.Member)
-	if answering == dialer.Boot {
+	answering := t.incarnationAtKnownAddress(dialer.Member)
+	if answering == dialer.Incarnation {
 		return notRefused, nil
 	}
 	if answering != 0 {
 		return refusedDuplicate, nil
 	}
 
-	// A boot is about the time of the start in milliseconds. A boot far in the future would lock out all real starts.
-	latest := raft.Boot(time.Now().Add(maxBootLead).UnixMilli())
-	if t.inMembership(dialer.Member) && dialer.Boot > latest {
+	// An incarnation is about the time of the start in milliseconds. An incarnation far in the future would lock out all real starts.
+	latest := raft.Incarnation(time.Now().Add(maxIncarnationLead).UnixMilli())
+	if t.inMembership(dialer.Member) && dialer.Incarnation > latest {
 		return notRefused, fmt.Errorf("member %v (%s) does not answer at a known address, "+
-			"and its boot %d is in the future: check the clocks and its address in the membership: %w",
-			dialer.Member, dialer.Name, dialer.Boot, ErrFrame)
+			"and its incarnation %d is in the future: check the clocks and its address in the membership: %w",
+			dialer.Member, dialer.Name, dialer.Incarnation, ErrFrame)
 	}
 	return notRefused, nil
 }
@@ -190,9 +190,9 @@ func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, r
 	}
 }
 
-// bootAtKnownAddress returns the boot of a member that answers at its address in the membership, or at the last one
+// incarnationAtKnownAddress returns the incarnation of a member that answers at its address in the membership, or at the last one
 // that worked. It returns 0 if the member does not answer there, because it has moved or is restarting.
-func (t *Transport) bootAtKnownAddress(id raft.MemberID) raft.Boot {
+func (t *Transport) incarnationAtKnownAddress(id raft.MemberID) raft.Incarnation {
 	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
 	defer cancel()
 
@@ -202,7 +202,7 @@ func (t *Transport) bootAtKnownAddress(id raft.MemberID) raft.Boot {
 			continue
 		}
 		if identity, err := t.RequestIdentity(ctx, address); err == nil && identity.Member == id {
-			return identity.Boot
+			return identity.Incarnation
 		}
 	}
 
@@ -223,7 +223,7 @@ func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 
 	t.mu.conns[c] = from.Member
 	p := t.ensureLocked(from.Member)
-	p.claimedAddress = from.Address
+	p.assignedAddress = from.Address
 	p.endBackoff()
 	return p
 }

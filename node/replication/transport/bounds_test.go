@@ -37,7 +37,7 @@ func FuzzBody(f *testing.F) {
 	enc := newEncoder()
 	for _, b := range bodies() {
 		enc.buf.Reset()
-		if err := enc.add(raft.Message{Term: 1, FromBoot: 2, ToBoot: 3, Body: b}); err != nil {
+		if err := enc.add(raft.Message{Term: 1, FromIncarnation: 2, ToIncarnation: 3, Body: b}); err != nil {
 			f.Fatal(err)
 		}
 		f.Add(enc.buf.Bytes()[frameKindAt], bytes.Clone(enc.buf.Bytes()[frameHeader:]))
@@ -80,7 +80,7 @@ func FuzzBody(f *testing.F) {
 func FuzzFrames(f *testing.F) {
 	enc := newEncoder()
 	for _, b := range bodies() {
-		if err := enc.add(raft.Message{Term: 1, FromBoot: 2, ToBoot: 3, Body: b}); err != nil {
+		if err := enc.add(raft.Message{Term: 1, FromIncarnation: 2, ToIncarnation: 3, Body: b}); err != nil {
 			f.Fatal(err)
 		}
 	}

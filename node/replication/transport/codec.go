@@ -13,7 +13,7 @@ import (
 // The body of a message's frame has three parts. msgpack encodes a struct as the array of its fields, in the order of
 // their declaration, so the types of package raft are the format:
 //
-//	message    Term 3, FromBoot 1, ToBoot 2, Append{Prev: 7@2, Commit: 6, Entries: 8@3 9@3}
+//	message    Term 3, FromIncarnation 1, ToIncarnation 2, Append{Prev: 7@2, Commit: 6, Entries: 8@3 9@3}
 //
 //	envelope   [3, 1, 2]
 //	fields     [[7, 2], 6]
@@ -24,9 +24,9 @@ import (
 
 // envelope holds the fields that all messages have. Sender and receiver are known from the handshake.
 type envelope struct {
-	Term     raft.Term
-	FromBoot raft.Boot
-	ToBoot   raft.Boot
+	Term            raft.Term
+	FromIncarnation raft.Incarnation
+	ToIncarnation   raft.Incarnation
 }
 
 // appendFields is a raft.Append without its entries.
@@ -88,7 +88,7 @@ func (e *encoder) writeBody(m raft.Message) (kind uint8, err error) {
 		return 0, fmt.Errorf("it cannot be sent to another member: %w", ErrFrame)
 	}
 
-	e.envelope = envelope{Term: m.Term, FromBoot: m.FromBoot, ToBoot: m.ToBoot}
+	e.envelope = envelope{Term: m.Term, FromIncarnation: m.FromIncarnation, ToIncarnation: m.ToIncarnation}
 	if err := e.enc.Encode(&e.envelope); err != nil {
 		return 0, err
 	}
@@ -176,7 +176,7 @@ func (d *decoder) decode(kind uint8, body []byte) (raft.Message, error) {
 		return raft.Message{}, err
 	}
 
-	m := raft.Message{Term: d.envelope.Term, FromBoot: d.envelope.FromBoot, ToBoot: d.envelope.ToBoot}
+	m := raft.Message{Term: d.envelope.Term, FromIncarnation: d.envelope.FromIncarnation, ToIncarnation: d.envelope.ToIncarnation}
 	m.Body, err = d.join(kind, entries)
 	return m, err
 }

@@ -22,7 +22,7 @@ func TestGoldenFrames(t *testing.T) {
 
 	for i, body := range bodies() {
 		enc := newEncoder()
-		if err := enc.add(raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: body}); err != nil {
+		if err := enc.add(raft.Message{Term: 3, FromIncarnation: 1, ToIncarnation: 2, Body: body}); err != nil {
 			t.Fatal(err)
 		}
 		if got := hex.EncodeToString(enc.buf.Bytes()); i >= len(want) || got != want[i] {
@@ -44,10 +44,10 @@ func TestFieldsOfOtherVersions(t *testing.T) {
 			"more fields",
 			[]byte{0x94, 3, 1, 2, 99, 0x93, 0x93, 7, 2, 99, 6, 0x91, 99}, // [3, 1, 2, 99] [[7, 2, 99], 6, [99]]
 			raft.Message{
-				Term:     3,
-				FromBoot: 1,
-				ToBoot:   2,
-				Body:     raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6},
+				Term:            3,
+				FromIncarnation: 1,
+				ToIncarnation:   2,
+				Body:            raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6},
 			},
 		},
 		{

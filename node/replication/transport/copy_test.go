@@ -19,28 +19,28 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 	defer silent.Close()
 
 	original := start(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    5,
-		RunID:   50,
-		Name:    "b",
+		Member:      2,
+		Cluster:     9,
+		Incarnation: 5,
+		RunID:       50,
+		Name:        "b",
 	}, nil)
 
 	other := start(t, Identity{
-		Member:  3,
-		Cluster: 9,
-		Boot:    5,
-		RunID:   30,
-		Name:    "c",
+		Member:      3,
+		Cluster:     9,
+		Incarnation: 5,
+		RunID:       30,
+		Name:        "c",
 	}, nil)
 
 	dialer := startWithDisk(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    6,
-		RunID:   60,
-		Name:    "b",
-	}, DiskState{Boot: 5})
+		Member:      2,
+		Cluster:     9,
+		Incarnation: 6,
+		RunID:       60,
+		Name:        "b",
+	}, DiskState{Incarnation: 5})
 
 	for name, c := range map[string]struct {
 		expected []string
@@ -55,17 +55,17 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 		"nothing is known":                   {nil, false},
 	} {
 		a := start(t, Identity{
-			Member:  1,
-			Cluster: 9,
-			Boot:    1,
-			RunID:   10,
-			Name:    "a",
+			Member:      1,
+			Cluster:     9,
+			Incarnation: 1,
+			RunID:       10,
+			Name:        "a",
 		}, nil)
 
 		a.know(2, c.expected...)
 		dialer := dialer
 		if c.refused { // a refused member isolates itself
-			dialer = startWithDisk(t, dialer.self(), DiskState{Boot: 5})
+			dialer = startWithDisk(t, dialer.self(), DiskState{Incarnation: 5})
 		}
 
 		conn, _, err := dialer.connect(t.Context(), kindMessages, a.address, 1)
@@ -91,32 +91,32 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 // connection has failed, if a copy has answered at the address of another member.
 func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 	copied := start(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    6,
-		RunID:   60,
-		Name:    "b",
+		Member:      2,
+		Cluster:     9,
+		Incarnation: 6,
+		RunID:       60,
+		Name:        "b",
 	}, nil)
 
 	original := start(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    5,
-		RunID:   50,
-		Name:    "b",
+		Member:      2,
+		Cluster:     9,
+		Incarnation: 5,
+		RunID:       50,
+		Name:        "b",
 	}, nil)
 
 	a := start(t, Identity{
-		Member:  1,
-		Cluster: 9,
-		Boot:    1,
-		RunID:   10,
-		Name:    "a",
+		Member:      1,
+		Cluster:     9,
+		Incarnation: 1,
+		RunID:       10,
+		Name:        "a",
 	}, nil)
 
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}})
-	if boot := await(t, "the original", a.connected); boot != 5 {
-		t.Fatalf("connected to boot %d, want the original, boot 5", boot)
+	if incarnation := await(t, "the original", a.connected); incarnation != 5 {
+		t.Fatalf("connected to incarnation %d, want the original, incarnation 5", incarnation)
 	}
 
 	// The search for member 3 reaches the copy of member 2.

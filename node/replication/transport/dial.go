@@ -92,7 +92,7 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 // dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from
 // discovery, then the address that the peer sent itself. It also records the addresses of other members that answer.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
-	last, hints, claimed := t.addresses(id)
+	last, hints, assigned := t.addresses(id)
 	tried := map[string]bool{}
 	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
 	obstacle := ObstacleNone
@@ -143,26 +143,26 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		}
 	}
 
-	if claimed == "" || tried[claimed] {
+	if assigned == "" || tried[assigned] {
 		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle, occupant}
 	}
 
 	// This is not a known address, so what the peer says there is neither recorded nor acted on.
-	c, answer, err := t.open(ctx, kind, claimed, id)
+	c, answer, err := t.open(ctx, kind, assigned, id)
 	if err != nil {
 		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle, occupant}
 	}
-	answer.unknownAddress = claimed
+	answer.unknownAddress = assigned
 	return c, answer, nil
 }
 
-// addresses returns the known addresses of a member: where it answered last, and the hints from the membership. claimed
+// addresses returns the known addresses of a member: where it answered last, and the hints from the membership. assigned
 // is the address in a dialer's hello. It is not a known address: any dialer can choose it, and answer there.
-func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, claimed string) {
+func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, assigned string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.peers[id]; p != nil {
-		hints, claimed = p.hints, p.claimedAddress
+		hints, assigned = p.hints, p.assignedAddress
 	}
-	return t.mu.lastAddresses[id], hints, claimed
+	return t.mu.lastAddresses[id], hints, assigned
 }

@@ -12,8 +12,8 @@ import (
 
 // TestBackoffEndsWhenThePeerConnects: a member that has started does not wait for the backoff of its leader.
 func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, nil)
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
 
 	// Without the goroutine of the peer, only this test waits.
 	p := newPeer(a.Transport, 2)
@@ -54,7 +54,7 @@ func TestStatusNamesObstacle(t *testing.T) {
 		"another's certificate":  {refused, refused, nil, badCertificate, ObstacleRefused},
 	} {
 		errs := map[string]error{"last": c.last, "named": c.named, "discovered": c.discovered}
-		a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{
+		a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{
 			Dial:     func(_ context.Context, address string) (net.Conn, error) { return nil, errs[address] },
 			Discover: func(context.Context) ([]string, error) { return []string{"discovered"}, c.lookup },
 		})

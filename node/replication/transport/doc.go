@@ -16,8 +16,8 @@
 // # Terms
 //
 //   - Dialer: the member that opens a connection.
-//   - Boot: the number of a start of a member. It is stored in the data directory and grows with every start.
-//   - Run ID (Identity.RunID): a random number that a process draws when it starts. Two processes with the same boot
+//   - Incarnation: the number of a start of a member. It is stored in the data directory and grows with every start.
+//   - Run ID (Identity.RunID): a random number that a process draws when it starts. Two processes with the same incarnation
 //     and different run IDs run on two copies of one volume.
 //   - Known address: an address from the membership or from discovery, as opposed to one that a dialer has named.
 //   - Isolated: the member has closed its peer connections and rejects clients until its next start. That start checks
@@ -69,7 +69,7 @@
 //	13     8    cluster ID, 0 if the sender has not joined a cluster
 //	21     8    member ID of the sender
 //	29     8    member ID of the intended receiver, 0 for any; in an answer the member ID of the dialer
-//	37     8    boot of the sender
+//	37     8    incarnation of the sender
 //	45     1    reason of a refusal: 0 none, 1 another member, 2 another cluster, 3 no common version, 4 busy,
 //	            6 the dialer is a copy
 //	46     1    n, the length of the name of the sender
@@ -89,34 +89,34 @@
 //
 //	offset size
 //	0      8    run ID of the sender
-//	8      8    newest boot of the receiver that the sender has seen, 0 for none
-//	16     8    run ID of the receiver in that boot
-//	24     8    newest boot in which the receiver reported durable state to the sender, 0 for none
+//	8      8    newest incarnation of the receiver that the sender has seen, 0 for none
+//	16     8    run ID of the receiver in that incarnation
+//	24     8    newest incarnation in which the receiver reported durable state to the sender, 0 for none
 //	32     8    highest term of these reports
 //	40     8    highest committed index that the receiver acknowledged as durable
 //	48     1    reason of a refusal, 0 from a dialer: 0 none, 2 the member has not joined a cluster and does not
-//	            join this one, 5 a newer boot of the dialer has been seen, or another run ID in the same boot
+//	            join this one, 5 a newer incarnation of the dialer has been seen, or another run ID in the same incarnation
 //	49     4    CRC-32C of all bytes before
 //
 // A member compares the last-seen message of its peer with its own disk. Its volume is an older copy if the peer has
-// seen a boot that the disk does not contain, another run ID in the same boot, or durable state of an earlier boot that
+// seen an incarnation that the disk does not contain, another run ID in the same incarnation, or durable state of an earlier incarnation that
 // the disk did not hold at the start. The member then isolates itself, see Trust. PeerRecord.RecordMessage documents
 // which reports count, and why a volume that is up to date is never rejected.
 //
-// A boot counts as seen once it has accepted a connection at a known address. Before that the peer sends it nothing
+// An incarnation counts as seen once it has accepted a connection at a known address. Before that the peer sends it nothing
 // there. An older copy that is detected by its first peer therefore leaves no trace, and the original volume can be
 // used again. But another peer may have accepted the copy before. The copy may have voted then, and the original volume
-// holds no record of it. The original is rejected too, because it holds no record of the boot of the copy, and the
+// holds no record of it. The original is rejected too, because it holds no record of the incarnation of the copy, and the
 // member must be replaced.
 //
 // Members remember this only while they run. Detection is therefore best effort.
 //
 // # Detection of copied members
 //
-// A copy of the data of a running member has the same member ID and cluster ID, a later boot, and the addresses of all
+// A copy of the data of a running member has the same member ID and cluster ID, a later incarnation, and the addresses of all
 // peers. If peers accepted it, they would no longer accept the original. So before a member accepts a connection from a
-// boot that it has not seen, it sends an identity request to the address of that member in the membership, and to the
-// address at which the member answered last. If another boot answers there, the dialer is refused with reason 6. A
+// incarnation that it has not seen, it sends an identity request to the address of that member in the membership, and to the
+// address at which the member answered last. If another incarnation answers there, the dialer is refused with reason 6. A
 // restarted member answers at its address itself. If a member has moved, nothing answers at its old address.
 //
 // # Trust
@@ -132,7 +132,7 @@
 //
 //	report                    before that                                  with a quorum
 //	added to a cluster        the dialer is refused                        joins
-//	claim committed           nothing                                      takes the ID that it has claimed
+//	claim committed           nothing                                      takes the ID that it has assigned
 //	removed                   nothing                                      gives up its ID
 //	volume rolled back        isolated if one known address agrees         marks the volume, stops
 //	copy of another process   isolated if one known address agrees         stops
@@ -145,8 +145,8 @@
 // that reaches none is isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
 //
 // A term may exceed this member's term by raft.MaxTermJump. A higher one needs the agreement of one known address or,
-// if no member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be
-// at most an hour ahead of this member's clock, and is replaced by the boot that does answer there. So a member that
+// if no member can be asked, must be below 2^48. An incarnation that does not answer at a known address is not recorded, may be
+// at most an hour ahead of this member's clock, and is replaced by the incarnation that does answer there. So a member that
 // was away for any time can return. A member that has moved to an address which is not known is not protected against
 // rollbacks and copies.
 //
@@ -182,7 +182,7 @@
 //	8      4    CRC-32C of the first 8 bytes and the body
 //	12     n    body
 //
-// The body of a Raft message is two msgpack arrays: the term, the boot of the sender and the boot of the intended
+// The body of a Raft message is two msgpack arrays: the term, the incarnation of the sender and the incarnation of the intended
 // receiver (0 for any); then the fields of the message. Kinds 3 and 14 end with entries, one after another, encoded as
 // in the log. codec.go has an example, and package raft documents the fields.
 //

@@ -55,11 +55,11 @@ func (e VersionError) Error() string { return string(e) }
 
 // Identity describes a member in the handshake.
 type Identity struct {
-	Member  raft.MemberID
-	Cluster raft.ClusterID
-	Boot    raft.Boot
-	RunID   uint64 // run ID, drawn at the start of the process; sent in the last-seen message
-	Name    string
+	Member      raft.MemberID
+	Cluster     raft.ClusterID
+	Incarnation raft.Incarnation
+	RunID       uint64 // run ID, drawn at the start of the process; sent in the last-seen message
+	Name        string
 	// Address is the address at which peers reach the member. It is a hint.
 	Address string
 	// ClientURLs are the URLs for clients, separated by commas.
@@ -87,7 +87,7 @@ type helloHeader struct {
 	Cluster          raft.ClusterID
 	Member           raft.MemberID
 	Intended         raft.MemberID
-	Boot             raft.Boot
+	Incarnation      raft.Incarnation
 	Refusal          refusal
 	NameLength       uint8
 	AddressLength    uint8
@@ -106,7 +106,7 @@ func (h *hello) encode() []byte {
 		Cluster:          h.Cluster,
 		Member:           h.Member,
 		Intended:         h.intended,
-		Boot:             h.Boot,
+		Incarnation:      h.Incarnation,
 		Refusal:          h.refusal,
 		NameLength:       uint8(len(name)),
 		AddressLength:    uint8(len(address)),
@@ -149,12 +149,12 @@ func readHello(r io.Reader) (hello, error) {
 		kind:     head.Kind,
 		versions: head.Versions,
 		Identity: Identity{
-			Cluster:    head.Cluster,
-			Member:     head.Member,
-			Boot:       head.Boot,
-			Name:       string(name),
-			Address:    string(address),
-			ClientURLs: string(urls),
+			Cluster:     head.Cluster,
+			Member:      head.Member,
+			Incarnation: head.Incarnation,
+			Name:        string(name),
+			Address:     string(address),
+			ClientURLs:  string(urls),
 		},
 		intended: head.Intended,
 		refusal:  head.Refusal,
@@ -176,7 +176,7 @@ func readLastSeen(r io.Reader) (lastSeen, error) { return readStruct[lastSeen](r
 // checkHello decides whether self accepts an incoming hello. mayJoin reports that self has no cluster yet and that the
 // dialer addresses it by its member ID, so that it may join the cluster of the dialer.
 func checkHello(self Identity, supported version.Range, in hello) (r refusal, mayJoin bool) {
-	validDialer := in.Member != 0 && in.Member != self.Member && in.Boot != 0
+	validDialer := in.Member != 0 && in.Member != self.Member && in.Incarnation != 0
 	asksWhetherAdded := in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0
 	replicates := in.kind == kindMessages || in.kind == kindSnapshot
 
@@ -216,8 +216,8 @@ func checkAnswer(answer hello, self Identity, supported version.Range, intended 
 		problem = fmt.Sprintf("member %v (%s) ", answer.Member, answer.Name)
 		return fmt.Errorf("%w: %w", ErrHandshake, VersionError(problem+describeVersions(supported, answer.versions)))
 	case refusedRollback:
-		problem = fmt.Sprintf("has seen a newer start of this member than boot %d, "+
-			"or another process with the same boot", self.Boot)
+		problem = fmt.Sprintf("has seen a newer start of this member than incarnation %d, "+
+			"or another process with the same incarnation", self.Incarnation)
 	case refusedDuplicate:
 		problem = "reports that another process with the same member ID runs at the address of this member"
 	case refusedBusy:

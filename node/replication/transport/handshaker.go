@@ -12,7 +12,7 @@ import (
 // handshaker performs the handshake on new connections:
 //
 //	dialer                                      acceptor
-//	                            hello       ->  checkHello, checkBoot
+//	                            hello       ->  checkHello, checkIncarnation
 //	checkAnswer             <-  hello           an inquiry ends here
 //	                            last-seen   ->  CheckRollback, Supersedes, joinCluster
 //	CheckRollback,          <-  last-seen
@@ -132,8 +132,8 @@ func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 	}
 	if known.Supersedes(answer.Identity) {
 		return fmt.Errorf(
-			"%w: member %v (%s) runs boot %d on an older copy of its volume, because boot %d has been seen before",
-			ErrHandshake, answer.Member, answer.Name, answer.Boot, known.Boot)
+			"%w: member %v (%s) runs incarnation %d on an older copy of its volume, because incarnation %d has been seen before",
+			ErrHandshake, answer.Member, answer.Name, answer.Incarnation, known.Incarnation)
 	}
 
 	return nil

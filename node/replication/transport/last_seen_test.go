@@ -22,12 +22,12 @@ func TestGoldenHello(t *testing.T) {
 		intended: 3,
 		refusal:  refusedBusy,
 		Identity: Identity{
-			Member:     2,
-			Cluster:    9,
-			Boot:       5,
-			Name:       "b",
-			Address:    "b:1",
-			ClientURLs: "http://b",
+			Member:      2,
+			Cluster:     9,
+			Incarnation: 5,
+			Name:        "b",
+			Address:     "b:1",
+			ClientURLs:  "http://b",
 		},
 	}
 
@@ -45,7 +45,7 @@ func TestGoldenHello(t *testing.T) {
 func TestGoldenLastSeen(t *testing.T) {
 	r := lastSeen{
 		RunID:   6,
-		Record:  PeerRecord{Boot: 7, RunID: 8, Reported: ReportedState{Boot: 10, Term: 11, DurableIndex: 12}},
+		Record:  PeerRecord{Incarnation: 7, RunID: 8, Reported: ReportedState{Incarnation: 10, Term: 11, DurableIndex: 12}},
 		Refusal: refusedRollback,
 	}
 
@@ -71,7 +71,7 @@ func TestGoldenLastSeen(t *testing.T) {
 func FuzzLastSeen(f *testing.F) {
 	r := lastSeen{
 		RunID:  1,
-		Record: PeerRecord{Boot: 5, RunID: 6, Reported: ReportedState{Boot: 7, Term: 8, DurableIndex: 9}},
+		Record: PeerRecord{Incarnation: 5, RunID: 6, Reported: ReportedState{Incarnation: 7, Term: 8, DurableIndex: 9}},
 	}
 	f.Add(r.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -85,24 +85,24 @@ func FuzzLastSeen(f *testing.F) {
 	})
 }
 
-// startTwo starts two members of one cluster that support the given versions. boot and held describe the second
+// startTwo starts two members of one cluster that support the given versions. incarnation and held describe the second
 // one.
-func startTwo(t *testing.T, a, b version.Range, boot raft.Boot, held DiskState) (x, y *testMember) {
+func startTwo(t *testing.T, a, b version.Range, incarnation raft.Incarnation, held DiskState) (x, y *testMember) {
 	t.Helper()
 	x = startWith(t, Identity{
-		Member:  1,
-		Cluster: 9,
-		Boot:    1,
-		RunID:   10,
-		Name:    "a",
+		Member:      1,
+		Cluster:     9,
+		Incarnation: 1,
+		RunID:       10,
+		Name:        "a",
 	}, Config{Versions: fixed(a)})
 
 	y = startWith(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    boot,
-		RunID:   20,
-		Name:    "b",
+		Member:      2,
+		Cluster:     9,
+		Incarnation: incarnation,
+		RunID:       20,
+		Name:        "b",
 	}, Config{Versions: fixed(b), DiskState: held})
 
 	return x, y
@@ -127,27 +127,27 @@ func TestMixedVersions(t *testing.T) {
 			a, b := startTwo(t, protocol[0], protocol[1], 5, DiskState{})
 			a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 			b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
-			if boot := await(t, "a connection", a.connected); boot != 5 {
-				t.Errorf("connected to boot %d, want 5", boot)
+			if incarnation := await(t, "a connection", a.connected); incarnation != 5 {
+				t.Errorf("connected to incarnation %d, want 5", incarnation)
 			}
 
 			a.Send([]raft.Message{{
-				From:     1,
-				To:       2,
-				FromBoot: 1,
-				Term:     3,
-				Body:     raft.TimeoutNow{},
+				From:            1,
+				To:              2,
+				FromIncarnation: 1,
+				Term:            3,
+				Body:            raft.TimeoutNow{},
 			}})
 
 			await(t, "a message", b.received)
 			await(t, "the way back", b.connected)
 
 			b.Send([]raft.Message{{
-				From:     2,
-				To:       1,
-				FromBoot: 5,
-				Term:     3,
-				Body:     raft.VoteReply{Granted: true},
+				From:            2,
+				To:              1,
+				FromIncarnation: 5,
+				Term:            3,
+				Body:            raft.VoteReply{Granted: true},
 			}})
 
 			await(t, "an answer", a.received)
@@ -166,8 +166,8 @@ func TestMixedVersions(t *testing.T) {
 			if got := [2]uint64{a.handshaker.records.of(2).RunID, b.handshaker.records.of(1).RunID}; got != runIDs {
 				t.Errorf("known run IDs are %v, want %v", got, runIDs)
 			}
-			if s := a.handshaker.records.of(2); s.Boot != 5 || s.Reported.Term != 3 {
-				t.Errorf("the record of the other member is %+v, want boot 5 and term 3", s)
+			if s := a.handshaker.records.of(2); s.Incarnation != 5 || s.Reported.Term != 3 {
+				t.Errorf("the record of the other member is %+v, want incarnation 5 and term 3", s)
 			}
 		})
 	}
@@ -179,7 +179,7 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 		for _, dials := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " dials ", dials), func(t *testing.T) {
 				a, old := startTwo(t, protocol[0], protocol[1], 4, DiskState{})
-				a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
+				a.handshaker.records.update(Identity{Member: 2, Incarnation: 5, RunID: 50}, ReportedState{})
 				old.know(1, a.address)
 				from, to := old, a
 				if !dials {
@@ -206,14 +206,14 @@ func TestJoinWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, willing := range []bool{true, false} {
 			a := startWith(t, Identity{
-				Member:  1,
-				Cluster: 9,
-				Boot:    1,
-				RunID:   10,
-				Name:    "a",
+				Member:      1,
+				Cluster:     9,
+				Incarnation: 1,
+				RunID:       10,
+				Name:        "a",
 			}, Config{Versions: fixed(protocol[0])})
 
-			b := startWith(t, Identity{Member: 2, Boot: 1, RunID: 20, Name: "b"}, Config{Versions: fixed(protocol[1])})
+			b := startWith(t, Identity{Member: 2, Incarnation: 1, RunID: 20, Name: "b"}, Config{Versions: fixed(protocol[1])})
 			adopted := make(chan raft.ClusterID, 10)
 
 			b.adopt = func(c raft.ClusterID) error {
@@ -258,17 +258,17 @@ func TestNoCommonVersion(t *testing.T) {
 }
 
 // TestLastSeenComesFirst: no message is accepted before the last-seen message of the dialer. A
-// dialer is refused if a later boot of it has been seen.
+// dialer is refused if a later incarnation of it has been seen.
 func TestLastSeenComesFirst(t *testing.T) {
 	a := start(t, Identity{
-		Member:  1,
-		Cluster: 9,
-		Boot:    1,
-		RunID:   10,
-		Name:    "a",
+		Member:      1,
+		Cluster:     9,
+		Incarnation: 1,
+		RunID:       10,
+		Name:        "a",
 	}, nil)
 
-	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
+	a.handshaker.records.update(Identity{Member: 2, Incarnation: 5, RunID: 50}, ReportedState{})
 	c := dialHello(t, a)
 	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, len(new(lastSeen).encode())))); err != nil {
 		t.Fatal(err)
@@ -284,8 +284,8 @@ func TestLastSeenComesFirst(t *testing.T) {
 	}
 
 	r, err := readLastSeen(c)
-	if err != nil || r.Refusal != refusedRollback || r.RunID != 10 || r.Record.Boot != 5 {
-		t.Errorf("last-seen message %+v with error %v, want a refusal for a rollback, run ID 10 and boot 5", r, err)
+	if err != nil || r.Refusal != refusedRollback || r.RunID != 10 || r.Record.Incarnation != 5 {
+		t.Errorf("last-seen message %+v with error %v, want a refusal for a rollback, run ID 10 and incarnation 5", r, err)
 	}
 
 	_, _ = c.Write(frames(t, nil)) // may fail, because the connection may be closed already
@@ -297,7 +297,7 @@ func TestLastSeenComesFirst(t *testing.T) {
 	}
 }
 
-// dialHello opens a connection as member 2 with boot 4, and reads the answer.
+// dialHello opens a connection as member 2 with incarnation 4, and reads the answer.
 func dialHello(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", to.address)
@@ -309,7 +309,7 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 	h := hello{
 		kind:     kindMessages,
 		versions: version.Supported(),
-		Identity: Identity{Member: 2, Cluster: 9, Boot: 4, Name: "b"},
+		Identity: Identity{Member: 2, Cluster: 9, Incarnation: 4, Name: "b"},
 		intended: 1,
 	}
 
@@ -331,7 +331,7 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 func frames(t testing.TB, before []byte) []byte {
 	t.Helper()
 	enc := newEncoder()
-	if err := enc.add(raft.Message{Term: 3, FromBoot: 4, Body: raft.TimeoutNow{}}); err != nil {
+	if err := enc.add(raft.Message{Term: 3, FromIncarnation: 4, Body: raft.TimeoutNow{}}); err != nil {
 		t.Fatal(err)
 	}
 	return append(before, enc.buf.Bytes()...)

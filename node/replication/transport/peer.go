@@ -33,15 +33,15 @@ type peer struct {
 	wake   [lanes]chan struct{}
 	dialed chan struct{} // the peer has connected to this member
 
-	boot    atomic.Uint64      // see verifiedBoot
-	stalled [lanes]atomic.Bool // see watch
-	metrics peerMetrics
-	contact contactRecord
+	incarnation atomic.Uint64      // see verifiedIncarnation
+	stalled     [lanes]atomic.Bool // see watch
+	metrics     peerMetrics
+	contact     contactRecord
 
 	// Guarded by the transport's lock.
-	isMember       bool     // in the membership
-	hints          []string // from the membership
-	claimedAddress string   // from its hello; see Transport.addresses
+	isMember        bool     // in the membership
+	hints           []string // from the membership
+	assignedAddress string   // from its hello; see Transport.addresses
 
 	mu struct {
 		sync.Mutex
@@ -125,8 +125,8 @@ func (p *peer) recordFailure(err error) {
 	p.mu.incompatible = incompatible
 }
 
-// verifiedBoot returns the boot of the peer while this member is connected to it at a known address, else 0.
-func (p *peer) verifiedBoot() raft.Boot { return raft.Boot(p.boot.Load()) }
+// verifiedIncarnation returns the incarnation of the peer while this member is connected to it at a known address, else 0.
+func (p *peer) verifiedIncarnation() raft.Incarnation { return raft.Incarnation(p.incarnation.Load()) }
 
 // send queues messages. If their queue holds maxBytes, or the peer is not connected, it drops them and notifies the
 // handler.
@@ -209,7 +209,7 @@ func (p *peer) verifyAddress(answer *hello) {
 
 	p.t.setLastAddress(p.id, answer.unknownAddress, true)
 	p.t.handshaker.records.update(answer.Identity, ReportedState{})
-	p.boot.Store(uint64(answer.Boot))
+	p.incarnation.Store(uint64(answer.Incarnation))
 	answer.unknownAddress = ""
 }
 
@@ -273,7 +273,7 @@ func (p *peer) dial() (conns [lanes]net.Conn, answer hello, err error) {
 	if err != nil {
 		return conns, hello{}, errors.Join(err, control.Close())
 	}
-	// Each dial looks up the peer again. The peer may have restarted in between, and only one boot is reported.
+	// Each dial looks up the peer again. The peer may have restarted in between, and only one incarnation is reported.
 	if second.Identity != answer.Identity {
 		return conns, hello{}, errors.Join(errors.New("the peer has changed meanwhile"), control.Close(), data.Close())
 	}
@@ -301,11 +301,11 @@ func (p *peer) endBackoff() {
 // why they have ended.
 func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	if answer.unknownAddress == "" {
-		p.boot.Store(uint64(answer.Boot))
+		p.incarnation.Store(uint64(answer.Incarnation))
 	}
 	p.contact.forgetRoundTrips()
 	p.setConnected(true, answer) // first, or the messages with which the handler reacts would be dropped
-	p.t.cfg.Handler.Connected(p.id, answer.Boot)
+	p.t.cfg.Handler.Connected(p.id, answer.Incarnation)
 
 	// The first failure ends both lanes. Closing a connection is what interrupts a blocked read or write.
 	group, ctx := errgroup.WithContext(p.ctx)
@@ -316,7 +316,7 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	}
 	err := group.Wait()
 
-	p.boot.Store(0)
+	p.incarnation.Store(0)
 	p.setConnected(false, answer)
 	p.t.cfg.Handler.Unreachable(p.id)
 	return err

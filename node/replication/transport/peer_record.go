@@ -11,45 +11,45 @@ import (
 // ErrRolledBack: a peer has seen a newer state of this member than its volume holds.
 var ErrRolledBack = errors.New("the volume of this member was rolled back to an older state")
 
-// DiskState is what the disk of a member held when its boot began.
+// DiskState is what the disk of a member held when its incarnation began.
 type DiskState struct {
-	Boot raft.Boot // the previous one
-	Term raft.Term
-	Last raft.Index // last index of the log, damaged entries included
-	// Gaps are pairs of earlier boots between which the disk had no other boot.
-	Gaps [][2]raft.Boot
+	Incarnation raft.Incarnation // the previous one
+	Term        raft.Term
+	Last        raft.Index // last index of the log, damaged entries included
+	// Gaps are pairs of earlier incarnations between which the disk had no other incarnation.
+	Gaps [][2]raft.Incarnation
 }
 
-// DiskStateOf returns the DiskState of a disk. boot is the previous boot, found the content of the log at the start.
-func DiskStateOf(boot raft.Boot, found raft.Restored) DiskState {
+// DiskStateOf returns the DiskState of a disk. incarnation is the previous incarnation, found the content of the log at the start.
+func DiskStateOf(incarnation raft.Incarnation, found raft.Restored) DiskState {
 	return DiskState{
-		Boot: boot,
-		Term: found.Hard.Term,
-		Last: found.Last().Index,
+		Incarnation: incarnation,
+		Term:        found.Hard.Term,
+		Last:        found.Last().Index,
 	}
 }
 
-// ReportedState is the durable state that a member has reported: the highest value of each field. Boot is the boot of
+// ReportedState is the durable state that a member has reported: the highest value of each field. Incarnation is the incarnation of
 // the newest report.
 type ReportedState struct {
-	Boot         raft.Boot
+	Incarnation  raft.Incarnation
 	Term         raft.Term
 	DurableIndex raft.Index // highest committed index that it acknowledged as durable
 }
 
 // PeerRecord is what one member has recorded about the starts of another. It is kept in memory only. A start is
-// identified by its boot and a run ID, a random number drawn by the process: two starts with the same boot run on two
+// identified by its incarnation and a run ID, a random number drawn by the process: two starts with the same incarnation run on two
 // copies of one volume.
 type PeerRecord struct {
-	Boot     raft.Boot // the newest that has accepted a connection at a known address, 0 for none
-	RunID    uint64
-	Reported ReportedState
+	Incarnation raft.Incarnation // the newest that has accepted a connection at a known address, 0 for none
+	RunID       uint64
+	Reported    ReportedState
 }
 
-// RecordRun records that the member takes part in the cluster with this boot and run ID.
-func (r *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
-	if boot > r.Boot {
-		r.Boot, r.RunID = boot, runID
+// RecordRun records that the member takes part in the cluster with this incarnation and run ID.
+func (r *PeerRecord) RecordRun(incarnation raft.Incarnation, runID uint64) {
+	if incarnation > r.Incarnation {
+		r.Incarnation, r.RunID = incarnation, runID
 	}
 }
 
@@ -88,54 +88,54 @@ func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 	default:
 		return
 	}
-	r.Reported.raise(ReportedState{Boot: m.FromBoot, Term: m.Term, DurableIndex: durable})
+	r.Reported.raise(ReportedState{Incarnation: m.FromIncarnation, Term: m.Term, DurableIndex: durable})
 }
 
 func (r *ReportedState) raise(to ReportedState) {
-	r.Boot = max(r.Boot, to.Boot)
+	r.Incarnation = max(r.Incarnation, to.Incarnation)
 	r.Term = max(r.Term, to.Term)
 	r.DurableIndex = max(r.DurableIndex, to.DurableIndex)
 }
 
-// Supersedes reports whether a later boot of the member has been seen, or another run ID in the same boot.
+// Supersedes reports whether a later incarnation of the member has been seen, or another run ID in the same incarnation.
 func (r PeerRecord) Supersedes(id Identity) bool {
-	otherRun := r.Boot != 0 && r.Boot == id.Boot && r.RunID != id.RunID
-	return r.Boot > id.Boot || otherRun
+	otherRun := r.Incarnation != 0 && r.Incarnation == id.Incarnation && r.RunID != id.RunID
+	return r.Incarnation > id.Incarnation || otherRun
 }
 
 // CheckRollback returns an error that matches ErrRolledBack if a member runs on an older copy of its volume, else nil.
-// id is its identity, and held is what its disk held when its boot began. For a member that ran as boots 10, 20 and 30:
+// id is its identity, and held is what its disk held when its incarnation began. For a member that ran as incarnations 10, 20 and 30:
 //
 //	the volume is                      held                 id        the peer has seen
-//	up to date                         boot 30, term 5      boot 40   boot 30, term 5    accepted
-//	from boot 20                       boot 20              boot 40   boot 30            a boot that the disk lacks
-//	from boot 20, and started again    boot 40, gap 20-40   boot 50   boot 30            a boot within a gap
-//	from early in boot 30              boot 30, term 4      boot 40   boot 30, term 5    a term that the disk lacks
+//	up to date                         incarnation 30, term 5      incarnation 40   incarnation 30, term 5    accepted
+//	from incarnation 20                       incarnation 20              incarnation 40   incarnation 30            an incarnation that the disk lacks
+//	from incarnation 20, and started again    incarnation 40, gap 20-40   incarnation 50   incarnation 30            an incarnation within a gap
+//	from early in incarnation 30              incarnation 30, term 4      incarnation 40   incarnation 30, term 5    a term that the disk lacks
 //
-// In the last row the boots agree, so only the reported state shows the rollback.
+// In the last row the incarnations agree, so only the reported state shows the rollback.
 func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	for _, gap := range held.Gaps {
-		if gap[0] < r.Boot && r.Boot < gap[1] {
-			return fmt.Errorf("%w: boot %d has been seen, and its disk records boot %d followed by boot %d",
-				ErrRolledBack, r.Boot, gap[0], gap[1])
+		if gap[0] < r.Incarnation && r.Incarnation < gap[1] {
+			return fmt.Errorf("%w: incarnation %d has been seen, and its disk records incarnation %d followed by incarnation %d",
+				ErrRolledBack, r.Incarnation, gap[0], gap[1])
 		}
 	}
 	switch {
-	case r.Boot > held.Boot && r.Boot != id.Boot:
-		return fmt.Errorf("%w: boot %d has been seen, and its disk records boot %d only",
-			ErrRolledBack, r.Boot, held.Boot)
+	case r.Incarnation > held.Incarnation && r.Incarnation != id.Incarnation:
+		return fmt.Errorf("%w: incarnation %d has been seen, and its disk records incarnation %d only",
+			ErrRolledBack, r.Incarnation, held.Incarnation)
 	case r.Supersedes(id):
-		return fmt.Errorf("%w: another process with the same boot %d has been seen", ErrRolledBack, id.Boot)
-	case r.Reported.Boot >= id.Boot:
+		return fmt.Errorf("%w: another process with the same incarnation %d has been seen", ErrRolledBack, id.Incarnation)
+	case r.Reported.Incarnation >= id.Incarnation:
 		// The member has written more since held was taken, so a healthy member would fail the next two cases.
 		return nil
 	case r.Reported.Term > held.Term:
-		return fmt.Errorf("%w: in boot %d it was in term %d, but at the start of boot %d its disk held only term %d",
-			ErrRolledBack, r.Reported.Boot, r.Reported.Term, id.Boot, held.Term)
+		return fmt.Errorf("%w: in incarnation %d it was in term %d, but at the start of incarnation %d its disk held only term %d",
+			ErrRolledBack, r.Reported.Incarnation, r.Reported.Term, id.Incarnation, held.Term)
 	case r.Reported.DurableIndex > held.Last:
 		return fmt.Errorf(
-			"%w: in boot %d it acknowledged committed entry %d, but at the start of boot %d its log ended at %d",
-			ErrRolledBack, r.Reported.Boot, r.Reported.DurableIndex, id.Boot, held.Last)
+			"%w: in incarnation %d it acknowledged committed entry %d, but at the start of incarnation %d its log ended at %d",
+			ErrRolledBack, r.Reported.Incarnation, r.Reported.DurableIndex, id.Incarnation, held.Last)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func (r *records) of(id raft.MemberID) PeerRecord {
 	return r.byMember[id]
 }
 
-// update records that a member takes part in the cluster, and what its messages have reported. Its boot must have
+// update records that a member takes part in the cluster, and what its messages have reported. Its incarnation must have
 // answered at a known address. A peer that sends messages has not been rejected by the last-seen message of this
 // member. Nothing is recorded of an older copy that was rejected, so that the original volume can still be used.
 func (r *records) update(from Identity, reported ReportedState) {
@@ -175,7 +175,7 @@ func (r *records) update(from Identity, reported ReportedState) {
 		}
 	}
 
-	record.RecordRun(from.Boot, from.RunID)
+	record.RecordRun(from.Incarnation, from.RunID)
 	record.Reported.raise(reported)
 	r.byMember[from.Member] = record
 }

@@ -10,40 +10,40 @@ import (
 )
 
 func TestCheckRollback(t *testing.T) {
-	held := DiskState{Boot: 6, Term: 4, Last: 100, Gaps: [][2]raft.Boot{{4, 6}}}
+	held := DiskState{Incarnation: 6, Term: 4, Last: 100, Gaps: [][2]raft.Incarnation{{4, 6}}}
 	for _, c := range []struct {
 		name string
 		seen PeerRecord
 		says string // part of the error, "" for no error
 	}{
 		{"never seen", PeerRecord{}, ""},
-		{"an earlier boot", PeerRecord{Boot: 6, RunID: 1}, ""},
-		{"the boot before a gap", PeerRecord{Boot: 4}, ""},
-		{"a boot within a gap", PeerRecord{Boot: 5}, "records boot 4 followed by boot 6"},
+		{"an earlier incarnation", PeerRecord{Incarnation: 6, RunID: 1}, ""},
+		{"the incarnation before a gap", PeerRecord{Incarnation: 4}, ""},
+		{"an incarnation within a gap", PeerRecord{Incarnation: 5}, "records incarnation 4 followed by incarnation 6"},
 		{
 			"this very life",
-			PeerRecord{Boot: 7, RunID: 70, Reported: ReportedState{Boot: 7, Term: 9, DurableIndex: 900}},
+			PeerRecord{Incarnation: 7, RunID: 70, Reported: ReportedState{Incarnation: 7, Term: 9, DurableIndex: 900}},
 			"",
 		},
-		{"a later boot", PeerRecord{Boot: 8, RunID: 1}, "boot 8 has been seen, and its disk records boot 6 only"},
-		{"another life in this boot", PeerRecord{Boot: 7, RunID: 71}, "another process with the same boot 7"},
+		{"a later incarnation", PeerRecord{Incarnation: 8, RunID: 1}, "incarnation 8 has been seen, and its disk records incarnation 6 only"},
+		{"another life in this incarnation", PeerRecord{Incarnation: 7, RunID: 71}, "another process with the same incarnation 7"},
 		{
-			"what an earlier boot claimed is there",
-			PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 4, DurableIndex: 100}},
+			"what an earlier incarnation assigned is there",
+			PeerRecord{Incarnation: 6, Reported: ReportedState{Incarnation: 6, Term: 4, DurableIndex: 100}},
 			"",
 		},
 		{
 			"a term is forgotten",
-			PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 5}},
-			"in boot 6 it was in term 5, but at the start of boot 7 its disk held only term 4",
+			PeerRecord{Incarnation: 6, Reported: ReportedState{Incarnation: 6, Term: 5}},
+			"in incarnation 6 it was in term 5, but at the start of incarnation 7 its disk held only term 4",
 		},
 		{
 			"an entry is forgotten",
-			PeerRecord{Boot: 6, Reported: ReportedState{Boot: 5, Term: 3, DurableIndex: 101}},
-			"in boot 5 it acknowledged committed entry 101, but at the start of boot 7 its log ended at 100",
+			PeerRecord{Incarnation: 6, Reported: ReportedState{Incarnation: 5, Term: 3, DurableIndex: 101}},
+			"in incarnation 5 it acknowledged committed entry 101, but at the start of incarnation 7 its log ended at 100",
 		},
 	} {
-		err := c.seen.CheckRollback(Identity{Member: 2, Boot: 7, RunID: 70}, held)
+		err := c.seen.CheckRollback(Identity{Member: 2, Incarnation: 7, RunID: 70}, held)
 		if (c.says == "" && err != nil) ||
 			(c.says != "" && (!errors.Is(err, ErrRolledBack) || !strings.Contains(err.Error(), c.says))) {
 			t.Errorf("%s: CheckRollback returns %v, want a rollback that says %q, or nil if that is empty",
@@ -77,7 +77,7 @@ func TestReportedState(t *testing.T) {
 		{raft.TimeoutNow{}, 90, 3, ReportedState{}},
 	} {
 		var s PeerRecord
-		s.RecordMessage(&raft.Message{FromBoot: 2, Term: 3, Body: c.body}, c.committed, c.at)
+		s.RecordMessage(&raft.Message{FromIncarnation: 2, Term: 3, Body: c.body}, c.committed, c.at)
 		if s.Reported != c.want {
 			t.Errorf("%+v with %d committed in term %d is recorded as %+v, want %+v",
 				c.body, c.committed, c.at, s.Reported, c.want)
@@ -85,7 +85,7 @@ func TestReportedState(t *testing.T) {
 	}
 }
 
-// TestReportedStateOnlyGrows: the highest value of each field is kept, in whatever order the messages of several boots
+// TestReportedStateOnlyGrows: the highest value of each field is kept, in whatever order the messages of several incarnations
 // arrive.
 func TestReportedStateOnlyGrows(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -93,45 +93,45 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 	var most raft.Index
 	for range 2000 {
 		before := s
-		s.RecordRun(raft.Boot(rng.IntN(20)), rng.Uint64()|1)
+		s.RecordRun(raft.Incarnation(rng.IntN(20)), rng.Uint64()|1)
 		match, committed := raft.Index(rng.IntN(99)), raft.Index(rng.IntN(99))
 		most = max(most, min(match, committed))
 
 		s.RecordMessage(&raft.Message{
-			FromBoot: raft.Boot(rng.IntN(20)),
-			Term:     raft.Term(rng.IntN(50)),
-			Body:     raft.AppendReply{Match: match},
+			FromIncarnation: raft.Incarnation(rng.IntN(20)),
+			Term:            raft.Term(rng.IntN(50)),
+			Body:            raft.AppendReply{Match: match},
 		}, committed, 0)
-		if s.Boot < before.Boot || (s.Boot == before.Boot && s.RunID != before.RunID && before.Boot > 0) ||
-			s.Reported.Boot < before.Reported.Boot || s.Reported.Term < before.Reported.Term ||
+		if s.Incarnation < before.Incarnation || (s.Incarnation == before.Incarnation && s.RunID != before.RunID && before.Incarnation > 0) ||
+			s.Reported.Incarnation < before.Reported.Incarnation || s.Reported.Term < before.Reported.Term ||
 			s.Reported.DurableIndex < before.Reported.DurableIndex {
-			t.Fatalf("the record went from %+v to %+v, want no field to fall and one run ID for each boot", before, s)
+			t.Fatalf("the record went from %+v to %+v, want no field to fall and one run ID for each incarnation", before, s)
 		}
 	}
 
-	if s.Boot != 19 || s.Reported != (ReportedState{19, 49, most}) {
-		t.Errorf("the final record is %+v, want boots 19, term 49 and index %d", s, most)
+	if s.Incarnation != 19 || s.Reported != (ReportedState{19, 49, most}) {
+		t.Errorf("the final record is %+v, want incarnations 19, term 49 and index %d", s, most)
 	}
 }
 
-// connectedPair returns two connected members of one cluster. b has acknowledged a committed entry in boot 5 with run
+// connectedPair returns two connected members of one cluster. b has acknowledged a committed entry in incarnation 5 with run
 // ID 50.
 func connectedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
 	a = start(t, Identity{
-		Member:  1,
-		Cluster: 9,
-		Boot:    1,
-		RunID:   10,
-		Name:    "a",
+		Member:      1,
+		Cluster:     9,
+		Incarnation: 1,
+		RunID:       10,
+		Name:        "a",
 	}, nil)
 
 	b = start(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    5,
-		RunID:   50,
-		Name:    "b",
+		Member:      2,
+		Cluster:     9,
+		Incarnation: 5,
+		RunID:       50,
+		Name:        "b",
 	}, nil)
 
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
@@ -140,11 +140,11 @@ func connectedPair(t *testing.T) (a, b *testMember) {
 	await(t, "b to connect", b.connected)
 
 	b.Send([]raft.Message{{
-		From:     2,
-		To:       1,
-		FromBoot: 5,
-		Term:     3,
-		Body:     raft.AppendReply{Match: 40},
+		From:            2,
+		To:              1,
+		FromIncarnation: 5,
+		Term:            3,
+		Body:            raft.AppendReply{Match: 40},
 	}})
 
 	await(t, "the ack", a.received)
@@ -158,26 +158,26 @@ func connectedPair(t *testing.T) (a, b *testMember) {
 // accepted, also after a copy was detected.
 func TestOlderCopyIsDetected(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		boot  raft.Boot
-		held  DiskState
-		older bool
+		name        string
+		incarnation raft.Incarnation
+		held        DiskState
+		older       bool
 	}{
-		{"the right volume", 6, DiskState{Boot: 5, Term: 3, Last: 40}, false},
-		{"an older boot", 4, DiskState{Boot: 3, Term: 3, Last: 40}, true},
-		{"the same boot again", 5, DiskState{Boot: 4, Term: 3, Last: 40}, true},
-		{"a later boot that knows nothing of that one", 9, DiskState{Boot: 4, Term: 3, Last: 40}, true},
-		{"a term less", 6, DiskState{Boot: 5, Term: 2, Last: 40}, true},
-		{"an entry less", 6, DiskState{Boot: 5, Term: 3, Last: 39}, true},
+		{"the right volume", 6, DiskState{Incarnation: 5, Term: 3, Last: 40}, false},
+		{"an older incarnation", 4, DiskState{Incarnation: 3, Term: 3, Last: 40}, true},
+		{"the same incarnation again", 5, DiskState{Incarnation: 4, Term: 3, Last: 40}, true},
+		{"a later incarnation that knows nothing of that one", 9, DiskState{Incarnation: 4, Term: 3, Last: 40}, true},
+		{"a term less", 6, DiskState{Incarnation: 5, Term: 2, Last: 40}, true},
+		{"an entry less", 6, DiskState{Incarnation: 5, Term: 3, Last: 39}, true},
 	} {
 		for _, dials := range []bool{true, false} {
 			a, _ := connectedPair(t)
 			again := startWithDisk(t, Identity{
-				Member:  2,
-				Cluster: 9,
-				Boot:    c.boot,
-				RunID:   60,
-				Name:    "b",
+				Member:      2,
+				Cluster:     9,
+				Incarnation: c.incarnation,
+				RunID:       60,
+				Name:        "b",
 			}, c.held)
 
 			again.know(1, a.address)
@@ -201,12 +201,12 @@ func TestOlderCopyIsDetected(t *testing.T) {
 				}
 
 				right := startWithDisk(t, Identity{
-					Member:  2,
-					Cluster: 9,
-					Boot:    6,
-					RunID:   61,
-					Name:    "b",
-				}, DiskState{Boot: 5, Term: 3, Last: 40})
+					Member:      2,
+					Cluster:     9,
+					Incarnation: 6,
+					RunID:       61,
+					Name:        "b",
+				}, DiskState{Incarnation: 5, Term: 3, Last: 40})
 
 				conn, _, err := right.connect(t.Context(), kindMessages, a.address, 1)
 				if err != nil {
@@ -226,19 +226,19 @@ func TestOlderCopyIsDetected(t *testing.T) {
 func TestRolledBackMemberDisconnects(t *testing.T) {
 	a, _ := connectedPair(t)
 	old := startWithDisk(t, Identity{
-		Member:  2,
-		Cluster: 9,
-		Boot:    4,
-		RunID:   40,
-		Name:    "b",
+		Member:      2,
+		Cluster:     9,
+		Incarnation: 4,
+		RunID:       40,
+		Name:        "b",
 	}, DiskState{})
 
 	third := start(t, Identity{
-		Member:  3,
-		Cluster: 9,
-		Boot:    1,
-		RunID:   30,
-		Name:    "c",
+		Member:      3,
+		Cluster:     9,
+		Incarnation: 1,
+		RunID:       30,
+		Name:        "c",
 	}, nil)
 
 	old.SetPeers([]Peer{{ID: 3, Addresses: []string{third.address}}})
@@ -249,11 +249,11 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 	await(t, "the call of Unreachable", third.unreachable)
 
 	old.Send([]raft.Message{{
-		From:     2,
-		To:       3,
-		FromBoot: 4,
-		Term:     3,
-		Body:     raft.VoteReply{Granted: true},
+		From:            2,
+		To:              3,
+		FromIncarnation: 4,
+		Term:            3,
+		Body:            raft.VoteReply{Granted: true},
 	}})
 
 	if conn, _, err := third.connect(t.Context(), kindMessages, old.address, 2); err == nil {
@@ -268,7 +268,7 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 // TestUnjoinedCopyIsDetected: an older copy from the time before the member joined the cluster is detected too.
 func TestUnjoinedCopyIsDetected(t *testing.T) {
 	a, _ := connectedPair(t)
-	old := startWithDisk(t, Identity{Member: 2, Boot: 1, RunID: 11, Name: "b"}, DiskState{})
+	old := startWithDisk(t, Identity{Member: 2, Incarnation: 1, RunID: 11, Name: "b"}, DiskState{})
 	old.adopt = func(raft.ClusterID) error {
 		t.Error("the older copy joins the cluster")
 		return nil
@@ -285,9 +285,9 @@ func TestMemoryIsBounded(t *testing.T) {
 	a, _ := connectedPair(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})
 	for id := range raft.MemberID(2 * maxRecords) {
-		a.handshaker.records.update(Identity{Member: 100 + id, Boot: 1}, ReportedState{})
+		a.handshaker.records.update(Identity{Member: 100 + id, Incarnation: 1}, ReportedState{})
 	}
-	if a.handshaker.records.of(2).Boot != 5 {
+	if a.handshaker.records.of(2).Incarnation != 5 {
 		t.Error("the record of a peer was removed")
 	}
 	if n := len(a.handshaker.records.byMember); n != maxRecords {

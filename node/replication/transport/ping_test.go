@@ -62,8 +62,8 @@ func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 
 	// b cannot dial, so a has no reason to open other connections than its lanes.
 	refuse := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
-	b = startWith(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, Config{Dial: refuse})
-	a = startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{
+	b = startWith(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, Config{Dial: refuse})
+	a = startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{
 		Dial:         dial,
 		PingInterval: testPingInterval,
 	})
@@ -75,11 +75,11 @@ func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 
 func (e *testMember) sendTo(to raft.MemberID, body raft.Body) {
 	e.Send([]raft.Message{{
-		From:     e.self().Member,
-		To:       to,
-		FromBoot: e.self().Boot,
-		Term:     3,
-		Body:     body,
+		From:            e.self().Member,
+		To:              to,
+		FromIncarnation: e.self().Incarnation,
+		Term:            3,
+		Body:            body,
 	}})
 }
 

@@ -42,10 +42,10 @@ func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membersh
 	return p.run(ctx)
 }
 
-// ConfirmClaim reports whether a quorum of a cluster confirms that this member, which has no cluster yet, may take an
-// ID (see raft.Claim). If it knows no address of any member, it begins with the members that have dialed it.
-func (t *Transport) ConfirmClaim(ctx context.Context, cluster raft.ClusterID, id raft.MemberID) bool {
-	p := poll{t: t, cluster: cluster, question: raft.Question{Report: raft.ReportClaimed}, claimed: id}
+// ConfirmAssignment reports whether a quorum of a cluster confirms that this member, which has no cluster yet, may take an
+// ID (see raft.Assignment). If it knows no address of any member, it begins with the members that have dialed it.
+func (t *Transport) ConfirmAssignment(ctx context.Context, cluster raft.ClusterID, id raft.MemberID) bool {
+	p := poll{t: t, cluster: cluster, question: raft.Question{Report: raft.ReportAssigned}, assigned: id}
 	result := p.run(ctx)
 	if result.alone {
 		p.callers = t.Callers()
@@ -80,9 +80,9 @@ type poll struct {
 	question raft.Question
 	own      raft.Membership
 
-	// These are only for ConfirmClaim.
-	claimed raft.MemberID
-	callers []string
+	// These are only for ConfirmAssignment.
+	assigned raft.MemberID
+	callers  []string
 
 	asked   map[string]bool // addresses
 	replies chan reply
@@ -97,7 +97,7 @@ type reply struct {
 // run asks all known addresses, and counts the replies until all have arrived. A quorum cancels the open requests.
 func (p *poll) run(ctx context.Context) (result PollResult) {
 	timeout := pollTimeout
-	if report := p.question.Report; report == raft.ReportClaimed || report == raft.ReportAdded {
+	if report := p.question.Report; report == raft.ReportAssigned || report == raft.ReportAdded {
 		timeout = joinPollTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -143,7 +143,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
 	mayBeOutdated := []raft.Report{
 		raft.ReportAdded,
-		raft.ReportClaimed,
+		raft.ReportAssigned,
 		raft.ReportRemoved,
 		raft.ReportStoreReplaceable,
 	}
@@ -222,8 +222,8 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 	}
 	r.Answer, _ = readAnswer(c)
 
-	// This directory may have claimed another member, which was removed since. A member that lags still confirms that.
-	if p.claimed != 0 && r.Membership.ClaimedBy(p.t.cfg.Self().Member) != p.claimed {
+	// This directory may have assigned another member, which was removed since. A member that lags still confirms that.
+	if p.assigned != 0 && r.Membership.AssignedTo(p.t.cfg.Self().Member) != p.assigned {
 		r.Verdict = raft.VerdictNo
 	}
 	return r

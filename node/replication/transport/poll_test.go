@@ -65,9 +65,9 @@ func TestPoll(t *testing.T) {
 		},
 		"the only remaining member": {raft.ReportRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
 	} {
-		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+		a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 		for i, verdict := range c.verdicts {
-			x := start(t, Identity{Member: raft.MemberID(2 + i), Cluster: 9, Boot: 1}, nil)
+			x := start(t, Identity{Member: raft.MemberID(2 + i), Cluster: 9, Incarnation: 1}, nil)
 			x.answer.Store(&raft.Answer{Verdict: verdict, Membership: c.theirs})
 			a.know(x.self().Member, x.address)
 		}
@@ -78,11 +78,11 @@ func TestPoll(t *testing.T) {
 	}
 }
 
-// TestClaimNeedsAQuorum: the empty member 9 has claimed member 4, and asks the voters 1 and 2 of three.
-func TestClaimNeedsAQuorum(t *testing.T) {
-	answer := func(verdict raft.Verdict, claimed raft.MemberID) *raft.Answer {
+// TestAssignmentNeedsAQuorum: the empty member 9 has assigned member 4, and asks the voters 1 and 2 of three.
+func TestAssignmentNeedsAQuorum(t *testing.T) {
+	answer := func(verdict raft.Verdict, assigned raft.MemberID) *raft.Answer {
 		m := votersOf(1, 2, 3)
-		m.Members = append(m.Members, raft.Member{ID: claimed, Suffrage: raft.SuffrageLearner, Claimant: 9})
+		m.Members = append(m.Members, raft.Member{ID: assigned, Suffrage: raft.SuffrageLearner, Assignee: 9})
 		return &raft.Answer{Verdict: verdict, Membership: m}
 	}
 
@@ -94,13 +94,13 @@ func TestClaimNeedsAQuorum(t *testing.T) {
 		"only one agrees":         {answer(raft.VerdictNo, 4), false},
 		"one confirms another ID": {answer(raft.VerdictYes, 5), false},
 	} {
-		claimant := start(t, Identity{Member: 9, Boot: 1}, nil)
+		assignee := start(t, Identity{Member: 9, Incarnation: 1}, nil)
 		for i, a := range []*raft.Answer{answer(raft.VerdictYes, 4), c.second} {
-			x := start(t, Identity{Member: raft.MemberID(1 + i), Cluster: 7, Boot: 1}, nil)
+			x := start(t, Identity{Member: raft.MemberID(1 + i), Cluster: 7, Incarnation: 1}, nil)
 			x.answer.Store(a)
-			claimant.know(x.self().Member, x.address)
+			assignee.know(x.self().Member, x.address)
 		}
-		if got := claimant.ConfirmClaim(t.Context(), 7, 4); got != c.want {
+		if got := assignee.ConfirmAssignment(t.Context(), 7, 4); got != c.want {
 			t.Errorf("%s: confirmed is %t", name, got)
 		}
 	}
@@ -126,20 +126,20 @@ func TestTermJump(t *testing.T) {
 	}
 }
 
-// TestBootJump: a boot far ahead of the clock is accepted only if it answers at a known address, as it does after a
+// TestIncarnationJump: an incarnation far ahead of the clock is accepted only if it answers at a known address, as it does after a
 // start with a wrong clock.
-func TestBootJump(t *testing.T) {
+func TestIncarnationJump(t *testing.T) {
 	for name, c := range map[string]struct {
 		lead                        time.Duration
 		known, discovered, accepted bool
 	}{
-		"within the bound":                 {lead: maxBootLead / 2, accepted: true},
-		"beyond the bound":                 {lead: 2 * maxBootLead},
-		"at its address in the membership": {lead: 2 * maxBootLead, known: true, accepted: true},
-		"at an address from discovery":     {lead: 2 * maxBootLead, discovered: true, accepted: true},
+		"within the bound":                 {lead: maxIncarnationLead / 2, accepted: true},
+		"beyond the bound":                 {lead: 2 * maxIncarnationLead},
+		"at its address in the membership": {lead: 2 * maxIncarnationLead, known: true, accepted: true},
+		"at an address from discovery":     {lead: 2 * maxIncarnationLead, discovered: true, accepted: true},
 	} {
-		dialer := start(t, Identity{Member: 2, Cluster: 9, Boot: raft.Boot(time.Now().Add(c.lead).UnixMilli())}, nil)
-		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) {
+		dialer := start(t, Identity{Member: 2, Cluster: 9, Incarnation: raft.Incarnation(time.Now().Add(c.lead).UnixMilli())}, nil)
+		a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, func(context.Context) ([]string, error) {
 			return []string{dialer.address}, nil
 		})
 
@@ -166,9 +166,9 @@ func TestBootJump(t *testing.T) {
 // TestReportFromAnUnknownAddress: a rollback is not believed of a dialer, nor at the address that the dialer has sent.
 func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
-	liar.handshaker.records.update(Identity{Member: 2, Boot: 99}, ReportedState{})
+	liar.handshaker.records.update(Identity{Member: 2, Incarnation: 99}, ReportedState{})
 	b.know(1)
-	b.Transport.mu.peers[1].claimedAddress = liar.address
+	b.Transport.mu.peers[1].assignedAddress = liar.address
 	_, _, in := liar.connect(t.Context(), kindMessages, b.address, 2)
 	_, _, out := b.dialPeer(t.Context(), kindMessages, 1)
 	if in == nil || out == nil || len(b.rolledBack) > 0 || b.ctx.Err() != nil {

@@ -44,7 +44,7 @@ type receiver struct {
 	from Identity
 	self raft.MemberID
 
-	verified      bool       // this member has connected to this boot of the sender at a known address
+	verified      bool       // this member has connected to this incarnation of the sender at a known address
 	seen          PeerRecord // what the messages of this connection report
 	confirmedTerm raft.Term  // the highest term that a poll has confirmed
 	unhandled     int64      // bytes read since the last Handler.AwaitReceived
@@ -78,7 +78,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 			return err
 		}
 		// The connection in the other direction may come later than the first messages.
-		r.verified = r.verified || p.verifiedBoot() == from.Boot
+		r.verified = r.verified || p.verifiedIncarnation() == from.Incarnation
 		if err := r.deliver(batch); err != nil {
 			return err
 		}
@@ -94,10 +94,10 @@ func (r *receiver) finish() {
 		return
 	}
 
-	// The messages may have raised the peer's boot in the core to a false value. The core would then drop all messages
-	// of the real member, so it gets the verified boot again.
-	if boot := r.peer.verifiedBoot(); boot != 0 && boot != r.from.Boot {
-		t.cfg.Handler.Connected(r.from.Member, boot)
+	// The messages may have raised the peer's incarnation in the core to a false value. The core would then drop all messages
+	// of the real member, so it gets the verified incarnation again.
+	if incarnation := r.peer.verifiedIncarnation(); incarnation != 0 && incarnation != r.from.Incarnation {
+		t.cfg.Handler.Connected(r.from.Member, incarnation)
 	}
 }
 
@@ -109,7 +109,7 @@ func (t *Transport) reportIfStopped(peer Identity, contact *contactRecord) {
 
 	address, _, _ := t.addresses(peer.Member)
 	answer, err := t.RequestIdentity(ctx, address)
-	runs := err == nil && answer.Member == peer.Member && answer.Boot == peer.Boot
+	runs := err == nil && answer.Member == peer.Member && answer.Incarnation == peer.Incarnation
 	timedOut := ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 	if !runs && !timedOut {
 		contact.recordStop()
@@ -201,7 +201,7 @@ func (r *receiver) deliver(batch []raft.Message) error {
 	return err
 }
 
-// checkAndRecord checks the boots and terms of messages, and records the durable state that they report.
+// checkAndRecord checks the incarnations and terms of messages, and records the durable state that they report.
 func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	var committed raft.Index
 	var term raft.Term
@@ -214,7 +214,7 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 		if err := r.checkJumps(m, term); err != nil {
 			return err
 		}
-		if m.FromBoot == r.from.Boot { // the handshake has checked no other boot
+		if m.FromIncarnation == r.from.Incarnation { // the handshake has checked no other incarnation
 			r.seen.RecordMessage(m, committed, term)
 		}
 	}
@@ -230,12 +230,12 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	return nil
 }
 
-// checkJumps bounds the boot and the term of a message, because the core adopts higher values of both. own is the term
+// checkJumps bounds the incarnation and the term of a message, because the core adopts higher values of both. own is the term
 // of this member. A term far above it is still correct if this member was away for long, so the others are asked.
 func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
-	if m.FromBoot > r.from.Boot {
-		return fmt.Errorf("member %v sends a message of boot %d on a connection of boot %d: %w",
-			m.From, m.FromBoot, r.from.Boot, ErrFrame)
+	if m.FromIncarnation > r.from.Incarnation {
+		return fmt.Errorf("member %v sends a message of incarnation %d on a connection of incarnation %d: %w",
+			m.From, m.FromIncarnation, r.from.Incarnation, ErrFrame)
 	}
 	if m.Term <= max(own+raft.MaxTermJump, r.confirmedTerm) {
 		return nil

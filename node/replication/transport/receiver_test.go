@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// dialMessages opens a connection for messages as member 2 with boot 4 and run ID 20.
+// dialMessages opens a connection for messages as member 2 with incarnation 4 and run ID 20.
 func dialMessages(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
 	c := dialHello(t, to)
@@ -48,7 +48,7 @@ func awaitClosed(t *testing.T, what string, c net.Conn) {
 // TestStalledConnectionsAreClosed: the member closes an idle connection, and one that stops within a frame, whose
 // memory it frees.
 func TestStalledConnectionsAreClosed(t *testing.T) {
-	id := Identity{Member: 1, Cluster: 9, Boot: 1}
+	id := Identity{Member: 1, Cluster: 9, Incarnation: 1}
 	awaitClosed(t, "idle", dialMessages(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond})))
 	a := startWith(t, id, Config{frameTimeout: 30 * time.Millisecond})
 	c := dialMessages(t, a)
@@ -64,7 +64,7 @@ func TestStalledConnectionsAreClosed(t *testing.T) {
 // TestLargeFramesShareABudget: a large frame holds its memory until it is handled. Other large frames wait, small ones
 // do not.
 func TestLargeFramesShareABudget(t *testing.T) {
-	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{ReceiveBytes: readBufferBytes})
+	a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, Config{ReceiveBytes: readBufferBytes})
 	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
 
 	expect := func(term raft.Term) {
@@ -87,17 +87,17 @@ func TestLargeFramesShareABudget(t *testing.T) {
 	expect(2)
 }
 
-// TestDisconnect: it closes the connection of a sender, as a message of a later boot than its connection does.
+// TestDisconnect: it closes the connection of a sender, as a message of a later incarnation than its connection does.
 func TestDisconnect(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	c := dialMessages(t, a)
-	send(t, c, raft.Message{FromBoot: 4, Body: raft.Heartbeat{}})
+	send(t, c, raft.Message{FromIncarnation: 4, Body: raft.Heartbeat{}})
 	await(t, "a message", a.received)
 	a.Disconnect(2)
 	awaitClosed(t, "Disconnect", c)
 	c = dialMessages(t, a)
-	send(t, c, raft.Message{FromBoot: 5, Body: raft.Heartbeat{}})
-	awaitClosed(t, "a later boot", c)
+	send(t, c, raft.Message{FromIncarnation: 5, Body: raft.Heartbeat{}})
+	awaitClosed(t, "a later incarnation", c)
 }
 
 // TestIgnoredTermIsNotRecorded: a term that this member has not reached is no evidence of a later rollback.
@@ -105,7 +105,7 @@ func TestIgnoredTermIsNotRecorded(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 4, DiskState{})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
-	send(t, dialMessages(t, a), raft.Message{FromBoot: 4, Term: 50, Body: raft.VoteRequest{}})
+	send(t, dialMessages(t, a), raft.Message{FromIncarnation: 4, Term: 50, Body: raft.VoteRequest{}})
 	await(t, "a message", a.received)
 	if got := a.handshaker.records.of(2).Reported.Term; got != 3 {
 		t.Errorf("recorded term %d, want the member's own, 3", got)
@@ -131,11 +131,11 @@ func FuzzHandshake(f *testing.F) {
 		h := (&hello{
 			kind:     kind,
 			versions: version.Supported(),
-			Identity: Identity{Member: 2, Cluster: 9, Boot: 4},
+			Identity: Identity{Member: 2, Cluster: 9, Incarnation: 4},
 			intended: 1,
 		}).encode()
-		for _, seen := range []raft.Boot{0, 99} {
-			r := (&lastSeen{Record: PeerRecord{Boot: seen}}).encode()
+		for _, seen := range []raft.Incarnation{0, 99} {
+			r := (&lastSeen{Record: PeerRecord{Incarnation: seen}}).encode()
 			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, pingFrame(framePing, 1, 1)))
 			f.Add(h[:len(h)-4], r[:len(r)-4], encodeQuestion(raft.Question{}))
 		}
@@ -150,7 +150,7 @@ func FuzzHandshake(f *testing.F) {
 			}
 		}
 
-		a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{
+		a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, Config{
 			Dial: func(context.Context, string) (net.Conn, error) { return conn(), nil },
 		})
 		a.snapshot = func(c io.ReadWriter) error { _, err := io.ReadAll(c); return err }

@@ -15,10 +15,10 @@ func TestStoppedPeerIsReported(t *testing.T) {
 	}
 }
 
-// TestOnlyStoppedPeersAreReported: a peer that answers with the same boot has only lost its connection.
+// TestOnlyStoppedPeersAreReported: a peer that answers with the same incarnation has only lost its connection.
 func TestOnlyStoppedPeersAreReported(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, nil)
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
 
@@ -28,7 +28,7 @@ func TestOnlyStoppedPeersAreReported(t *testing.T) {
 	}
 
 	earlier := b.self()
-	earlier.Boot--
+	earlier.Incarnation--
 	a.reportIfStopped(earlier, &contactRecord{})
 	if len(a.stopped) != 1 {
 		t.Error("a peer that has restarted is not reported")
@@ -37,9 +37,9 @@ func TestOnlyStoppedPeersAreReported(t *testing.T) {
 
 func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 	timeOut := func(context.Context, string) (net.Conn, error) { return nil, context.DeadlineExceeded }
-	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{Dial: timeOut})
+	a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{Dial: timeOut})
 
-	a.reportIfStopped(Identity{Member: 2, Boot: 5}, &contactRecord{})
+	a.reportIfStopped(Identity{Member: 2, Incarnation: 5}, &contactRecord{})
 	if len(a.stopped) > 0 {
 		t.Error("a peer is reported after a timeout")
 	}

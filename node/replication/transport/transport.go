@@ -26,8 +26,8 @@ type Handler interface {
 	AwaitReceived(ctx context.Context) error
 	// Answer answers the question of another member's Poll.
 	Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error)
-	// Connected reports the boot of a peer to which this member has opened a connection.
-	Connected(peer raft.MemberID, boot raft.Boot)
+	// Connected reports the incarnation of a peer to which this member has opened a connection.
+	Connected(peer raft.MemberID, incarnation raft.Incarnation)
 	// Accepted reports that a peer has opened a connection for its messages. Its earlier messages may be lost.
 	Accepted(peer raft.MemberID)
 	// Unreachable reports that messages to a peer were dropped, or may have been lost with a connection.
@@ -58,7 +58,7 @@ type Config struct {
 	// Versions returns the cluster versions with which this member can work now: from the one that it has applied to
 	// the highest that it supports. nil means version.Supported.
 	Versions func() version.Range
-	// DiskState is what the disk of this member held when its boot began.
+	// DiskState is what the disk of this member held when its incarnation began.
 	DiskState DiskState
 	// Committed returns a committed index, and the term in which this member learned that it is committed, or a later
 	// one. If nil, durable entries are not compared.
@@ -98,16 +98,16 @@ const (
 
 // The limits in time.
 const (
-	dialTimeout     = 5 * time.Second // with TLS; Config.Dial should give up sooner if nothing answers
-	helloTimeout    = 5 * time.Second
-	writeTimeout    = 5 * time.Second  // of a pong
-	streamTimeout   = 30 * time.Second // of a snapshot without progress
-	identityTimeout = time.Second      // to find out who answers at an address; a dialer may wait in its handshake
-	frameTimeout    = 10 * time.Second // from the header of a frame to its end
-	idleTimeout     = time.Minute      // of an accepted connection; a dialer sends pings
-	maxBootLead     = time.Hour        // of a boot over this member's clock, unless it answers at a known address
-	minBackoff      = 50 * time.Millisecond
-	maxBackoff      = time.Second
+	dialTimeout        = 5 * time.Second // with TLS; Config.Dial should give up sooner if nothing answers
+	helloTimeout       = 5 * time.Second
+	writeTimeout       = 5 * time.Second  // of a pong
+	streamTimeout      = 30 * time.Second // of a snapshot without progress
+	identityTimeout    = time.Second      // to find out who answers at an address; a dialer may wait in its handshake
+	frameTimeout       = 10 * time.Second // from the header of a frame to its end
+	idleTimeout        = time.Minute      // of an accepted connection; a dialer sends pings
+	maxIncarnationLead = time.Hour        // of an incarnation over this member's clock, unless it answers at a known address
+	minBackoff         = 50 * time.Millisecond
+	maxBackoff         = time.Second
 )
 
 // Peer is a member to connect to.

@@ -19,7 +19,7 @@ import (
 // recordingHandler is a handler that sends everything to channels.
 type recordingHandler struct {
 	received    chan raft.Message
-	connected   chan raft.Boot
+	connected   chan raft.Incarnation
 	unreachable chan raft.MemberID
 	stopped     chan raft.MemberID
 	rolledBack  chan error
@@ -33,7 +33,7 @@ type recordingHandler struct {
 func newRecordingHandler() *recordingHandler {
 	return &recordingHandler{
 		received:    make(chan raft.Message, 1000),
-		connected:   make(chan raft.Boot, 100),
+		connected:   make(chan raft.Incarnation, 100),
 		unreachable: make(chan raft.MemberID, 1000),
 		stopped:     make(chan raft.MemberID, 1000),
 		rolledBack:  make(chan error, 100),
@@ -58,8 +58,10 @@ func (s *recordingHandler) Answer(context.Context, raft.MemberID, raft.Question)
 	return *cmp.Or(s.answer.Load(), &raft.Answer{}), nil
 }
 
-func (s *recordingHandler) Accepted(raft.MemberID)                    {}
-func (s *recordingHandler) Connected(_ raft.MemberID, boot raft.Boot) { s.connected <- boot }
+func (s *recordingHandler) Accepted(raft.MemberID) {}
+func (s *recordingHandler) Connected(_ raft.MemberID, incarnation raft.Incarnation) {
+	s.connected <- incarnation
+}
 
 func (s *recordingHandler) Unreachable(id raft.MemberID) {
 	select {
@@ -104,7 +106,7 @@ func start(t *testing.T, id Identity, discover func(context.Context) ([]string, 
 	return startWith(t, id, Config{Discover: discover})
 }
 
-// startWithDisk starts a member whose disk held this state when its boot began.
+// startWithDisk starts a member whose disk held this state when its incarnation began.
 func startWithDisk(t *testing.T, id Identity, held DiskState) *testMember {
 	t.Helper()
 	return startWith(t, id, Config{DiskState: held})
@@ -186,7 +188,7 @@ func TestEveryBodyRoundTrips(t *testing.T) {
 	enc, dec := newEncoder(), newDecoder()
 	for _, b := range bodies() {
 		enc.buf.Reset()
-		m := raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: b}
+		m := raft.Message{Term: 3, FromIncarnation: 1, ToIncarnation: 2, Body: b}
 		if err := enc.add(m); err != nil {
 			t.Fatal(err)
 		}
@@ -211,11 +213,11 @@ func TestEveryBodyRoundTrips(t *testing.T) {
 }
 
 func TestMessagesAndRestart(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, nil)
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
 	a.SetPeers([]Peer{{ID: 1}, {ID: 2, Addresses: []string{b.address}}})
-	if boot := await(t, "a connection", a.connected); boot != 5 {
-		t.Fatalf("connected to boot %d, want 5", boot)
+	if incarnation := await(t, "a connection", a.connected); incarnation != 5 {
+		t.Fatalf("connected to incarnation %d, want 5", incarnation)
 	}
 	for _, body := range bodies() {
 		a.Send([]raft.Message{{From: 1, To: 2, Term: 3, Body: body}})
@@ -237,24 +239,24 @@ func TestMessagesAndRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	restarted := New(Config{
-		Self:      func() Identity { return Identity{Member: 2, Cluster: 9, Boot: 6} },
-		DiskState: DiskState{Boot: 5},
+		Self:      func() Identity { return Identity{Member: 2, Cluster: 9, Incarnation: 6} },
+		DiskState: DiskState{Incarnation: 5},
 		Listener:  again,
 		Dial:      dialTCP,
 		Handler:   newRecordingHandler(),
 	})
 	defer restarted.Close()
-	if boot := await(t, "the next connection", a.connected); boot != 6 {
-		t.Fatalf("connected to boot %d, want 6", boot)
+	if incarnation := await(t, "the next connection", a.connected); incarnation != 6 {
+		t.Fatalf("connected to incarnation %d, want 6", incarnation)
 	}
 }
 
 // TestStaleAddresses: all hints are wrong, and one leads to another member. Discovery returns the right address.
 func TestStaleAddresses(t *testing.T) {
 	t.Parallel()
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
-	c := start(t, Identity{Member: 3, Cluster: 9, Boot: 1}, nil)
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) {
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
+	c := start(t, Identity{Member: 3, Cluster: 9, Incarnation: 1}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, func(context.Context) ([]string, error) {
 		return []string{c.address, b.address}, nil
 	})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1", c.address}}})
@@ -265,8 +267,8 @@ func TestStaleAddresses(t *testing.T) {
 }
 
 func TestWhoIsRefused(t *testing.T) {
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1, Name: "b"}, nil)
-	a := start(t, Identity{Member: 1, Cluster: 8, Boot: 1}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1, Name: "b"}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 8, Incarnation: 1}, nil)
 	for _, intended := range []raft.MemberID{2, 7} {
 		if _, _, err := a.connect(t.Context(), kindMessages, b.address, intended); !errors.Is(err, ErrHandshake) {
 			t.Errorf("a member of cluster 8 that dials member %d reached member 2 of cluster 9: %v", intended, err)
@@ -278,7 +280,7 @@ func TestWhoIsRefused(t *testing.T) {
 }
 
 func TestUnjoinedMemberJoinsByID(t *testing.T) {
-	b := start(t, Identity{Member: 2, Boot: 1}, nil)
+	b := start(t, Identity{Member: 2, Incarnation: 1}, nil)
 	b.adopt = func(c raft.ClusterID) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -286,7 +288,7 @@ func TestUnjoinedMemberJoinsByID(t *testing.T) {
 		return nil
 	}
 
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	if _, _, err := a.connect(t.Context(), kindMessages, b.address, 3); !errors.Is(err, ErrHandshake) {
 		t.Fatalf("joined a cluster although another ID was dialed: %v", err)
 	}
@@ -299,8 +301,8 @@ func TestUnjoinedMemberJoinsByID(t *testing.T) {
 }
 
 func TestSnapshotStream(t *testing.T) {
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	data := bytes.Repeat([]byte("snapshot"), 1<<17)
 
@@ -352,8 +354,8 @@ func TestSnapshotStream(t *testing.T) {
 // the handler is called for the new one. Both sides can send on it.
 func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	began, ended := make(chan int, 2), make(chan error, 2)
 	var turn atomic.Int32

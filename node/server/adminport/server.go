@@ -35,13 +35,13 @@ type Identity struct {
 
 func (i Identity) status(state admin.State) admin.Status {
 	return admin.Status{
-		MemberID: formatID(i.Member),
-		Name:     i.Name,
-		Version:  i.Version,
-		Supports: formatRange(i.Supports),
-		Boot:     uint64(i.Boot),
-		State:    state,
-		TLS:      i.TLS(),
+		MemberID:    formatID(i.Member),
+		Name:        i.Name,
+		Version:     i.Version,
+		Supports:    formatRange(i.Supports),
+		Incarnation: uint64(i.Incarnation),
+		State:       state,
+		TLS:         i.TLS(),
 	}
 }
 

@@ -203,7 +203,7 @@ func TestWaitingDisplacesLate(t *testing.T) {
 }
 
 // respond builds a response of 100 parts slowly, and holds it for a moment.
-func respond(ctx context.Context, r *Reservation, bytes int) error {
+func respond(ctx context.Context, r *ResponseMemory, bytes int) error {
 	defer r.Release()
 	parts := func(add func(int) error) (err error) {
 		for i := 0; i < 100 && err == nil; i++ {
@@ -222,7 +222,7 @@ func TestResponsesWaitForEachOther(t *testing.T) {
 		q := newController(limit, 100)
 		var all sync.WaitGroup
 		for i := range 20 {
-			r := &Reservation{Account: open(t, q, fair.User{Name: fmt.Sprint(i % 3), Class: fair.Normal}), Copies: 1}
+			r := &ResponseMemory{Account: open(t, q, fair.User{Name: fmt.Sprint(i % 3), Class: fair.Normal}), Copies: 1}
 			all.Go(func() {
 				if err := respond(t.Context(), r, limit/5*3); err != nil {
 					t.Errorf("response %d: %v", i, err)
@@ -252,7 +252,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 		results := make(chan error)
 		for range requests {
 			go func() {
-				err := respond(t.Context(), &Reservation{Account: a, Copies: 1, RequestBytes: size}, 4*size)
+				err := respond(t.Context(), &ResponseMemory{Account: a, Copies: 1, RequestBytes: size}, 4*size)
 				a.Release(size)
 				results <- err
 			}()
@@ -438,7 +438,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 
 		var reading atomic.Int64
 		scan := func(steps, maxAttempts int) {
-			r := Reservation{Account: a, Copies: 1}
+			r := ResponseMemory{Account: a, Copies: 1}
 			attempts := 0
 			err := r.Scan(t.Context(), func(_ func(int) error, step func() error) (err error) {
 				attempts++
@@ -493,7 +493,7 @@ func TestOrderOfScans(t *testing.T) {
 
 			ended := make(chan list, backlog+1)
 			scan := func(l list) {
-				r := Reservation{Account: a, Copies: 1}
+				r := ResponseMemory{Account: a, Copies: 1}
 				err := r.Scan(t.Context(), func(reserve func(int) error, step func() error) error {
 					err := reserve(l.bytes)
 					for i := 0; i < l.steps && err == nil; i++ {
@@ -559,7 +559,7 @@ func TestBusyUsersKeepTheirConnections(t *testing.T) {
 				a := open(t, c, fair.User{Name: fmt.Sprint(i), Class: fair.Normal})
 				for range load.requests {
 					all.Go(func() error {
-						r := &Reservation{Account: a, Copies: 1}
+						r := &ResponseMemory{Account: a, Copies: 1}
 						defer r.Release()
 						err := r.Await(t.Context(), load.bytes)
 						<-time.After(time.Second / 2)

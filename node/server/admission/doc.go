@@ -33,7 +33,7 @@
 //
 // # Costs are counted, not predicted
 //
-// A read adds each key to its Reservation. If that finds no room, the read releases everything, waits for up to twice
+// A read adds each key to its ResponseMemory. If that finds no room, the read releases everything, waits for up to twice
 // as much, and begins again. A write carries limits for its response and its work: generous limits if it is alone, and
 // otherwise small limits. If it exceeds them, all members reject it, and it queues again with larger limits. A response
 // above a third of the member's memory is refused without a wait, with an error that names the limit.

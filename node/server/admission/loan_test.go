@@ -53,7 +53,7 @@ func (r *slowReads) read(steps int, step func() error) (err error) {
 }
 
 func (r *slowReads) list(a *Account, steps int) error {
-	reservation := Reservation{Account: a, Copies: 1}
+	reservation := ResponseMemory{Account: a, Copies: 1}
 	return reservation.Scan(r.ctx, func(_ func(int) error, step func() error) error { return r.read(steps, step) })
 }
 

@@ -124,7 +124,7 @@ func (s *Slot) request() fair.Request {
 	return fair.Request{Cost: 1, Timeout: ResponseTimeout, MaxLoans: s.maxLoans(), Length: s.length}
 }
 
-// errLongRead stops an attempt of Reservation.Scan.
+// errLongRead stops an attempt of ResponseMemory.Scan.
 var errLongRead = errors.New("the read must wait behind other long work")
 
 // stepOfScan is Step within a read. The read has turned out to have at least the given length.

@@ -118,9 +118,9 @@ func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err er
 	}
 
 	if t.IsSmall() { // too short to queue for a processor slot
-		err = grpclimit.Reservation(ctx).Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
+		err = grpclimit.ResponseMemory(ctx).Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
 	} else {
-		err = grpclimit.Reservation(ctx).Scan(ctx, read)
+		err = grpclimit.ResponseMemory(ctx).Scan(ctx, read)
 	}
 	return res, err
 }

@@ -67,7 +67,7 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 		c.Limits.Work = min(firstWork+operationWork*t.Operations(), s.limits.TxnWork)
 	}
 
-	memory := grpclimit.Reservation(ctx)
+	memory := grpclimit.ResponseMemory(ctx)
 	if t.ReturnsKeys() { // an old value is usually about as large as the new one
 		c.Limits.ResponseBytes = min(firstResponseBytes+grpclimit.RequestBytes(ctx), memory.MaxSize())
 	}
@@ -98,7 +98,7 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 }
 
 // raiseLimits gives a command as much as it may need, but leaves half of each queue to other requests.
-func (s *kvServer) raiseLimits(c *command.Command, memory *admission.Reservation) {
+func (s *kvServer) raiseLimits(c *command.Command, memory *admission.ResponseMemory) {
 	bytes := memory.MaxSize() / 2
 	if c.Txn.IsSmall() { // each operation returns at most one value
 		bytes = min(bytes, c.Txn.Operations()*s.limits.RequestBytes)
@@ -112,7 +112,7 @@ func (s *kvServer) raiseLimits(c *command.Command, memory *admission.Reservation
 }
 
 // nextResponseBytes returns a limit above an exceeded one. It is generous only if there is room for that now.
-func nextResponseBytes(memory *admission.Reservation, exceeded int) int {
+func nextResponseBytes(memory *admission.ResponseMemory, exceeded int) int {
 	if generous := min(limitGrowth*exceeded, memory.MaxSize()); generous > exceeded && memory.Try(generous) {
 		return generous
 	}

@@ -112,7 +112,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	if err := eachLease(func(int64) { leases++ }); err != nil {
 		return nil, err
 	}
-	if err := grpclimit.Reservation(ctx).Await(ctx, leases*listedLeaseBytes); err != nil {
+	if err := grpclimit.ResponseMemory(ctx).Await(ctx, leases*listedLeaseBytes); err != nil {
 		return nil, err
 	}
 
@@ -193,7 +193,7 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 	}
 
 	// Only messages are removed from a response while it is encoded, so these keys exist twice.
-	if err := grpclimit.Reservation(ctx).Await(ctx, 2*size+count*listedKeyBytes); err != nil {
+	if err := grpclimit.ResponseMemory(ctx).Await(ctx, 2*size+count*listedKeyBytes); err != nil {
 		return nil, err
 	}
 

@@ -117,7 +117,7 @@ func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict)
 	servesItself := v.Unhealthy == nil && v.expected < clearlyHealthy
 	waitsAlone := servesItself && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
 	switch {
-	case x.Unclaimed && p.Downtime >= l.limit:
+	case x.Unassigned && p.Downtime >= l.limit:
 		fault.Report(l.log, "an added member has not started", "member", x.ID.String(), "error", p.Failure,
 			"next", "start it with an empty data directory, correct its peer URL, or remove it")
 	case p.Downtime >= l.limit:

@@ -67,7 +67,7 @@ func (c *Command) AppendTo(dst []byte) []byte {
 
 	dst = AppendVersion(dst, max(c.Version, version.First))
 	dst = binary.AppendUvarint(dst, c.ID.Origin)
-	dst = binary.AppendUvarint(dst, c.ID.Boot)
+	dst = binary.AppendUvarint(dst, c.ID.Incarnation)
 	dst = binary.AppendUvarint(dst, c.ID.Seq)
 	dst = binary.AppendUvarint(dst, c.Floor)
 	dst = codec.AppendText(dst, c.Caller.Name)
@@ -266,7 +266,7 @@ func LeasesRevokedBy(b []byte) []int64 {
 }
 
 func decodeID(d *codec.Decoder) ID {
-	return ID{Origin: d.Uvarint(), Boot: d.Uvarint(), Seq: d.Uvarint()}
+	return ID{Origin: d.Uvarint(), Incarnation: d.Uvarint(), Seq: d.Uvarint()}
 }
 
 // Decode decodes a command that AppendTo encoded. Keys and uncompressed values alias b. Errors match

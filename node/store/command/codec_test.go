@@ -15,7 +15,7 @@ import (
 func sample() Command {
 	return Command{
 		Version: version.First,
-		ID:      ID{Origin: 300, Boot: 2, Seq: 9},
+		ID:      ID{Origin: 300, Incarnation: 2, Seq: 9},
 		Floor:   7,
 		Txn: Txn{
 			Compares: []Compare{
@@ -66,25 +66,25 @@ func TestEveryFieldIsDecoded(t *testing.T) {
 // TestGoldenForms pins the encoding, which is frozen.
 func TestGoldenForms(t *testing.T) {
 	put := Command{
-		ID:    ID{Origin: 1 << 63, Boot: 1, Seq: 1},
+		ID:    ID{Origin: 1 << 63, Incarnation: 1, Seq: 1},
 		Floor: 1,
 		Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("key"), Value: []byte("value")}}}},
 	}
 
-	open := Command{ID: ID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Open: true}
+	open := Command{ID: ID{Origin: 1, Incarnation: 2, Seq: 3}, Floor: 4, Open: true}
 	open.Limits = Limits{Work: 5, FreePass: true, ResponseBytes: 6, Leases: 7}
 	all := sample()
 
 	rest := []Command{
-		{ID: ID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Compact: &Compaction{Revision: 300}},
-		{ID: ID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Grant: &Lease{ID: -2, TTL: 60}},
+		{ID: ID{Origin: 1, Incarnation: 2, Seq: 3}, Floor: 4, Compact: &Compaction{Revision: 300}},
+		{ID: ID{Origin: 1, Incarnation: 2, Seq: 3}, Floor: 4, Grant: &Lease{ID: -2, TTL: 60}},
 		{
-			ID:     ID{Origin: 1, Boot: 2, Seq: 3},
+			ID:     ID{Origin: 1, Incarnation: 2, Seq: 3},
 			Floor:  4,
 			Revoke: &Revocation{Term: 7, AppliedIndex: 8, Leases: []int64{5, -6}},
 		},
 		{
-			ID:         ID{Origin: 1, Boot: 2, Seq: 3},
+			ID:         ID{Origin: 1, Incarnation: 2, Seq: 3},
 			Floor:      4,
 			Checkpoint: &Checkpoint{Term: 7, AppliedIndex: 8, Leases: []Lease{{ID: 5, RemainingTTL: 30}}},
 		},

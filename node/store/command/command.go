@@ -9,15 +9,15 @@ import (
 // writes.
 type Revision int64
 
-// ID identifies a command uniquely: the member that proposed it, that member's boot, and the sequence within the
-// boot.
+// ID identifies a command uniquely: the member that proposed it, that member's incarnation, and the sequence within the
+// incarnation.
 type ID struct {
-	Origin uint64
-	Boot   uint64
-	Seq    uint64
+	Origin      uint64
+	Incarnation uint64
+	Seq         uint64
 }
 
-// Command is one command in the replicated log. Floor is the lowest sequence of the origin's boot that is still
+// Command is one command in the replicated log. Floor is the lowest sequence of the origin's incarnation that is still
 // unanswered: commands below the highest floor seen are rejected as duplicates, all others are applied at most once.
 type Command struct {
 	// Version selects the encoding. It is the cluster version that the proposing member had applied; 0 stands for

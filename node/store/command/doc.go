@@ -18,7 +18,7 @@
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
 //
-//	command       version, origin, boot, sequence, floor, the caller's name and number, limits, kind (1), then
+//	command       version, origin, incarnation, sequence, floor, the caller's name and number, limits, kind (1), then
 //	0 txn         a transaction
 //	1 open        nothing
 //	2 compact     revision (s)
@@ -50,9 +50,9 @@
 // cluster itself need no caller: open, versions, checkpoint, revoke with a term, and the operator's change of users.
 // Automatic compaction names the user root. The caller of a grant becomes the owner of the lease.
 //
-// A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if
-// its sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty
-// window. The floor is the highest that any command of that boot carried, where a command's floor counts as its own
+// A command is applied at most once. It is a duplicate if its incarnation is older than the newest one of its origin, or if
+// its sequence is below the floor, 65536 or more above it, or marked in the window. A newer incarnation starts an empty
+// window. The floor is the highest that any command of that incarnation carried, where a command's floor counts as its own
 // sequence at most.
 //
 // A range in a transaction reads what the transaction has written, unless it names a revision.

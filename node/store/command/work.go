@@ -24,8 +24,8 @@ const (
 	// 1,000,000, a transaction can pass over the same deleted keys only about 30 times. With SeekWork alone, it could
 	// do so 10,000 times.
 	PassWork = 30_000
-	// SegmentWork is the work to scan a segment (package mvcc) of the largest size, with its live and deleted keys.
-	SegmentWork = 1024
+	// RegionWork is the work to scan a region (package mvcc) of the largest size, with its live and deleted keys.
+	RegionWork = 1024
 )
 
 // LargeValueBytes is how much of a value counts towards Limits.ResponseBytes while a sorted range with a limit may

@@ -137,7 +137,7 @@ func TestMaxBatchBytes(t *testing.T) {
 	log := puts(1, 1, letter, string(bytes.Repeat([]byte("v"), 1<<20)))
 	for i := uint64(2); i <= n; i++ {
 		op := Op{Put: &PutRequest{Key: []byte(letter(1)), IgnoreValue: true, PrevKV: i%2 == 0}}
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{op}}}
+		c := Command{ID: CommandID{Origin: 1, Incarnation: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{op}}}
 		log = append(log, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
 	}
 
@@ -163,7 +163,7 @@ func TestMaxBatchBytes(t *testing.T) {
 
 	// The batch includes the membership change.
 	c := Command{
-		ID:    CommandID{Origin: 1, Boot: 1, Seq: n + 1},
+		ID:    CommandID{Origin: 1, Incarnation: 1, Seq: n + 1},
 		Floor: n + 1,
 		Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte(letter(1)), IgnoreValue: true}}}},
 	}

@@ -96,7 +96,7 @@ func authSteps() []authStep {
 
 func authEntries() (entries []Entry) {
 	for i, step := range authSteps() {
-		step.ID, step.Caller.Name = CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, step.caller
+		step.ID, step.Caller.Name = CommandID{Origin: 1, Incarnation: 1, Seq: uint64(i + 1)}, step.caller
 		entries = append(entries, Entry{Index: uint64(i + 1), Term: 1, Command: step.AppendTo(nil)})
 	}
 	return entries
@@ -154,7 +154,7 @@ func TestCommandsOfUsersAreFrozen(t *testing.T) {
 			Auth: &auth.Change{Op: auth.AddRole, Role: "r"},
 		},
 	} {
-		c.ID = CommandID{Origin: 1, Boot: 2, Seq: 3}
+		c.ID = CommandID{Origin: 1, Incarnation: 2, Seq: 3}
 		c.Version = version.First
 		got := c.AppendTo(nil)
 		again, err := command.Decode(got)

@@ -72,7 +72,7 @@ func TestRowOrder(t *testing.T) {
 	defer b.end()
 
 	for i := range 50 {
-		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Boot: 1, Seq: 1}})
+		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Incarnation: 1, Seq: 1}})
 		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}, auth.Caller{}, Limits{}))
 	}
 

@@ -34,7 +34,7 @@ func (f *loadGenerator) batch(entries []Entry) []Entry {
 	for i := range entries {
 		f.index++
 		c := Command{
-			ID:    CommandID{Origin: 0xabcdef0123456789, Boot: 1, Seq: f.index},
+			ID:    CommandID{Origin: 0xabcdef0123456789, Incarnation: 1, Seq: f.index},
 			Floor: f.index - min(f.index, 200),
 			Txn: Txn{Success: []Op{{
 				Put: &PutRequest{Key: benchKey(f.rng.Uint64N(f.keys)), Value: f.value},
@@ -48,7 +48,7 @@ func (f *loadGenerator) batch(entries []Entry) []Entry {
 func (f *loadGenerator) fill(b *testing.B, s *Store) {
 	for i := range f.keys {
 		c := Command{
-			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: i},
 			Floor: i,
 			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: benchKey(i), Value: f.value}}}},
 		}
@@ -99,7 +99,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkCreate measures the put of a new key at a random place, which also changes a segment.
+// BenchmarkCreate measures the put of a new key at a random place, which also changes a region.
 func BenchmarkCreate(b *testing.B) {
 	s := mustOpen(b, b.TempDir(), Options{})
 	defer mustClose(b, s)
@@ -162,7 +162,7 @@ func BenchmarkRevoke(b *testing.B) {
 		var entries []Entry
 		for _, c := range commands {
 			f.index++
-			c.ID, c.Floor = CommandID{Origin: 1, Boot: 2, Seq: f.index}, f.index-min(f.index, 200)
+			c.ID, c.Floor = CommandID{Origin: 1, Incarnation: 2, Seq: f.index}, f.index-min(f.index, 200)
 			entries = append(entries, Entry{Index: f.index, Term: 1, Command: c.AppendTo(nil)})
 		}
 		mustApply(b, s, entries)

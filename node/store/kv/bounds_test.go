@@ -16,7 +16,7 @@ func FuzzDecodersAllocate(f *testing.F) {
 		f.Add(binary.AppendUvarint(complete[:at:at], 1<<20))
 	}
 
-	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
+	w := window{incarnation: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	f.Add(w.appendTo(nil))
 
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -20,7 +20,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	apply := func(ops ...Op) Result {
 		t.Helper()
 		index++
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: index}, Floor: index, Txn: Txn{Success: ops}}
+		c := Command{ID: CommandID{Origin: 1, Incarnation: 1, Seq: index}, Floor: index, Txn: Txn{Success: ops}}
 		r := mustApply(t, s, []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}})[0]
 		if r.Err != nil || r.Duplicate {
 			t.Fatalf("the result is %+v, want no error and no duplicate", r)

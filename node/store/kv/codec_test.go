@@ -25,9 +25,9 @@ func testGoldenState(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
 
-	open := Command{ID: CommandID{Origin: 2, Boot: 1, Seq: 1}, Open: true}
+	open := Command{ID: CommandID{Origin: 2, Incarnation: 1, Seq: 1}, Open: true}
 	del := Command{
-		ID:    CommandID{Origin: 1, Boot: 1, Seq: 4},
+		ID:    CommandID{Origin: 1, Incarnation: 1, Seq: 4},
 		Floor: 2,
 		Txn:   Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("b")}}}},
 	}
@@ -179,7 +179,7 @@ func FuzzDecodeRows(f *testing.F) {
 		openToClients: true,
 	}
 
-	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
+	w := window{incarnation: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	f.Add(m.append(nil))
 	f.Add(w.appendTo(nil))
 	f.Add(append(rowWindow(1), w.appendTo(nil)...))
@@ -203,7 +203,7 @@ func FuzzDecodeRows(f *testing.F) {
 
 // FuzzImport: no chunk makes an import panic.
 func FuzzImport(f *testing.F) {
-	w := window{boot: 3, floor: 65, bits: []uint64{2}}
+	w := window{incarnation: 3, floor: 65, bits: []uint64{2}}
 	m := newMeta()
 	m.Index = 9
 	var chunk []byte
@@ -255,7 +255,7 @@ func TestGoldenForms(t *testing.T) {
 	raised := m
 	raised.renewableFrom = 300
 
-	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
+	w := window{incarnation: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	for name, form := range map[string]struct {
 		bytes []byte
 		want  string

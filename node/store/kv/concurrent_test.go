@@ -59,7 +59,7 @@ func pairedPuts(first uint64, n int) []Entry {
 	for i := first; i < first+uint64(n); i++ {
 		value := fmt.Appendf(nil, "%d", i)
 		c := Command{
-			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: i},
 			Floor: i,
 			Txn: Txn{Success: []Op{
 				{Put: &PutRequest{Key: []byte("a"), Value: value}}, {Put: &PutRequest{Key: []byte("z"), Value: value}},

@@ -17,7 +17,7 @@ func BenchmarkCount(b *testing.B) {
 	for i := range uint64(n) {
 		f.index++
 		c := Command{
-			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: i},
 			Floor: i,
 			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: benchKey(i), Value: f.value}}}},
 		}

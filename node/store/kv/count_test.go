@@ -22,7 +22,7 @@ func (w *entryBuilder) entry(ops ...Op) Entry { return w.command(Command{Txn: Tx
 
 func (w *entryBuilder) command(c Command) Entry {
 	w.index++
-	c.ID, c.Floor = CommandID{Origin: 1, Boot: 1, Seq: w.index}, w.index
+	c.ID, c.Floor = CommandID{Origin: 1, Incarnation: 1, Seq: w.index}, w.index
 	return Entry{Index: w.index, Term: 1, Command: c.AppendTo(nil)}
 }
 
@@ -41,8 +41,8 @@ func (w *entryBuilder) keys(from, to int) []Entry {
 	return entries
 }
 
-func inSegments(size int) Options {
-	return Options{Engine: memory.New(), CacheSlots: 16, SegmentKeys: size}
+func inRegions(size int) Options {
+	return Options{Engine: memory.New(), CacheSlots: 16, RegionKeys: size}
 }
 
 // rowCounter is an engine that counts the rows read by iterators.
@@ -108,7 +108,7 @@ func (i countedIterator) Seek(key []byte) bool {
 // TestCountIsCheap: from the start of a store on, a count does not scan its range, nor does a page in either order.
 func TestCountIsCheap(t *testing.T) {
 	const n, size = 20_000, 64
-	o := inSegments(size)
+	o := inRegions(size)
 	o.Engine = rowCounter{o.Engine, &atomic.Int64{}}
 	rows := o.Engine.(rowCounter).rows
 	s, w := mustOpen(t, "s", o), &entryBuilder{}

@@ -16,18 +16,18 @@ const MaxInFlight = 1 << 16
 // at or above it whose bit is set. It takes at most 8 KiB. The store keeps the window of every member that ever
 // proposed a command, because a copy of a removed member's message may still arrive.
 type window struct {
-	boot, floor uint64
-	bits        []uint64 // bit i of word w is sequence (floor/64+w)*64+i
+	incarnation, floor uint64
+	bits               []uint64 // bit i of word w is sequence (floor/64+w)*64+i
 }
 
-// admit reports whether the command must be applied, and marks it as applied. Commands from an older boot than the
+// admit reports whether the command must be applied, and marks it as applied. Commands from an older incarnation than the
 // newest one are rejected: the origin no longer waits for them.
 func (w *window) admit(id command.ID, floor uint64) bool {
 	switch {
-	case id.Boot < w.boot:
+	case id.Incarnation < w.incarnation:
 		return false
-	case id.Boot > w.boot:
-		*w = window{boot: id.Boot}
+	case id.Incarnation > w.incarnation:
+		*w = window{incarnation: id.Incarnation}
 	}
 
 	w.raise(min(floor, id.Seq))
@@ -63,7 +63,7 @@ func (w *window) raise(floor uint64) {
 }
 
 func (w *window) appendTo(b []byte) []byte {
-	b = binary.AppendUvarint(b, w.boot)
+	b = binary.AppendUvarint(b, w.incarnation)
 	b = binary.AppendUvarint(b, w.floor)
 	for _, word := range w.bits {
 		b = binary.LittleEndian.AppendUint64(b, word)
@@ -73,7 +73,7 @@ func (w *window) appendTo(b []byte) []byte {
 
 func decodeWindow(b []byte) (window, error) {
 	d := codec.NewDecoder(b)
-	w := window{boot: d.Uvarint(), floor: d.Uvarint()}
+	w := window{incarnation: d.Uvarint(), floor: d.Uvarint()}
 	if d.Failed() || d.Len()%8 != 0 || d.Len() > MaxInFlight/8+8 {
 		return window{}, fmt.Errorf("deduplication window of %d bytes: %w", len(b), ErrCorrupt)
 	}

@@ -16,19 +16,19 @@ func TestWindowAgainstASet(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var w window
 		m := newModel()
-		boot := uint64(1)
+		incarnation := uint64(1)
 		next := uint64(rng.IntN(3))
 		floor := uint64(0)
 
 		for step := range 3000 {
-			c := Command{ID: CommandID{Origin: 1, Boot: boot, Seq: next}, Floor: floor}
+			c := Command{ID: CommandID{Origin: 1, Incarnation: incarnation, Seq: next}, Floor: floor}
 			switch rng.IntN(12) {
 			case 0, 1, 2:
 				c.ID.Seq -= min(c.ID.Seq, uint64(rng.IntN(200)))
 			case 3:
 				c.ID.Seq += uint64(rng.IntN(2 * MaxInFlight))
 			case 4:
-				c.ID.Boot -= uint64(rng.IntN(2))
+				c.ID.Incarnation -= uint64(rng.IntN(2))
 			case 5:
 				// A floor above the command's own sequence counts as that sequence.
 				c.Floor = c.ID.Seq + uint64(rng.IntN(3))
@@ -38,7 +38,7 @@ func TestWindowAgainstASet(t *testing.T) {
 				floor += uint64(rng.IntN(int(min(next-min(floor, next), 1<<20)) + 1))
 			case 8:
 				if rng.IntN(40) == 0 {
-					boot = boot + 1
+					incarnation = incarnation + 1
 					next = 0
 					floor = 0
 				}
@@ -75,9 +75,9 @@ func TestCommandsAreAppliedOnce(t *testing.T) { onEachEngine(t, testCommandsAreA
 
 func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	type word struct {
-		origin, boot, seq, floor uint64
-		once                     bool
-		why                      string
+		origin, incarnation, seq, floor uint64
+		once                            bool
+		why                             string
 	}
 
 	before := []word{
@@ -96,8 +96,8 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		{1, 1, 3, 1, false, "answered before"},
 		{1, 1, 69, 5, true, "a gap is still open"},
 		{2, 1, 1, 1, false, "the other's is known too"},
-		{1, 2, 1, 1, true, "a new boot starts an empty window"},
-		{1, 1, 71, 5, false, "the boot before is over"},
+		{1, 2, 1, 1, true, "a new incarnation starts an empty window"},
+		{1, 1, 71, 5, false, "the incarnation before is over"},
 		{1, 2, 1 + MaxInFlight - 1, 1, true, "the last within the window"},
 		{1, 2, 1 + MaxInFlight - 1, 2, false, "it again, from further on"},
 		{2, 1, 2, 9, true, "a floor above itself counts as its own sequence"},
@@ -109,7 +109,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		for _, w := range words {
 			index++
 			c := Command{
-				ID:    CommandID{Origin: w.origin, Boot: w.boot, Seq: w.seq},
+				ID:    CommandID{Origin: w.origin, Incarnation: w.incarnation, Seq: w.seq},
 				Floor: w.floor,
 				Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}},
 			}
@@ -121,7 +121,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	hold := func(name string, words []word, results []Result) {
 		t.Helper()
 		for i, w := range words {
-			id := CommandID{Origin: w.origin, Boot: w.boot, Seq: w.seq}
+			id := CommandID{Origin: w.origin, Incarnation: w.incarnation, Seq: w.seq}
 			if r := results[i]; r.Duplicate == w.once || r.ID != id {
 				t.Errorf("%s: %+v (%s): duplicate %v", name, w, w.why, r.Duplicate)
 			}
@@ -178,7 +178,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 	command := func(seq uint64) Entry {
 		index++
 		c := Command{
-			ID:    CommandID{Origin: 1, Boot: 1, Seq: seq},
+			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: seq},
 			Floor: 1,
 			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}},
 		}

@@ -38,7 +38,7 @@
 //	                     before that, then the IDs of its ancestors
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
 //	                     0 (s), index of the entry that granted it, name of its owner
-//	n <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word j
+//	n <origin (8)>       deduplication window of one proposing member: incarnation, floor, then words (8). Bit i of word j
 //	                     is set if sequence (floor/64+j)*64+i was applied. Bits below the floor are 0; those
 //	                     commands count as applied
 //	u                    all users and roles, in the format of package auth; missing before their first change

@@ -137,7 +137,7 @@ func applyAndRead(t *testing.T, s *Store, from uint64, n int) {
 	var entries []Entry
 	for i := from; i < from+uint64(n); i++ {
 		c := Command{
-			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: i},
 			Floor: 1,
 			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: fmt.Appendf(nil, "k%d", i), Value: []byte("v")}}}},
 		}

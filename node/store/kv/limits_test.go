@@ -42,7 +42,7 @@ func (s *limitStore) apply(commands ...Command) (errs []error) {
 	var entries []Entry
 	for i, c := range commands {
 		index := s.Applied().Index + 1 + uint64(i)
-		c.ID, c.Floor = CommandID{Origin: 1, Boot: 1, Seq: index}, index
+		c.ID, c.Floor = CommandID{Origin: 1, Incarnation: 1, Seq: index}, index
 		entries = append(entries, Entry{Index: index, Term: 1, Command: c.AppendTo(nil), NoAnswer: true})
 	}
 

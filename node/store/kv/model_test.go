@@ -27,8 +27,8 @@ type model struct {
 
 // modelOrigin is the set of all applied sequences of one origin.
 type modelOrigin struct {
-	boot, floor uint64
-	seen        map[uint64]bool
+	incarnation, floor uint64
+	seen               map[uint64]bool
 }
 
 func newModel() *model {
@@ -164,11 +164,11 @@ func (m *model) hashLease(id int64) {
 
 func (m *model) admit(c Command) bool {
 	o := m.origins[c.ID.Origin]
-	if o == nil || c.ID.Boot > o.boot {
-		o = &modelOrigin{boot: c.ID.Boot, seen: map[uint64]bool{}}
+	if o == nil || c.ID.Incarnation > o.incarnation {
+		o = &modelOrigin{incarnation: c.ID.Incarnation, seen: map[uint64]bool{}}
 		m.origins[c.ID.Origin] = o
 	}
-	if c.ID.Boot < o.boot {
+	if c.ID.Incarnation < o.incarnation {
 		return false
 	}
 

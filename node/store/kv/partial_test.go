@@ -105,7 +105,7 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 		must(t, err)
 
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: 1, Err: errPowerLoss})
-		_, _, err = mvcc.Open(db, m.State, mvcc.Options{SegmentKeys: 4, Hash: memory.Hash})
+		_, _, err = mvcc.Open(db, m.State, mvcc.Options{RegionKeys: 4, Hash: memory.Hash})
 		disk.Set()
 		if err == nil { // the last commit is lost, and left to Open
 			mustClose(t, db)

@@ -41,7 +41,7 @@ func testPutsWithANonRenewableLease(t *testing.T, g testEngine) {
 		{"keeping no lease", PutRequest{Key: []byte("k"), IgnoreLease: true}, nil},
 	} {
 		index := s.Applied().Index + 1
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: index}, Txn: Txn{Success: []Op{{Put: &step.put}}}}
+		c := Command{ID: CommandID{Origin: 1, Incarnation: 1, Seq: index}, Txn: Txn{Success: []Op{{Put: &step.put}}}}
 		results, err := s.Apply([]Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
 		must(t, err)
 

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// small returns options with which little data rotates memtables, overflows the cache, has many segments and has
+// small returns options with which little data rotates memtables, overflows the cache, has many regions and has
 // separated values.
 func small(fs vfs.FS) Options {
 	return Options{
@@ -26,7 +26,7 @@ func small(fs vfs.FS) Options {
 		MemTableBytes:            64 << 10,
 		BlockCacheBytes:          1 << 20,
 		CacheSlots:               16,
-		SegmentKeys:              4,
+		RegionKeys:               4,
 		ValueSeparationThreshold: 6,
 	}
 }
@@ -42,18 +42,18 @@ func mustOpen(t testing.TB, dir string, o Options) *Store {
 
 // generator creates random commands that often conflict: few keys, few origins, repeated IDs.
 type generator struct {
-	rng   *rand.Rand
-	boots [3]uint64
-	next  [3]uint64
-	floor [3]uint64
-	now   Revision // compares and reads use revisions near this one
-	old   Revision // the compacted revision
-	term  uint64
-	index uint64
+	rng          *rand.Rand
+	incarnations [3]uint64
+	next         [3]uint64
+	floor        [3]uint64
+	now          Revision // compares and reads use revisions near this one
+	old          Revision // the compacted revision
+	term         uint64
+	index        uint64
 }
 
 func newGenerator(seed uint64) *generator {
-	return &generator{rng: rand.New(rand.NewPCG(seed, 7)), boots: [3]uint64{1, 1, 1}, next: [3]uint64{1, 1, 1}}
+	return &generator{rng: rand.New(rand.NewPCG(seed, 7)), incarnations: [3]uint64{1, 1, 1}, next: [3]uint64{1, 1, 1}}
 }
 
 func (g *generator) one(in int) bool { return g.rng.IntN(in) == 0 }
@@ -214,10 +214,10 @@ func (g *generator) rewrite() []Op {
 }
 
 // command returns a random command: mostly a new one, sometimes a repeated or late one, one beyond the window, or one
-// of an earlier or later boot.
+// of an earlier or later incarnation.
 func (g *generator) command() Command {
 	o := g.rng.IntN(3)
-	c := Command{ID: CommandID{Origin: uint64(o + 5), Boot: g.boots[o], Seq: g.next[o]}, Floor: g.floor[o]}
+	c := Command{ID: CommandID{Origin: uint64(o + 5), Incarnation: g.incarnations[o], Seq: g.next[o]}, Floor: g.floor[o]}
 	switch g.rng.IntN(20) {
 	case 0, 1:
 		c.ID.Seq -= min(c.ID.Seq, uint64(g.rng.IntN(90)))
@@ -226,10 +226,10 @@ func (g *generator) command() Command {
 	case 3:
 		c.ID.Seq += MaxInFlight - uint64(g.rng.IntN(3))
 	case 4:
-		c.ID.Boot -= uint64(g.rng.IntN(2))
+		c.ID.Incarnation -= uint64(g.rng.IntN(2))
 	case 5:
 		if g.one(4) {
-			g.boots[o] = g.boots[o] + 1
+			g.incarnations[o] = g.incarnations[o] + 1
 			g.next[o] = 1
 			g.floor[o] = 0
 		}

@@ -66,7 +66,7 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 	return r.scanView(r.src.(viewState), lo, hi)
 }
 
-// scanPlan is scan in a write. The keys that it visits must not depend on the segments, in which members differ. So it
+// scanPlan is scan in a write. The keys that it visits must not depend on the regions, in which members differ. So it
 // visits either a number of first keys that the request determines, or all keys.
 func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
 	visit := func(kv KeyValue) error { return r.visit(&kv) }

@@ -126,7 +126,7 @@ func testRestore(t *testing.T, g testEngine) {
 func (p *modelTest) checkPastAfterWrites(s *Store, restored Revision) {
 	p.t.Helper()
 	remove := Command{
-		ID:  CommandID{Origin: 1, Boot: 1, Seq: 1},
+		ID:  CommandID{Origin: 1, Incarnation: 1, Seq: 1},
 		Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte{0}, End: []byte{0}}}}},
 	}
 	mustApply(p.t, s, []Entry{{Index: 2, Term: 1, Command: remove.AppendTo(nil)}})

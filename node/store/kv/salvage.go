@@ -474,8 +474,8 @@ func (s *Salvager) Finish() (*Store, error) {
 		return s.set(mvcc.VersionRow(nil, kv.Key, kv.ModRevision), nil)
 	})
 
-	// The segments have counted the removed keys. Without their rows, the store counts again.
-	dropped := engine.EachRowOfKind(db, "the segments", mvcc.KindSegment, func(row, _ []byte) error {
+	// The regions have counted the removed keys. Without their rows, the store counts again.
+	dropped := engine.EachRowOfKind(db, "the regions", mvcc.KindRegion, func(row, _ []byte) error {
 		s.rows.Delete(row)
 		return nil
 	})

@@ -22,7 +22,7 @@ func stateHashEntries(n int) []Entry {
 			op = Op{Delete: &DeleteRequest{Key: fmt.Appendf(nil, "k%d", i%89)}}
 		}
 		if i%7 != 0 {
-			c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{op}}}
+			c := Command{ID: CommandID{Origin: 1, Incarnation: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{op}}}
 			e.Command = c.AppendTo(nil)
 		}
 		entries = append(entries, e)

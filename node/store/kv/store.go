@@ -43,10 +43,10 @@ type Options struct {
 	// ExportChunkBytes is the approximate size of a chunk of an exported state. The receiver's may differ. Default 256
 	// KiB.
 	ExportChunkBytes int
-	// SegmentKeys is the number of keys in a new segment, a part of the key space whose keys are counted together (see
-	// package mvcc). A segment takes about 200 bytes and one key of memory. Members may differ in it. Default 256,
-	// for which command.SegmentWork is chosen.
-	SegmentKeys int
+	// RegionKeys is the number of keys in a new region, a part of the key space whose keys are counted together (see
+	// package mvcc). A region takes about 200 bytes and one key of memory. Members may differ in it. Default 256,
+	// for which command.RegionWork is chosen.
+	RegionKeys int
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
 	// differ in it. Default 512.
 	ValueSeparationThreshold int
@@ -86,7 +86,7 @@ func (o *Options) setDefaults() {
 	o.CacheSlots = cmp.Or(o.CacheSlots, 1<<20)
 	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
 	o.Versions = cmp.Or(o.Versions, version.Supported())
-	o.SegmentKeys = cmp.Or(o.SegmentKeys, 256)
+	o.RegionKeys = cmp.Or(o.RegionKeys, 256)
 	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, command.LargeValueBytes)
 	o.PartialBatchBytes = cmp.Or(o.PartialBatchBytes, 4<<20)
 	o.Logger = cmp.Or[pebble.Logger](o.Logger, discardLogger{})
@@ -216,7 +216,7 @@ func (s *Store) adopt(gen *generation) error {
 
 	keys, snapshot, err := mvcc.Open(gen.db, m.State, mvcc.Options{
 		CacheSlots:               s.opts.CacheSlots,
-		SegmentKeys:              s.opts.SegmentKeys,
+		RegionKeys:               s.opts.RegionKeys,
 		RangeCacheBytes:          int(s.opts.BlockCacheBytes / 4),
 		ValueSeparationThreshold: s.opts.ValueSeparationThreshold,
 		PartialBatchBytes:        s.opts.PartialBatchBytes,

@@ -26,7 +26,7 @@ func puts(first, last uint64, key func(i uint64) string, value string) []Entry {
 	var entries []Entry
 	for i := first; i <= last; i++ {
 		c := Command{
-			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: i},
 			Floor: i,
 			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key(i)), Value: []byte(value)}}}},
 		}
@@ -127,7 +127,7 @@ func TestSnapshotContainsMembership(t *testing.T) {
 
 func testSnapshotContainsMembership(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
-	open := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: 1}, Open: true}
+	open := Command{ID: CommandID{Origin: 1, Incarnation: 1, Seq: 1}, Open: true}
 	_, err := s.Apply([]Entry{{Index: 1, Term: 1}, {Index: 2, Term: 3, Command: open.AppendTo(nil)}}, 1,
 		[]byte("three members"))
 	if err != nil {
@@ -285,7 +285,7 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		"a key without a revision":        row("ka", ""),
 		"a zero byte that is not escaped": row(strings.Replace(version, "a", "a\x00a", 1), ""),
 		"a value of no key":               row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
-		"a broken segment":                row("s", "\x01"),
+		"a broken region":                 row("s", "\x01"),
 		"a broken lease":                  row("l", "\x00\x00\x00"),
 		"an attached nothing":             row(string(mvcc.AttachedRow(nil, 1, nil)), ""),
 		"an empty key":                    row("", ""),

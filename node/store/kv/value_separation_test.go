@@ -164,7 +164,7 @@ func TestCompressedCommands(t *testing.T) {
 		"zeros":        {make([]byte, 4000), false},
 	} {
 		c := commandOf(Op{Txn: &Txn{Success: []Op{{Put: &PutRequest{Key: []byte("a"), Value: test.value}}}}})
-		c.ID = CommandID{Origin: 1, Boot: 1, Seq: 1}
+		c.ID = CommandID{Origin: 1, Incarnation: 1, Seq: 1}
 		c.Compress()
 		encoded := c.AppendTo(nil)
 		if got := len(encoded) < len(test.value); got != test.compressed {

@@ -21,7 +21,7 @@ func ofNextRelease(fs vfs.FS) Options {
 
 // entryOf returns the entry of a command at an index.
 func entryOf(index uint64, c Command) []Entry {
-	c.ID = CommandID{Origin: 9, Boot: 1, Seq: index}
+	c.ID = CommandID{Origin: 9, Incarnation: 1, Seq: index}
 	return []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}
 }
 

@@ -17,22 +17,22 @@ import (
 // Invariant: all members count the same. A scan therefore counts only the keys that it passes on every member:
 //
 //	compacted at 5           a: put@2   b: put@3 delete@4   c: put@3 delete@7
-//	a scan of the present    counts a. It skips c or not, depending on the member's segments
+//	a scan of the present    counts a. It skips c or not, depending on the member's regions
 //	a scan at revision 6     counts a and c. GC may have removed b on one member and not on another
 //
 // The other keys may take time as well. Only the number of passes over them can be bounded. Ranges that do not overlap
 // make up one pass, and each pass after the second counts as command.PassWork.
 //
-// A page needs only its first keys, and takes the number of the others from the segments. Members differ in their
-// segments, so it counts what the worst segments would cost. This is a page with a limit of 1, of 30,000 keys:
+// A page needs only its first keys, and takes the number of the others from the regions. Members differ in their
+// regions, so it counts what the worst regions would cost. This is a page with a limit of 1, of 30,000 keys:
 //
 //	begin the scan                                                                        100
 //	visit two keys; the second shows that there are more                                    2
-//	count 29,998 keys, of which at most two segments are scanned                        2,048
-//	after the second pass: the deleted keys of five segments, instead of PassWork       5,120
+//	count 29,998 keys, of which at most two regions are scanned                        2,048
+//	after the second pass: the deleted keys of five regions, instead of PassWork       5,120
 
-// countedSegments is how many segments a count scans: one at each end of its range.
-const countedSegments = 2
+// countedRegions is how many regions a count scans: one at each end of its range.
+const countedRegions = 2
 
 // pass is a set of ranges that do not overlap.
 type pass struct {
@@ -148,7 +148,7 @@ func (s *plannedState) Scan(lo, hi []byte, f func(KeyValue) error) error {
 	return s.visitKeys(lo, hi, free, f)
 }
 
-// canCount reports whether scanFirst can read a span. The segments have neither the past nor the deleted ranges of the
+// canCount reports whether scanFirst can read a span. The regions have neither the past nor the deleted ranges of the
 // plan.
 func (s *plannedState) canCount(keys mvcc.Span) bool {
 	return s.at <= 0 && !s.deleting && !s.deleted.Overlaps(keys)
@@ -156,9 +156,9 @@ func (s *plannedState) canCount(keys mvcc.Span) bool {
 
 // scanFirst is Scan for the first n keys of a span. It returns the number of the other keys.
 func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error) (others int64, err error) {
-	// The scan may find nothing in its first segment, and then each key in another segment.
-	segments := 1 + int(min(n, command.PassWork)) + countedSegments
-	free, err := s.beginScan(keys, segments*command.SegmentWork)
+	// The scan may find nothing in its first region, and then each key in another region.
+	regions := 1 + int(min(n, command.PassWork)) + countedRegions
+	free, err := s.beginScan(keys, regions*command.RegionWork)
 	if err == nil {
 		err = s.indexWrites()
 	}
@@ -187,7 +187,7 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 	if err != nil || free {
 		return others, err
 	}
-	return others, s.addWork(int(min(others, countedSegments*command.SegmentWork)))
+	return others, s.addWork(int(min(others, countedRegions*command.RegionWork)))
 }
 
 // visitKeys is Scan after beginScan.

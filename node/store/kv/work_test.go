@@ -162,7 +162,7 @@ func TestPagesOfWrite(t *testing.T) {
 			t.Fatalf("count %d, more %v, %d keys", r.Range.Count, r.Range.More, len(r.Range.KVs))
 		}
 	}
-	if n := rows.Load(); n == 0 || n > pages*countedSegments*command.SegmentWork {
+	if n := rows.Load(); n == 0 || n > pages*countedRegions*command.RegionWork {
 		t.Errorf("%d rows were read", n)
 	}
 }
@@ -191,12 +191,12 @@ func TestDeletedKeysCountOnlyInThePast(t *testing.T) {
 	s.want(limit.ErrWork, limited(limits, rangeOn("p", 1)))
 }
 
-// TestOverlappingPrefixes: seg/1 overlaps seg/10 to seg/19, and so on. That costs nothing.
+// TestOverlappingPrefixes: reg/1 overlaps reg/10 to reg/19, and so on. That costs nothing.
 func TestOverlappingPrefixes(t *testing.T) {
 	var reads, deletes []Op
 	for i := 1; i <= 99; i++ {
-		reads = append(reads, rangeOn(fmt.Sprint("seg/", i), 0))
-		deletes = append(deletes, deleteOn(fmt.Sprint("seg/", i)))
+		reads = append(reads, rangeOn(fmt.Sprint("reg/", i), 0))
+		deletes = append(deletes, deleteOn(fmt.Sprint("reg/", i)))
 	}
 
 	limits := Limits{Work: 99 * command.SeekWork}

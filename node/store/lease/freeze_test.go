@@ -51,7 +51,7 @@ func (l *storeLeader) must(err error) {
 func (l *storeLeader) apply(c command.Command) error {
 	l.t.Helper()
 	index := l.store.Applied().Index + 1
-	c.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
+	c.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
 	c.Floor = index
 
 	results, err := l.store.Apply([]kv.Entry{{Index: index, Term: l.term, Command: c.AppendTo(nil)}}, 0, nil)

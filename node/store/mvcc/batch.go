@@ -6,7 +6,7 @@ import "raftsman.dev/node/store/engine"
 type Batch struct {
 	s     *Store
 	state *State
-	index indexEdit // the segments of the database, which may have partial batches
+	index indexEdit // the regions of the database, which may have partial batches
 
 	writes     WriteSet
 	rows       []byte // the rows of the written versions, one after the other
@@ -204,7 +204,7 @@ func (b *Batch) Commit(fill func(*engine.Writer)) (*Snapshot, error) {
 	return b.s.snapshotLocked(*b.state, b.index.root), nil
 }
 
-// writeRowsLocked moves the writes to the database, and updates the segments and both caches.
+// writeRowsLocked moves the writes to the database, and updates the regions and both caches.
 func (b *Batch) writeRowsLocked(fill func(*engine.Writer)) error {
 	touched, err := b.index.addWrites(&b.writes, b.ScanAll)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 )
 
 // Count returns the number of keys in [lo, hi); a nil hi is no upper bound. At the newest revision it scans at most a
-// part of two segments.
+// part of two regions.
 func (s Reader) Count(lo, hi []byte) (int64, error) {
 	keys := Span{lo, hi}
 	if err := s.meter.add(command.SeekWork); err != nil || keys.empty() {
@@ -73,13 +73,13 @@ func (s Reader) countPresent(keys Span) (int64, error) {
 	return head + beforeLast - upToFirst + tail, err
 }
 
-// countWithin counts the keys of a span that are in one segment.
-func (s Reader) countWithin(seg *segment, keys Span) (int64, error) {
-	part := keys.intersect(seg.Span)
-	if seg.live == 0 || part.empty() {
+// countWithin counts the keys of a span that are in one region.
+func (s Reader) countWithin(reg *region, keys Span) (int64, error) {
+	part := keys.intersect(reg.Span)
+	if reg.live == 0 || part.empty() {
 		return 0, nil
 	}
-	if entry := s.store.cached(seg, s.revision); entry != nil {
+	if entry := s.store.cached(reg, s.revision); entry != nil {
 		return int64(len(entry.within(part))), nil
 	}
 
@@ -89,7 +89,7 @@ func (s Reader) countWithin(seg *segment, keys Span) (int64, error) {
 }
 
 // StartOfLast returns a key from which a scan of [lo, hi) still finds the last n keys. At the newest revision it finds
-// at most two segments more. At an earlier revision the key is lo.
+// at most two regions more. At an earlier revision the key is lo.
 func (s Reader) StartOfLast(lo, hi []byte, n int64) []byte {
 	if s.at != Latest || s.index == nil {
 		return lo
@@ -99,9 +99,9 @@ func (s Reader) StartOfLast(lo, hi []byte, n int64) []byte {
 	if hi != nil {
 		_, certain = s.index.locate(hi)
 	}
-	seg := s.index.holding(max(certain-n, 0))
-	if seg == nil || !(Span{lo, hi}).contains(seg.Lo) {
+	reg := s.index.holding(max(certain-n, 0))
+	if reg == nil || !(Span{lo, hi}).contains(reg.Lo) {
 		return lo
 	}
-	return seg.Lo
+	return reg.Lo
 }

@@ -57,14 +57,14 @@ const eventsPerDeletedKey = 4
 
 // deletedSince estimates how many keys of a span were deleted after the reader's revision. It errs on the high side.
 func (s Reader) deletedSince(keys Span) (n int64) {
-	for seg := s.nextSegment(keys); seg != nil; seg = s.nextSegment(keys) {
-		if seg.lastDeletion > s.at {
-			n += seg.deleted
+	for reg := s.nextRegion(keys); reg != nil; reg = s.nextRegion(keys) {
+		if reg.lastDeletion > s.at {
+			n += reg.deleted
 		}
-		if seg.Hi == nil {
+		if reg.Hi == nil {
 			break
 		}
-		keys.Lo = seg.Hi
+		keys.Lo = reg.Hi
 	}
 	return n
 }

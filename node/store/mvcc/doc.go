@@ -12,12 +12,12 @@
 //	history.go                rows h; history_batch.go fills them
 //	value_separation.go       rows v; many_values.go reads many at once
 //	lease_keys.go             rows a
-//	segment.go                rows s, and when segments are split and merged; segment_tree.go holds them in memory
-//	range_cache.go            the live keys of segments that are scanned often
+//	region.go                rows s, and when regions are split and merged; region_tree.go holds them in memory
+//	range_cache.go            the live keys of regions that are scanned often
 //	count.go, count_past.go   the number of keys in a range, now and at an earlier revision
 //	gc.go                     removal of compacted history
 //	current.go, versions.go   passes over the whole store, for backups, hashes and the report of usage
-//	invariants.go             checks of what gc.go, partial.go, segment.go and range_cache.go promise
+//	invariants.go             checks of what gc.go, partial.go, region.go and range_cache.go promise
 //
 // # Versions and GC
 //
@@ -44,13 +44,13 @@
 // backup still needs the events after a revision R, GC works as if C were at most R+1. State.Purged is C-1 from the
 // first step of GC on.
 //
-// Members may differ in their blocks, segments, separated values and progress of GC. What can be read is the same.
+// Members may differ in their blocks, regions, separated values and progress of GC. What can be read is the same.
 //
 // # The cost of a read
 //
-// The key space is divided into segments of a few hundred keys, whose numbers of live and deleted keys are stored. A
+// The key space is divided into regions of a few hundred keys, whose numbers of live and deleted keys are stored. A
 // count adds them up, so it is cheap even right after a restart. A scan skips the older versions of a key with one
-// seek, and skips each segment that has been empty since the scan's revision. Segments that are scanned often, or whose
+// seek, and skips each region that has been empty since the scan's revision. Regions that are scanned often, or whose
 // keys are mostly deleted, are served from memory.
 //
 // # Rows
@@ -71,8 +71,8 @@
 //	                     is the position of the block's last event: its revision, and its number within that
 //	                     revision, from 0
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
-//	s <key>              the segment from this key up to the next row s: number of live keys, number of deleted keys,
-//	                     revision of the last deletion. The first segment has the empty key
+//	s <key>              the region from this key up to the next row s: number of live keys, number of deleted keys,
+//	                     revision of the last deletion. The first region has the empty key
 //
 // An event in a history block: its revision minus the revision of the previous event, or its revision if it is
 // the first; key (length-prefixed); the revision of the version that it replaces, or 0; unless that is 0, the stored

@@ -26,7 +26,7 @@ type purgeStep struct {
 	events int    // that the current part has visited
 	bytes  int    // of the keys of the rows that the current part has deleted
 
-	merged []*rangeSlot // of the segments that the step has merged
+	merged []*rangeSlot // of the regions that the step has merged
 }
 
 // Purge is the result of a step of GC.

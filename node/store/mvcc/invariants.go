@@ -17,11 +17,11 @@ func violated(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvariant, fmt.Sprintf(format, args...))
 }
 
-// CheckInvariants checks the invariants of gc.go, partial.go, segment.go and range_cache.go. It reads all rows, and its
+// CheckInvariants checks the invariants of gc.go, partial.go, region.go and range_cache.go. It reads all rows, and its
 // memory grows with their number.
 func (v *View) CheckInvariants() error {
 	c := rowCheck{View: v, removable: map[string]bool{}, needed: map[string]bool{}}
-	for _, step := range []func() error{c.events, c.versions, c.references, v.checkSegments} {
+	for _, step := range []func() error{c.events, c.versions, c.references, v.checkRegions} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -125,37 +125,37 @@ func (c *rowCheck) references() error {
 	return nil
 }
 
-// checkSegments compares the rows s with the tree, the range cache and the keys.
-func (v *View) checkSegments() error {
-	stored, err := readSegments(v.snap)
+// checkRegions compares the rows s with the tree, the range cache and the keys.
+func (v *View) checkRegions() error {
+	stored, err := readRegions(v.snap)
 	if err != nil {
 		return err
 	}
 	if len(stored) == 0 { // no key was ever written
-		stored = []*segment{{}}
+		stored = []*region{{}}
 	}
 
 	total := int64(0)
 	for _, want := range stored {
-		seg, before := v.index.locate(want.Lo)
-		sameKeys := bytes.Equal(seg.Lo, want.Lo) && bytes.Equal(seg.Hi, want.Hi)
-		sameNumbers := seg.live == want.live && seg.deleted == want.deleted && seg.lastDeletion == want.lastDeletion
+		reg, before := v.index.locate(want.Lo)
+		sameKeys := bytes.Equal(reg.Lo, want.Lo) && bytes.Equal(reg.Hi, want.Hi)
+		sameNumbers := reg.live == want.live && reg.deleted == want.deleted && reg.lastDeletion == want.lastDeletion
 		if !sameKeys || !sameNumbers || before != total {
-			return violated("segment %v after %d keys is stored as %v after %d", *seg, before, *want, total)
+			return violated("region %v after %d keys is stored as %v after %d", *reg, before, *want, total)
 		}
-		if err := v.checkKeysOf(seg); err != nil {
+		if err := v.checkKeysOf(reg); err != nil {
 			return err
 		}
-		total += seg.live
+		total += reg.live
 	}
 	return nil
 }
 
-func (v *View) checkKeysOf(seg *segment) error {
+func (v *View) checkKeysOf(reg *region) error {
 	var found rangeEntry
-	err := NewReader(v.snap).scanVersions(seg.Lo, seg.Hi, func(kv *KeyValue) error {
-		if kv.Version == 0 && kv.ModRevision > seg.lastDeletion {
-			return violated("key %q was deleted after the last deletion of its segment", kv.Key)
+	err := NewReader(v.snap).scanVersions(reg.Lo, reg.Hi, func(kv *KeyValue) error {
+		if kv.Version == 0 && kv.ModRevision > reg.lastDeletion {
+			return violated("key %q was deleted after the last deletion of its region", kv.Key)
 		}
 		found.add(kv)
 		return nil
@@ -163,20 +163,20 @@ func (v *View) checkKeysOf(seg *segment) error {
 	if err != nil {
 		return err
 	}
-	if int64(len(found.kvs)) != seg.live {
-		return violated("segment %q has %d keys, but %d are counted", seg.Lo, len(found.kvs), seg.live)
+	if int64(len(found.kvs)) != reg.live {
+		return violated("region %q has %d keys, but %d are counted", reg.Lo, len(found.kvs), reg.live)
 	}
 
 	// A key and a revision identify a value.
 	same := func(a, b *KeyValue) bool { return bytes.Equal(a.Key, b.Key) && a.Meta() == b.Meta() }
-	entry := seg.slot.entry.Load()
+	entry := reg.slot.entry.Load()
 	if entry != nil && entry.since <= v.State.Revision && !slices.EqualFunc(entry.kvs, found.kvs, same) {
-		return violated("segment %q has other keys in the range cache", seg.Lo)
+		return violated("region %q has other keys in the range cache", reg.Lo)
 	}
 	return nil
 }
 
-// checkRangeCacheLocked checks the range cache against the newest segments, without a read.
+// checkRangeCacheLocked checks the range cache against the newest regions, without a read.
 func (s *Store) checkRangeCacheLocked() error {
 	total := 0
 	for element := s.ranges.slots.Front(); element != nil; element = element.Next() {
@@ -187,9 +187,9 @@ func (s *Store) checkRangeCacheLocked() error {
 			continue
 		}
 
-		seg := s.newest.index.find(entry.kvs[0].Key)
-		if seg.slot != slot || seg.live != int64(len(entry.kvs)) {
-			return violated("the range cache has an outdated entry for segment %q", seg.Lo)
+		reg := s.newest.index.find(entry.kvs[0].Key)
+		if reg.slot != slot || reg.live != int64(len(entry.kvs)) {
+			return violated("the range cache has an outdated entry for region %q", reg.Lo)
 		}
 	}
 

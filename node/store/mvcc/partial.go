@@ -20,7 +20,7 @@ import (
 // Invariants:
 //   - No snapshot has an event or a version after its revision.
 //   - A partial batch writes each version together with its event. Otherwise Open could not find the version.
-//   - Only the commit writes rows of segments, so Open has none to undo.
+//   - Only the commit writes rows of regions, so Open has none to undo.
 
 // Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows and the batch.
 const (

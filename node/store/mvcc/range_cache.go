@@ -9,23 +9,23 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Within a segment, a scan still passes deleted keys, old versions and the engine's own tombstones. Locks, queues and
-// registries scan the same few live keys among them again and again. So the live keys of segments that are scanned
+// Within a region, a scan still passes deleted keys, old versions and the engine's own tombstones. Locks, queues and
+// registries scan the same few live keys among them again and again. So the live keys of regions that are scanned
 // often are kept in memory, and each commit updates them:
 //
-//	revision 20  the 16th scan of the segment fills its entry   since 20: k@18 l@19
-//	revision 21  put x, in another segment                      since 20: k@18 l@19
+//	revision 20  the 16th scan of the region fills its entry   since 20: k@18 l@19
+//	revision 21  put x, in another region                      since 20: k@18 l@19
 //	revision 22  delete k                                       since 22: l@19
 //
 // A reader at revision 22 or later uses the entry. One that still has the snapshot of revision 21 reads the database.
 // So old snapshots hold no memory of the cache.
 //
 // Invariants:
-//   - An entry has exactly the live keys of its segment, at every revision from its own to the newest.
-//   - Only segments of the newest tree have an entry. No commit would update any other.
+//   - An entry has exactly the live keys of its region, at every revision from its own to the newest.
+//   - Only regions of the newest tree have an entry. No commit would update any other.
 //   - The entries take at most Options.RangeCacheBytes.
 const (
-	// hotScans is the number of scans after which a segment is cached. If more is scanned than fits, entries are
+	// hotScans is the number of scans after which a region is cached. If more is scanned than fits, entries are
 	// evicted before they are used; filling them then adds one scan to this many.
 	hotScans = 16
 	// coldCommits is how often an entry is updated without a scan before it is dropped. Each update copies its list.
@@ -34,7 +34,7 @@ const (
 	cachedKeyOverhead = 128
 )
 
-// rangeSlot is the place of a segment in the range cache.
+// rangeSlot is the place of a region in the range cache.
 type rangeSlot struct {
 	entry   atomic.Pointer[rangeEntry]
 	scans   atomic.Int32  // of the database, since the last attempt to fill the entry
@@ -136,7 +136,7 @@ func (c *rangeCache) drop(slot *rangeSlot) {
 }
 
 // update applies the writes of a batch, whose newest revision is given.
-func (c *rangeCache) update(touched []segmentWrites, w *WriteSet, revision Revision) {
+func (c *rangeCache) update(touched []regionWrites, w *WriteSet, revision Revision) {
 	for _, t := range touched {
 		slot := t.before.slot
 		entry := slot.entry.Load()
@@ -153,14 +153,14 @@ func (c *rangeCache) update(touched []segmentWrites, w *WriteSet, revision Revis
 	}
 }
 
-// cached returns the entry of a segment that a reader at a revision is about to scan, or nil. It fills the entry of a
-// segment that is scanned often, or whose keys are mostly deleted: that entry is small, and saves the most.
-func (s *Store) cached(seg *segment, revision Revision) *rangeEntry {
-	sparse := seg.deleted > 4*seg.live
-	if seg.slot.entry.Load() == nil && (sparse || seg.slot.scans.Add(1) >= hotScans) {
-		s.fillEntry(seg)
+// cached returns the entry of a region that a reader at a revision is about to scan, or nil. It fills the entry of a
+// region that is scanned often, or whose keys are mostly deleted: that entry is small, and saves the most.
+func (s *Store) cached(reg *region, revision Revision) *rangeEntry {
+	sparse := reg.deleted > 4*reg.live
+	if reg.slot.entry.Load() == nil && (sparse || reg.slot.scans.Add(1) >= hotScans) {
+		s.fillEntry(reg)
 	}
-	return seg.slot.use(revision)
+	return reg.slot.use(revision)
 }
 
 // use returns the entry if it is valid at a revision, and nil otherwise.
@@ -173,24 +173,24 @@ func (s *rangeSlot) use(revision Revision) *rangeEntry {
 	return entry
 }
 
-// fillEntry caches a segment, or leaves that to a later scan. It holds the lock while it reads: the segments that need
+// fillEntry caches a region, or leaves that to a later scan. It holds the lock while it reads: the regions that need
 // the cache most are written so often that an entry which was read without the lock would always be outdated.
-func (s *Store) fillEntry(seg *segment) {
+func (s *Store) fillEntry(reg *region) {
 	if !s.mu.TryLock() {
 		return
 	}
 	defer s.mu.Unlock()
 
 	newest := s.newest
-	exists := newest.index.find(seg.Lo).slot == seg.slot
+	exists := newest.index.find(reg.Lo).slot == reg.slot
 	if s.partial || !exists || !newest.Acquire() {
 		return
 	}
 	defer newest.Close()
 
-	seg.slot.scans.Store(0)
+	reg.slot.scans.Store(0)
 	entry := &rangeEntry{since: newest.state.Revision, bytes: cachedKeyOverhead}
-	err := NewReader(newest.rows).scanVersions(seg.Lo, seg.Hi, func(kv *KeyValue) error {
+	err := NewReader(newest.rows).scanVersions(reg.Lo, reg.Hi, func(kv *KeyValue) error {
 		entry.add(kv)
 		if entry.bytes > s.ranges.maxBytes {
 			return engine.ErrStop
@@ -198,6 +198,6 @@ func (s *Store) fillEntry(seg *segment) {
 		return nil
 	})
 	if err == nil { // otherwise the scan itself meets the error, if it concerns its keys
-		s.ranges.set(seg.slot, entry)
+		s.ranges.set(reg.slot, entry)
 	}
 }

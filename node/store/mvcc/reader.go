@@ -16,11 +16,11 @@ type Reader struct {
 
 	// Without these, a scan passes all deleted keys and leaves the range cache alone.
 	store    *Store
-	index    *segmentTree
+	index    *regionTree
 	revision Revision // the newest one in r
 }
 
-// NewReader returns a reader of the newest versions in a database that need not have segments.
+// NewReader returns a reader of the newest versions in a database that need not have regions.
 func NewReader(r engine.Reader) Reader { return Reader{r: r, at: Latest} }
 
 // Find returns a key's version without a separated value. The caller owns the result.
@@ -30,24 +30,24 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 	}
 
 	// The lookup of a deleted key passes the engine's tombstones of all its versions, so it counts like a scan.
-	seg := s.index.find(key)
-	mayBeDeleted := s.at == Latest && seg != nil && seg.lastDeletion > 0
-	if mayBeDeleted && s.knowsAbsent(seg, key) {
+	reg := s.index.find(key)
+	mayBeDeleted := s.at == Latest && reg != nil && reg.lastDeletion > 0
+	if mayBeDeleted && s.knowsAbsent(reg, key) {
 		return KeyValue{}, false, nil
 	}
 
 	kv, exists, err := s.findRow(key)
 	if mayBeDeleted && !exists && err == nil {
-		s.store.cached(seg, s.revision)
+		s.store.cached(reg, s.revision)
 	}
 	return kv, exists, err
 }
 
-// knowsAbsent reports whether the memory shows that a key of a segment does not exist now.
-func (s Reader) knowsAbsent(seg *segment, key []byte) bool {
-	entry := seg.slot.use(s.revision)
+// knowsAbsent reports whether the memory shows that a key of a region does not exist now.
+func (s Reader) knowsAbsent(reg *region, key []byte) bool {
+	entry := reg.slot.use(s.revision)
 	if entry == nil {
-		return seg.live == 0
+		return reg.live == 0
 	}
 	_, found := searchKey(entry.kvs, key)
 	return !found
@@ -104,11 +104,11 @@ func (s Reader) scanLive(lo, hi []byte, f func(*KeyValue) error) error {
 	if err := s.meter.add(command.SeekWork); err != nil {
 		return err
 	}
-	return s.scanSegments(Span{lo, hi}, visitLive)
+	return s.scanRegions(Span{lo, hi}, visitLive)
 }
 
-// scanSegments visits the segments that may have keys. f also receives some deletions.
-func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
+// scanRegions visits the regions that may have keys. f also receives some deletions.
+func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 	var it *versionIter
 	defer func() {
 		if it != nil {
@@ -117,20 +117,20 @@ func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
 	}()
 
 	for more := true; more && err == nil; {
-		seg := s.nextSegment(keys)
-		if seg == nil {
+		reg := s.nextRegion(keys)
+		if reg == nil {
 			break
 		}
-		part := keys.intersect(seg.Span)
-		keys.Lo = seg.Hi
-		more = seg.Hi != nil
+		part := keys.intersect(reg.Span)
+		keys.Lo = reg.Hi
+		more = reg.Hi != nil
 
-		if entry := s.entryOf(seg); entry != nil {
+		if entry := s.entryOf(reg); entry != nil {
 			err = s.visitCached(entry.within(part), f)
 			continue
 		}
 
-		// With a later upper bound, the last move would pass the tombstones of all empty segments that follow.
+		// With a later upper bound, the last move would pass the tombstones of all empty regions that follow.
 		if it != nil {
 			it.rows.SetBounds(rowBound(nil, part.Lo), upperBound(part.Hi))
 		} else if it, err = newVersionIter(s.r, part.Lo, part.Hi, s.at); err != nil {
@@ -142,31 +142,31 @@ func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
 	return err
 }
 
-// nextSegment returns the first segment that may have keys of a span at the reader's revision, or nil.
-func (s Reader) nextSegment(keys Span) *segment {
-	seg, before := s.index.locate(keys.Lo)
+// nextRegion returns the first region that may have keys of a span at the reader's revision, or nil.
+func (s Reader) nextRegion(keys Span) *region {
+	reg, before := s.index.locate(keys.Lo)
 	if s.at == Latest {
-		seg = s.index.holding(before)
+		reg = s.index.holding(before)
 	}
 
-	for seg != nil && !keys.intersect(seg.Span).empty() {
-		if seg.live > 0 || seg.lastDeletion > s.at {
-			return seg
+	for reg != nil && !keys.intersect(reg.Span).empty() {
+		if reg.live > 0 || reg.lastDeletion > s.at {
+			return reg
 		}
-		if seg.Hi == nil {
+		if reg.Hi == nil {
 			break
 		}
-		seg = s.index.find(seg.Hi)
+		reg = s.index.find(reg.Hi)
 	}
 	return nil
 }
 
-// entryOf returns the cached keys of a segment, or nil. A scan of the past fills no entry, which would be too new.
-func (s Reader) entryOf(seg *segment) *rangeEntry {
+// entryOf returns the cached keys of a region, or nil. A scan of the past fills no entry, which would be too new.
+func (s Reader) entryOf(reg *region) *rangeEntry {
 	if s.at == Latest {
-		return s.store.cached(seg, s.revision)
+		return s.store.cached(reg, s.revision)
 	}
-	return seg.slot.use(s.at)
+	return reg.slot.use(s.at)
 }
 
 func (s Reader) visitCached(kvs []*KeyValue, f func(*KeyValue) error) error {

@@ -14,7 +14,7 @@ const (
 	KindAttached = 'a'
 	KindHistory  = 'h'
 	KindVersion  = engine.VersionedKind
-	KindSegment  = 's'
+	KindRegion   = 's'
 	KindValue    = engine.ValueKind
 )
 
@@ -26,8 +26,8 @@ func CheckRow(key, value []byte) error {
 		err = checkVersionRow(key, value)
 	case key[0] == KindHistory:
 		err = checkBlock(key, value)
-	case key[0] == KindSegment:
-		_, err = decodeSegment(key, value)
+	case key[0] == KindRegion:
+		_, err = decodeRegion(key, value)
 	case key[0] == KindValue && len(key) > 9:
 	case key[0] == KindAttached && len(key) > 9 && len(value) == 0:
 	default:

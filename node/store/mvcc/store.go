@@ -12,9 +12,9 @@ import (
 type Options struct {
 	// CacheSlots is the maximum number of keys whose newest version is cached for writes.
 	CacheSlots int
-	// SegmentKeys is the number of keys in a new segment, at least 2.
-	SegmentKeys int
-	// RangeCacheBytes bounds the memory of the segments whose live keys are cached.
+	// RegionKeys is the number of keys in a new region, at least 2.
+	RegionKeys int
+	// RangeCacheBytes bounds the memory of the regions whose live keys are cached.
 	RangeCacheBytes int
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own.
 	ValueSeparationThreshold int
@@ -45,7 +45,7 @@ type Store struct {
 	ranges  rangeCache
 }
 
-// Open undoes partial batches and reads the segments. state is the one that was stored with the last commit. The caller
+// Open undoes partial batches and reads the regions. state is the one that was stored with the last commit. The caller
 // must close the snapshot, and all others, before the database. Errors come from the engine.
 func Open(db engine.DB, state State, opts Options) (*Store, *Snapshot, error) {
 	if err := undoPartialBatches(db, state.Revision); err != nil {
@@ -73,12 +73,12 @@ type Snapshot struct {
 	store *Store
 	rows  engine.Snapshot
 	state State
-	index *segmentTree
+	index *regionTree
 	users atomic.Int64
 }
 
 // snapshotLocked makes the database's present state the newest snapshot.
-func (s *Store) snapshotLocked(state State, index *segmentTree) *Snapshot {
+func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
 	s.newest = &Snapshot{store: s, rows: s.db.NewSnapshot(), state: state, index: index}
 	s.newest.users.Store(1)
 	invariants.Check(s.checkRangeCacheLocked)

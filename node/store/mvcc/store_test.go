@@ -28,14 +28,14 @@ type testStore struct {
 	moves int // of the iterators over snapshots, from one key to the next
 }
 
-func newTestStore(t *testing.T, segmentKeys int) *testStore {
+func newTestStore(t *testing.T, regionKeys int) *testStore {
 	db, err := memory.New().Open(1, false, func(error) {})
 	must(t, err)
 
 	s := &testStore{t: t, state: NewState()}
 	s.Store, _, err = Open(countedDB{db, &s.moves}, s.state, Options{
 		CacheSlots:               16,
-		SegmentKeys:              segmentKeys,
+		RegionKeys:               regionKeys,
 		RangeCacheBytes:          1 << 20,
 		ValueSeparationThreshold: 6,
 		PartialBatchBytes:        1 << 30,
@@ -162,7 +162,7 @@ func TestInvariantsFindMissingRows(t *testing.T) {
 		VersionRow(nil, numbered(1), 2),
 		ValueRow(nil, 2, numbered(1)),
 		rowHistory(eventPosition{revision: 3}),
-		append([]byte{KindSegment}, numbered(4)...),
+		append([]byte{KindRegion}, numbered(4)...),
 	} {
 		s := newTestStore(t, 4)
 		s.write("large value", keysOf(0, 20)...)

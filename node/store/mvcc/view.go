@@ -16,7 +16,7 @@ type View struct {
 
 	snap  engine.Reader
 	store *Store
-	index *segmentTree
+	index *regionTree
 	meter *meter // see Within
 }
 

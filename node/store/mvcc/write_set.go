@@ -104,7 +104,7 @@ func (w *WriteSet) replace(old *pending, p pending) {
 		p.replaced = link(len(w.older))
 	}
 
-	// The caller has passed old as the previous version. But the counts of the segments and the keys of the leases
+	// The caller has passed old as the previous version. But the counts of the regions and the keys of the leases
 	// change by the difference between the database and the newest version.
 	p.before = old.before
 	p.collision = old.collision

@@ -216,7 +216,7 @@ func (a attempt) tryRaftsmanPeer(ctx context.Context) {
 
 	const magic, identityRequest = "RAFTPEER", 3
 	hello := append([]byte(magic), identityRequest, 0, 0, 0xff, 0xff) // any version
-	for _, field := range []uint64{0, 1, 0, 1} {                      // cluster, sender, receiver, boot
+	for _, field := range []uint64{0, 1, 0, 1} {                      // cluster, sender, receiver, incarnation
 		hello = binary.LittleEndian.AppendUint64(hello, field)
 	}
 

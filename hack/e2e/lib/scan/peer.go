@@ -15,7 +15,7 @@ import (
 // missing certificate distinguishes its hello from the hello of the member From.
 type Forgery struct {
 	Cluster, From, To uint64 // IDs
-	Boot, Term        uint64 // of From
+	Incarnation, Term uint64 // of From
 }
 
 const magic = "RAFTPEER"
@@ -70,7 +70,7 @@ func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcom
 // hello returns a hello that claims all versions.
 func (f Forgery) hello(kind byte) []byte {
 	b := append([]byte(magic), kind, 0, 0, 0xff, 0xff)
-	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Boot} {
+	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Incarnation} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	b = append(b, 0, 0, 0, 0) // no refusal, name, address or URLs
@@ -104,9 +104,9 @@ func (f Forgery) frames() []byte {
 	)
 }
 
-// frame returns a message for any boot of the receiver. Fields that are left out at the end are zero.
+// frame returns a message for any incarnation of the receiver. Fields that are left out at the end are zero.
 func (f Forgery) frame(kind byte, term uint64, fields ...any) []byte {
-	body := slices.Concat(msgpack([]any{term, f.Boot}), msgpack(fields))
+	body := slices.Concat(msgpack([]any{term, f.Incarnation}), msgpack(fields))
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), kind, 0, 0, 0)
 	return append(binary.LittleEndian.AppendUint32(head, checksum(slices.Concat(head, body))), body...)
 }

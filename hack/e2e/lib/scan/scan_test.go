@@ -17,10 +17,10 @@ type receiver struct {
 	messages chan raft.Message
 }
 
-func (receiver) Connected(raft.MemberID, raft.Boot) {}
-func (receiver) Unreachable(raft.MemberID)          {}
-func (receiver) PeerStopped(raft.MemberID)          {}
-func (receiver) Accepted(raft.MemberID)             {}
+func (receiver) Connected(raft.MemberID, raft.Incarnation) {}
+func (receiver) Unreachable(raft.MemberID)                 {}
+func (receiver) PeerStopped(raft.MemberID)                 {}
+func (receiver) Accepted(raft.MemberID)                    {}
 
 func (r receiver) Receive(all []raft.Message) error {
 	for _, m := range all {
@@ -38,7 +38,7 @@ func TestForgedFramesAreValid(t *testing.T) {
 	}
 
 	r := receiver{messages: make(chan raft.Message, 4)}
-	self := func() transport.Identity { return transport.Identity{Cluster: 7, Member: 1, Boot: 1} }
+	self := func() transport.Identity { return transport.Identity{Cluster: 7, Member: 1, Incarnation: 1} }
 	refuse := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 	victim := transport.New(transport.Config{Self: self, Dial: refuse, Listener: listener, Handler: r})
 	defer victim.Close()
@@ -47,11 +47,11 @@ func TestForgedFramesAreValid(t *testing.T) {
 	probes := Job{
 		Address: listener.Addr().String(),
 		Forgery: Forgery{
-			Cluster: 7,
-			From:    2,
-			To:      1,
-			Boot:    1,
-			Term:    3,
+			Cluster:     7,
+			From:        2,
+			To:          1,
+			Incarnation: 1,
+			Term:        3,
 		},
 	}.peerProbes(nil)
 

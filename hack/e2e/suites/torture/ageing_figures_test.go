@@ -37,25 +37,25 @@ var (
 	historyPurge    = threshold{name: "history purged", eachMember: true}
 	storeCheck      = threshold{name: "store checked"}
 	stateComparison = threshold{name: "state hashes compared", short: true}
-	archiveSegments = threshold{name: "full archive segment", short: true}
+	archiveDeltas   = threshold{name: "full archive delta", short: true}
 	archiveBase     = threshold{name: "new base backup"}
 	archivePruning  = threshold{name: "archive pruned"}
 	formerMembers   = threshold{name: "member replaced"}
 	thresholds      = []threshold{
 		logEntries, logBytes, logSegments, storeTables, storeManifest, historyPurge, storeCheck,
-		stateComparison, archiveSegments, archiveBase, archivePruning, formerMembers,
+		stateComparison, archiveDeltas, archiveBase, archivePruning, formerMembers,
 	}
 )
 
 // The values of thresholds that tell one cause of a change from another.
 const (
-	compactionEntries   = 20_000
-	archiveSegmentBytes = 4 << 20
+	compactionEntries = 20_000
+	archiveDeltaBytes = 4 << 20
 )
 
 // Patterns of files below a cluster's directory in the archive.
 const (
-	segmentPattern    = format.ArchiveDir + "/*.seg"
+	deltaPattern      = format.ArchiveDir + "/*.delta"
 	baseBackupPattern = format.ManifestDir + "/" + format.ArchiveBackupPrefix + "*"
 )
 
@@ -157,7 +157,7 @@ func (c *agedCluster) sample(ctx context.Context, i int) (s memberSample, err er
 // crossedBetween returns the thresholds that a member has crossed between two samples. What a start or a snapshot
 // changes does not count.
 func crossedBetween(before, now memberSample) (crossed []threshold) {
-	if before.MemberID != now.MemberID || before.Boot != now.Boot || before.Snapshots != now.Snapshots {
+	if before.MemberID != now.MemberID || before.Incarnation != now.Incarnation || before.Snapshots != now.Snapshots {
 		return nil
 	}
 
@@ -182,20 +182,20 @@ func crossedBetween(before, now memberSample) (crossed []threshold) {
 	return crossed
 }
 
-// observeArchive counts the new full segments and base backups.
+// observeArchive counts the new full deltas and base backups.
 func (c *agedCluster) observeArchive() {
 	o := &c.observed
 	if o.archived == nil {
 		o.archived = map[string]bool{}
 	}
 
-	for _, file := range c.archiveFiles(segmentPattern) {
+	for _, file := range c.archiveFiles(deltaPattern) {
 		if o.archived[file] {
 			continue
 		}
 		o.archived[file] = true
-		if info, err := os.Stat(file); err == nil && info.Size() >= archiveSegmentBytes {
-			o.count(archiveSegments, 0)
+		if info, err := os.Stat(file); err == nil && info.Size() >= archiveDeltaBytes {
+			o.count(archiveDeltas, 0)
 		}
 	}
 

@@ -242,7 +242,7 @@ func (c *agedCluster) restoreArchive(g *group) {
 }
 
 // linkArchive copies a backup location to which the leader is writing. Hard links suffice, because objects never
-// change. The order of the directories ensures that each copied manifest has its data, and the segments before it.
+// change. The order of the directories ensures that each copied manifest has its data, and the deltas before it.
 func linkArchive(from, to string) error {
 	for _, part := range []string{format.ManifestDir, format.DataDir, format.ArchiveDir} {
 		dirs, err := matches(from, "*/"+part)

@@ -432,11 +432,11 @@ func (c *agedCluster) awaitBaseBackups(want int) {
 // takeScheduledBackup does what a Job of a RaftBackupSchedule does, which includes pruning the archive.
 func (c *agedCluster) takeScheduledBackup() {
 	root := c.RootFiles()
-	segments := c.archiveFiles(segmentPattern)
+	deltas := c.archiveFiles(deltaPattern)
 	newTool(c.t).command("backup", "create", "--to="+c.archive, "--schedule=ages", "--keep=1",
 		"--endpoints="+strings.Join(c.URLs(), ","), "--cacert="+root.CA, "--cert="+root.Cert, "--key="+root.Key)
 
-	if len(segments) > 0 && !slices.Contains(c.archiveFiles(segmentPattern), segments[0]) {
+	if len(deltas) > 0 && !slices.Contains(c.archiveFiles(deltaPattern), deltas[0]) {
 		c.observed.count(archivePruning, 0)
 	}
 }

@@ -51,7 +51,7 @@
 //	history is purged             after the retention period (scaled)
 //	the store is checked          every six hours (scaled)
 //	state hashes are compared     continuously; a member keeps the newest 65,536
-//	an archive segment ends       at 4 MiB
+//	an archive delta ends         at 4 MiB
 //	a base backup is taken        after 256 MiB of events, or twice the size of the last one
 //	the archive is pruned         with each scheduled backup
 //	a member is replaced          which leaves a former member behind
@@ -65,13 +65,13 @@
 //	the store is rewritten                128 MiB and half is unused   node/integration
 //	no more leases are granted            200,000                      RUN='many leases'
 //	a lease's remaining time is saved     every five minutes           node/store/lease
-//	former members are forgotten          1,024 peers, 2,048 boots     node/replication/transport, node/raft
+//	former members are forgotten          1,024 peers, 2,048 starts    node/replication/transport, node/raft
 //	tokens are evicted                    16,384                       node/server/login
 //	the archive's marks are dropped       six hours, 4 MiB of users    node/backup/archive
-//	many small segments need a backup     20,000                       node/backup/archive
+//	many small deltas need a backup       20,000                       node/backup/archive
 //	a listing skips old branches          256, and 512 in a manifest   node/backup
 //	a manifest forgets old ancestors      2,048                        node/backup
-//	a listing skips old segments          2,000                        node/backup/archive
+//	a listing skips old deltas            2,000                        node/backup/archive
 //	the leader prunes the archive         eight days                   node/backup/archive
 //	the operator renews certificates      after 60 of 90 days          controllers/cluster/authority
 //	the operator deletes RaftBackups      30 complete, 3 failed        controllers/backup

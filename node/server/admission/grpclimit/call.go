@@ -28,7 +28,7 @@ type call struct {
 	httpCall *admission.HTTPCall // nil otherwise
 	maxBytes int                 // of a request
 
-	reservation  admission.Reservation
+	reservation  admission.ResponseMemory
 	burst        admission.Burst
 	arrivedBytes int // of the last request, as the stream has charged it
 	requestBytes int // of the last request after decompression
@@ -79,9 +79,9 @@ func Account(ctx context.Context) *admission.Account {
 	return nil
 }
 
-// Reservation returns the memory for the response to the unary request of ctx. It stays charged until the response is
+// ResponseMemory returns the memory for the response to the unary request of ctx. It stays charged until the response is
 // written.
-func Reservation(ctx context.Context) *admission.Reservation { return &callOf(ctx).reservation }
+func ResponseMemory(ctx context.Context) *admission.ResponseMemory { return &callOf(ctx).reservation }
 
 // RequestBytes returns the encoded size of the unary request of ctx.
 func RequestBytes(ctx context.Context) int { return callOf(ctx).requestBytes }

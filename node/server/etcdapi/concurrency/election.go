@@ -139,7 +139,7 @@ func (s *electionServer) Leader(
 
 	key, _, err := q.first(ctx, func(leader *mvccpb.KeyValue, revision kv.Revision) error {
 		out = s.leaderResponse(leader, revision)
-		return grpclimit.Reservation(ctx).Await(ctx, len(leader.Key)+len(leader.Value))
+		return grpclimit.ResponseMemory(ctx).Await(ctx, len(leader.Key)+len(leader.Value))
 	})
 	if err == nil && key == nil {
 		err = errNoElectedLeader

@@ -108,7 +108,7 @@ func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, er
 
 	own := joined{ticket: ticket{key, kv.Revision(r.GetHeader().GetRevision())}, header: r.GetHeader()}
 	if r.GetSucceeded() {
-		grpclimit.Reservation(ctx).Release() // the call may now wait for long
+		grpclimit.ResponseMemory(ctx).Release() // the call may now wait for long
 	} else {
 		existing := r.GetResponses()[0].GetResponseRange().GetKvs()[0]
 		own.created = kv.Revision(existing.GetCreateRevision())

@@ -17,43 +17,43 @@ import (
 // components were created with its previous ID.
 var ErrNewID = errors.New("the member has taken the ID under which it was added, and must start again")
 
-// recordClaims assigns an unclaimed member to the empty directory at its address. This member leads. It only reads what
+// recordAssignments assigns an unassigned member to the empty directory at its address. This member leads. It only reads what
 // the transport has found in its attempts to connect, so an address that does not answer delays nothing.
-func (s *Service) recordClaims(ctx context.Context, now *runner.Status) {
+func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 	for _, p := range s.Transport.Peers() {
 		x, _ := now.Membership.Find(p.ID)
 		found := p.Occupant
-		if !x.Unclaimed || found.DialedAt != x.PeerAddress || found.Cluster != 0 {
+		if !x.Unassigned || found.DialedAt != x.PeerAddress || found.Cluster != 0 {
 			continue
 		}
 
-		claim := raft.Claim{
+		claim := raft.Assignment{
 			ID:         x.ID,
-			Claimant:   found.Member,
+			Assignee:   found.Member,
 			Name:       found.Name,
 			ClientURLs: transportURLs(found.ClientURLs),
 		}
 
 		// A change that the core refuses is repeated by the next call.
-		if _, err := s.Change(ctx, raft.Change{ExpectedConfig: now.Config, Claims: []raft.Claim{claim}}); err == nil {
+		if _, err := s.Change(ctx, raft.Change{ExpectedConfig: now.Config, Assignments: []raft.Assignment{claim}}); err == nil {
 			s.Logger.Info("an added member has started", "peer", found.Name, "member", x.ID.String())
 			return
 		}
 	}
 }
 
-// isExpected reports whether a membership has an unclaimed member at this member's address.
+// isExpected reports whether a membership has an unassigned member at this member's address.
 func (b *Bootstrapper) isExpected(m raft.Membership, seen survey) bool {
 	self := b.service.Self
 	return slices.ContainsFunc(m.Members, func(x raft.Member) bool {
 		leadsHere := x.PeerAddress == self.PeerAddress || seen.answers[x.PeerAddress].Member == self.ID
-		return x.Unclaimed && leadsHere
+		return x.Unassigned && leadsHere
 	})
 }
 
-// takeClaimedID gives this empty member the ID that it has claimed according to a peer, and stops the member. That
+// takeAssignedID gives this empty member the ID that it has assigned according to a peer, and stops the member. That
 // cannot be undone, so a quorum must confirm the claim first.
-func (b *Bootstrapper) takeClaimedID(
+func (b *Bootstrapper) takeAssignedID(
 	ctx context.Context,
 	cluster raft.ClusterID,
 	id raft.MemberID,
@@ -70,7 +70,7 @@ func (b *Bootstrapper) takeClaimedID(
 			"cluster", cluster.String(), "command", "etcdctl member remove "+id.String())
 	}
 
-	if !s.Transport.ConfirmClaim(ctx, cluster, id) {
+	if !s.Transport.ConfirmAssignment(ctx, cluster, id) {
 		return newObstacle("this member was added to a cluster, and waits for a quorum to confirm that: "+
 			"check that the voters are running, and that --initial-cluster lists them",
 			"cluster", cluster.String(), "member", id.String())

@@ -23,36 +23,36 @@ import (
 )
 
 const (
-	segmentMagic = "raftsman-archive 2\n"
-	digestBytes  = 8
-	// MaxSegmentBytes bounds the size of a segment that is read. One is a few MiB, unless a single revision is larger.
-	MaxSegmentBytes = 1 << 30
+	deltaMagic  = "raftsman-archive 2\n"
+	digestBytes = 8
+	// MaxDeltaBytes bounds the size of a delta that is read. One is a few MiB, unless a single revision is larger.
+	MaxDeltaBytes = 1 << 30
 	// maxHeaderBytes bounds the size of its header after decompression.
 	maxHeaderBytes = 32 << 20
 )
 
-// SegmentHeader is what a segment holds besides its events.
-type SegmentHeader struct {
-	// Cut is when the segment was put together. It gives the replacement of a damaged segment another name.
+// DeltaHeader is what a delta holds besides its events.
+type DeltaHeader struct {
+	// Cut is when the delta was put together. It gives the replacement of a damaged delta another name.
 	Cut time.Time `json:"cut"`
 	// HistorySum is the store's history sum before the first event.
 	HistorySum uint64 `json:"historySum,string"`
-	// Marks are in the order in which they were recorded. None has a revision after the segment's last one.
+	// Marks are in the order in which they were recorded. None has a revision after the delta's last one.
 	Marks []Mark `json:"marks"`
-	// Auth are users and roles, encoded by encodeAuth. The last ones apply at the end of the segment.
+	// Auth are users and roles, encoded by encodeAuth. The last ones apply at the end of the delta.
 	Auth [][]byte `json:"auth"`
 	// LeaseTTLs are the granted TTLs, in seconds, of the leases that the events name, unless they had already ended.
 	LeaseTTLs map[int64]int64 `json:"leaseTTLs,omitempty"`
 }
 
 // valid reports whether the header has users and roles for its end and for each mark.
-func (h SegmentHeader) valid() bool {
+func (h DeltaHeader) valid() bool {
 	lacksAuth := func(m Mark) bool { return m.Auth < 0 || m.Auth >= len(h.Auth) }
 	return len(h.Auth) > 0 && !slices.ContainsFunc(h.Marks, lacksAuth)
 }
 
-// LastAuth returns the users and roles at the end of the segment.
-func (h SegmentHeader) LastAuth() []byte { return h.Auth[len(h.Auth)-1] }
+// LastAuth returns the users and roles at the end of the delta.
+func (h DeltaHeader) LastAuth() []byte { return h.Auth[len(h.Auth)-1] }
 
 // Mark is the state at the beginning of a second. It has all writes that were acknowledged before that moment, and none
 // that began more than MarkTolerance after it.
@@ -60,7 +60,7 @@ type Mark struct {
 	// Time is in seconds since 1970, by the clock of a member.
 	Time     int64 `json:"time"`
 	Revision int64 `json:"revision"`
-	// Auth is an index into SegmentHeader.Auth.
+	// Auth is an index into DeltaHeader.Auth.
 	Auth int `json:"auth"`
 	// Repeated says that the member's clock was set back to before its earlier marks.
 	Repeated bool `json:"repeated,omitempty"`
@@ -69,7 +69,7 @@ type Mark struct {
 // MarkTolerance is the longest time that the linearizable read for a Mark may take. It usually takes a millisecond.
 const MarkTolerance = 250 * time.Millisecond
 
-// encodeAuth encodes users and roles for a segment, without the key for tokens. Errors come from auth.Restore.
+// encodeAuth encodes users and roles for a delta, without the key for tokens. Errors come from auth.Restore.
 func encodeAuth(s *auth.State) ([]byte, error) {
 	s, err := WithTokenKey(s, s.Revision()-1, "none") // auth.Restore adds 1
 	if err != nil {
@@ -131,11 +131,11 @@ func (c *chainer) digests() []byte {
 	return binary.BigEndian.AppendUint64(c.completed, uint64(c.position().Digest))
 }
 
-// Draft is a segment that is not stored yet.
+// Draft is a delta that is not stored yet.
 type Draft struct {
 	version version.Version
 	start   Position
-	header  SegmentHeader
+	header  DeltaHeader
 	chain   chainer
 	// frames are the first events, compressed. events are the others.
 	frames     [][]byte
@@ -146,13 +146,13 @@ type Draft struct {
 	authBytes   int
 }
 
-// NewDraft returns an empty segment that begins after a revision, at which the store had a history sum. v is the
+// NewDraft returns an empty delta that begins after a revision, at which the store had a history sum. v is the
 // cluster version.
 func NewDraft(v version.Version, after kv.Revision, historySum uint64, now time.Time) *Draft {
 	return &Draft{
 		version: v,
 		start:   PositionAt(after, historySum),
-		header:  SegmentHeader{Cut: now.UTC(), HistorySum: historySum, LeaseTTLs: map[int64]int64{}},
+		header:  DeltaHeader{Cut: now.UTC(), HistorySum: historySum, LeaseTTLs: map[int64]int64{}},
 		chain:   chainer{revision: after, sum: historySum},
 	}
 }
@@ -214,7 +214,7 @@ func (d *Draft) AddMark(m Mark, users *auth.State) error {
 	return nil
 }
 
-// SetAuth sets the users and roles at the end of the segment. Errors come from auth.Restore.
+// SetAuth sets the users and roles at the end of the delta. Errors come from auth.Restore.
 func (d *Draft) SetAuth(users *auth.State) error {
 	if users.Version() == d.authVersion {
 		return nil
@@ -236,18 +236,18 @@ func (d *Draft) End() (kv.Revision, uint64) { return d.chain.revision, d.chain.s
 // EventBytes returns the size of the events without compression.
 func (d *Draft) EventBytes() int { return d.eventBytes }
 
-// AuthVersion returns the version of the users and roles at the end of the segment.
+// AuthVersion returns the version of the users and roles at the end of the delta.
 func (d *Draft) AuthVersion() uint64 { return d.authVersion }
 
-// EncodeSegment returns the description and the stored form of a draft in a branch of a cluster. previous is the
-// segment that it continues, or nil. It returns an error if a recipient is invalid.
-func (k Keys) EncodeSegment(cluster string, branch int, previous *Segment, d *Draft) (Segment, []byte, error) {
+// EncodeDelta returns the description and the stored form of a draft in a branch of a cluster. previous is the
+// delta that it continues, or nil. It returns an error if a recipient is invalid.
+func (k Keys) EncodeDelta(cluster string, branch int, previous *Delta, d *Draft) (Delta, []byte, error) {
 	object, err := k.encodeDraft(d)
 	if err != nil {
-		return Segment{}, nil, err
+		return Delta{}, nil, err
 	}
 
-	s := Segment{
+	s := Delta{
 		Version:       d.version,
 		Branch:        branch,
 		Start:         d.start,
@@ -256,14 +256,14 @@ func (k Keys) EncodeSegment(cluster string, branch int, previous *Segment, d *Dr
 		RecipientsSum: RecipientsSum(k.Recipients),
 		EventBytes:    uint32(min(int64(d.eventBytes), math.MaxUint32)),
 		Bytes:         uint32(len(object)),
-		sum:           segmentSum(object),
+		sum:           deltaSum(object),
 	}
 	s.From, s.Until = timesOf(d.header.Marks)
 	if previous != nil {
 		s.Previous = previous.ID()
 	}
-	if s.Path, err = k.segmentPath(cluster, s); err != nil {
-		return Segment{}, nil, err
+	if s.Path, err = k.deltaPath(cluster, s); err != nil {
+		return Delta{}, nil, err
 	}
 
 	return s, object, nil
@@ -281,7 +281,7 @@ func timesOf(marks []Mark) (from, until int64) {
 }
 
 func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
-	object := bytes.NewBufferString(segmentMagic)
+	object := bytes.NewBufferString(deltaMagic)
 	object.Write(d.chain.digests())
 	object.Grow(d.CompressedBytes() + d.CompressedBytes()/8) // the rest usually fits too
 
@@ -310,31 +310,31 @@ func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
 	return object.Bytes(), err
 }
 
-func segmentSum(object []byte) [16]byte {
+func deltaSum(object []byte) [16]byte {
 	sum := sha256.Sum256(object)
 	return [16]byte(sum[:])
 }
 
-// FetchedSegment is a segment in memory whose checksum is right.
-type FetchedSegment struct {
-	Segment
+// FetchedDelta is a delta in memory whose checksum is right.
+type FetchedDelta struct {
+	Delta
 	digests []byte
 	// body is compressed, and perhaps encrypted.
 	body []byte
 }
 
-// SplitSegment checks the object of a segment, and finds its parts. The error is ErrDamaged.
-func SplitSegment(s Segment, object []byte) (FetchedSegment, error) {
-	rest, hasMagic := bytes.CutPrefix(object, []byte(segmentMagic))
+// SplitDelta checks the object of a delta, and finds its parts. The error is ErrDamaged.
+func SplitDelta(s Delta, object []byte) (FetchedDelta, error) {
+	rest, hasMagic := bytes.CutPrefix(object, []byte(deltaMagic))
 	revisions := s.End.Revision - s.Start.Revision
-	if segmentSum(object) != s.sum || !hasMagic || revisions > int64(len(rest)/digestBytes) {
-		return FetchedSegment{}, ErrDamaged
+	if deltaSum(object) != s.sum || !hasMagic || revisions > int64(len(rest)/digestBytes) {
+		return FetchedDelta{}, ErrDamaged
 	}
-	return FetchedSegment{Segment: s, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil
+	return FetchedDelta{Delta: s, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil
 }
 
-// PositionAt returns the position at a revision that the segment covers.
-func (f FetchedSegment) PositionAt(revision int64) Position {
+// PositionAt returns the position at a revision that the delta covers.
+func (f FetchedDelta) PositionAt(revision int64) Position {
 	if revision == f.Start.Revision {
 		return f.Start
 	}
@@ -342,16 +342,16 @@ func (f FetchedSegment) PositionAt(revision int64) Position {
 	return Position{Revision: revision, Digest: Digest(binary.BigEndian.Uint64(f.digests[offset:]))}
 }
 
-// SegmentVisitor receives the content of a segment. The events can be read only during the call. They end with an error
-// unless they lead exactly from the segment's start to its end.
-type SegmentVisitor func(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error
+// DeltaVisitor receives the content of a delta. The events can be read only during the call. They end with an error
+// unless they lead exactly from the delta's start to its end.
+type DeltaVisitor func(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error
 
-// OpenSegment decrypts and decompresses a segment, and passes its content to visit.
-func (k Keys) OpenSegment(f FetchedSegment, visit SegmentVisitor) error {
+// OpenDelta decrypts and decompresses a delta, and passes its content to visit.
+func (k Keys) OpenDelta(f FetchedDelta, visit DeltaVisitor) error {
 	form := encoding{encrypted: strings.HasSuffix(f.Path, encryptedSuffix), compressed: true}
 	return k.decode(form, bytes.NewReader(f.body), func(content io.Reader) error {
 		in := bufio.NewReader(content)
-		h, err := readSegmentHeader(in)
+		h, err := readDeltaHeader(in)
 		if err != nil {
 			return err
 		}
@@ -359,8 +359,8 @@ func (k Keys) OpenSegment(f FetchedSegment, visit SegmentVisitor) error {
 	})
 }
 
-// checked passes on the events of the segment, and compares them with the positions that the segment names.
-func (f FetchedSegment) checked(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) iter.Seq2[kv.KeyValue, error] {
+// checked passes on the events of the delta, and compares them with the positions that the delta names.
+func (f FetchedDelta) checked(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		chain := chainer{revision: kv.Revision(f.Start.Revision), sum: h.HistorySum}
 		startsRight := chain.position() == f.Start
@@ -382,16 +382,16 @@ func (f FetchedSegment) checked(h SegmentHeader, events iter.Seq2[kv.KeyValue, e
 	}
 }
 
-// readSegmentHeader reads the line that precedes the events.
-func readSegmentHeader(in *bufio.Reader) (SegmentHeader, error) {
+// readDeltaHeader reads the line that precedes the events.
+func readDeltaHeader(in *bufio.Reader) (DeltaHeader, error) {
 	line, err := readLine(in, maxHeaderBytes)
 	if err != nil {
-		return SegmentHeader{}, err
+		return DeltaHeader{}, err
 	}
 
-	var h SegmentHeader
+	var h DeltaHeader
 	if err := json.Unmarshal(line, &h); err != nil || !h.valid() {
-		return SegmentHeader{}, errors.New("its header cannot be decoded")
+		return DeltaHeader{}, errors.New("its header cannot be decoded")
 	}
 	return h, nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // A member that is added before its start has a host without a data directory. Two empty directories compete for its
-// ID, as if both answered at its address. The host starts on the directory that takes the ID (see raft.Claim).
+// ID, as if both answered at its address. The host starts on the directory that takes the ID (see raft.Assignment).
 
 // contender is an empty data directory at the address of an added member.
 type contender struct {
@@ -29,7 +29,7 @@ func (w *World) addUnstarted() raft.Member {
 	for i := range raft.MemberID(2) {
 		h.contend(&contender{id: 100*h.id + i, disk: vfstest.NewMem()})
 	}
-	return raft.Member{ID: h.id, Unclaimed: true}
+	return raft.Member{ID: h.id, Unassigned: true}
 }
 
 // contend lets a directory take steps at random intervals, until it has the ID or is lost.
@@ -38,13 +38,13 @@ func (h *host) contend(c *contender) {
 	w.after(w.between(millisecond, second), func() {
 		switch {
 		case !w.noFaults && w.rng.IntN(20) == 0:
-			w.countFault("claimant loses its disk")
+			w.countFault("assignee loses its disk")
 			h.abandonUnlessStarted()
 			return
-		case h.isClaimConfirmed(c):
+		case h.isAssignmentConfirmed(c):
 			h.takeID(c)
 		default:
-			h.requestClaim(c)
+			h.requestAssignment(c)
 		}
 
 		if c.disk != nil {
@@ -62,11 +62,11 @@ func (h *host) abandonUnlessStarted() {
 	})
 }
 
-// requestClaim sends a claim to every member that considers itself the leader. Unlike package membership it checks
+// requestAssignment sends a claim to every member that considers itself the leader. Unlike package membership it checks
 // nothing first, so that safety rests on the core alone.
-func (h *host) requestClaim(c *contender) {
+func (h *host) requestAssignment(c *contender) {
 	w := h.w
-	change := raft.Change{Claims: []raft.Claim{{ID: h.id, Claimant: c.id, Name: h.name}}}
+	change := raft.Change{Assignments: []raft.Assignment{{ID: h.id, Assignee: c.id, Name: h.name}}}
 	for _, l := range w.runningHosts() {
 		if l.leads() {
 			w.change(l, nil, change, "membership change: claim")
@@ -74,16 +74,16 @@ func (h *host) requestClaim(c *contender) {
 	}
 }
 
-// isClaimConfirmed polls the members that a directory can reach, like transport.Transport.ConfirmClaim.
-func (h *host) isClaimConfirmed(c *contender) bool {
+// isAssignmentConfirmed polls the members that a directory can reach, like transport.Transport.ConfirmAssignment.
+func (h *host) isAssignmentConfirmed(c *contender) bool {
 	w := h.w
 	var agree []*host
 	for _, x := range w.runningHosts() {
-		answer := x.replica.Answer(c.id, raft.Question{Report: raft.ReportClaimed})
+		answer := x.replica.Answer(c.id, raft.Question{Report: raft.ReportAssigned})
 		if answer.Verdict != raft.VerdictYes || !w.net.connects(h, x) {
 			continue
 		}
-		w.checker.rules.ConfirmedClaim(x.id, answer.Membership.ClaimedBy(c.id), c.id)
+		w.checker.rules.ConfirmedAssignment(x.id, answer.Membership.AssignedTo(c.id), c.id)
 
 		agree = append(agree, x)
 		if w.votersOf(answer.Membership).majority(func(v *host) bool { return slices.Contains(agree, v) }) {
@@ -111,10 +111,10 @@ func (h *host) takeID(c *contender) {
 		w.fail("open the empty directory %d: %w", c.id, err)
 		return
 	}
-	h.failOnError("take the claimed ID", dir.TakeID(h.id))
+	h.failOnError("take the assigned ID", dir.TakeID(h.id))
 	h.failOnError("release the lock of the data directory", dir.Close())
 
-	w.countFault("claimed ID taken")
+	w.countFault("assigned ID taken")
 	w.trace(h.id, "directory %d takes the ID", c.id)
 	h.disk = disk.Crash(w.rng)
 	h.diskFault = diskFault{}

@@ -16,11 +16,11 @@ import (
 
 // readEvents encodes a draft, and reads it as a restore does.
 func (f fixture) readEvents(d *Draft) error {
-	fetched, err := SplitSegment(f.encode(d))
+	fetched, err := SplitDelta(f.encode(d))
 	if err != nil {
 		return err
 	}
-	return f.keys.OpenSegment(fetched, func(_ SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+	return f.keys.OpenDelta(fetched, func(_ DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
 		for _, err := range events {
 			if err != nil {
 				return err
@@ -30,8 +30,8 @@ func (f fixture) readEvents(d *Draft) error {
 	})
 }
 
-// TestGoldenSegment pins the name and the unencrypted part of a segment, and with them the digests.
-func TestGoldenSegment(t *testing.T) {
+// TestGoldenDelta pins the name and the unencrypted part of a delta, and with them the digests.
+func TestGoldenDelta(t *testing.T) {
 	f := fixture{t: t}
 	f.now = time.Unix(100, 0)
 	s, object := f.encode(f.draft(2, 3, at(100, 2), at(101, 3)))
@@ -42,17 +42,17 @@ func TestGoldenSegment(t *testing.T) {
 	if name := path.Base(s.Path); !strings.HasPrefix(name, wantName) {
 		t.Errorf("the name has changed (it is frozen): %s", name)
 	}
-	if start := hex.EncodeToString(object[:len(segmentMagic)+2*digestBytes]); start != wantStart {
+	if start := hex.EncodeToString(object[:len(deltaMagic)+2*digestBytes]); start != wantStart {
 		t.Errorf("the format has changed (it is frozen): %s", start)
 	}
 }
 
-// TestLongestSegmentName: a file system allows 255 bytes.
-func TestLongestSegmentName(t *testing.T) {
+// TestLongestDeltaName: a file system allows 255 bytes.
+func TestLongestDeltaName(t *testing.T) {
 	_, key := newSigningKey(t)
 	keys := Keys{Recipients: []string{"any"}, SigningKey: key}
 	last := Position{Revision: 1 << 53}
-	s := Segment{
+	s := Delta{
 		Version: 0xff_ff,
 		Branch:  1 << 30,
 		Start:   last,
@@ -61,16 +61,16 @@ func TestLongestSegmentName(t *testing.T) {
 		Until:   1 << 36,
 	}
 
-	stored, err := keys.segmentPath(testCluster, s)
+	stored, err := keys.deltaPath(testCluster, s)
 	must(t, err)
 	if n := len(path.Base(stored)); n > 255 {
 		t.Errorf("the name has %d bytes", n)
 	}
 }
 
-// TestIncompleteSegment: a segment with the right checksum is still rejected unless its events are exactly those that
+// TestIncompleteDelta: a delta with the right checksum is still rejected unless its events are exactly those that
 // it names.
-func TestIncompleteSegment(t *testing.T) {
+func TestIncompleteDelta(t *testing.T) {
 	f := fixture{t: t}
 	must(t, f.readEvents(f.draft(2, 5)))
 
@@ -92,7 +92,7 @@ func TestIncompleteSegment(t *testing.T) {
 // TestHeaderWithoutAnEnd: a small object that expands to any size is rejected early.
 func TestHeaderWithoutAnEnd(t *testing.T) {
 	t.Parallel()
-	if _, err := readSegmentHeader(bufio.NewReader(endless{})); !errors.Is(err, ErrDamaged) {
+	if _, err := readDeltaHeader(bufio.NewReader(endless{})); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
 	}
 }
@@ -109,15 +109,15 @@ func TestSignedNames(t *testing.T) {
 	public, private := newSigningKey(t)
 	otherPublic, _ := newSigningKey(t)
 	f := fixture{t: t}
-	unsigned := path.Base(f.segment(2, 5).Path)
+	unsigned := path.Base(f.delta(2, 5).Path)
 	f.keys.SigningKey = private
-	signed := path.Base(f.segment(2, 5).Path)
+	signed := path.Base(f.delta(2, 5).Path)
 
 	reader := Keys{PublicKeys: []ed25519.PublicKey{otherPublic, public}}
 	trusts := func(cluster, name string) bool {
-		s, err := ParseSegmentName(cluster, name)
+		s, err := ParseDeltaName(cluster, name)
 		must(t, err)
-		return reader.TrustsSegment(s)
+		return reader.TrustsDelta(s)
 	}
 	if !trusts(testCluster, signed) {
 		t.Fatal("the genuine name is rejected")

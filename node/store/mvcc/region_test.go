@@ -37,7 +37,7 @@ func (s *testStore) wantScan(keys, maxMoves int) {
 	}
 }
 
-// TestScansCostTheirLiveKeys: among many deleted keys, the first scan after a start passes one segment for each live
+// TestScansCostTheirLiveKeys: among many deleted keys, the first scan after a start passes one region for each live
 // key. Repeated scans read nothing, also while keys come and go.
 func TestScansCostTheirLiveKeys(t *testing.T) {
 	const size = 16
@@ -55,8 +55,8 @@ func TestScansCostTheirLiveKeys(t *testing.T) {
 	}
 }
 
-// TestKeysThatWereDeletedOften: GC of their earlier deletions merges no segments that still have their rows. The next
-// page of a list, which reads the recent past, skips these segments too.
+// TestKeysThatWereDeletedOften: GC of their earlier deletions merges no regions that still have their rows. The next
+// page of a list, which reads the recent past, skips these regions too.
 func TestKeysThatWereDeletedOften(t *testing.T) {
 	const size = 16
 	s := newTestStore(t, size)
@@ -116,8 +116,8 @@ func TestUnreadEntryIsDropped(t *testing.T) {
 	}
 }
 
-// TestQueueLeavesNoSegments: the number of segments follows the stored keys, not all keys that ever existed.
-func TestQueueLeavesNoSegments(t *testing.T) {
+// TestQueueLeavesNoRegions: the number of regions follows the stored keys, not all keys that ever existed.
+func TestQueueLeavesNoRegions(t *testing.T) {
 	const size = 8
 	const length, step = 200, 25
 	s := newTestStore(t, size)
@@ -128,14 +128,14 @@ func TestQueueLeavesNoSegments(t *testing.T) {
 		s.compact(s.state.Revision)
 	}
 
-	if all, err := readSegments(s.db); err != nil || len(all) > 2*length/size {
-		t.Errorf("%d segments for %d keys with error %v, want at most %d", len(all), length, err, 2*length/size)
+	if all, err := readRegions(s.db); err != nil || len(all) > 2*length/size {
+		t.Errorf("%d regions for %d keys with error %v, want at most %d", len(all), length, err, 2*length/size)
 	}
 }
 
-// TestSegmentsAgainstRows compares scans and counts of new and old snapshots with plain scans of their rows, while
-// segments are split, merged, cached and evicted.
-func TestSegmentsAgainstRows(t *testing.T) {
+// TestRegionsAgainstRows compares scans and counts of new and old snapshots with plain scans of their rows, while
+// regions are split, merged, cached and evicted.
+func TestRegionsAgainstRows(t *testing.T) {
 	for _, seed := range seeds.Of(t, 8) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		s := newTestStore(t, 2+rng.IntN(6))

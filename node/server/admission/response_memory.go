@@ -48,11 +48,11 @@ func (a *Account) CheckRequest(bytes int64) error {
 	return nil
 }
 
-// errNoRoom stops an attempt of Reservation.Build.
+// errNoRoom stops an attempt of ResponseMemory.Build.
 var errNoRoom = errors.New("no room for the next part of the response")
 
-// Reservation is the memory for the response to one request, while the response is built. It is used by one goroutine.
-type Reservation struct {
+// ResponseMemory is the memory for the response to one request, while the response is built. It is used by one goroutine.
+type ResponseMemory struct {
 	Account *Account
 	// Copies is how many times each byte of the response is charged.
 	Copies int64
@@ -67,7 +67,7 @@ type Reservation struct {
 // Build builds a response whose size is not known. build calls reserve before it allocates each part, and returns the
 // error of reserve without having changed anything. It is then called again with more room. The error comes from build
 // or Await.
-func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes int) error) error) error {
+func (r *ResponseMemory) Build(ctx context.Context, build func(reserve func(bytes int) error) error) error {
 	for {
 		needed := 0
 		err := build(func(bytes int) error {
@@ -99,7 +99,7 @@ func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes i
 //
 // A list thus begins again at most twice, and repeats a few milliseconds of work. If lists paused or took turns
 // instead, thousands could each keep an iterator open, and with it memtables for which no account is charged.
-func (r *Reservation) Scan(ctx context.Context, read func(reserve func(int) error, step func() error) error) error {
+func (r *ResponseMemory) Scan(ctx context.Context, read func(reserve func(int) error, step func() error) error) error {
 	slot := r.Account.controller.readSlot(ctx, r.Account.User(), fair.Short)
 	build := func(reserve func(bytes int) error) error {
 		attempt := scanAttempt{slot: slot, grow: reserve}
@@ -145,16 +145,18 @@ func (a *scanAttempt) step() error {
 }
 
 // MaxSize returns the size of the largest response, in bytes.
-func (r *Reservation) MaxSize() int { return int(r.Account.controller.MaxResponseBytes() / r.Copies) }
+func (r *ResponseMemory) MaxSize() int {
+	return int(r.Account.controller.MaxResponseBytes() / r.Copies)
+}
 
 // NextSize returns the size to wait for after a response has needed at least some bytes. Doubling bounds the work of
 // all attempts. Large sizes grow more slowly, because twice the room may never become free.
-func (r *Reservation) NextSize(needed int) int {
+func (r *ResponseMemory) NextSize(needed int) int {
 	return max(needed, min(2*needed, needed+r.MaxSize()/8, r.MaxSize()))
 }
 
 // Try grows the reservation for a response of the given size, if there is room now.
-func (r *Reservation) Try(size int) bool {
+func (r *ResponseMemory) Try(size int) bool {
 	missing := r.Copies*int64(size) - IncludedResponseBytes - r.Bytes
 	if missing <= 0 {
 		return true
@@ -169,7 +171,7 @@ func (r *Reservation) Try(size int) bool {
 
 // Await is Try, but waits for room, for ResponseTimeout in all calls together. The error matches ErrFull, or is a
 // *TooLargeError or the context's.
-func (r *Reservation) Await(ctx context.Context, size int) error {
+func (r *ResponseMemory) Await(ctx context.Context, size int) error {
 	if r.Try(size) {
 		return nil
 	}
@@ -198,7 +200,7 @@ func (r *Reservation) Await(ctx context.Context, size int) error {
 }
 
 // Release releases all reserved bytes.
-func (r *Reservation) Release() {
+func (r *ResponseMemory) Release() {
 	r.Account.Release(r.Bytes)
 	r.Bytes = 0
 }

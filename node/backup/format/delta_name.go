@@ -15,16 +15,16 @@ import (
 
 const (
 	versionPrefix = ".v"
-	segmentSuffix = ".seg"
-	// segmentPrefix is the readable part of a segment's name: branch, first and last revision, and the two times.
-	segmentPrefix = "%d-%016d-%016d-%d-%d-"
+	deltaSuffix   = ".delta"
+	// deltaPrefix is the readable part of a delta's name: branch, first and last revision, and the two times.
+	deltaPrefix = "%d-%016d-%016d-%d-%d-"
 )
 
-// Segment is an object of the archive, as its name describes it. See the package documentation.
-type Segment struct {
-	// Version is the cluster version when the segment was cut. It selects the layout of the name and of the content.
+// Delta is an object of the archive, as its name describes it. See the package documentation.
+type Delta struct {
+	// Version is the cluster version when the delta was cut. It selects the layout of the name and of the content.
 	Version version.Version
-	// Branch is the number of the segment's branch.
+	// Branch is the number of the delta's branch.
 	Branch int
 	// Start is the position before its first event, and End the one after its last event.
 	Start, End Position
@@ -37,7 +37,7 @@ type Segment struct {
 	RecipientsSum uint32
 	// EventBytes is the size of its events without compression. The time of a replay follows from it.
 	EventBytes uint32
-	// Previous is the ID of the segment that it continues; 0 if the writer began anew.
+	// Previous is the ID of the delta that it continues; 0 if the writer began anew.
 	Previous uint32
 	// Bytes and sum are the size and the checksum of the object.
 	Bytes uint32
@@ -45,13 +45,13 @@ type Segment struct {
 
 	// Path is relative to the location.
 	Path string
-	// Stored is when the segment was written, by the clock of the store.
+	// Stored is when the delta was written, by the clock of the store.
 	Stored time.Time
 	// Suspect says that the object has another size than its name, or has failed a check.
 	Suspect bool
 }
 
-// packedFields are the fields of a segment's name that people need not read.
+// packedFields are the fields of a delta's name that people need not read.
 type packedFields struct {
 	Start, End  Digest
 	AuthVersion uint64
@@ -62,30 +62,30 @@ type packedFields struct {
 	Sum         [16]byte
 }
 
-// Is reports whether two segments are the same object.
-func (s Segment) Is(other Segment) bool { return s.Path == other.Path }
+// Is reports whether two deltas are the same object.
+func (s Delta) Is(other Delta) bool { return s.Path == other.Path }
 
-// Intact reports whether the listing shows nothing wrong with the segment.
-func (s Segment) Intact() bool { return !s.Suspect }
+// Intact reports whether the listing shows nothing wrong with the delta.
+func (s Delta) Intact() bool { return !s.Suspect }
 
-// ID is how the next segment refers to this one.
-func (s Segment) ID() uint32 { return binary.BigEndian.Uint32(s.sum[:]) }
+// ID is how the next delta refers to this one.
+func (s Delta) ID() uint32 { return binary.BigEndian.Uint32(s.sum[:]) }
 
-// Covers reports whether the segment has the position at a revision.
-func (s Segment) Covers(revision int64) bool {
+// Covers reports whether the delta has the position at a revision.
+func (s Delta) Covers(revision int64) bool {
 	return s.Start.Revision <= revision && revision <= s.End.Revision
 }
 
-// Precedes reports whether a backup makes the segment unnecessary for all states from its own on.
-func (s Segment) Precedes(m Manifest) bool {
+// Precedes reports whether a backup makes the delta unnecessary for all states from its own on.
+func (s Delta) Precedes(m Manifest) bool {
 	if s.End.Revision != m.Revision {
 		return s.End.Revision < m.Revision
 	}
 	return s.AuthVersion <= m.AuthVersion && s.Until < m.Started.Unix()
 }
 
-// CompareSegments orders segments as the states at their ends have followed each other.
-func CompareSegments(a, b Segment) int {
+// CompareDeltas orders deltas as the states at their ends have followed each other.
+func CompareDeltas(a, b Delta) int {
 	return cmp.Or(
 		cmp.Compare(a.End.Revision, b.End.Revision),
 		cmp.Compare(a.AuthVersion, b.AuthVersion),
@@ -95,9 +95,9 @@ func CompareSegments(a, b Segment) int {
 	)
 }
 
-// segmentPath returns the path at which a segment is stored.
-func (k Keys) segmentPath(cluster string, s Segment) (string, error) {
-	prefix := fmt.Sprintf(segmentPrefix, s.Branch, s.Start.Revision+1, s.End.Revision, s.From, s.Until)
+// deltaPath returns the path at which a delta is stored.
+func (k Keys) deltaPath(cluster string, s Delta) (string, error) {
+	prefix := fmt.Sprintf(deltaPrefix, s.Branch, s.Start.Revision+1, s.End.Revision, s.From, s.Until)
 	fields, err := binary.Append(nil, binary.BigEndian, packedFields{
 		Start:       s.Start.Digest,
 		End:         s.End.Digest,
@@ -112,30 +112,30 @@ func (k Keys) segmentPath(cluster string, s Segment) (string, error) {
 		return "", err
 	}
 
-	suffix := versionPrefix + s.Version.String() + segmentSuffix
+	suffix := versionPrefix + s.Version.String() + deltaSuffix
 	if len(k.Recipients) > 0 {
 		suffix += encryptedSuffix
 	}
-	fields = append(fields, k.sign(signedSegment, signedName(cluster, prefix, fields, suffix))...)
+	fields = append(fields, k.sign(signedDelta, signedName(cluster, prefix, fields, suffix))...)
 	return path.Join(cluster, ArchiveDir, prefix+base64.RawURLEncoding.EncodeToString(fields)+suffix), nil
 }
 
-// signedName returns the bytes that the signature of a segment covers.
+// signedName returns the bytes that the signature of a delta covers.
 func signedName(cluster, prefix string, fields []byte, suffix string) []byte {
 	return fmt.Appendf(nil, "%s/%s%s%s", cluster, prefix, fields, suffix)
 }
 
-// nameParts are the parts of a segment's name.
+// nameParts are the parts of a delta's name.
 type nameParts struct {
 	version           version.Version
 	prefix, suffix    string
 	fields, signature []byte
 }
 
-// splitName returns the parts of a name. It returns the errors of ParseSegmentName.
+// splitName returns the parts of a name. It returns the errors of ParseDeltaName.
 func splitName(name string) (nameParts, error) {
 	stem, rest, _ := strings.Cut(name, versionPrefix)
-	number, hasSuffix := strings.CutSuffix(strings.TrimSuffix(rest, encryptedSuffix), segmentSuffix)
+	number, hasSuffix := strings.CutSuffix(strings.TrimSuffix(rest, encryptedSuffix), deltaSuffix)
 	v, err := version.Parse(number)
 	if err != nil || !hasSuffix {
 		return nameParts{}, ErrDamaged
@@ -161,27 +161,27 @@ func splitName(name string) (nameParts, error) {
 	return parts, nil
 }
 
-// TrustsSegment verifies the signature in the name of a segment.
-func (k Keys) TrustsSegment(s Segment) bool {
+// TrustsDelta verifies the signature in the name of a delta.
+func (k Keys) TrustsDelta(s Delta) bool {
 	cluster, _, _ := strings.Cut(s.Path, "/")
 	parts, err := splitName(path.Base(s.Path))
 	signed := signedName(cluster, parts.prefix, parts.fields, parts.suffix)
-	return err == nil && k.trusts(signedSegment, signed, parts.signature)
+	return err == nil && k.trusts(signedDelta, signed, parts.signature)
 }
 
-// ParseSegmentName returns the segment of a cluster that has a name. The error is a version.UnsupportedError for a
-// segment of a later release, and ErrDamaged for any other object, such as the temporary file of an upload.
-func ParseSegmentName(cluster, name string) (Segment, error) {
+// ParseDeltaName returns the delta of a cluster that has a name. The error is a version.UnsupportedError for a
+// delta of a later release, and ErrDamaged for any other object, such as the temporary file of an upload.
+func ParseDeltaName(cluster, name string) (Delta, error) {
 	parts, err := splitName(name)
 	if err != nil {
-		return Segment{}, err
+		return Delta{}, err
 	}
 	var packed packedFields
 	if _, err := binary.Decode(parts.fields, binary.BigEndian, &packed); err != nil {
-		return Segment{}, ErrDamaged
+		return Delta{}, ErrDamaged
 	}
 
-	s := Segment{
+	s := Delta{
 		Version:       parts.version,
 		Start:         Position{Digest: packed.Start},
 		End:           Position{Digest: packed.End},
@@ -194,16 +194,16 @@ func ParseSegmentName(cluster, name string) (Segment, error) {
 		Path:          path.Join(cluster, ArchiveDir, name),
 	}
 	var first int64
-	_, err = fmt.Sscanf(parts.prefix, segmentPrefix, &s.Branch, &first, &s.End.Revision, &s.From, &s.Until)
+	_, err = fmt.Sscanf(parts.prefix, deltaPrefix, &s.Branch, &first, &s.End.Revision, &s.From, &s.Until)
 	s.Start.Revision = first - 1
 	if err != nil || !s.valid() {
-		return Segment{}, ErrDamaged
+		return Delta{}, ErrDamaged
 	}
 	return s, nil
 }
 
 // valid reports whether the readable part of the name is in range.
-func (s Segment) valid() bool {
+func (s Delta) valid() bool {
 	revisionsInOrder := 1 <= s.Start.Revision && s.Start.Revision <= s.End.Revision
 	return s.Branch >= 1 && revisionsInOrder && 0 <= s.From && s.From <= s.Until
 }

@@ -1,0 +1,91 @@
+package raft
+
+import (
+	"encoding/hex"
+	"reflect"
+	"testing"
+)
+
+// leaderWithUnassigned returns the leader of three voters, with the unassigned members 4 and 5.
+func leaderWithUnassigned(t *testing.T) *harness {
+	m := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)
+	m.Members[3].Unassigned = true
+	m.Members[3].AutoPromote = true
+	m.Members[4].Unassigned = true
+
+	l := newHarness(t, 1, m)
+	l.lead()
+	l.ack(2, 3)
+	return l
+}
+
+func assignmentOf(id, assignee MemberID) Change {
+	return Change{Assignments: []Assignment{{ID: id, Assignee: assignee, Name: "d"}}}
+}
+
+func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
+	l := leaderWithUnassigned(t)
+	wantVerdict := func(when string, assignee MemberID, want Verdict) {
+		t.Helper()
+		if got := l.Answer(assignee, Question{Report: ReportAssigned}).Verdict; got != want {
+			t.Errorf("%s: the verdict for %v is %d, want %d", when, assignee, got, want)
+		}
+	}
+
+	l.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
+	wantVerdict("before the commit", 40, VerdictNo)
+
+	l.ack(2, 4)
+	wantVerdict("after the commit", 40, VerdictYes)
+	wantVerdict("after the commit", 41, VerdictNo)
+
+	l.input(func(c *Core) { c.ChangeMembership(2, Change{Promote: []MemberID{4}}) })
+	wantVerdict("during the promotion", 40, VerdictNo)
+
+	l.ack(2, 4)
+	want := Member{ID: 4, Name: "d", Suffrage: SuffrageVoter}
+	if got, _ := l.Membership().Find(4); !reflect.DeepEqual(got, want) {
+		t.Errorf("the promoted member is %+v, want %+v", got, want)
+	}
+}
+
+func TestOneDirectoryGetsOneID(t *testing.T) {
+	l := leaderWithUnassigned(t)
+	l.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
+	l.ack(2, 5)
+
+	for name, c := range map[string]struct {
+		change Change
+		want   Refusal
+	}{
+		"a second assignee":             {assignmentOf(4, 41), RefusedUnknownMember},
+		"a claim of a voter":            {assignmentOf(2, 41), RefusedUnknownMember},
+		"a second claim":                {assignmentOf(5, 40), RefusedExists},
+		"a claim by a member":           {assignmentOf(5, 2), RefusedExists},
+		"a claim without a assignee":    {assignmentOf(5, 0), RefusedInvalid},
+		"the assignee added":            {Change{AddLearners: []Member{{ID: 40}}}, RefusedExists},
+		"an unassigned member promoted": {Change{Promote: []MemberID{5}}, RefusedLagging},
+		"another directory and member":  {assignmentOf(5, 41), NotRefused},
+	} {
+		if _, got := l.planChange(c.change); got != c.want {
+			t.Errorf("%s: %s, want %s", name, refusals[got], refusals[c.want])
+		}
+	}
+}
+
+func TestGoldenAssignments(t *testing.T) {
+	m := Membership{Members: []Member{
+		{ID: 1, Suffrage: SuffrageLearner, Unassigned: true},
+		{ID: 2, Suffrage: SuffrageLearner, AutoPromote: true, Assignee: 3},
+	}}
+	const want = "0102" + "0100000000000000" + "21" + "000000" +
+		"0200000000000000" + "c1" + "0300000000000000" + "000000"
+
+	encoded := m.AppendTo(nil)
+	if got := hex.EncodeToString(encoded); got != want {
+		t.Errorf("encoded as %s, want %s", got, want)
+	}
+	if decoded, err := DecodeMembership(encoded); err != nil || !reflect.DeepEqual(decoded, m) {
+		t.Errorf("decoded as %+v, %v", decoded.Members, err)
+	}
+}

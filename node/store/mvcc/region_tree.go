@@ -1,0 +1,132 @@
+package mvcc
+
+import "bytes"
+
+// regionTree is an immutable set of regions that covers all keys. It is a treap: a search tree by the beginnings of
+// the regions, and a heap by random priorities. A change copies one path, so each snapshot keeps its own tree at
+// little cost. nil is the empty tree.
+type regionTree struct {
+	region      *region
+	priority    uint64
+	live        int64 // keys of the whole subtree
+	left, right *regionTree
+}
+
+func (t *regionTree) liveKeys() int64 {
+	if t == nil {
+		return 0
+	}
+	return t.live
+}
+
+// withChildren returns a copy of the root with other subtrees.
+func (t *regionTree) withChildren(left, right *regionTree) *regionTree {
+	return &regionTree{
+		region:   t.region,
+		priority: t.priority,
+		live:     left.liveKeys() + t.region.live + right.liveKeys(),
+		left:     left,
+		right:    right,
+	}
+}
+
+// put adds a region, or replaces the one with the same beginning.
+func (t *regionTree) put(s *region, priority uint64) *regionTree {
+	if t == nil {
+		return &regionTree{region: s, priority: priority, live: s.live}
+	}
+
+	switch bytes.Compare(s.Lo, t.region.Lo) {
+	case -1:
+		left := t.left.put(s, priority)
+		if left.priority > t.priority {
+			return left.withChildren(left.left, t.withChildren(left.right, t.right))
+		}
+		return t.withChildren(left, t.right)
+	case 1:
+		right := t.right.put(s, priority)
+		if right.priority > t.priority {
+			return right.withChildren(t.withChildren(t.left, right.left), right.right)
+		}
+		return t.withChildren(t.left, right)
+	}
+
+	replaced := regionTree{region: s, priority: t.priority}
+	return replaced.withChildren(t.left, t.right)
+}
+
+// remove removes the region that begins at a key. It must exist.
+func (t *regionTree) remove(lo []byte) *regionTree {
+	switch bytes.Compare(lo, t.region.Lo) {
+	case -1:
+		return t.withChildren(t.left.remove(lo), t.right)
+	case 1:
+		return t.withChildren(t.left, t.right.remove(lo))
+	}
+	return joinTrees(t.left, t.right)
+}
+
+// joinTrees joins two trees. All regions of the first lie before the second.
+func joinTrees(first, second *regionTree) *regionTree {
+	switch {
+	case first == nil:
+		return second
+	case second == nil:
+		return first
+	case first.priority > second.priority:
+		return first.withChildren(first.left, joinTrees(first.right, second))
+	}
+	return second.withChildren(joinTrees(first, second.left), second.right)
+}
+
+// locate returns the region that contains a key, and the number of live keys in the regions before it.
+func (t *regionTree) locate(key []byte) (found *region, before int64) {
+	passed := int64(0)
+	for t != nil {
+		if bytes.Compare(key, t.region.Lo) < 0 {
+			t = t.left
+			continue
+		}
+		found = t.region
+		before = passed + t.left.liveKeys()
+		passed = before + found.live
+		t = t.right
+	}
+	return found, before
+}
+
+// find returns the region that contains a key.
+func (t *regionTree) find(key []byte) *region {
+	found, _ := t.locate(key)
+	return found
+}
+
+// previous returns the region before another one, or nil.
+func (t *regionTree) previous(s *region) (found *region) {
+	for t != nil {
+		if bytes.Compare(s.Lo, t.region.Lo) <= 0 {
+			t = t.left
+			continue
+		}
+		found = t.region
+		t = t.right
+	}
+	return found
+}
+
+// holding returns the region of live key number n, counted from 0, or nil if there are fewer keys.
+func (t *regionTree) holding(n int64) *region {
+	for t != nil {
+		before := t.left.liveKeys()
+		switch {
+		case n < before:
+			t = t.left
+		case n < before+t.region.live:
+			return t.region
+		default:
+			n -= before + t.region.live
+			t = t.right
+		}
+	}
+	return nil
+}
