@@ -585,8 +585,8 @@ const (
 
 // LastKnownState is the last known state of a member's disk. It helps to decide how to recover from a lost quorum.
 type LastKnownState struct {
-	// Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
-	// disk.
+	// Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on
+	// this disk.
 	Incarnation int64 `json:"incarnation"`
 	// Term is the newest Raft term that the member knows.
 	Term int64 `json:"term"`
@@ -634,6 +634,11 @@ type Operation struct {
 	// Step that the operator is about to perform or waits for.
 	// +optional
 	Step string `json:"step,omitempty"`
+	// StartingMembers lists the members that the operation has added or restarted, and that are not ready yet. They do
+	// not make the cluster Degraded unless they fail to start, or the operation exceeds spec.progressDeadline.
+	// +optional
+	// +listType=atomic
+	StartingMembers []string `json:"startingMembers,omitempty"`
 	// StartTime is when the operation began.
 	StartTime metav1.Time `json:"startTime"`
 	// LastProgressTime is when the number of updated Pods, voters or learners last changed during the operation.

@@ -5,7 +5,7 @@ const (
 	ConditionReady       = "Ready"       // the cluster matches its spec, and all members are healthy
 	ConditionAvailable   = "Available"   // the cluster is open to clients, and a quorum has just answered a read
 	ConditionProgressing = "Progressing" // an operation is in progress
-	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should, or rejects writes
+	ConditionDegraded    = "Degraded"    // a problem has reduced fault tolerance, or writes are rejected
 	ConditionInitialized = "Initialized" // the cluster once had the desired number of voters; stays True from then on
 	ConditionEncrypted   = "Encrypted"   // all ports of all members require TLS
 	ConditionReconciling = "Reconciling" // the operator is applying the spec; used by helm --wait, Flux and Argo CD
@@ -64,6 +64,8 @@ const (
 	ReasonFinalizingUpgrade = "FinalizingUpgrade"
 	// ReasonApplyingObjects means that the operator is updating Services, the PodDisruptionBudget or the StatefulSet.
 	ReasonApplyingObjects = "ApplyingObjects"
+	// ReasonMemberStarting means that all voters are healthy, except those that an operation is adding or restarting.
+	ReasonMemberStarting = "MemberStarting"
 	// ReasonMemberUnhealthy means that a member is down or unhealthy while the cluster serves clients.
 	ReasonMemberUnhealthy = "MemberUnhealthy"
 	// ReasonMemberUnreachable means that the operator gets no response from a member that may be serving clients.

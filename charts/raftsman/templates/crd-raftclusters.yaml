@@ -9154,15 +9154,15 @@ spec:
                       description: LastKnownState is the last known state of the member's
                         disk while the quorum is lost, from its newest report.
                       properties:
-                        incarnation:
-                          description: |-
-                            Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
-                            disk.
-                          format: int64
-                          type: integer
                         commitIndex:
                           description: CommitIndex is the highest index that the member
                             knows to be committed.
+                          format: int64
+                          type: integer
+                        incarnation:
+                          description: |-
+                            Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on
+                            this disk.
                           format: int64
                           type: integer
                         lastIndex:
@@ -9193,8 +9193,8 @@ spec:
                           format: int64
                           type: integer
                       required:
-                      - incarnation
                       - commitIndex
+                      - incarnation
                       - lastIndex
                       - term
                       type: object
@@ -9286,6 +9286,14 @@ spec:
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
+                  startingMembers:
+                    description: |-
+                      StartingMembers lists the members that the operation has added or restarted, and that are not ready yet. They do
+                      not make the cluster Degraded unless they fail to start, or the operation exceeds spec.progressDeadline.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
                   step:
                     description: Step that the operator is about to perform or waits
                       for.

@@ -60,6 +60,7 @@ var checks = []func(*situation) finding{
 	checkUnsupportedMember,
 	checkVolumeAttributes,
 	checkDeadline,
+	checkStartingMembers,
 	checkWithheldTemplate,
 	checkTLS,
 	checkQueue,

@@ -57,11 +57,7 @@ func reasons(conditions []metav1.Condition) string {
 
 	add(api.ConditionProgressing, func(reason string) bool { return reason != api.ReasonQuorumHealthy })
 	add(api.ConditionStalled, needsPerson)
-	add(api.ConditionDegraded, func(reason string) bool {
-		// An operation explains an unhealthy member: every rolling update has one.
-		explained := reason == api.ReasonMemberUnhealthy && len(all) > 0 && all[0] != api.ReasonPaused
-		return needsPerson(reason) && !explained
-	})
+	add(api.ConditionDegraded, needsPerson)
 	add(api.ConditionArchiving, needsPerson)
 
 	if len(all) == 0 {

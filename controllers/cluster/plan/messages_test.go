@@ -89,7 +89,8 @@ func TestReasons(t *testing.T) {
 	tests := []struct{ progressing, degraded, archiving, want string }{
 		{api.ReasonQuorumHealthy, api.ReasonQuorumHealthy, api.ReasonChangesArchived, "QuorumHealthy"},
 		{api.ReasonQuorumHealthy, api.ReasonLowDiskSpace, api.ReasonArchiveFailing, "LowDiskSpace,ArchiveFailing"},
-		{api.ReasonRollingUpdate, api.ReasonMemberUnhealthy, api.ReasonArchiveFailing, "RollingUpdate,ArchiveFailing"},
+		{api.ReasonRollingUpdate, api.ReasonMemberStarting, api.ReasonArchiveFailing, "RollingUpdate,ArchiveFailing"},
+		{api.ReasonRollingUpdate, api.ReasonMemberUnhealthy, "", "RollingUpdate,MemberUnhealthy"},
 		{api.ReasonQuorumLost, api.ReasonQuorumLost, api.ReasonWaitingForArchive, "QuorumLost"},
 		{api.ReasonPaused, api.ReasonMemberUnhealthy, api.ReasonChangesArchived, "Paused,MemberUnhealthy"},
 	}

@@ -43,7 +43,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 		status.DataSize = dataSize(leader.Report.StoreBytes)
 	}
 
-	status.Operation = operation(seen, step, now)
+	status.Operation = operation(want, seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)
 	describeRestore(want, status.Restore, seen.Job, step)
 	status.RestoreInPlace = restoreInPlaceStatus(want, seen, step)
@@ -89,7 +89,7 @@ func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time
 
 // operation returns the operation of a step. It keeps the start time and the progress of the same operation from the
 // previous status.
-func operation(seen Observation, step Step, now time.Time) *api.Operation {
+func operation(want Spec, seen Observation, step Step, now time.Time) *api.Operation {
 	if step.Operation == "" {
 		return nil
 	}
@@ -99,6 +99,7 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 		Type:             step.Operation,
 		Step:             step.Kind(),
 		Member:           step.Member(),
+		StartingMembers:  startingMembers(want, seen, step),
 		StartTime:        at,
 		LastProgressTime: at,
 	}
@@ -263,7 +264,7 @@ func conditions(
 
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
 
-	degraded, reason, message := degradedCondition(want, seen, status.Members)
+	degraded, reason, message := degradedCondition(want, seen, step, status.Members)
 	if reason == api.ReasonMemberUnreachable {
 		setStatus(api.ConditionDegraded, metav1.ConditionUnknown, reason, message)
 	} else {
@@ -310,10 +311,12 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 
 // degradedCondition combines all problems into the condition Degraded. It has room for only one reason, which is the
 // first of: an alarm, a damaged store, failed or missing voters, low disk space, too many voters in one place.
-func degradedCondition(want Spec, seen Observation, listed []api.MemberStatus) (degraded bool, reason, message string) {
-	degraded, reason, message = degradation(want, seen)
+func degradedCondition(
+	want Spec, seen Observation, step Step, listed []api.MemberStatus,
+) (degraded bool, reason, message string) {
+	degraded, reason, message = degradation(want, seen, expectedAbsences(want, seen, step))
 	_, hasLeader := seen.Leader()
-	noKnownFailure := reason == api.ReasonQuorumHealthy || (reason == api.ReasonMemberUnreachable && hasLeader)
+	noKnownFailure := !degraded && hasLeader && !want.Deleting && want.Replicas > 0
 	short := describeShortage(want, listed, seen)
 	switch {
 	case short != "" && degraded:
@@ -363,7 +366,8 @@ func describeAlarms(seen Observation) string {
 
 // degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters
 // are down, unhealthy or lag behind, or desired members do not vote. With ReasonMemberUnreachable that is unknown.
-func degradation(want Spec, seen Observation) (bool, string, string) {
+// The members in starting are expected to be absent, so they alone do not degrade the cluster.
+func degradation(want Spec, seen Observation, starting []string) (bool, string, string) {
 	leader, ok := seen.Leader()
 	switch {
 	case want.Deleting:
@@ -380,10 +384,13 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 	}
 
 	voters := leader.membership().Voters()
-	if reason, why := describeFailures(seen, leader); why != "" {
+	isStarting := func(e admin.Member) bool { return slices.Contains(starting, e.Name) }
+	established := without(voters, leader.membership().ids(isStarting))
+	if _, failure := describeFailures(seen, leader, established); failure != "" {
+		reason, why := describeFailures(seen, leader, voters) // the message counts every voter that is down
 		return true, reason, why
 	}
-	if len(voters) < int(want.Replicas) {
+	if len(established)+len(starting) < int(want.Replicas) {
 		return true, api.ReasonMissingVoters, fmt.Sprintf("%d of %d members are voters", len(voters), want.Replicas)
 	}
 
@@ -397,19 +404,21 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 		_, ok := seen.podOfMember(id)
 		return ok
 	}
-	if silent := slices.DeleteFunc(voters, answers); len(silent) > 0 {
+	if silent := slices.DeleteFunc(established, answers); len(silent) > 0 {
 		return false, api.ReasonMemberUnreachable,
 			"the health of these voters is unknown, " +
 				"because only the leader can reach them: " + leader.membership().names(silent)
 	}
 
+	if len(starting) > 0 {
+		return false, api.ReasonMemberStarting, describeStart(starting) + "; all other voters are healthy"
+	}
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
 }
 
-// describeFailures returns how many voters do not keep up with the leader, and which are unhealthy.
-func describeFailures(seen Observation, leader Pod) (reason, why string) {
+// describeFailures returns how many of the given voters do not keep up with the leader, and which are unhealthy.
+func describeFailures(seen Observation, leader Pod, voters []string) (reason, why string) {
 	reason = api.ReasonMemberUnhealthy
-	voters := leader.membership().Voters()
 	down := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return keepsUp(leader, id) })
 
 	var failures []string
@@ -434,7 +443,7 @@ func describeFailures(seen Observation, leader Pod) (reason, why string) {
 	for _, e := range leader.membership().Members {
 		p, _ := seen.pod(e.Name)
 		failsSilently := p.Report == nil && !p.probe().MayServe() && !p.NodeNotReady && leader.Report.Open
-		if failsSilently && isVoter(e) && keepsUp(leader, e.ID) {
+		if failsSilently && slices.Contains(voters, e.ID) && keepsUp(leader, e.ID) {
 			failures = append(failures, e.Name+" does not answer, and serves no clients")
 		}
 	}

@@ -25,7 +25,7 @@ func (w *world) operate(half bool) Step {
 		w.resourceVersion++
 	}
 
-	w.persistOperation(operation(s.seen, step, w.now))
+	w.persistOperation(operation(s.want, s.seen, step, w.now))
 	w.persisted.Counts = s.seen.counts()
 	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, step)
 	w.persistVersions(s)

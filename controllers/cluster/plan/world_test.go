@@ -2,6 +2,7 @@ package plan
 
 import (
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -636,7 +637,7 @@ func (w *world) startCluster() {
 // persistOperation persists the operation in the status.
 func (w *world) persistOperation(op *api.Operation) {
 	old := w.persisted.Operation
-	if (old == nil) != (op == nil) || (op != nil && *old != *op) {
+	if !reflect.DeepEqual(old, op) {
 		w.resourceVersion++
 	}
 	w.persisted.Operation = op

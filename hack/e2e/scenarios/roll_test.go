@@ -34,6 +34,8 @@ func (s *suite) roll(t *testing.T) {
 		}
 	}
 
+	checkLooksRoutine(t, s.seen.Of(home, name, from))
+
 	var order []string
 	for _, live := range s.seen.Of(home, name, from) {
 		op := live.Status.Operation

@@ -19,6 +19,7 @@ func (s *suite) scale(t *testing.T) {
 	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.members(t, 3, admin.StatusOptions{})
 	events := len(s.seen.Events(0))
+	statuses := len(s.seen.Of(home, name, 0))
 	r := c.load(t)
 	r.during(planned, "grow 3 to 5", func() { c.resize(t, 5) })
 	r.awaitWrites(300)
@@ -38,11 +39,35 @@ func (s *suite) scale(t *testing.T) {
 	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 	c.awaitVolumes(t, 3)
+	checkLooksRoutine(t, s.seen.Of(home, name, statuses))
 
 	recorded := lines(s.seen.Events(events))
 	for _, reason := range []string{api.EventScaleUp, api.EventScaleDown} {
 		if n := strings.Count(recorded, reason+": "); n != 1 {
 			t.Errorf("the event %s was recorded %d times", reason, n)
+		}
+	}
+}
+
+// checkLooksRoutine checks that none of the recorded statuses reports a problem. It logs each change of the columns
+// that kubectl get shows.
+func checkLooksRoutine(t *testing.T, recorded []*api.RaftCluster) {
+	t.Helper()
+
+	previous := ""
+	for _, live := range recorded {
+		columns := fmt.Sprintf("desired %d, ready %d, leader %s, reason %s",
+			live.DesiredReplicas(), live.Status.ReadyReplicas, live.Status.Leader, live.Status.Reason)
+		if columns != previous {
+			t.Log(columns)
+			previous = columns
+		}
+
+		if degraded := condition(live, api.ConditionDegraded); degraded.Status == "True" {
+			t.Errorf("Degraded is True (%s: %s), want False: %s", degraded.Reason, degraded.Message, kube.Brief(live))
+		}
+		if strings.Contains(live.Status.Reason, api.ReasonMemberUnhealthy) {
+			t.Errorf("the reason is %s, want only the operation's reason: %s", live.Status.Reason, kube.Brief(live))
 		}
 	}
 }

@@ -1,0 +1,160 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// A member that the operator has just created or restarted looks exactly like a failed member: its Pod is missing or
+// not ready, and the leader gets no replies from it. To tell the two apart, the operator records the members that an
+// operation starts in status.operation.startingMembers. During a rolling update, for example:
+//
+//	observation                        starting members   Progressing       Degraded
+//	db-2 is evicted                    db-2               RollingUpdate     False
+//	the new Pod db-2 is not ready      db-2               RollingUpdate     False (MemberStarting)
+//	db-1 fails in the meantime         db-2               RollingUpdate     True
+//	db-2 crashes, or cannot be run     db-2               RollingUpdate     True
+//	db-2 is ready                      none               RollingUpdate     False
+//
+// Invariants:
+//   - The list affects only the status. The rules never read it, so it cannot make a disruption unsafe.
+//   - A member that was already unhealthy is never added, so an operation does not hide an earlier failure.
+//   - Once the cluster is stalled, for example after the progress deadline, a starting member counts as failed.
+
+// startingMembers returns the new value of status.operation.startingMembers: the desired members that were listed
+// before or that the step starts, except those that have finished starting.
+func startingMembers(want Spec, seen Observation, step Step) []string {
+	var listed, names []string
+	if op := seen.Persisted.Operation; op != nil {
+		listed = op.StartingMembers
+	}
+
+	for n := range want.Replicas {
+		name := want.Pod(n)
+		isNew := !seen.Persisted.Initialized || seen.isYetToBeAdded(want, name)
+		isStarting := isNew || slices.Contains(listed, name) || step.starts(seen, name)
+
+		// A Pod that is about to be evicted is still healthy. Only its revision shows that it has yet to restart.
+		p, _ := seen.pod(name)
+		awaitsRestart := seen.outdated(p) && step.Operation == api.OperationRollingUpdate
+		if isStarting && (!seen.isServingVoter(name) || awaitsRestart) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// isYetToBeAdded reports whether a member is part of a scale-out that has not reached the StatefulSet yet.
+func (o Observation) isYetToBeAdded(want Spec, name string) bool {
+	leader, ok := o.Leader()
+	return ok && o.StatefulSet != nil && want.Ordinal(name) >= o.StatefulSet.Replicas &&
+		!leader.membership().hasVoterNamed(name)
+}
+
+// hasVoterNamed reports whether a voter of the new configuration has the given name.
+func (m *Membership) hasVoterNamed(name string) bool {
+	return slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Name == name && isVoter(e) })
+}
+
+// starts reports whether the step restarts the named member for a rolling update while it is healthy, or promotes it.
+// A promoted member needs a moment until its Pod becomes ready.
+func (s Step) starts(seen Observation, name string) bool {
+	switch a := s.Action.(type) {
+	case EvictPod, DeletePod:
+		return s.Operation == api.OperationRollingUpdate && s.Member() == name && seen.isServingVoter(name)
+	case ChangeMembership:
+		p, _ := seen.pod(name)
+		return p.Report != nil && slices.Contains(a.Promote, p.Report.MemberID)
+	}
+	return false
+}
+
+// isServingVoter reports whether the named member is a healthy voter whose Pod is ready.
+func (o Observation) isServingVoter(name string) bool {
+	leader, hasLeader := o.Leader()
+	p, _ := o.pod(name)
+	if !hasLeader || !o.isMember(p) || p.Terminating || !p.Ready || !p.Report.Ready {
+		return false
+	}
+	return slices.Contains(leader.membership().Voters(), p.Report.MemberID) && o.isHealthy(leader, p.Report.MemberID)
+}
+
+// expectedAbsences returns the starting members that must not be reported as failed, because the operator is working on
+// them, the cluster is not stalled, and nothing shows that their start has failed.
+func expectedAbsences(want Spec, seen Observation, step Step) []string {
+	isWorking := step.Operation != "" || step.Acts()
+	if !isWorking || step.Stalled != "" {
+		return nil
+	}
+	return slices.DeleteFunc(startingMembers(want, seen, step), seen.hasFailedToStart)
+}
+
+// hasFailedToStart reports whether a starting member has a problem that is not part of a normal start.
+func (o Observation) hasFailedToStart(name string) bool {
+	p, _ := o.pod(name)
+	isBlocked := slices.ContainsFunc(o.Blocked, func(b BlockedPod) bool { return b.Name == name })
+	if isBlocked || p.NodeNotReady || p.TerminatingReason != "" || o.claimDeletion(name) != "" {
+		return true
+	}
+
+	switch {
+	case p.Terminating:
+		return false
+	case p.Report == nil:
+		return !p.CrashedAt.IsZero()
+	case p.Report.State == admin.StateUnjoined: // an empty volume is normal only for a new member
+		m := o.Membership()
+		return m != nil && m.hasVoterNamed(name) && !m.has(p.Report.MemberID)
+	}
+
+	// A learner is unhealthy until it has caught up.
+	return !o.isMember(p) || (p.isImpaired() && p.Report.Role != admin.RoleLearner)
+}
+
+// checkStartingMembers finds that the step waits only for members that its operation is starting. The status then shows
+// the reason of the operation instead of a failure.
+func checkStartingMembers(s *situation) finding {
+	blamesMember := s.step.Reason == api.ReasonMemberUnhealthy || s.step.Reason == api.ReasonMemberUnreachable
+	reason := startReason(s.step.Operation)
+	if !s.step.Waiting() || !blamesMember || reason == "" || describeDamage(s.seen) != "" {
+		return finding{}
+	}
+
+	_, hasLeader := s.seen.Leader()
+	expected := expectedAbsences(s.want, s.seen, s.step)
+	if !hasLeader || len(expected) == 0 {
+		return finding{}
+	}
+
+	for n := range s.want.Replicas {
+		name := s.want.Pod(n)
+		isFine := s.seen.isServingVoter(name) && s.seen.claimDeletion(name) == ""
+		if !isFine && !slices.Contains(expected, name) {
+			return finding{}
+		}
+	}
+	return finding{reason: reason, cause: describeStart(expected)}
+}
+
+// startReason returns the reason to report while an operation waits for its last members to become ready. It is empty
+// for an operation that starts no members.
+func startReason(op api.OperationType) string {
+	switch op {
+	case api.OperationBootstrap:
+		return api.ReasonOpeningToClients
+	case api.OperationScaleOut:
+		return api.ReasonPromotingLearners
+	case api.OperationRollingUpdate:
+		return api.ReasonRollingUpdate
+	case api.OperationReplaceMember:
+		return api.ReasonReplacingMember
+	}
+	return ""
+}
+
+func describeStart(names []string) string {
+	return "waiting for " + strings.Join(names, ", ") + " to start"
+}
