@@ -81,7 +81,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 // Otherwise it writes status once, at the end, and only if it has changed.
 func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation, step plan.Step) (ctrl.Result, error) {
 	r.Steps(step)
-	ctx = logr.NewContext(ctx, logr.FromContextOrDiscard(ctx).WithValues("step", step.String()))
+	ctx = logr.NewContext(ctx, withStep(logr.FromContextOrDiscard(ctx), step))
 
 	before := observed.Cluster.Status.DeepCopy()
 
@@ -221,7 +221,7 @@ func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
 // other.
 func (r *Reconciler) retry(ctx context.Context, err error) (ctrl.Result, error) {
 	if isOutdated(err) || errors.Is(err, act.ErrTemporary) {
-		logr.FromContextOrDiscard(ctx).V(1).Info("reconciling again", "reason", err.Error())
+		logr.FromContextOrDiscard(ctx).V(1).Info("reconciling again", "cause", err.Error())
 		return ctrl.Result{RequeueAfter: retryInterval}, nil
 	}
 	return ctrl.Result{}, err

@@ -114,7 +114,10 @@ func (r *Reconciler) recordStep(ctx context.Context, c *api.RaftCluster, step pl
 		log.V(1).Info("nothing to do")
 		return
 	}
-	log.Info("step performed")
+
+	message, fields := describeAction(step.Action)
+	log.Info(message, fields...)
+
 	if step.Event != "" {
 		r.Events.Eventf(c, podReference(c, step.Member()), corev1.EventTypeNormal, step.Event, step.Kind(), "%s",
 			observe.Truncate(step.Message, maxNote))

@@ -243,7 +243,7 @@ func (s *suite) pluginCommands(t *testing.T) {
 	p.expect(t, p.command(ctx, "etcdctl", "--all", "--", "endpoint", "health"), 0, `(?s)(is healthy.*){3}`)
 	p.expect(t, p.command(ctx, "etcdctl", "--", "lease", "revoke", "1"), 1, `lease not found`)
 	p.expect(t, p.command(ctx, "usage"), 0, `/orders/ +1 +30 B`)
-	p.expect(t, p.command(ctx, "logs", "--tail=200"), 0, `^operator .*step performed`, `^shop-2 +\{`)
+	p.expect(t, p.command(ctx, "logs", "--tail=200"), 0, `^operator .*"step":`, `^shop-2 +\{`)
 
 	c.kubectl(t, "delete", "secret", "-n", c.namespace, c.name+"-metrics")
 	c.until(t, "the repair of the Secret is recorded", func(context.Context) error {

@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/plan"
+)
+
+// withStep returns a logger that adds the step, its operation and its member to every line, including errors.
+func withStep(log logr.Logger, step plan.Step) logr.Logger {
+	log = log.WithValues("step", step.Kind())
+	if step.Operation != "" {
+		log = log.WithValues("operation", string(step.Operation))
+	}
+	if member := step.Member(); member != "" {
+		log = log.WithValues("member", member)
+	}
+	return log.WithValues("reason", step.Reason, "detail", step.Message)
+}
+
+// describeAction returns the log message for an action that has succeeded, and the fields that only this kind of action
+// has. The message is constant, so that users can search for it.
+func describeAction(action plan.Action) (message string, keysAndValues []any) {
+	switch a := action.(type) {
+	case plan.ApplyObjects:
+		return "applied the cluster's objects", []any{"image", a.Image, "replicas", a.Replicas}
+	case plan.ScaleStatefulSet:
+		return "scaled the StatefulSet", []any{"from", a.StatefulSet.Replicas, "to", a.Replicas}
+	case plan.RecreateStatefulSet:
+		return "deleted the StatefulSet to recreate it, keeping its Pods", nil
+	case plan.SetMinAvailable:
+		return "updated the PodDisruptionBudget", []any{"minAvailable", a.MinAvailable}
+	case plan.PatchStatus:
+		return "recorded a decision in the status", nil
+
+	case plan.BootstrapCluster:
+		return "bootstrapped the cluster", nil
+	case plan.ChangeMembership:
+		return describeMembershipChange(a)
+	case plan.TransferLeadership:
+		return "transferred leadership", []any{"from", a.Leader.Name, "to", a.To.Name}
+	case plan.OpenToClients:
+		return "opened the cluster to clients", []any{"leader", a.Leader.Name}
+	case plan.FinalizeUpgrade:
+		return "requested the finalization of the upgrade", []any{"version", a.Version}
+	case plan.SetAccess:
+		return "updated the users and their permissions", nil
+	case plan.RequestMigration:
+		if a.Source == nil {
+			return "canceled the migration", nil
+		}
+		return "requested the migration", []any{"cutOver", a.CutOver}
+
+	case plan.EvictPod:
+		return "evicted the Pod", nil
+	case plan.DeletePod:
+		return "deleted the Pod", []any{"force", a.Force}
+	case plan.RunJob:
+		return "created the Job", []any{"image", a.Image}
+	case plan.DeleteJob:
+		return "deleted the Job", nil
+
+	case plan.CreateClaim:
+		return "created the volume claim", []any{"size", a.Size.String()}
+	case plan.AnnotateClaim:
+		return "annotated the volume claim with its member ID", []any{"claim", a.Claim.Name, "memberID", a.MemberID}
+	case plan.SetClaimOwner:
+		return "updated the owner and labels of the volume claim", []any{"claim", a.Claim.Name}
+	case plan.ExpandClaim:
+		return "requested a larger volume", []any{"claim", a.Claim.Name, "size", a.Size.String()}
+	case plan.ModifyClaim:
+		return "changed the volume's attributes class", []any{"claim", a.Claim.Name, "class", a.AttributesClass}
+	case plan.DeleteClaim:
+		return "deleted the volume claim", []any{"claim", a.Claim.Name}
+	case plan.DeleteEmptyClaim:
+		return "deleted the unbound volume claim", []any{"claim", a.Claim.Name}
+	}
+	return "performed the step", nil
+}
+
+// describeMembershipChange implements describeAction for a membership change. It lists the members by name and ID,
+// because a member and its replacement have the same name.
+func describeMembershipChange(change plan.ChangeMembership) (message string, keysAndValues []any) {
+	byID := func(ids []string) (members []admin.Member) {
+		for _, id := range ids {
+			member, _ := (*plan.Membership)(change.Leader.Report.Membership).Find(id)
+			members = append(members, admin.Member{ID: id, Name: member.Name})
+		}
+		return members
+	}
+
+	keysAndValues = []any{"leader", change.Leader.Name}
+	list := func(key string, members []admin.Member) {
+		var names, ids []string
+		for _, member := range members {
+			names = append(names, member.Name)
+			ids = append(ids, member.ID)
+		}
+		if len(members) > 0 {
+			keysAndValues = append(keysAndValues, key, names, key+"IDs", ids)
+		}
+	}
+	list("added", change.Add)
+	list("promoted", byID(change.Promote))
+	list("removed", byID(change.Remove))
+
+	switch {
+	case len(change.Add) > 0:
+		return "added learners", keysAndValues
+	case len(change.Remove) == 0:
+		return "promoted learners to voters", keysAndValues
+	case len(change.Promote) == 0:
+		return "removed members", keysAndValues
+	}
+	return "replaced members", keysAndValues
+}
