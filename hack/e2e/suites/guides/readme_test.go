@@ -1,29 +1,40 @@
 package guides
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"raftsman.dev/hack/docpage"
 )
 
 // TestReadme follows the README without root. It does not run in parallel, because `make test` needs the processors.
 func TestReadme(t *testing.T) {
 	s := newSandbox(t)
-	s.run(`apt-get install -qq procps
+	s.run(`apt-get install -qq curl
 		useradd --create-home reader
 		chown -R reader /src /go/cache`)
 	s.user = "reader"
 	readme := openPage(t, "README.md")
 
-	s.follow(readme.next("Try it"))
+	quickstart := s.followExcerpt(readme.next("Try it"))
+	s.followExcerpt(readme.next("Try it"))
 
-	// This command keeps the first terminal.
-	const heading = "Kill the leader"
-	s.run(strings.TrimSpace(readme.next(heading).Text) + " > ~/first-terminal 2>&1 &")
-	s.await("cat ~/first-terminal", "\nready: ")
+	// The buttons of the live page send these requests. make test-page clicks them in a browser.
+	_, rest, _ := strings.Cut(quickstart, "their live page is ")
+	pageURL := strings.Fields(rest)[0]
+	click := func(action, member string) {
+		s.run(fmt.Sprintf(`curl -sSf -d '{"action":%q,"member":%q}' %scommands`, action, member, pageURL))
+	}
 
-	s.follow(readme.next(heading))
-	s.await("cat ~/first-terminal", "ended (signal: killed)")
-	s.await("bin/raftsman status", "another failure would stop it")
+	const status = "bin/raftsman status --endpoints 127.0.0.1:12379,127.0.0.1:12389,127.0.0.1:12399"
+	leader := strings.TrimSpace(s.run(status + ` | awk '$2 == "leader" {print $1}'`))
+	click("kill", leader)
+	s.await(status, "another failure would stop it")
+	s.await(". dist/raftsman/env && etcdctl get greeting", "agreed on by three members")
+	click("start", leader)
 
 	// This transcript needs Kubernetes, which a user without root does not get. The scenario "scale:" of make test-e2e
 	// scales a cluster in the same way.
@@ -32,6 +43,26 @@ func TestReadme(t *testing.T) {
 	// TestKubeadmConversion makes the same change, as part of the steps in the kubeadm guide.
 	readme.next("Use it as a drop-in replacement for etcd")
 
-	// The quickstart's cluster has not been disturbed.
-	s.run(". dist/raftsman/env && etcdctl endpoint health && make quickstart-down")
+	s.await(". dist/raftsman/env && etcdctl endpoint health && echo all are healthy", "all are healthy")
+	s.run("make quickstart-down")
+}
+
+// varying matches the parts of an output that differ between runs: URLs, numbers and the result of a cached test.
+var varying = regexp.MustCompile(`http\S+|[0-9][0-9.]*s?|\(cached\)`)
+
+// followExcerpt runs a block of a page, and returns its output. The output must contain each line that the page shows.
+func (s sandbox) followExcerpt(block docpage.Block) string {
+	s.t.Helper()
+
+	began := time.Now()
+	output := s.run(block.Text)
+	s.t.Logf("%s (%v)", strings.TrimSpace(block.Text), time.Since(began).Round(time.Second))
+
+	got := varying.ReplaceAllString(output, "N")
+	for line := range strings.Lines(block.Output) {
+		if !strings.Contains(got, varying.ReplaceAllString(line, "N")) {
+			s.t.Fatalf("%sprints:\n%swant the line that the page shows:\n%s", block.Text, output, line)
+		}
+	}
+	return output
 }
