@@ -9,7 +9,7 @@ downloads=$1
 mkdir -p "$downloads/debian/partial"
 download_packages() {
   apt-get install -qq --download-only --no-install-recommends -o Dir::Cache::archives="$downloads/debian" \
-    -o DPkg::Lock::Timeout=120 docker.io haproxy iproute2 jq nginx-light procps systemd
+    -o DPkg::Lock::Timeout=120 curl docker.io haproxy iproute2 jq nginx-light procps systemd
 }
 download_packages 2> /dev/null || { apt-get update -qq && download_packages; }
 
