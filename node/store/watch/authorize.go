@@ -2,7 +2,7 @@ package watch
 
 import "raftsman.dev/node/store/auth"
 
-// keys returns the range that a request watches. As in etcd, the empty key stands for the lowest one.
+// keys returns the watched key range. As in etcd, an empty Key stands for the lowest key.
 func (r *Request) keys() auth.Range {
 	if len(r.Key) == 0 {
 		return auth.RangeOf([]byte{0}, r.End)
@@ -17,8 +17,8 @@ func (r *Request) authorize() error {
 	return r.Authorize(r.keys())
 }
 
-// cancelIfDeniedLocked cancels a watcher that may no longer read its keys, and reports whether it did. Events that are
-// already queued are still sent: they are older than the loss of the permission.
+// cancelIfDeniedLocked cancels w if its user may no longer read the watched keys, and reports whether it did. Events
+// that are already queued are still sent, because they were written before the permission was revoked.
 func (s *Stream) cancelIfDeniedLocked(w *watcher) bool {
 	err := w.authorize()
 	if err != nil {
@@ -28,7 +28,8 @@ func (s *Stream) cancelIfDeniedLocked(w *watcher) bool {
 	return err != nil
 }
 
-// cancelDenied checks all watchers after a change of users or roles, so that those without events are canceled, too.
+// cancelDenied cancels all watchers that have lost their read permission. It runs after users or roles have changed, so
+// that idle watchers are canceled as well.
 func (p *pump) cancelDenied() {
 	for _, s := range p.hub.streams() {
 		s.mu.Lock()

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestLostPermission: a watcher is canceled at a change of users, at a snapshot, and before a later event even if the
-// hub has not received that change yet.
+// A watcher that has lost its read permission is canceled when users or roles change, and when a snapshot is installed.
+// It is also canceled before it would receive a later event, even if the hub has not been told of the change yet.
 func TestLostPermission(t *testing.T) {
 	event := kv.KeyValue{Key: []byte("k"), Version: 1}
 	for name, then := range map[string]func(*fixture){

@@ -52,7 +52,7 @@ func watchMore(b *testing.B, s *Stream, r Request) {
 	}
 }
 
-// drain reads n events of each stream.
+// drain starts reading n events from each stream in the background.
 func drain(b *testing.B, n int, streams ...*Stream) *sync.WaitGroup {
 	var all sync.WaitGroup
 	for _, s := range streams {
@@ -80,7 +80,8 @@ func BenchmarkPublishWithoutWatchers(b *testing.B) {
 	}
 }
 
-// One operation: publish a batch with one event, find its watcher among 100,000, take the event from the stream.
+// Each operation publishes a batch with one event, finds its watcher among 100,000, and takes the event from the
+// stream.
 func BenchmarkOneOf100kKeys(b *testing.B) {
 	const watchers = 100_000
 	for _, shape := range []string{"keys", "ranges"} {
@@ -109,7 +110,7 @@ func BenchmarkOneOf100kKeys(b *testing.B) {
 	}
 }
 
-// One operation: publish a batch with one event and take it from each of 1000 streams.
+// Each operation publishes a batch with one event, and takes it from each of 1,000 streams.
 func BenchmarkFanOutTo1000(b *testing.B) {
 	h, t := benchmarkHub(b)
 	streams := make([]*Stream, 1000)

@@ -8,21 +8,22 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// A watcher that keeps up must not notice a compaction, although some of its events are read from the store a moment
-// after they were published:
+// A compaction must not cancel a watcher that keeps up. However, some events are read from the store a moment after
+// they were published, for example when the queue holds only a placeholder (a Large) for a big revision:
 //
 //	revision 7    deletes 600 keys    the watcher's queue gets a Large
 //	revision 8    a put
 //	compact 8                         GC purges revision 7 before the sender has read it
 //
-// So Publish takes a snapshot at each compaction, before GC runs. A snapshot keeps disk space from being freed. It is
-// closed as soon as no watcher can need it, and otherwise at one of these bounds.
+// Publish therefore opens a snapshot of the store at each compaction, before garbage collection (GC) runs. Because an
+// open snapshot prevents disk space from being freed, it is closed as soon as no watcher can need it. At the latest, it
+// is closed after keptTicks calls of Hub.Tick (about one per second), or when there are more than maxKeptViews.
 const (
 	keptTicks    = 10
 	maxKeptViews = 64
 )
 
-// keptView is a snapshot with the history that one compaction has made unreadable. Its readers share it.
+// keptView is a reference-counted snapshot that preserves the history which one compaction removes.
 type keptView struct {
 	History
 	compaction kv.Revision
@@ -30,7 +31,7 @@ type keptView struct {
 	refs       atomic.Int32
 }
 
-// Close closes the snapshot after its last reader.
+// Close drops one reference, and closes the snapshot if it was the last.
 func (v *keptView) Close() error {
 	if v.refs.Add(-1) > 0 {
 		return nil
@@ -38,7 +39,8 @@ func (v *keptView) Close() error {
 	return v.History.Close()
 }
 
-// keepHistory keeps the history that a batch compacts, if any. It must precede the update of Hub.mu.compacted.
+// keepHistory opens a snapshot if the batch c contains a compaction. It must be called before Hub.mu.compacted is
+// updated.
 func (h *Hub) keepHistory(c kv.Changes) {
 	before := h.compacted()
 	if c.Compacted <= before || c.Switched {
@@ -60,14 +62,15 @@ func (h *Hub) keepHistory(c kv.Changes) {
 	wake(h.notify)
 }
 
-// KeepsHistory reports whether the hub keeps compacted history on the disk.
+// KeepsHistory reports whether the hub holds snapshots that keep compacted history on disk.
 func (h *Hub) KeepsHistory() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.mu.kept) > 0
 }
 
-// closeKept closes the snapshots of the compactions up to a revision, and those beyond the bounds.
+// closeKept closes the snapshots for compactions at or below upTo, and any snapshots that exceed keptTicks or
+// maxKeptViews. If the hub is closed, it closes all of them.
 func (h *Hub) closeKept(upTo kv.Revision) {
 	h.mu.Lock()
 	var unused []*keptView
@@ -82,7 +85,7 @@ func (h *Hub) closeKept(upTo kv.Revision) {
 	h.mu.Unlock()
 
 	for _, v := range unused {
-		_ = v.Close() // its readers have seen their own errors
+		_ = v.Close() // reads have already reported their own errors
 	}
 }
 
@@ -93,18 +96,19 @@ func (p *pump) releaseHistory() {
 	case h.watchers.Load() == 0:
 		h.closeKept(math.MaxInt64)
 	case h.behind.Load() == 0 && h.inStore.Load() == 0:
-		// A watcher that was admitted during this iteration may need what was compacted after the iteration began.
+		// A watcher that was created during this iteration may need revisions that were compacted after the iteration
+		// began, so the snapshots of those compactions stay open.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:
 		h.closeKept(0)
 	}
 }
 
-// history opens the snapshot that reaches back furthest towards a revision. If that revision is compacted, the snapshot
-// may end at the compaction.
+// history returns a snapshot for reading from the revision from, or from as close to it as possible. If from is
+// compacted, the result may be a kept snapshot, which has no revisions written after that compaction.
 func (h *Hub) history(from kv.Revision) History {
-	// The store shows a compaction before Publish keeps a snapshot for it. This view is opened first: if that snapshot
-	// is still missing below, GC had not run yet.
+	// A compaction is visible in the store before Publish keeps a snapshot for it. The order matters here: the view is
+	// opened first, so if the kept snapshot is still missing below, GC had not run when the view was opened.
 	view := h.opts.History()
 
 	h.mu.Lock()
@@ -131,7 +135,7 @@ func (h *Hub) compacted() kv.Revision {
 	return h.mu.compacted
 }
 
-// oldestReadable returns the revision before which Hub.history has no events.
+// oldestReadable returns the oldest revision whose events Hub.history can still read.
 func (h *Hub) oldestReadable() kv.Revision {
 	h.mu.Lock()
 	defer h.mu.Unlock()

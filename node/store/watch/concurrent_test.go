@@ -21,6 +21,7 @@ type stressTest struct {
 	written chan struct{} // closed when the writer is done
 }
 
+// write publishes random revisions, with an occasional compaction or snapshot installation.
 func (c *stressTest) write(rng *rand.Rand, revisions int) {
 	defer close(c.written)
 	for i := range revisions {
@@ -123,7 +124,7 @@ func (c *stressTest) churn(ctx context.Context, seed uint64) error {
 	}
 }
 
-// With many goroutines at the same time, each client still receives exactly its events.
+// Each client receives exactly its events while other goroutines write, and create and cancel watchers.
 func TestConcurrentWatchers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -139,8 +140,8 @@ func TestConcurrentWatchers(t *testing.T) {
 		Rand:             rand.New(rand.NewPCG(1, 1)),
 	})
 
-	c.hub.limits.reservedBytes = 100 // less than any event: with full queues, all are left to the senders
-	// The ticks of this test are much faster than its clients.
+	c.hub.limits.reservedBytes = 100 // smaller than any event, so full queues turn all events into a Large
+	// Never end a stream as unread, because this test ticks much faster than its clients read.
 	c.hub.limits.unreadTicks = math.MaxInt64
 	c.hub.running.Go(c.hub.pump.run)
 	var all sync.WaitGroup

@@ -10,22 +10,24 @@ import (
 // Event is one change of one key. All watchers that receive it share it, so it must not be modified.
 type Event struct {
 	kv.Event
-	// Prev is the version before the event. It is nil if there was none, or if it is compacted. Only a watcher with
-	// Request.PrevKV may use this field and the next: for others, another stream may be setting them.
+	// Prev is the key's version before the event. It is nil if there was none, or if that version is compacted. Only a
+	// watcher with Request.PrevKV may read Prev and DeferredBytes. For other watchers that would be a data race,
+	// because another stream may still be setting the fields.
 	Prev *kv.KeyValue
-	// DeferredBytes, if not 0, is the size of the previous version, key and value. Prev is nil in this case, because
-	// there was no memory to keep it. Stream.Previous reads it from the store.
+	// DeferredBytes, if not 0, is the size of the previous version's key and value. In this case Prev is nil, because
+	// there was no memory to cache it, and Stream.Previous reads it from the store.
 	DeferredBytes int
 
-	size   int          // in memory, with the value, but without the previous version
+	size   int          // bytes in memory, including the value but not the previous version
 	lookup *lookup      // nil if the event needs nothing from the store
-	refs   atomic.Int32 // queued responses that hold the event, and 1 for each goroutine that works on it
+	refs   atomic.Int32 // one for each queued response that holds the event, and each goroutine that uses it
 }
 
 // eventOverhead is the approximate size of an event in memory without its keys and values.
 const eventOverhead = 200
 
-// copyEvent copies an event out of the block that it was read from.
+// copyEvent copies e out of the encoded block that it points into. If e does not include its value, copyEvent records
+// that the value needs a lookup.
 func copyEvent(e *kv.Event) *Event {
 	k, v := len(e.KV.Key), len(e.KV.Value)
 	b := append(append(make([]byte, 0, k+v), e.KV.Key...), e.KV.Value...)
@@ -40,7 +42,8 @@ func copyEvent(e *kv.Event) *Event {
 // hasPrevious reports whether an event has replaced or deleted a version.
 func hasPrevious(e *kv.Event) bool { return e.Deletion() || e.KV.CreateRevision != e.KV.ModRevision }
 
-// expectedBytes is what the event counts in a stream's queue: its size, and an estimate for its previous version.
+// expectedBytes returns the size that the event is charged in a stream's queue: its own size, plus an estimate for the
+// previous version if that will be looked up.
 func (e *Event) expectedBytes() int {
 	if e.lookup != nil && e.lookup.previous {
 		return e.size + e.ReplacedBytes()
@@ -48,7 +51,7 @@ func (e *Event) expectedBytes() int {
 	return e.size
 }
 
-// prevBytes is the size of the previous version if it is kept.
+// prevBytes returns the size of the cached previous version, or 0 if Prev is nil.
 func (e *Event) prevBytes() int {
 	if e.Prev == nil {
 		return 0
@@ -63,8 +66,8 @@ type Request struct {
 	// Key and End are the range [Key, End). An empty End selects only Key; End "\0" selects all keys from Key on. An
 	// empty Key is "\0".
 	Key, End []byte
-	// Start is the first revision to deliver; 0 is the next one. With a future revision the watcher receives nothing
-	// before it.
+	// Start is the first revision to deliver; 0 means the store's next revision. If Start is in the future, the watcher
+	// receives nothing until the store reaches it.
 	Start kv.Revision
 	// PrevKV requests Event.Prev.
 	PrevKV bool
@@ -72,19 +75,19 @@ type Request struct {
 	NoPut, NoDelete bool
 	// Progress requests a progress notification when the watcher has received no events for Options.ProgressInterval.
 	Progress bool
-	// Fragment accepts a response in several messages. Without it, a revision whose events take more than
+	// Fragment allows a response to be split into several messages. Without it, a revision whose events take more than
 	// Options.MessageBytes cancels the watcher with ErrTooLarge.
 	Fragment bool
 	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It
 	// is called at creation, after each change of users or roles, and before events are queued. It must not block. nil
 	// permits everything.
 	Authorize func(keys auth.Range) error
-	// OnEnd is called once when a watcher that was created ends, for whatever reason. It must not wait or use the
-	// stream. It may be nil.
+	// OnEnd, if not nil, is called once when a successfully created watcher ends for any reason. It must not block or
+	// use the stream.
 	OnEnd func()
 }
 
-// passesFilters reports whether the event passes the filters.
+// passesFilters reports whether e is not excluded by NoPut or NoDelete.
 func (r *Request) passesFilters(e *kv.Event) bool {
 	if e.Deletion() {
 		return !r.NoDelete
@@ -92,7 +95,7 @@ func (r *Request) passesFilters(e *kv.Event) bool {
 	return !r.NoPut
 }
 
-// messageBytes is how many bytes of keys and values the events take in a message to the watcher.
+// messageBytes returns the total size of the keys and values that a message with these events contains.
 func (r *Request) messageBytes(events []*Event) (n int64) {
 	for _, e := range events {
 		n += int64(len(e.KV.Key) + len(e.KV.Value))
@@ -116,20 +119,22 @@ type Response struct {
 	// CompactRevision, if not 0, is the compact revision, and the watcher was canceled because its next revision is
 	// older.
 	CompactRevision kv.Revision
-	// Err is why a request was rejected, or ErrTooLarge.
+	// Err is the reason why the request was rejected or the hub canceled the watcher, such as ErrTooLarge.
 	Err error
 	// Events are ordered by revision. They include all events of each revision that this watcher has to receive.
 	// Responses may share the slice, so it must not be modified.
 	Events []*Event
-	// Large, if not nil, stands for the events of Revision, and Events is empty.
+	// Large, if not nil, is a placeholder for the events of Revision, and Events is empty. See Stream.ReadLarge.
 	Large *Large
 	// Request is the watcher's request; nil for the progress of the whole stream and for a rejected request.
 	Request *Request
 
-	watcher *watcher // of Events or Large
-	// successor is the number of the queued response that continues Events, if that may be sent together with them.
+	watcher *watcher // the recipient of Events or Large
+	// successor is the sequence number of the queued response with the watcher's next events, if Stream.Extend may join
+	// the two responses. Otherwise it is 0.
 	successor uint64
 }
 
-// isStreamProgress does not rely on the ID, because a client may give a watcher the ID -1.
+// isStreamProgress reports whether r is a progress notification for the whole stream. It cannot rely on the ID, because
+// a client may give a watcher the ID -1.
 func (r *Response) isStreamProgress() bool { return r.Request == nil && !r.Created }

@@ -1,13 +1,15 @@
 package watch
 
-// Extend appends to a response the next queued events of its watcher, in whole revisions, for as long as it stays
-// within maxBytes. r must be the last result of Next. Extend may read the store, but does not wait for new events.
+// Extend appends the next queued events of r's watcher to r, in whole revisions, as long as r stays within maxBytes. r
+// must be the latest result of Next. Extend may read from the store, but does not wait for new events.
 //
-// On a busy member, each message waits for several goroutines to be scheduled. A watcher that is behind would never
-// overtake the writers with messages of 64 KiB. The pump cannot build larger responses, because it knows neither the
-// size of the previous versions nor whether there will be memory for the message.
+// Larger messages let a watcher catch up. On a busy member, each message waits for several goroutines to be scheduled,
+// so with messages of 64 KiB a watcher that is behind would never overtake the writers. The pump, which fills the
+// queue, cannot build larger responses itself, because it knows neither the size of the previous versions nor whether
+// there will be memory for the message.
 //
-// If a lookup fails, Extend stops before that response, and a later call of Next reports the failure.
+// If a previous version or value cannot be read, Extend stops before the affected response, and a later call to Next
+// reports the failure.
 func (s *Stream) Extend(r *Response, maxBytes int) {
 	if !r.HasSuccessor() {
 		return
@@ -28,7 +30,7 @@ func (s *Stream) Extend(r *Response, maxBytes int) {
 	}
 }
 
-// HasSuccessor reports whether more events of the watcher were queued than fit in the response.
+// HasSuccessor reports whether the queue holds further events of the watcher that Extend could append to r.
 func (r *Response) HasSuccessor() bool { return r.successor != 0 }
 
 // Bytes returns an upper bound for the size of the events in a message. r must be a result of Next.
@@ -36,7 +38,8 @@ func (r *Response) Bytes() int {
 	return int(r.Request.messageBytes(r.Events)) + eventOverhead*len(r.Events)
 }
 
-// queuedLocked returns the queued response with a number, or nil.
+// queuedLocked returns the queued response with the given sequence number. It returns nil if the response has already
+// been taken or the stream has ended.
 func (s *Stream) queuedLocked(number uint64) *item {
 	if number < s.mu.first || s.mu.err != nil {
 		return nil
@@ -44,7 +47,8 @@ func (s *Stream) queuedLocked(number uint64) *item {
 	return &s.mu.items[number-s.mu.first]
 }
 
-// seal returns a queued response, to which the pump then appends no more events.
+// seal returns the queued response with the given sequence number, and prevents the pump from appending more events to
+// it.
 func (s *Stream) seal(number uint64) (Response, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,8 +62,7 @@ func (s *Stream) seal(number uint64) (Response, bool) {
 	return it.Response, true
 }
 
-// takeSuccessor moves the events of a response's successor into that response. It returns false if the stream has
-// ended.
+// takeSuccessor moves the events of r's successor from the queue into r. It returns false if the stream has ended.
 func (s *Stream) takeSuccessor(r *Response) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +80,8 @@ func (s *Stream) takeSuccessor(r *Response) bool {
 	s.mu.bytes -= it.bytes
 	s.hub.events.Add(uint64(len(it.Events)))
 
-	// Responses of other watchers may precede the item, so it stays in the queue to keep the numbering.
+	// Responses of other watchers may precede the item. An empty item stays in the queue, so that sequence numbers
+	// still correspond to positions.
 	*it = item{sealed: true, dropped: true}
 	s.requestResumeLocked()
 	return true

@@ -2,7 +2,8 @@ package watch
 
 import "testing"
 
-// wantExtended takes a response, and extends it to at most that many small events.
+// wantExtended takes the next response, extends it to at most the given number of small events, and compares it with
+// want. The format is "watcherID@revision key=value/modRevision(previousValue/modRevision) ...".
 func (b *fixture) wantExtended(events int, want string) {
 	b.Helper()
 	b.runUntilIdle()
@@ -17,7 +18,7 @@ func (b *fixture) wantExtended(events int, want string) {
 	}
 }
 
-// TestExtend: a response passes those of other watchers, but no progress notification.
+// Extend joins a watcher's responses across the responses of other watchers, but not across a progress notification.
 func TestExtend(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.hub.limits.joinBytes = 0
@@ -42,7 +43,7 @@ func TestExtend(t *testing.T) {
 	}
 }
 
-// TestExtendKeepsLaterEvents: an event that arrives during or after Extend is neither lost nor sent incomplete.
+// An event that arrives during or after Extend is neither lost nor sent without its previous version.
 func TestExtendKeepsLaterEvents(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.hub.limits.joinBytes = 0
@@ -64,7 +65,7 @@ func TestExtendKeepsLaterEvents(t *testing.T) {
 	b.wantResponses("0@5 k001=d/5(c/4)")
 }
 
-// TestExtendStopsBeforeCompactedValue: the events before the gap are delivered, and then the watcher is canceled.
+// If the value of a queued event is compacted, the earlier events are delivered, and then the watcher is canceled.
 func TestExtendStopsBeforeCompactedValue(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.hub.limits.joinBytes = 0
@@ -80,7 +81,7 @@ func TestExtendStopsBeforeCompactedValue(t *testing.T) {
 	b.wantResponses("0@5 canceled compacted 5")
 }
 
-// TestExtendedResponseGetsMoreTime: a client that slows down during a large message is still reading.
+// A client that needs longer for a large, joined message does not count as having stopped reading.
 func TestExtendedResponseGetsMoreTime(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.hub.limits.joinBytes = 0
@@ -91,7 +92,7 @@ func TestExtendedResponseGetsMoreTime(t *testing.T) {
 	}
 
 	b.wantExtended(3, "0@4 k001=a/2 k001=a/3 k001=a/4")
-	b.wantExtended(1, "0@5 k001=a/5") // its send waits for the large message
+	b.wantExtended(1, "0@5 k001=a/5") // sending this response blocks until the large message is read
 
 	b.tick(3 * int(b.hub.limits.unreadTicks))
 	if b.stream.unreadBytes() > 0 {

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// fullHub is a hub whose queues are full of large events. The queues belong to many streams that do not read. Each
-// stream started behind the others, so they share no events.
+// fullHub is a hub whose shared queue memory is filled with large events. The queues belong to many streams whose
+// clients do not read. Each stream caught up separately, so each has its own copy of the event.
 type fullHub struct {
 	*fixture
 	unread []*Stream
@@ -47,8 +47,8 @@ func (f *fullHub) open(r Request) *Stream {
 	return s
 }
 
-// events takes all responses that a stream gets while the other streams do not read. It returns the revisions of their
-// events.
+// events reads s until it has no more responses, and returns the revision of each received event. No other stream is
+// read.
 func (f *fullHub) events(s *Stream) (all []kv.Revision) {
 	f.Helper()
 	for range 1000 {
@@ -74,8 +74,8 @@ func (f *fullHub) events(s *Stream) (all []kv.Revision) {
 	return nil
 }
 
-// Streams that do not read hold at most the budget of all queues together, whatever their number. Closing them releases
-// everything.
+// Any number of streams that are not read together hold no more than Options.QueueBytes. Closing them releases all
+// memory.
 func TestUnreadStreamsAreBounded(t *testing.T) {
 	f := newFullHub(t)
 	for range 3 {
@@ -117,7 +117,7 @@ func TestSmallEventsPassFullQueues(t *testing.T) {
 		}
 	}
 
-	for range 200 { // more than the reserve holds at a time
+	for range 200 { // more than fits in the stream's reserve at once
 		f.write(put(2, string(make([]byte, 1000))))
 	}
 
@@ -139,7 +139,7 @@ func TestLargeEventsPassFullQueues(t *testing.T) {
 	}
 }
 
-// tick lets seconds pass.
+// tick advances the hub's clock by the given number of seconds.
 func (b *fixture) tick(seconds int) {
 	for range seconds {
 		b.hub.Tick(time.Unix(1+b.hub.ticks.Load(), 0))
@@ -147,7 +147,8 @@ func (b *fixture) tick(seconds int) {
 	}
 }
 
-// Unread streams stay until a stream that is read needs their room. Then only as many end as necessary.
+// Streams that are not read stay open until a client that is reading needs their memory. The hub then ends only as many
+// of them as necessary.
 func TestUnreadStreamsEndOnlyForOthers(t *testing.T) {
 	f := newFullHub(t)
 	reader := f.open(Request{Key: key(2)})

@@ -9,37 +9,44 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// limits bound one iteration of a group (which always ends at the end of a revision), the number of catch-up groups,
-// and the reserve of a stream.
+// A group is a set of watchers that have received all events up to the same revision. The pump (the goroutine that
+// distributes events) advances one group at a time: it reads the next revisions once, from the ring of recent batches
+// or from the store's history, and queues each event for the group members that watch its key. If a revision is too
+// large to queue, a watcher gets a placeholder (a Large), and its sender reads the events from the store.
+
+// limits holds the hub's tuning parameters. The first three bound the work for a group in one iteration of the pump,
+// although an iteration always finishes its current revision.
 type limits struct {
-	events  int // read from history
-	matches int // of an event and a watcher
+	events  int // events read from history
+	matches int // pairs of an event and a watcher that receives it
 	bytes   int
-	// readers is the largest number of goroutines for the lookups of one sender, which itself is always one.
+	// readers is the maximum number of goroutines that run lookups for one stream. It includes the stream's sender,
+	// which runs lookups even if the limit is 0.
 	readers int
-	// catchUpGroups is how many groups may read old revisions at the same time, and separately how many may read recent
-	// ones: those in the ring, and the last recentRevisions.
+	// catchUpGroups is the maximum number of catch-up groups. It applies separately to groups that read old revisions
+	// and to groups that read recent ones. A revision is recent if it is in the ring or among the last recentRevisions.
 	catchUpGroups   int
 	recentRevisions kv.Revision
-	// joinDistance is how many revisions a watcher may be ahead of a catch-up group that reads from history to join it
-	// instead of starting its own.
+	// joinDistance is the number of revisions by which a watcher may be ahead of a catch-up group that reads from
+	// history, and still join that group instead of starting a new one.
 	joinDistance kv.Revision
 	// joinBytes is the maximum size of a queued response with several revisions. A single revision may be larger, and
 	// the sender can join such responses: see Stream.Extend.
 	joinBytes int
 	// reservedBytes is how many bytes of events a stream may queue even if all queues together are full.
 	reservedBytes int
-	// revisionBytes is how many bytes the events of one revision may take before the watchers of further events get a
-	// Large. Their previous versions may take as much again.
+	// revisionBytes limits the memory for the events of one revision. Beyond it, watchers with further events get a
+	// Large. The same limit applies separately to the previous versions.
 	revisionBytes int
-	// overlap is for how many watchers with a Large one event is counted.
+	// overlap is the maximum number of watchers with a Large for which one event is counted. See limitOverlap.
 	overlap int
-	// unreadTicks is how long a response may be the first of its queue before the stream counts as unread.
+	// unreadTicks is the number of ticks that a response may stay at the head of its queue before the stream counts as
+	// unread.
 	unreadTicks int64
 }
 
-// With these limits an iteration takes a few milliseconds, and new events wait that long. Other values only change the
-// timing.
+// defaultLimits returns limits with which an iteration takes a few milliseconds, which is also how long new events may
+// wait. The limits affect only timing, not correctness.
 func defaultLimits() limits {
 	return limits{
 		events:          4096,
@@ -61,8 +68,9 @@ type watcherGroup struct {
 	revision kv.Revision // all members have received everything up to this revision
 	members  set[*watcher]
 
-	// An event is only matched with watchers that receive it. Others would cost time without ever filling their queues.
-	// So each member is in the index for its filters, or in later until the group reaches its next revision.
+	// An event is matched only against watchers that will receive it. Other watchers would cost time without ever
+	// filling their queues, so backpressure would not stop them. Each member is therefore either in the index for its
+	// event filters, or in the heap later until the group reaches the member's next revision.
 	all, onlyPuts, onlyDeletions, nothing index
 	later                                 laterWatchers
 }
@@ -87,13 +95,13 @@ func (g *watcherGroup) remove(w *watcher) {
 	}
 }
 
-// postpone keeps a member out of the index until its next revision.
+// postpone keeps w out of the index until the group reaches w's next revision.
 func (g *watcherGroup) postpone(w *watcher) {
 	w.bucket = nil
 	heap.Push(&g.later, w)
 }
 
-// begin adds the postponed members to the index that need a revision.
+// begin prepares the group for the given revision: it moves the postponed members that need it into the index.
 func (g *watcherGroup) begin(revision kv.Revision) {
 	for len(g.later) > 0 && g.later[0].next <= revision {
 		w := heap.Pop(&g.later).(*watcher)
@@ -113,7 +121,7 @@ func (g *watcherGroup) indexOf(w *watcher) *index {
 	return &g.all
 }
 
-// match calls f for each member that receives an event. f must not change the group.
+// match calls f for each member that should receive e. f must not change the group.
 func (g *watcherGroup) match(e *kv.Event, f func(*watcher)) {
 	g.all.match(e.KV.Key, f)
 	if e.Deletion() {
@@ -125,17 +133,17 @@ func (g *watcherGroup) match(e *kv.Event, f func(*watcher)) {
 
 func (g *watcherGroup) empty() bool { return len(g.members.items) == 0 }
 
-// next is the first revision that a member may still need.
+// next returns the first revision that the member w may still need.
 func (g *watcherGroup) next(w *watcher) kv.Revision { return max(w.next, g.revision+1) }
 
-// hasCaughtUp reports whether a watcher is in this group, has received everything up to the group's revision, and has
-// reached its start revision.
+// hasCaughtUp reports whether w is in this group, has received exactly the revisions up to the group's revision, and
+// has reached its start revision.
 func (g *watcherGroup) hasCaughtUp(w *watcher) bool {
 	return w.group == g && w.next <= g.revision+1 && w.Start <= g.revision
 }
 
-// advance delivers the next revisions to a group, from the ring if it reaches back far enough, otherwise from history.
-// It reports whether the group has moved.
+// advance delivers the next revisions to g. It reads them from the ring if the ring reaches back far enough, and
+// otherwise from history. It reports whether the group's revision has advanced.
 func (p *pump) advance(g *watcherGroup) bool {
 	p.hub.mu.Lock()
 	published := p.hub.mu.revision
@@ -165,7 +173,7 @@ func (p *pump) advance(g *watcherGroup) bool {
 	return r.moved
 }
 
-// fail ends the streams of all members: the next events cannot be read, and no event may be skipped.
+// fail ends the streams of all members of g after a read error, because events must never be skipped.
 func (p *pump) fail(g *watcherGroup, err error) {
 	for _, w := range slices.Clone(g.members.items) {
 		w.stream.fail(err)
@@ -173,21 +181,21 @@ func (p *pump) fail(g *watcherGroup, err error) {
 	}
 }
 
-// groupRead is one iteration of a group.
+// groupRead holds the state of one call to pump.advance.
 type groupRead struct {
 	hub   *Hub
 	pump  *pump
 	group *watcherGroup
 	moved bool
 
-	revision  kv.Revision // being read
+	revision  kv.Revision // the revision that is being read
 	touched   []*watcher  // watchers with events in this revision
 	counted   []*watcher  // watchers with a Large that receive the current event
 	copied    []*Event    // events of this revision that a watcher needs
-	prevBytes int         // estimate for the previous versions of copied
-	heldBytes int         // bytes of copied, without previous versions, and of the watchers' lists
-	number    uint32      // of the next event within this revision
-	events    int         // read in this iteration, like the next two
+	prevBytes int         // estimated size of the previous versions of copied
+	heldBytes int         // bytes of copied (without previous versions) and of the watchers' event lists
+	number    uint32      // index of the next event within this revision
+	events    int         // events, matches and bytes count the work of this iteration
 	matches   int
 	bytes     int
 }
@@ -198,7 +206,8 @@ func (r *groupRead) full() bool {
 	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes
 }
 
-// spans reads from the ring. The caller has limited their bytes to one iteration, so only matches can end it early.
+// spans delivers the events of spans from the ring. The caller has already limited their size, so only limits.matches
+// can end the iteration early.
 func (r *groupRead) spans(spans []span) error {
 	for _, s := range spans {
 		for _, b := range s.blocks {
@@ -221,7 +230,8 @@ func (r *groupRead) spans(spans []span) error {
 	return nil
 }
 
-// history reads from the store up to the newest published revision. Later revisions arrive through the ring.
+// history delivers events from the store, at most up to the published revision. Later revisions arrive through the
+// ring.
 func (r *groupRead) history(published kv.Revision) (err error) {
 	g := r.group
 	view := r.hub.history(g.revision + 1)
@@ -270,8 +280,8 @@ func (p *pump) cancelCompacted(g *watcherGroup, compacted kv.Revision) {
 	}
 }
 
-// process processes one event and reports whether to continue: it stops when the group has no members left. The members
-// receive the events of a revision together, when the next revision begins or the reading ends.
+// process matches e against the group, and reports whether reading should continue, which it should unless the group is
+// empty. Events are collected for each watcher, and queued together when the next revision begins or reading ends.
 func (r *groupRead) process(e *kv.Event) bool {
 	revision := e.KV.ModRevision
 	if revision <= r.group.revision {
@@ -287,7 +297,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 	r.events++
 	r.bytes += len(e.KV.Key) + len(e.KV.Value)
 	var shared *Event
-	var alone []*Event // the list of all watchers whose first event this is; it is full, so an append copies it
+	var alone []*Event // shared by all watchers whose first event is e; an append copies it (cap is 1)
 
 	r.group.match(e, func(w *watcher) {
 		r.matches++
@@ -327,8 +337,8 @@ func (r *groupRead) process(e *kv.Event) bool {
 // pointerBytes is the size of an element of watcher.batch.
 const pointerBytes = 8
 
-// countLarge counts an event for a watcher instead of keeping it, if the revision is too large. It reports whether it
-// did. A watcher's first event is always kept, so the watcher of one key need not read the store.
+// countLarge reports whether w gets a Large for this revision. If so, it counts the current event instead of keeping
+// it. A watcher's first event is always kept, so a watcher of a single key never has to read the store.
 func (r *groupRead) countLarge(w *watcher) bool {
 	limit := r.hub.limits.revisionBytes
 	tooLarge := r.heldBytes > limit || (w.PrevKV && r.prevBytes > limit)
@@ -344,9 +354,11 @@ func (r *groupRead) countLarge(w *watcher) bool {
 	return true
 }
 
-// limitOverlap follows each event. Counting lets the sender of a small range stop long before the end of a revision.
-// But for 20,000 watchers of the same 20,000 events it would take 400 million steps. So all but a few of them leave the
-// index until the next revision, and the work grows with the sum of watchers and events, not with their product.
+// limitOverlap runs after each event, and bounds the cost of counting events for watchers with a Large. The count lets
+// the sender of a small range stop reading long before the end of the revision. However, counting 20,000 events for
+// 20,000 watchers would take 400 million steps. All but limits.overlap of the watchers that received this event
+// therefore stop counting, and leave the index until the next revision. The work then grows with the sum of watchers
+// and events, not with their product.
 func (r *groupRead) limitOverlap() {
 	for _, w := range r.counted[min(len(r.counted), r.hub.limits.overlap):] {
 		w.large.events = uncounted
@@ -356,8 +368,8 @@ func (r *groupRead) limitOverlap() {
 	r.counted = r.counted[:0]
 }
 
-// flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later
-// at this revision.
+// flush queues the collected events of the current revision. A watcher whose queue is full leaves the group, and later
+// resumes at this revision.
 func (r *groupRead) flush() {
 	room := r.hub.hasRoom() // checked without this revision: a revision of any size passes when nothing else is queued
 	r.hub.retain(r.copied)
@@ -368,7 +380,7 @@ func (r *groupRead) flush() {
 			// Waiting for this client would delay the whole group. The watcher keeps only its position, and reads the
 			// events again later, so a slow client needs no memory beyond its queue.
 			r.group.remove(w)
-			w.next = r.revision // the group has kept its position so far
+			w.next = r.revision // until now, the group's revision tracked the watcher's position
 			r.pump.markBehind(w)
 		}
 		w.batch, w.large = nil, nil
@@ -382,7 +394,7 @@ func (r *groupRead) flush() {
 	r.heldBytes = 0
 }
 
-// advanceTo moves the group to a revision up to which everything has been read.
+// advanceTo moves the group to the given revision. All events up to that revision must have been processed.
 func (r *groupRead) advanceTo(revision kv.Revision) {
 	r.flush()
 	if revision > r.group.revision {

@@ -13,16 +13,16 @@ import (
 )
 
 var (
-	// ErrClosed: the hub or the stream was closed.
+	// ErrClosed means that the hub or the stream was closed.
 	ErrClosed = errors.New("watch stream is closed")
-	// ErrDuplicate: the stream already has a watcher with this ID.
+	// ErrDuplicate means that the stream already has a watcher with this ID.
 	ErrDuplicate = errors.New("watch ID is already in use on this stream")
-	// ErrEmptyRange: no key can be in the range.
+	// ErrEmptyRange means that the requested range cannot contain any key.
 	ErrEmptyRange = errors.New("watcher range is empty")
-	// ErrTooLarge: the next revision does not fit in one message, and the watcher does not accept fragments.
+	// ErrTooLarge means that the next revision does not fit in one message, and the watcher does not accept fragments.
 	ErrTooLarge = errors.New("the events of the next revision are too large for one message, " +
 		"which may take a third of the member's memory: watch with fragment enabled, or raise the memory limit")
-	// ErrUnread: the stream was ended to make room for the events of other streams.
+	// ErrUnread means that the client stopped reading, and the hub ended its stream to free memory for other streams.
 	ErrUnread = errors.New(
 		"the watch stream was not read while other clients needed its memory: " +
 			"watch again after the last received revision")
@@ -32,30 +32,31 @@ var (
 type History interface {
 	Revision() kv.Revision
 	Compacted() kv.Revision
-	// Uncompact lowers Compacted to a revision, as far as the history is not purged. It precedes all reads.
+	// Uncompact lowers Compacted to the given revision, as far as garbage collection has not yet purged the history. It
+	// must be called before any read.
 	Uncompact(to kv.Revision)
-	// BareEvents calls f with the events from a revision on, in order, until f returns false or the snapshot has no
-	// more events. Large values may be left out. An event is valid only during the call. BareEvents returns
-	// kv.ErrCompacted if from < Compacted().
+	// BareEvents calls f for each event from the revision from on, in order, until f returns false or the snapshot has
+	// no more events. Large values may be omitted, which is what "bare" means. An event is valid only during the call.
+	// BareEvents returns kv.ErrCompacted if from < Compacted().
 	BareEvents(from kv.Revision, f func(kv.Event) bool) error
-	// WithValue adds the value to a version from BareEvents, which may come from another snapshot. Its revision must
-	// not be compacted. The caller owns the value.
+	// WithValue returns a version from BareEvents with its value filled in. The version may come from another snapshot,
+	// but its revision must not be compacted. The caller owns the value.
 	WithValue(bare kv.KeyValue) (kv.KeyValue, error)
-	// RevisionEvents calls f with the events of a revision that is not compacted, in order, until f returns an error,
-	// which it returns. It starts with event number first, counted from 0, or earlier. An event is valid only during
-	// the call. f may wait, and may call VersionAt.
+	// RevisionEvents calls f for each event of the revision at, in order, and stops at the first error from f, which it
+	// returns. The revision must not be compacted. Reading starts at or before the event with the zero-based index
+	// first. An event is valid only during the call. f may block, and may call VersionAt.
 	RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) error) error
-	// VersionAt returns the version that a key had at a revision; false if it had none or if the revision is compacted.
-	// The caller owns the result.
+	// VersionAt returns the version that key had at the given revision. It returns false if the key did not exist or
+	// the revision is compacted. The caller owns the result.
 	VersionAt(key []byte, at kv.Revision) (kv.KeyValue, bool, error)
 	// NewVersionFinder returns a faster VersionAt for a series of keys.
 	NewVersionFinder() (mvcc.VersionFinder, error)
 	Close() error
 }
 
-// SharedMemory is memory that the queued events share with others. Its methods must not block.
+// SharedMemory is a memory budget that queued events share with the rest of the server. Its methods must not block.
 type SharedMemory interface {
-	// ChargeEvents adds to the bytes of queued events, or subtracts from them.
+	// ChargeEvents adds bytes, which may be negative, to the memory that queued events use.
 	ChargeEvents(bytes int64)
 	RoomForEvents() bool
 }
@@ -72,20 +73,20 @@ type Options struct {
 	// RingBytes bounds the encoded recent events that are kept in memory while there are watchers; default 64 MiB.
 	// Older events are read from History.
 	RingBytes int
-	// StreamBytes bounds the events queued on one stream, and also the previous versions that it keeps for them. A
-	// watcher whose events do not fit waits until half of it is free. The default is a sixth of QueueBytes, but between
-	// 4 and 16 MiB. While more than half of QueueBytes is in use, a queue grows only to 4 MiB.
+	// StreamBytes bounds the events queued on one stream, and separately the previous versions cached for them. A
+	// watcher whose events do not fit waits until the queue is half empty. The default is a sixth of QueueBytes, but
+	// between 4 and 16 MiB. While more than half of QueueBytes is in use, a queue grows only to 4 MiB.
 	StreamBytes int
 	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
 	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
 	QueueBytes int64
-	// MessageBytes bounds the keys and values of one revision for a watcher that accepts no fragments. Default
-	// QueueBytes.
+	// MessageBytes bounds the keys and values of one revision for a watcher that does not accept fragments. The default
+	// is QueueBytes.
 	MessageBytes int64
-	// Memory, if not nil, is charged for these events. While it has no room, the queues count as full.
+	// Memory, if not nil, is charged for the queued events. While it has no room, the queues count as full.
 	Memory SharedMemory
-	// ProgressInterval is the idle time after which a watcher with Request.Progress receives a progress notification;
-	// default 10 minutes. Rand, if not nil, lengthens each interval by up to a tenth. Only the pump uses Rand.
+	// ProgressInterval is the idle time after which a watcher with Request.Progress receives a progress notification.
+	// The default is 10 minutes. Rand, if not nil, adds up to 10% of jitter to each interval. Only the pump uses Rand.
 	ProgressInterval time.Duration
 	Rand             *rand.Rand
 }
@@ -104,8 +105,9 @@ func (o *Options) setDefaults() {
 		o.QueueBytes = 256 << 20
 	}
 	if o.StreamBytes == 0 {
-		// On a busy member, an event needs about 100 ms from the pump to the client. A watcher that is behind receives
-		// at most one queue in that time, which must be well above what is written meanwhile.
+		// On a busy member, an event takes about 100 ms from the pump to the client. A watcher that is behind receives
+		// at most one full queue in that time. To let it catch up, the queue must hold much more than is written in 100
+		// ms.
 		o.StreamBytes = int(min(max(o.QueueBytes/6, shortStreamBytes), longStreamBytes))
 	}
 	if o.MessageBytes == 0 {
@@ -116,35 +118,36 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Hub serves all watchers of one member.
+// Hub serves all watchers of one member. The applier publishes each applied batch to the hub, which keeps recent
+// batches in a ring buffer. A single goroutine, the pump, distributes their events to the queues of the client streams.
 type Hub struct {
 	opts Options
-	// mu guards what the hub shares with the applier. No I/O or other slow operation runs under it. It is the last lock
-	// to be taken.
+	// mu guards the state that the hub shares with the applier. No I/O or other slow operation runs under it, and no
+	// other lock is acquired while it is held.
 	mu struct {
 		sync.Mutex
 		ring      ring
 		revision  kv.Revision
 		compacted kv.Revision
-		kept      []*keptView   // the oldest is first
+		kept      []*keptView   // snapshots of compacted history, oldest first
 		commands  []func(*pump) // run by the pump, in this order
 		streams   set[*Stream]
-		tick      time.Time // the newest time of TickProgress that the pump has not processed
+		tick      time.Time // the latest time passed to TickProgress; zero once the pump has processed it
 		closed    bool
 	}
 	notify  chan struct{}  // wakes the pump
 	done    chan struct{}  // closed to stop the pump
-	running sync.WaitGroup // the pump, and the readers of the streams
-	readers chan struct{}  // has an element for each running lookup
+	running sync.WaitGroup // the pump and the read-ahead workers
+	readers chan struct{}  // semaphore that limits the number of concurrent lookups
 
 	watchers atomic.Int64
 	behind   atomic.Int64
 	queued   atomic.Int64
-	inStore  atomic.Int64 // what is queued or being sent, and needs the store: each Large, and each event with a lookup
+	inStore  atomic.Int64 // unsent items that need the store: each Large, and each event with a lookup
 	ticks    atomic.Int64 // calls of Tick
 	events   atomic.Uint64
 
-	readingAhead atomic.Int64 // streams that have readers
+	readingAhead atomic.Int64 // streams that have read-ahead workers
 
 	limits limits
 	pump   pump
@@ -178,8 +181,9 @@ func NewStepped(o Options) *Hub {
 // Step runs one iteration of the pump of a hub from NewStepped. It reports whether the pump has made progress.
 func (h *Hub) Step() bool { return h.pump.iterate() }
 
-// Publish publishes the changes of a batch. The applier calls it after each batch, in order, once the store shows the
-// batch, before the batch's proposers receive their results, and before GC. Publish never waits for a watcher.
+// Publish passes the changes of an applied batch to the watchers. The applier must call it for each batch in order:
+// after the batch is visible in the store, but before its proposers receive their results and before garbage collection
+// runs. Publish never waits for a watcher.
 func (h *Hub) Publish(c kv.Changes) {
 	if h.watchers.Load() > 0 {
 		h.keepHistory(c)
@@ -210,13 +214,14 @@ func (h *Hub) Publish(c kv.Changes) {
 	}
 }
 
-// Tick sets the time for progress intervals and timeouts. The owner calls it about once a second.
+// Tick advances the clock for progress intervals and timeouts. The owner calls it about once a second.
 func (h *Hub) Tick(now time.Time) {
 	h.ticks.Add(1)
 	h.TickProgress(now)
 }
 
-// TickProgress sets the time only for progress intervals. If they are short, the owner calls it between the ticks.
+// TickProgress advances the clock for progress intervals only. If the interval is short, the owner calls it between
+// calls to Tick.
 func (h *Hub) TickProgress(now time.Time) {
 	h.mu.Lock()
 	h.mu.tick = now
@@ -284,8 +289,8 @@ func (h *Hub) streams() []*Stream {
 	return slices.Clone(h.mu.streams.items)
 }
 
-// admit sets the first revision of a new watcher and passes the watcher to the pump. It returns false if the hub is
-// closed.
+// admit sets the first revision of the new watcher w and passes w to the pump. It returns the current revision, or
+// false if the hub is closed.
 func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -294,8 +299,8 @@ func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 		return 0, false
 	}
 
-	// "Now" is fixed here, under the lock of Publish, and not when the pump starts the watcher. If the client gets
-	// "created at 7", it must receive 8, even if 8 is published before the pump runs.
+	// The start revision is determined here, under the same lock as Publish, and not when the pump starts the watcher.
+	// If the client is told "created at 7", it must receive revision 8, even if 8 is published before the pump runs.
 	w.next = w.Start
 	if w.Start == 0 {
 		w.next = h.mu.revision + 1
@@ -321,7 +326,7 @@ func (h *Hub) removeStream(s *Stream) {
 	})
 }
 
-// enqueue makes the pump run a command, after those that were queued before.
+// enqueue schedules command to run on the pump's goroutine. Commands run in the order in which they were queued.
 func (h *Hub) enqueue(command func(*pump)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,9 +12,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// never makes store.write put all events into one block.
 func never() bool { return false }
 
-// fixture is a hub with one stream. The test calls the pump's iterations itself.
+// fixture is a hub with one stream, on a fake store. The hub has no goroutine: the test runs its iterations.
 type fixture struct {
 	*testing.T
 	hub    *Hub
@@ -51,7 +52,7 @@ func (b *fixture) watch(r Request) int64 {
 	return id
 }
 
-// responses returns the responses on the stream as text, one line each, until nothing is queued.
+// responses runs the hub and reads the stream until both are idle. It returns the responses as formatted by describe.
 func (b *fixture) responses() []string {
 	b.Helper()
 	b.runUntilIdle()
@@ -72,6 +73,8 @@ func (b *fixture) responses() []string {
 	return nil
 }
 
+// describe formats r as "watcherID@revision", followed by its flags and events. For example, "0@4 k001=b/4(a/2)" is a
+// response to watcher 0 at revision 4, in which k001 was set to "b" at revision 4, replacing "a" from revision 2.
 func describe(r Response) string {
 	line := fmt.Sprintf("%d@%d", r.ID, r.Revision)
 	if r.Created {
@@ -189,6 +192,7 @@ func TestRevisionsAreNotMergedAcrossProgress(t *testing.T) {
 	b.wantResponses("0@1 created", "0@3 k001=a/2 k001=b/3", "-1@3", "0@4 k001=c/4")
 }
 
+// A client may give a watcher the ID -1. Its events must not be mistaken for a progress notification.
 func TestProgressFollowsEventsOfWatcherMinusOne(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.watch(Request{Key: key(1), ID: -1})
@@ -200,6 +204,8 @@ func TestProgressFollowsEventsOfWatcherMinusOne(t *testing.T) {
 	b.wantResponses("-1@1 created", "-1@2 k001=a/2", "-1@3")
 }
 
+// Watchers with compacted, past, current and future start revisions each begin at the right event. The ID of each
+// watcher is 10 plus its start revision.
 func TestStartRevisions(t *testing.T) {
 	b := newFixture(t, Options{})
 	for _, v := range []string{"a", "b", "c"} {
@@ -223,8 +229,8 @@ func TestStartRevisions(t *testing.T) {
 	}
 }
 
-// After the store has switched to another state, a watcher continues from history. A watcher with a future start
-// revision receives nothing early.
+// After the store has installed a snapshot, a watcher continues from history. A watcher with a future start revision
+// receives nothing early.
 func TestStoreSwitch(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.watch(Request{Key: key(1)})
@@ -281,8 +287,8 @@ func TestProgressOnlyWhenIdle(t *testing.T) {
 	b.wantResponses("0@3")
 }
 
-// A client may request progress again and again, as a Kubernetes API server does ten times a second while it waits. It
-// receives responses although the store is always ahead of the watchers: each response answers the oldest open request.
+// A client may request progress repeatedly, as a waiting Kubernetes API server does ten times a second. It must receive
+// responses even if the store is always ahead of the watchers, so each response answers the oldest open request.
 func TestRepeatedProgressRequests(t *testing.T) {
 	const ahead, rounds = 5, 40
 	b := newFixture(t, Options{})
@@ -330,7 +336,8 @@ func TestNoProgressWithoutWatchers(t *testing.T) {
 	b.wantResponses("0@1 created", "-1@1")
 }
 
-// A slow stream queues at most its budget. The events that it takes are at most that far behind.
+// A slow stream queues at most Options.StreamBytes. When its client resumes, it receives all missed events from
+// history.
 func TestSlowStreamReadsHistory(t *testing.T) {
 	const value = 1000
 	b := newFixture(t, Options{StreamBytes: 10 * value, RingBytes: 5 * value})
@@ -490,8 +497,8 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	}
 }
 
-// A watcher that is a few revisions behind does not wait for watchers of old revisions either if the ring is empty, as
-// it is after a large deletion. And an iteration of the old ones ends early if each event has many watchers.
+// A watcher that is a few revisions behind does not wait for watchers of old revisions even if the ring is empty, as it
+// is after a large deletion. The old watchers' iterations also end early if each event matches many watchers.
 func TestRecentWatcherWithoutRing(t *testing.T) {
 	b := newFixture(t, Options{RingBytes: 1})
 	for range 1000 {
@@ -598,7 +605,7 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 	for _, budget := range []int{1 << 20, 2500} {
 		b := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
-		// One span of the ring, or 20 events of history.
+		// An iteration reads one span from the ring, or 20 events from history.
 		b.hub.limits.events = 100
 		b.hub.limits.bytes = 95
 		b.hub.limits.catchUpGroups = 1

@@ -73,9 +73,10 @@ func (x *index) match(key []byte, f func(*watcher)) {
 	x.ranges.match(key, f)
 }
 
-// node is a range [key, end) in a treap: ordered by key and end, a heap by priority. An empty end means no upper bound.
-// maxEnd is the largest end in the subtree, so that a search skips subtrees that end before its key. The nil node is an
-// empty tree.
+// node is a node of an interval tree, and holds the watchers of the range [key, end). An empty end means no upper
+// bound. The tree is a treap: a search tree by key and end, and a heap by random priority, which keeps it balanced.
+// maxEnd is the largest end in the subtree, and lets a search skip subtrees whose ranges all end before the searched
+// key. A nil node is an empty tree.
 //
 // The interval tree of etcd (go.etcd.io/etcd/pkg/v3/adt) would save a hundred lines, but it visits most ranges in every
 // search: BenchmarkOneOf100kKeys takes 13 ms with it, and 8 µs with this tree.

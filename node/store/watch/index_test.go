@@ -60,6 +60,7 @@ func TestIndexAgainstAList(t *testing.T) {
 	}
 }
 
+// checkTree checks the treap's ordering, the maxEnd fields, and that no node is without watchers.
 func checkTree(n *node) error {
 	if n == nil {
 		return nil
@@ -87,7 +88,7 @@ func checkTree(n *node) error {
 	return nil
 }
 
-// The tree must stay shallow for any order of insertion.
+// The tree stays balanced even if the ranges are inserted in sorted order.
 func TestRangeTreeStaysShallow(t *testing.T) {
 	var x index
 	for i := range 100_000 {

@@ -5,21 +5,26 @@ import (
 	"fmt"
 )
 
-// maxCheckedWatchers is up to how many watchers a build with invariants checks them after each iteration. A check
-// visits every watcher, so tests with 100,000 of them would not end.
+// maxCheckedWatchers is the number of watchers up to which a build with invariant checks runs them after each
+// iteration. A check visits every watcher, so tests with 100,000 watchers would take too long.
 const maxCheckedWatchers = 256
 
-// CheckInvariants returns an error unless all of these hold. It must be called between two iterations of the pump, on
-// the pump's goroutine.
+// CheckInvariants returns an error if one of the following invariants is violated. It must be called between two
+// iterations of the pump (the goroutine that distributes events), on that goroutine.
 //
-//  1. A watcher that the pump has started is in exactly one place: in a group, waiting for a group, or blocked by its
-//     stream. In none it would never receive another event, and in two it would receive events twice.
-//  2. Such a watcher counts as behind unless it is in the synced group. Compacted history is kept for that count.
-//  3. A member of a group is in the index for its filters, or postponed. It is postponed if it must skip the group's
-//     next revision, because matching an event does not compare revisions.
-//  4. No member holds events that are not queued: a group stops only at the end of a revision.
-//  5. A blocked watcher will resume: its stream has a response for the client to take, or has notified the pump.
-//  6. A waiting watcher will get a group: an assignment is due, or follows the end of a catch-up group.
+//  1. A started watcher is in exactly one place: in a group, waiting for a group, or blocked by its stream's full
+//     queue. If it were in none, it would never receive another event. If it were in two, it would receive events
+//     twice.
+//  2. A started watcher counts as behind unless it is in the synced group. The hub uses that count to decide whether to
+//     keep compacted history.
+//  3. A group member is either in the index for its filters, or postponed. It must be postponed if it has to skip the
+//     group's next revision, because event matching does not compare revisions.
+//  4. No group member holds collected events that are not queued yet, because a group stops only at the end of a
+//     revision.
+//  5. A blocked watcher will eventually resume: its stream either has a response for the client to take, or has already
+//     notified the pump.
+//  6. A waiting watcher will eventually get a group: pump.assignGroups is either due, or will run when a catch-up group
+//     ends.
 //  7. The ring is empty, or ends at the published revision. Otherwise the next batch would leave a gap in it.
 func (h *Hub) CheckInvariants() error {
 	p := &h.pump
@@ -76,7 +81,8 @@ func (x *index) contains(w *watcher) bool {
 	return b != nil && w.slot < len(b.watchers) && b.watchers[w.slot] == w
 }
 
-// checkWatchers checks the watchers of a stream. places counts how often each is in a group or waits for one.
+// checkWatchers checks the stream's watchers. places counts how often each watcher was found in a group or on the
+// waiting list.
 func (s *Stream) checkWatchers(places map[*watcher]int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestViolationsAreFound breaks each invariant in a hub that has one synced watcher.
+// CheckInvariants detects each kind of violation. Every case corrupts a hub that has one synced watcher, and the map
+// key is a part of the expected error.
 func TestViolationsAreFound(t *testing.T) {
 	for want, violate := range map[string]func(h *Hub, w *watcher){
 		"in 0 places":    func(h *Hub, w *watcher) { h.pump.synced.remove(w) },

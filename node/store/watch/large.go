@@ -10,17 +10,18 @@ import (
 // ErrCanceled is returned by Stream.ReadLarge if it has canceled the watcher.
 var ErrCanceled = errors.New("the watcher was canceled")
 
-// Large stands for the events of one watcher in a revision that is too large for the queues, or for their free room.
-// Stream.ReadLarge reads them from the store.
+// Large is a placeholder in a stream's queue for one watcher's events in one revision. It is used when the revision is
+// too large to queue, or when the queues are full. The stream's sender then reads the events directly from the store
+// with Stream.ReadLarge.
 type Large struct {
-	first  uint32 // number of the watcher's first event within the revision
+	first  uint32 // index of the watcher's first event within the revision
 	events int    // how many events the watcher receives, or uncounted
 }
 
-// uncounted as Large.events makes the sender read to the end of the revision.
+// uncounted is the value of Large.events if the number is unknown. The sender then reads to the end of the revision.
 const uncounted = -1
 
-// leaveToSender replaces the watcher's events of the current revision by a Large.
+// leaveToSender replaces the events collected for w in the current revision with a Large.
 func (w *watcher) leaveToSender() {
 	w.large = &Large{first: w.first, events: len(w.batch)}
 	w.batch = nil
@@ -29,14 +30,18 @@ func (w *watcher) leaveToSender() {
 // wireOverhead is about how many bytes an event takes in a message besides its keys and values.
 const wireOverhead = 16
 
-// ReadLarge calls f for the events of a response with Large, in order. prev is the version before the event, as
-// Stream.Previous returns it. f must not keep its arguments. It may wait for the client, and its error is returned.
-// ReadLarge may be called again until the next call of Next.
+// ReadLarge calls f for each event that r.Large stands for, in order. prev is the key's version before the event, as
+// Stream.Previous would return it. f must not retain its arguments. f may block on the client, and an error from f is
+// returned. ReadLarge may be called repeatedly for r until the next call to Next.
 //
-// It cancels the watcher and returns ErrCanceled in two cases: the revision is compacted and no longer kept, which it
-// finds before the first call of f; or the watcher accepts no fragments and the events take more than
-// Options.MessageBytes. It then replaces r by the response that says so. The caller must send that instead of the
-// events. Any other error means that the store cannot be read.
+// ReadLarge cancels the watcher and returns ErrCanceled in two cases:
+//
+//   - The revision is compacted, and the hub no longer keeps a snapshot of it. This is detected before the first call
+//     to f.
+//   - The watcher does not accept fragments, and the events take more than Options.MessageBytes.
+//
+// In both cases r is overwritten with the cancellation response, which the caller must send instead of the events. Any
+// other error means that the store cannot be read.
 func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) error) error {
 	view := s.hub.history(max(r.Revision-1, r.Request.Start)) // with the previous versions, if possible
 	if r.Revision < view.Compacted() {
@@ -56,7 +61,8 @@ func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) e
 // errComplete ends the reading of a revision after the watcher's last event.
 var errComplete = errors.New("all events are read")
 
-// readLarge is ReadLarge on a snapshot. It returns ErrTooLarge if the events must fit in maxBytes and do not.
+// readLarge reads the events of r.Large from view. It returns ErrTooLarge if the watcher does not accept fragments and
+// the events exceed maxBytes.
 func (r *Response) readLarge(view History, maxBytes int64, f func(*kv.Event, *kv.KeyValue) error) error {
 	w := r.watcher
 	l := r.Large
@@ -108,8 +114,8 @@ func (w *watcher) covers(key []byte) bool {
 	return string(key) >= w.key && (w.end == "" || string(key) < w.end)
 }
 
-// abandon cancels the watcher of a response, and replaces the response by canceled. The watcher's queued responses are
-// dropped, because they would follow a gap.
+// abandon cancels r's watcher because r cannot be delivered, and overwrites r with the response canceled. The watcher's
+// other queued responses are dropped, because sending them would leave a gap in its events.
 func (s *Stream) abandon(r *Response, canceled Response) {
 	w := r.watcher
 	canceled.ID = w.ID

@@ -13,7 +13,7 @@ import (
 const (
 	largeKeys    = 100
 	previousSize = 10_000
-	// keptBytes is the limit for the previous versions kept for one revision, messageBytes the limit for one message.
+	// keptBytes limits the previous versions that a stream caches, and messageBytes limits one message.
 	keptBytes    = 5 * previousSize
 	messageBytes = 20 * previousSize
 )
@@ -51,8 +51,8 @@ func (b *fixture) readPrevious(s *Stream) (events int) {
 	return len(r.Events)
 }
 
-// Whatever a revision deletes, its previous versions take a bounded amount of memory while it waits to be sent, and
-// every watcher receives all of them.
+// However much data a revision deletes, the previous versions take a bounded amount of memory while they wait to be
+// sent, and every watcher receives all of them.
 func TestPreviousVersionsAreBounded(t *testing.T) {
 	var streams []*Stream
 	b := deleteLarge(t, func(b *fixture) {
@@ -85,7 +85,7 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 }
 
 // A watcher that does not accept fragments is canceled at a revision that does not fit in one message, and receives
-// nothing later. A watcher that needs little of the same revision receives it.
+// nothing later. A watcher that matches only a small part of the same revision receives that part.
 func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	var few *Stream
 	b := deleteLarge(t, func(b *fixture) {
@@ -124,7 +124,8 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	}
 }
 
-// deleteMany adds watchers, and deletes more keys in one revision than the hub keeps.
+// deleteMany creates the watchers, and then deletes so many keys in one revision that the hub queues a placeholder (a
+// Large) instead of the events.
 func deleteMany(t *testing.T, watchers ...Request) *fixture {
 	b := newFixture(t, Options{})
 	b.hub.limits.revisionBytes = 5 * eventOverhead
@@ -144,6 +145,7 @@ func deleteMany(t *testing.T, watchers ...Request) *fixture {
 	return b
 }
 
+// next takes the next response, which must already be queued.
 func (b *fixture) next() Response {
 	b.Helper()
 	r, ok, err := b.stream.take()
@@ -202,8 +204,8 @@ func TestLargeRevisionIsNotQueued(t *testing.T) {
 	}
 }
 
-// If a large revision stays queued long after its compaction, the watcher is canceled and receives nothing after the
-// gap. Its client cannot keep a snapshot open.
+// If a large revision is still queued long after it was compacted, the watcher is canceled and receives no later
+// events. A client that does not read thus cannot keep a snapshot open.
 func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	b := deleteMany(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
 	b.write(put(1, "later"))
@@ -226,7 +228,8 @@ func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	}
 }
 
-// A watcher that has kept up receives a large revision, however soon that is compacted.
+// A watcher that keeps up receives a large revision, no matter how soon the revision is compacted. The subtests differ
+// in where the revision is when the compaction happens.
 func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 	const keys = 600
 	var puts, deletions []kv.KeyValue

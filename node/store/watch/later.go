@@ -1,6 +1,7 @@
 package watch
 
-// laterWatchers is a heap.Interface of watchers. The one with the lowest next revision is first.
+// laterWatchers is a min-heap of watchers, ordered by the next revision that they need. It implements heap.Interface,
+// and holds the members of a group that must skip the group's next revisions.
 type laterWatchers []*watcher
 
 func (l *laterWatchers) Len() int { return len(*l) }

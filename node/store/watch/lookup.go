@@ -10,11 +10,13 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Previous versions, and the large values of old events, lie anywhere on the disk. On a network volume each takes a
-// millisecond, so one goroutine could not keep up with 1,000 writes a second. The pump therefore only notes what an
-// event lacks. The first stream that needs the event reads that, several events at a time (read_ahead.go).
+// Previous versions, and the large values of old events, require random disk reads, which this package calls lookups.
+// On a network volume each lookup takes a millisecond, so a single goroutine could not keep up with 1,000 writes per
+// second. The pump, which distributes events to all streams, therefore only records which data an event is missing. The
+// first stream that needs the event does the lookup, for several events in parallel (read_ahead.go).
 
-// lookup is what an event lacks. The pump sets value and previous before it queues the event.
+// lookup describes the data that an event is missing, and the state of reading it. The pump sets value and previous
+// before it queues the event.
 type lookup struct {
 	value    bool
 	previous bool
@@ -31,12 +33,12 @@ func (e *Event) addLookup() *lookup {
 	return e.lookup
 }
 
-// needsLookup reports whether the watcher must wait for an event's lookup.
+// needsLookup reports whether the watcher must wait for the lookup of e before it can send e.
 func (r *Request) needsLookup(e *Event) bool { return e.lookup != nil && (e.lookup.value || r.PrevKV) }
 
-// complete adds to the events of a response what they lack. If a value is compacted, or the events do not fit in a
-// message, it cancels the watcher and replaces r by the response that says so. Errors: the store cannot be read, or the
-// stream has ended.
+// complete fills in the missing values and previous versions of r's events. If a value is compacted, or the events do
+// not fit in a message, it cancels the watcher and overwrites r with the cancellation response. It returns an error if
+// the store cannot be read or the stream has ended.
 func (s *Stream) complete(r *Response) error {
 	err := s.awaitLookups(r)
 	if compacted, ok := errors.AsType[compactedError](err); ok {
@@ -49,7 +51,8 @@ func (s *Stream) complete(r *Response) error {
 
 	s.forgetKept(r)
 
-	// A response with several revisions is small.
+	// Only a response with a single revision can be too large, because revisions are joined only while the response is
+	// small.
 	indivisible := len(r.Events) > 1 && !r.Request.Fragment && r.Events[0].KV.ModRevision == r.Revision
 	if indivisible && r.Request.messageBytes(r.Events) > s.hub.opts.MessageBytes {
 		s.abandon(r, Response{Err: ErrTooLarge})
@@ -71,7 +74,7 @@ func (s *Stream) awaitLookups(r *Response) error {
 			continue
 		}
 
-		<-e.lookup.done // a reader or another stream may still be reading it
+		<-e.lookup.done // a read-ahead worker or another stream may still be running the lookup
 		if e.lookup.err != nil {
 			return e.lookup.err
 		}
@@ -79,7 +82,7 @@ func (s *Stream) awaitLookups(r *Response) error {
 	return nil
 }
 
-// appendMissing appends the events whose lookups the response needs, unless they have begun.
+// appendMissing appends the events of r that need a lookup which has not started yet.
 func (r *Response) appendMissing(to []*Event) []*Event {
 	for _, e := range r.Events {
 		if r.Request.needsLookup(e) && !e.lookup.begun.Load() {
@@ -89,7 +92,8 @@ func (r *Response) appendMissing(to []*Event) []*Event {
 	return to
 }
 
-// runLookups begins all lookups that a response needs. The error is the one that has ended the stream.
+// runLookups ensures that all lookups for r have started, by running those that no other goroutine has started. If the
+// stream has ended, it returns the stream's error.
 func (s *Stream) runLookups(r *Response) error {
 	missing := r.appendMissing(nil)
 
@@ -99,7 +103,7 @@ func (s *Stream) runLookups(r *Response) error {
 		return err
 	}
 	s.startReadersLocked(missing)
-	s.hub.retain(missing) // the stream may end meanwhile, and release them
+	s.hub.retain(missing) // if the stream ends meanwhile, it releases its own references
 	s.mu.Unlock()
 	defer s.hub.release(missing)
 
@@ -115,7 +119,8 @@ func (s *Stream) runLookups(r *Response) error {
 	return nil
 }
 
-// lookUp runs the lookup of an event, unless it has begun. The caller must have retained the event.
+// lookUp runs the lookup of e, unless another goroutine has started it. The caller must hold a reference to e (see
+// Hub.retain).
 func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	h := s.hub
 	l := e.lookup
@@ -144,17 +149,17 @@ func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	h.addQueued(e.prevBytes())
 }
 
-// mayKeep reports whether one stream may keep that many bytes of previous versions.
+// mayKeep reports whether a stream may cache the given total size of previous versions.
 func (h *Hub) mayKeep(bytes int64) bool { return bytes <= int64(h.opts.StreamBytes) && h.hasRoom() }
 
-// compactedError is the compact revision that has made the value of a queued event unreadable.
+// compactedError reports that the value of a queued event has been compacted. Its value is the compact revision.
 type compactedError kv.Revision
 
 func (e compactedError) Error() string {
 	return fmt.Sprintf("compacted at revision %d", kv.Revision(e))
 }
 
-// readValue adds the value that History.BareEvents has left out.
+// readValue reads the value that History.BareEvents omitted, and stores it in e.
 func (h *Hub) readValue(e *Event) (err error) {
 	at := e.KV.ModRevision
 	view := h.history(at)
@@ -173,12 +178,12 @@ func (h *Hub) readValue(e *Event) (err error) {
 	return nil
 }
 
-// lookupsPerView is the number of lookups after which a previousReader releases its snapshot, and the memory and the
-// files that the snapshot keeps.
+// lookupsPerView is the number of lookups after which a previousReader opens a new snapshot, to release the memory and
+// files that the old snapshot pins.
 const lookupsPerView = 32
 
-// previousReader reads the previous versions of events, on one goroutine. Opening the store's tables costs as much as
-// a lookup in them, so it reuses its snapshot. It must be closed before any wait for a client.
+// previousReader reads the previous versions of events, and is used by one goroutine. It reuses its snapshot, because
+// opening the store's tables costs as much as a lookup. It must be closed before the goroutine blocks on a client.
 type previousReader struct {
 	hub     *Hub
 	view    History // nil if the reader is closed

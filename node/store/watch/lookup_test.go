@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestWatchersOnSlowDisk: each lookup takes 5 ms, and 1,000 keys a second are updated. A watcher of previous versions
-// begins 500 revisions behind. It catches up, and never delays a watcher that needs no lookups.
+// A watcher with PrevKV that starts 500 revisions behind catches up, although each lookup of a previous version takes 5
+// ms and there are 1,000 writes per second. It never delays a watcher that needs no lookups.
 func TestWatchersOnSlowDisk(t *testing.T) {
 	const (
 		behind = 500
@@ -57,8 +57,8 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 	})
 }
 
-// TestLookupsOverlapWithSending: while its sender waits for the client, a stream reads the previous versions for its
-// queue. A stream that is closed meanwhile leaves nothing behind.
+// While the sender waits for the client, the stream reads the previous versions for its queue in the background. A
+// stream that is closed meanwhile leaks no memory, snapshots or goroutines.
 func TestLookupsOverlapWithSending(t *testing.T) {
 	const writes = 500
 
@@ -96,7 +96,7 @@ func TestLookupsOverlapWithSending(t *testing.T) {
 	}
 }
 
-// receive checks responses until the client has that many events.
+// receive reads and checks responses until the client has received the given total number of events.
 func (c *client) receive(t *testing.T, events int) error {
 	for c.got < events {
 		r, err := c.stream.Next(t.Context())
@@ -129,7 +129,8 @@ func TestStreamsShareLookups(t *testing.T) {
 	}
 }
 
-// TestLookupForAnotherStreamIsForgotten: otherwise the stream would eventually stop reading ahead.
+// A stream that looked up a previous version only for another stream must stop counting it as cached. Otherwise the
+// stream would eventually reach its limit and stop reading ahead.
 func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
 	b := newFixture(t, Options{})
 	for range 3 {
@@ -147,8 +148,8 @@ func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
 	}
 }
 
-// A compaction spares what queued events lack, unless their client waits for too long. It then gets nothing after the
-// gap.
+// The values and previous versions of queued events stay readable for keptTicks after a compaction. If the client waits
+// longer, the watcher is canceled and receives no later events.
 func TestCompactionOfQueuedEvents(t *testing.T) {
 	for ticks, want := range map[int]string{
 		keptTicks:     "0@4 k001=a/2 k001=b/3(a/2) k001=c/4(b/3)",

@@ -2,7 +2,7 @@ package watch
 
 import "raftsman.dev/node/metrics"
 
-// RegisterMetrics adds the metrics of the watchers.
+// RegisterMetrics registers the watch metrics with r.
 func (h *Hub) RegisterMetrics(r *metrics.Registry) {
 	r.Gauge("raftsman_watchers",
 		"Watchers of this member's clients.",

@@ -16,7 +16,10 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// store simulates the store: all events ever written, and which of them can still be read.
+// This file contains the helpers for the watch tests: a fake store, and a client that checks every response against the
+// fake store's complete list of events.
+
+// store is a fake store. It keeps all events ever written, and a compact revision that limits which can be read.
 type store struct {
 	onLookup func() // may be nil
 
@@ -37,8 +40,8 @@ func newStore() *store {
 	return s
 }
 
-// write appends revisions, one for each list of changes, and returns what the applier publishes. A change sets a key,
-// or deletes it if the value is nil. cut decides whether a block ends before an event.
+// write appends one revision for each list of changes, and returns the batch to publish. A change sets a key, or
+// deletes it if the value is nil. cut is called between events, and returns true to start a new encoded block.
 func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +120,7 @@ func (s *store) fail(err error) {
 	s.mu.err = err
 }
 
-// lookups is the number of versions that were looked up.
+// lookups returns the number of calls to VersionAt.
 func (s *store) lookups() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,7 +176,8 @@ func (v *view) BareEvents(from kv.Revision, f func(kv.Event) bool) error {
 	})
 }
 
-// separated returns an event with a reference in place of its value. Package mvcc has the format.
+// separated returns e with a reference in place of its value, as the store returns events with large values. Package
+// mvcc defines the format.
 func separated(e kv.Event) kv.Event {
 	row := mvcc.AppendMetadata([]byte{0}, &e.KV)
 	row = binary.AppendUvarint(row, uint64(len(e.KV.Value)))
@@ -232,7 +236,7 @@ func (v *view) RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) err
 	return cmp.Or(err, stop)
 }
 
-// finder leaves its view open.
+// finder is an mvcc.VersionFinder whose Close leaves the view open.
 type finder struct{ *view }
 
 func (finder) Close() error { return nil }
@@ -269,7 +273,7 @@ func (v *view) VersionAt(key []byte, at kv.Revision) (kv.KeyValue, bool, error) 
 	return prev.KV, true, nil
 }
 
-// matchesRequest matches an event against a request in the simplest way.
+// matchesRequest is the reference implementation of key and filter matching.
 func matchesRequest(r *Request, e *kv.Event) bool {
 	key := r.Key
 	if len(key) == 0 {
@@ -287,7 +291,7 @@ func matchesRequest(r *Request, e *kv.Event) bool {
 	return in && ((e.Deletion() && !r.NoDelete) || (!e.Deletion() && !r.NoPut))
 }
 
-// expectation is what one watcher has to receive.
+// expectation tracks which responses one watcher must still receive.
 type expectation struct {
 	id          int64
 	request     Request
@@ -295,7 +299,7 @@ type expectation struct {
 	created     kv.Revision // the revision of its created response; 0 is unknown
 	createdSeen bool        // the created response has arrived
 	canceled    bool        // by the client
-	stale       bool        // its start revision was compacted
+	stale       bool        // its start revision was already compacted when it was created
 }
 
 // expected returns the events that the watcher has to receive from its next revision up to r.
@@ -402,7 +406,7 @@ func (c *client) canceled(x *expectation, r Response) error {
 	return nil
 }
 
-// tooLarge checks that a watcher was canceled because its next revision is too large for it.
+// checkTooLarge checks that the watcher's next revision really is too large for one message.
 func (c *client) tooLarge(x *expectation, r Response) error {
 	all := c.store.allEvents()
 	expected := x.expected(all, r.Revision)
@@ -516,7 +520,8 @@ func (c *client) requestProgress(published kv.Revision) {
 	c.stream.Progress()
 }
 
-// read takes up to n responses without waiting.
+// read takes and checks up to n responses without blocking, and returns their number. If the hub has ended the stream
+// with ErrUnread, the client starts over with a new stream.
 func (c *client) read(t *testing.T, n int) int {
 	t.Helper()
 	for i := range n {

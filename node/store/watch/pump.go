@@ -9,19 +9,24 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// pump delivers events to the watchers. Only the hub's goroutine uses it.
+// pump is the state of the hub's goroutine, which distributes events to the watchers' queues. No other goroutine
+// accesses it.
+//
+// The pump serves watchers in groups that are at the same revision. The synced group receives the newest events. A
+// watcher that is behind waits for a catch-up group, which reads older revisions from the ring of recent batches or
+// from the store, and is merged into the synced group once it has caught up.
 type pump struct {
 	hub              *Hub
 	compacted        kv.Revision // the store's compact revision at the start of the iteration
 	synced           *watcherGroup
-	catchUpGroups    []*watcherGroup // an empty one stays until it is next in the rotation
+	catchUpGroups    []*watcherGroup // an empty group is removed on its next turn in the rotation
 	rotation         int
 	waiting          []*watcher    // watchers without a group
 	assignNeeded     bool          // assignGroups has to run: waiting has changed, or a catch-up group has ended
 	progressRequests set[*Stream]  // streams with an open progress request
 	progressWatchers set[*watcher] // watchers with Request.Progress
 	ticks            int64         // Hub.ticks at the last iteration
-	needsRoom        bool          // since the last tick, the full queues have slowed a stream that is read
+	needsRoom        bool          // since the last tick, full queues have slowed down a client that is reading
 }
 
 func (p *pump) run() {
@@ -37,8 +42,8 @@ func (p *pump) run() {
 	}
 }
 
-// iterate does a bounded amount of work, the newest events first. It reports whether it made progress: if not, there
-// is nothing to do until the pump is woken.
+// iterate does a bounded amount of work, starting with the newest events. It reports whether it made progress. If it
+// did not, there is nothing to do until the pump is woken.
 func (p *pump) iterate() bool {
 	p.hub.mu.Lock()
 	commands := p.hub.mu.commands
@@ -77,8 +82,8 @@ func (p *pump) iterate() bool {
 	return moved
 }
 
-// startWatcher adds a new watcher. It cancels a watcher whose start revision was compacted when it was created, even if
-// the hub still has the events.
+// startWatcher adds the new watcher w. If w's start revision was already compacted when w was created, it cancels w,
+// even if the hub still has the events.
 func (p *pump) startWatcher(w *watcher) {
 	compacted := w.compactedAtStart
 	switch {
@@ -96,7 +101,7 @@ func (p *pump) startWatcher(w *watcher) {
 	}
 }
 
-// addWaiting adds a watcher to those that wait for a group.
+// addWaiting puts w on the list of watchers that wait for a group.
 func (p *pump) addWaiting(w *watcher) {
 	if !w.removed {
 		p.waiting = append(p.waiting, w)
@@ -104,8 +109,8 @@ func (p *pump) addWaiting(w *watcher) {
 	}
 }
 
-// endUnread ends streams that are not read, if others need their room. It begins with the longest queue, and stops when
-// half of the room is free.
+// endUnread ends streams whose clients have stopped reading, if other streams need the memory. It starts with the
+// longest queue, and stops when half of Options.QueueBytes is free.
 func (p *pump) endUnread() {
 	if !p.needsRoom {
 		return
@@ -129,8 +134,7 @@ func (p *pump) endUnread() {
 	}
 }
 
-// remove takes a watcher out of the pump's state. A second call does nothing. pump.waiting may still hold it;
-// assignGroups skips it.
+// remove removes w from the pump's state. It is idempotent. w may remain in pump.waiting, where assignGroups skips it.
 func (p *pump) remove(w *watcher) {
 	if w.removed {
 		return
@@ -147,7 +151,7 @@ func (p *pump) remove(w *watcher) {
 	p.hub.watchers.Add(-1)
 }
 
-// cancel ends a watcher that can no longer be served. The response says why.
+// cancel ends a watcher that can no longer be served, and sends it response, which gives the reason.
 func (p *pump) cancel(w *watcher, response Response) {
 	response.Revision = p.hub.revision()
 	w.stream.cancel(w, response)
@@ -196,9 +200,9 @@ func (p *pump) assignGroups() {
 	}
 }
 
-// joinCatchUpGroup adds a watcher to a catch-up group that reaches its next revision soon, or to a new one that starts
-// there. It returns false if there are enough of them already. A watcher whose next events are compacted is canceled,
-// unless the hub still has them.
+// joinCatchUpGroup adds w to a catch-up group that will soon reach w's next revision, or creates a group at that
+// revision. It returns false if w has to wait because the number of groups is at its limit. If w's next events are
+// compacted and the hub no longer has them, w is canceled.
 func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	ringStart := p.hub.ringStart()
 	inRing := w.next-1 >= ringStart
@@ -207,7 +211,7 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 		return true
 	}
 
-	// Groups that will catch up soon are counted on their own, so that watchers of old revisions cannot keep them out.
+	// Groups that read recent revisions have a separate limit, so that watchers of old revisions cannot starve them.
 	recent := min(ringStart, p.synced.revision-p.hub.limits.recentRevisions)
 	count := 0
 	for _, g := range p.catchUpGroups {
@@ -232,7 +236,7 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	return true
 }
 
-// ringStart is the revision after which the ring is complete.
+// ringStart returns the revision after which the ring holds all events.
 func (h *Hub) ringStart() kv.Revision {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -242,10 +246,10 @@ func (h *Hub) ringStart() kv.Revision {
 	return h.mu.ring.spans[0].before
 }
 
-// collectWaiting adds to a catch-up group the waiting watchers whose next revision it reaches soon.
+// collectWaiting moves into g the waiting watchers whose next revision g will soon reach.
 func (p *pump) collectWaiting(g *watcherGroup) {
 	if p.assignNeeded || len(p.waiting) == 0 {
-		return // waiting is not sorted now: assignGroups runs before the next iteration of a catch-up group
+		return // an unsorted list cannot be searched; assignGroups sorts it before the next call
 	}
 
 	compareNext := func(w *watcher, r kv.Revision) int { return cmp.Compare(w.next, r) }
@@ -260,8 +264,8 @@ func (p *pump) collectWaiting(g *watcherGroup) {
 	p.waiting = slices.Delete(p.waiting, from, to)
 }
 
-// advanceCatchUpGroup advances one of the catch-up groups, in rotation. A catch-up group that has reached the synced
-// group is merged into it, and a catch-up group without members is removed.
+// advanceCatchUpGroup advances one catch-up group, chosen round-robin, and reports whether it made progress. A group
+// that has reached the synced group is merged into it, and an empty group is removed.
 func (p *pump) advanceCatchUpGroup() bool {
 	if len(p.catchUpGroups) == 0 {
 		return false

@@ -2,12 +2,16 @@ package watch
 
 import "raftsman.dev/node/store/kv"
 
-// This file has the pump's operations on a stream's queue. None of them blocks.
+// This file contains the operations that the pump (the goroutine that distributes events) performs on a stream's
+// response queue, and the accounting of queued memory. None of them blocks.
 
-// offer queues a watcher's events of a revision. It appends them to the watcher's last response if that is still
-// queued and small. room is whether all queues together have room for the revision. If the events do not fit, offer
-// returns false, and the watcher has to resume at this revision (Stream.requestResumeLocked). An empty queue accepts
-// every revision, so a watcher only ever waits for its own client. Events of a canceled watcher are dropped.
+// offer queues the events that the pump has collected for w in the given revision. If w's last response is still queued
+// and small, the events are appended to it. room reports whether the memory that all queues share has room for the
+// revision.
+//
+// offer returns false if the events do not fit. The watcher then has to resume at this revision later (see
+// Stream.requestResumeLocked). An empty queue accepts any revision, so a watcher only ever waits for its own client.
+// The events of a canceled watcher are dropped.
 func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	events := w.batch
 	bytes := 0
@@ -27,8 +31,8 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 		return true
 	}
 
-	// While other streams have filled the shared memory, this stream still has its small reserve. Events that exceed
-	// the reserve are queued as a Large: only their position, from which the sender reads them in the store.
+	// While other streams have filled the shared memory, this stream can still use its small reserve. Events that
+	// exceed the reserve are queued as a Large, a placeholder that tells the sender to read them from the store.
 	maxBytes := s.hub.streamBytes()
 	if reserve := s.hub.limits.reservedBytes; !room && s.mu.bytes+bytes > reserve {
 		maxBytes = min(maxBytes, reserve)
@@ -81,8 +85,8 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	return true
 }
 
-// streamBytes returns how many bytes one stream may queue now. A long queue only serves to catch up sooner, so a few
-// slow streams must not fill the shared room with it.
+// streamBytes returns the current size limit for one stream's queue. A long queue only helps a watcher to catch up
+// sooner, so the limit shrinks when memory is scarce. Otherwise a few slow streams could fill the shared memory.
 func (h *Hub) streamBytes() int {
 	if h.queued.Load() > h.opts.QueueBytes/2 {
 		return min(h.opts.StreamBytes, shortStreamBytes)
@@ -90,8 +94,9 @@ func (h *Hub) streamBytes() int {
 	return h.opts.StreamBytes
 }
 
-// isUnreadLocked reports whether the client has stopped reading. It gets as much time for a joined response as for all
-// of its parts. gRPC buffers one message, so the sender may be waiting for the response before the current one.
+// isUnreadLocked reports whether the client has stopped reading. If Stream.Extend has joined several responses, the
+// timeout is multiplied by their number. The last two messages are considered, because gRPC buffers one message, so the
+// sender may still be waiting for the previous one.
 func (s *Stream) isUnreadLocked() bool {
 	parts := 1 + max(s.mu.joined[0], s.mu.joined[1])
 	return len(s.mu.items) > 0 && (s.hub.ticks.Load()-s.mu.movedAt)/parts > s.hub.limits.unreadTicks
@@ -107,8 +112,8 @@ func (s *Stream) unreadBytes() int {
 	return s.mu.bytes
 }
 
-// queueProgress queues a progress notification for one watcher if the client has taken all events and the watcher's
-// last notification. Only then is the watcher idle, and the queue stays bounded.
+// queueProgress queues a progress notification for w, and reports whether it did. It does so only if the client has
+// taken all events and w's previous notification. This ensures that the watcher is idle, and keeps the queue bounded.
 func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,9 +125,9 @@ func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	return true
 }
 
-// answerProgress queues the requested progress if the synced group serves every watcher of the stream. It reports
-// whether all requests are answered. The oldest request is answered as soon as possible, even if newer requests need a
-// later revision.
+// answerProgress queues a response to the stream's progress requests if all of its watchers have caught up with the
+// synced group. It reports whether all requests are now answered. The oldest request is answered as soon as possible,
+// even if newer requests need a later revision.
 //
 // Progress 9 promises that no watcher of the stream still lacks an event up to 9. If a watcher were still at 5, its
 // client would resume at 10 after a broken connection, and lose 6 to 9.
@@ -161,7 +166,8 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	return !s.mu.progressRequested
 }
 
-// cancel ends a watcher that the hub can no longer serve. The response follows those already queued for the watcher.
+// cancel ends a watcher that the hub can no longer serve. The client receives response after the responses that are
+// already queued.
 func (s *Stream) cancel(w *watcher, response Response) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,7 +176,7 @@ func (s *Stream) cancel(w *watcher, response Response) {
 	}
 }
 
-// takeBlocked returns the watchers that had no room in the queue, and clears their list.
+// takeBlocked returns and clears the list of watchers that were blocked by the full queue.
 func (s *Stream) takeBlocked() []*watcher {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,7 +196,8 @@ func (s *Stream) takeWatchers() []*watcher {
 	return ws
 }
 
-// retain and release count the bytes of queued events. An event in several queues counts once, and a pointer for each.
+// retain adds a reference to each event, and charges its memory to the hub. An event that is in several queues is
+// charged once, plus one pointer for each reference.
 func (h *Hub) retain(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
@@ -206,6 +213,7 @@ func (h *Hub) retain(events []*Event) {
 	h.addQueued(bytes)
 }
 
+// release undoes retain. An event's memory is credited back when its last reference is dropped.
 func (h *Hub) release(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
@@ -221,7 +229,7 @@ func (h *Hub) release(events []*Event) {
 	h.addQueued(-bytes)
 }
 
-// releaseResponse releases what Stream.offer has counted for a response.
+// releaseResponse releases the memory that Stream.offer charged for r.
 func (h *Hub) releaseResponse(r Response) {
 	if r.Large == nil {
 		h.release(r.Events)
@@ -232,7 +240,8 @@ func (h *Hub) releaseResponse(r Response) {
 	h.releaseStore()
 }
 
-// releaseStore subtracts one from Hub.inStore.
+// releaseStore records that one unsent item no longer needs the store. After the last such item, the pump can close the
+// snapshots of compacted history.
 func (h *Hub) releaseStore() {
 	if h.inStore.Add(-1) == 0 && h.KeepsHistory() {
 		wake(h.notify) // for pump.releaseHistory

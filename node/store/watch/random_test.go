@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// world is a hub, its store and its clients. Pump iterations, publications and reads happen only when the test calls
-// them.
+// world is a deterministic simulation of a hub, a fake store and several clients. The test decides at random when the
+// hub runs an iteration, when a batch is published, and when a client reads.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -22,11 +22,11 @@ type world struct {
 	store       *store
 	unpublished []kv.Changes // changes in the store that are not published yet
 	published   kv.Revision
-	compacted   kv.Revision // published
+	compacted   kv.Revision // the published compact revision
 	clients     []*client
 	keys        int
 	now         time.Time
-	iterations  int // in settle
+	iterations  int // counted by runUntilIdle
 	total       map[string]int
 }
 
@@ -117,7 +117,8 @@ func (w *world) compactSome() {
 	}
 }
 
-// switchOver switches the store to a later state. The batches in between are not published.
+// switchOver simulates the installation of a snapshot: the store jumps to a later state, and the batches in between are
+// never published.
 func (w *world) switchOver() {
 	w.publishAll()
 	for range w.rng.IntN(4) {
@@ -228,9 +229,9 @@ func (w *world) step() {
 
 // checkQueuedBytes checks the size of all queues together, and counts how often they are full.
 func (w *world) checkQueuedBytes() {
-	// The largest revision of write, with previous versions.
+	// The size of the largest revision that world.write generates, including previous versions.
 	const revision = int64(5 * (eventOverhead + 2*len("k000value")))
-	references := w.total["watches"] * eventOverhead // to that revision
+	references := w.total["watches"] * eventOverhead // each watcher's reference to that revision
 	reserve := max(w.hub.limits.reservedBytes, eventOverhead) * (eventOverhead + pointerBytes) / eventOverhead
 	maxBytes := w.hub.opts.QueueBytes + revision + int64(references+2*reserve*len(w.clients))
 	if queued := w.hub.Stats().QueuedBytes; queued > maxBytes {
@@ -242,7 +243,7 @@ func (w *world) checkQueuedBytes() {
 }
 
 // runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of iterations.
-// Like Hub.run it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
+// Like pump.run, it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
 func (w *world) runUntilIdle() {
 	w.publishAll()
 	for more, read := true, true; more || read; {
@@ -319,9 +320,8 @@ func (w *world) checkEnd() {
 	}
 }
 
-// Each watcher receives exactly the events that match its request, in order and without repetition. Or it is canceled
-// because its next revision was compacted or is too large for it. Progress never covers events that have not been
-// delivered.
+// Each watcher receives exactly the events that match its request, in order and without duplicates, unless it is
+// canceled because its next revision is compacted or too large. Progress never covers undelivered events.
 func TestWatchersAgainstModel(t *testing.T) {
 	t.Parallel()
 	worlds := seeds.Count(300)

@@ -2,34 +2,41 @@ package watch
 
 import "slices"
 
-// A stream with a backlog runs the lookups of its queue in the background, while its sender sends:
+// Before an event is sent, its previous version or its large value may have to be read from disk. This random read is
+// called a lookup. If the stream's sender did all lookups one by one, a stream with a backlog could not catch up on a
+// slow disk. The stream therefore starts worker goroutines that read ahead through its queue while the sender writes to
+// the client. In this example, the queue holds three responses with the events 5 to 9:
 //
 //	queue:      [5 6] [7] [8 9]     Next takes the response with 5 and 6
 //	sender:     5                   and returns as soon as 6 is complete too
-//	reader 1:   6 8
-//	reader 2:   7 9                 the next two calls of Next find their events complete
+//	worker 1:   6 8
+//	worker 2:   7 9                 the next two calls to Next find their events complete
 //
-// The further a stream is behind, the more readers it gets. They are only an optimization, and may stop at any time:
-// the sender itself runs every lookup of its response that has not begun.
+// The longer the backlog, the more workers the stream gets. Workers are only an optimization, and may stop at any time,
+// because the sender itself runs every lookup for its current response that no worker has started.
 const (
-	// maxReaders bounds the running lookups of all streams. A sync of the log may queue behind them at the disk.
+	// maxReaders limits the concurrent lookups of all streams, because an fsync of the write-ahead log may have to wait
+	// behind them in the disk's queue.
 	maxReaders = 32
-	// lookupsPerReader is the number of lookups that are worth another goroutine.
+	// lookupsPerReader is the number of pending lookups that justify one more worker.
 	lookupsPerReader = 2
-	// lookupsAhead is the number of pending lookups up to which a sender adds its next responses.
+	// lookupsAhead limits how far a stream reads ahead. No further responses are scanned once this many lookups are
+	// pending.
 	lookupsAhead = 1024
 )
 
-// readAhead is the state of a stream's readers. The stream's lock guards it.
+// readAhead is the state of a stream's read-ahead workers. It is guarded by the stream's lock.
 type readAhead struct {
 	readers int
-	// pending are the events for the readers, which Hub.retain has counted. It is empty if there are no readers.
+	// pending holds the events that wait for a worker, with one reference each (see Hub.retain). It is empty if no
+	// workers are running.
 	pending []*Event
-	// next is the number of the first response whose events have not been added to pending.
+	// next is the sequence number of the first queued response that has not been scanned for lookups yet.
 	next uint64
 }
 
-// startReadersLocked gives the readers the events that the sender needs now, and then those of the queue.
+// startReadersLocked hands lookups to the workers, and starts more workers if the backlog justifies them. urgent holds
+// the events of the response that the sender is waiting for. They take precedence over the events in the queue.
 func (s *Stream) startReadersLocked(urgent []*Event) {
 	h := s.hub
 	a := &s.mu.ahead
@@ -61,7 +68,8 @@ func (s *Stream) startReadersLocked(urgent []*Event) {
 	}
 }
 
-// readerShareLocked returns how many readers the stream may have. All streams that have readers get the same share.
+// readerShareLocked returns the maximum number of workers for this stream. The limit is divided equally among the
+// streams that read ahead, including this one.
 func (s *Stream) readerShareLocked() int {
 	streams := int(s.hub.readingAhead.Load())
 	if s.mu.ahead.readers == 0 {
@@ -70,12 +78,14 @@ func (s *Stream) readerShareLocked() int {
 	return (s.hub.limits.readers - 1) / streams
 }
 
-// mayReadAheadLocked reports whether more previous versions can be kept. Otherwise the sender would have to read them
-// again. It leaves some room for the lookups that are running.
+// mayReadAheadLocked reports whether the stream is open and has memory to cache more previous versions. Without that
+// memory, reading ahead is useless, because the sender would have to read the versions again. A quarter of the stream's
+// limit is left for the lookups that are already running.
 func (s *Stream) mayReadAheadLocked() bool {
 	return s.mu.err == nil && s.hub.mayKeep(s.keptBytes.Load()+int64(s.hub.opts.StreamBytes/4))
 }
 
+// runReader is the main function of a worker.
 func (s *Stream) runReader() {
 	previous := previousReader{hub: s.hub}
 	defer previous.close()
@@ -86,7 +96,9 @@ func (s *Stream) runReader() {
 	}
 }
 
-// takePending returns the next event for a reader, which must release it. If it returns nil, the reader must end.
+// takePending returns the next event for a worker, which must release the event after the lookup. It returns nil if the
+// worker must exit: because no lookups are pending, the stream has more than its share of workers, or
+// mayReadAheadLocked is false.
 func (s *Stream) takePending() *Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +117,7 @@ func (s *Stream) takePending() *Event {
 	}
 
 	if len(a.pending) > 0 {
-		a.next = 0 // the next readers must find these events again
+		a.next = 0 // rescan the queue next time, to find the dropped events again
 	}
 	s.hub.release(a.pending)
 	a.pending = nil
@@ -113,8 +125,9 @@ func (s *Stream) takePending() *Event {
 	return nil
 }
 
-// forgetKept makes room for more previous versions once the sender has a complete response. Another stream may have
-// read some of its versions, so the count is an estimate. Options.QueueBytes is the exact bound.
+// forgetKept subtracts r's previous versions from the bytes that the stream has cached, so that the workers can read
+// further ahead. The sender calls it once all lookups for r are complete. The count is only an estimate, because
+// another stream may have read some of the versions. Options.QueueBytes is the exact bound.
 func (s *Stream) forgetKept(r *Response) {
 	var bytes int64
 	for _, e := range r.Events {

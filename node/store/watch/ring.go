@@ -13,7 +13,8 @@ type span struct {
 	bytes        int
 }
 
-// The size of a span and of a block without their events. Counting it also bounds the memory of many small batches.
+// spanOverhead and blockOverhead are the sizes of a span and a block without their events. They are counted so that the
+// memory of many small batches is bounded too.
 const (
 	spanOverhead  = 64
 	blockOverhead = 24
@@ -27,15 +28,17 @@ func newSpan(before, last kv.Revision, blocks [][]byte) span {
 	return s
 }
 
-// ring holds the newest spans, without a gap between them, in at most max bytes. Spans are never modified, so readers
-// may keep the ones that after has returned.
+// ring buffers the most recently applied batches, so that watchers need not read them from the store. It holds
+// consecutive spans of at most max bytes in total. Spans are never modified, so callers may keep the result of
+// ring.after.
 type ring struct {
 	spans []span
 	bytes int
 	max   int
 }
 
-// add appends the newest span and removes the oldest beyond max bytes. A span larger than max leaves the ring empty.
+// add appends s, and evicts the oldest spans until the ring fits in max bytes. A span larger than max leaves the ring
+// empty.
 func (r *ring) add(s span) {
 	r.spans = append(r.spans, s)
 	r.bytes += s.bytes
@@ -48,11 +51,11 @@ func (r *ring) add(s span) {
 
 func (r *ring) clear() { r.spans, r.bytes = nil, 0 }
 
-// maxSpans bounds how many spans after copies, because the hub is locked meanwhile.
+// maxSpans limits the number of spans that ring.after copies, because it runs under the hub's lock.
 const maxSpans = 512
 
-// after returns the spans with the events after at: about the requested number of bytes, at least one span and at most
-// maxSpans. It returns none if the ring does not reach back to at.
+// after returns the spans that hold the events after the revision at. It returns about the given number of bytes, but
+// at least one span and at most maxSpans. It returns nil if the ring does not reach back to at.
 func (r *ring) after(at kv.Revision, bytes int) []span {
 	if len(r.spans) == 0 || r.spans[0].before > at {
 		return nil

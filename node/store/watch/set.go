@@ -1,6 +1,6 @@
 package watch
 
-// set is a set whose order of elements is deterministic.
+// set is a set with a deterministic iteration order, unlike a map. The zero value is an empty set.
 type set[T comparable] struct {
 	items     []T
 	positions map[T]int
@@ -22,7 +22,7 @@ func (s *set[T]) add(x T) {
 	s.items = append(s.items, x)
 }
 
-// remove moves the last element into the gap.
+// remove removes x, if present, and moves the last element into its position.
 func (s *set[T]) remove(x T) {
 	i, ok := s.positions[x]
 	if !ok {

@@ -9,7 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// watcher is one watcher of one stream. The pump owns it, except for the fields that the stream's lock guards.
+// watcher is one watch on a stream. The pump (the goroutine that distributes events) owns it, except for the fields
+// that the stream's lock guards.
 type watcher struct {
 	Request // immutable
 	stream  *Stream
@@ -17,24 +18,24 @@ type watcher struct {
 	key     string // the range in the index; an empty end means no upper bound
 	end     string
 
-	compactedAtStart kv.Revision // the compact revision when it was created
+	compactedAtStart kv.Revision // the compact revision when the watcher was created
 
 	next    kv.Revision   // lower revisions have been queued or are not requested
 	group   *watcherGroup // nil: the watcher waits for a group or for room in its stream
-	bucket  *bucket       // its entry in the group's index; nil while it is in the group's later
-	slot    int           // its position in the bucket or in later
-	batch   []*Event      // its events of the revision that is being read
-	first   uint32        // the number of the first of them within the revision
+	bucket  *bucket       // its entry in the group's index; nil while it is in watcherGroup.later
+	slot    int           // its position in bucket or in watcherGroup.later
+	batch   []*Event      // its events in the revision that is being read
+	first   uint32        // the index of batch[0] among all events of the revision
 	large   *Large        // replaces batch if the revision is too large
 	behind  bool          // counted in Stats.Behind
-	removed bool          // removed; lists that still hold it skip it
+	removed bool          // set by pump.remove; lists that still hold the watcher skip it
 
-	progressDue int64 // when the next progress notification is due, in Unix nanoseconds of Tick; 0 is not set yet
+	progressDue int64 // time of the next progress notification, in Unix nanoseconds; 0 if not scheduled
 
 	ended bool // under the stream's lock: canceled or closed; no more responses are queued for it
-	// Under the stream's lock: number of the response to which its next events may be appended; 0 is none.
+	// Under the stream's lock: the sequence number of the response to which the next events may be appended, or 0.
 	lastResponse uint64
-	lastProgress uint64 // under the stream's lock: number of its newest progress notification
+	lastProgress uint64 // under the stream's lock: sequence number of the latest progress notification
 }
 
 // endLocked marks the watcher as ended. The caller holds the stream's lock.
@@ -48,20 +49,22 @@ func (w *watcher) endLocked() {
 // noWatcherID is etcd's ID for a response that belongs to no watcher: a rejection, or the progress of the whole stream.
 const noWatcherID = -1
 
-// maxControls is how many responses to requests may be queued on a stream before the next request waits. They do not
-// count towards StreamBytes, so a client that sends requests and never reads needs this bound.
+// maxControls is the number of control responses (the responses to Watch, Cancel and Reject) that may be queued on a
+// stream before the next request blocks. They do not count towards StreamBytes, so this limit is needed for a client
+// that sends requests and never reads.
 const maxControls = 256
 
-// item is a queued response and its size in the stream's budget.
+// item is a queued response, with the size that it is charged against Options.StreamBytes.
 type item struct {
 	Response
 	bytes   int
 	control bool
-	sealed  bool // it takes no more events: see Stream.Extend
-	dropped bool // it is not sent: see Stream.abandon
+	sealed  bool // no more events may be appended; see Stream.Extend
+	dropped bool // will not be sent; see Stream.abandon
 }
 
-// Stream is one client's connection with any number of watchers. Its methods may be called by several goroutines.
+// Stream is one client connection, with any number of watchers and a queue of responses. The stream's sender takes the
+// responses with Next and writes them to the client. The methods are safe for concurrent use.
 type Stream struct {
 	hub *Hub
 	mu  struct {
@@ -69,23 +72,23 @@ type Stream struct {
 		watchers          map[int64]*watcher
 		nextID            int64
 		items             []item
-		first             uint64   // number of items[0]; numbers start at 1
-		bytes             int      // of the events in items
-		sending           Response // taken last; it counts as queued until the next response is taken
-		movedAt           int64    // Hub.ticks when items[0] became the first
-		joined            [2]int64 // responses that Extend has added to sending, and to the response before it
+		first             uint64   // sequence number of items[0]; numbers start at 1
+		bytes             int      // total size of the events in items
+		sending           Response // the response taken last; charged as queued until the next is taken
+		movedAt           int64    // Hub.ticks when items[0] reached the head of the queue
+		joined            [2]int64 // how many responses Extend joined to sending, and to its predecessor
 		controls          int
 		ahead             readAhead
-		blocked           set[*watcher] // had no room in the queue; they resume when there is room
+		blocked           set[*watcher] // watchers that wait for room in the queue
 		resumeRequested   bool          // the pump has been notified of the room
 		progressRequested bool          // the pump has been notified of a progress request
 		oldestRequested   kv.Revision   // the revision that progress must reach to answer the oldest request
-		newestRequested   kv.Revision   // the revision that it must reach to answer all requests
+		newestRequested   kv.Revision   // the revision that progress must reach to answer all requests
 		err               error         // why the stream has ended
 	}
 	notify      chan struct{} // signals that there is a response or an error
-	controlRoom chan struct{} // signals that fewer than maxControls are queued, or an error
-	keptBytes   atomic.Int64  // of the previous versions that were read for the queued responses
+	controlRoom chan struct{} // signals an error, or that fewer than maxControls control responses are queued
+	keptBytes   atomic.Int64  // size of the previous versions cached for the queued responses
 
 	// Owned by the pump:
 	behind      int         // watchers that are behind
@@ -107,9 +110,9 @@ func (h *Hub) Stream() *Stream {
 	return s
 }
 
-// Watch adds a watcher and queues the response that it was created, which precedes all its events. It waits while too
-// many responses to requests are queued. On an error nothing is queued: ErrDuplicate, ErrEmptyRange, kv.ErrCompacted
-// for a negative Start, the error of Request.Authorize or of the context, or the error that ended the stream.
+// Watch creates a watcher, and queues a Created response, which precedes all of the watcher's events. It blocks while
+// too many control responses are queued. On error, nothing is queued. The error is ErrDuplicate, ErrEmptyRange,
+// kv.ErrCompacted for a negative Start, the error from Request.Authorize or ctx, or the error that ended the stream.
 func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	if err := r.Check(); err != nil {
 		return 0, err
@@ -128,7 +131,7 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 		return 0, err
 	}
 
-	// Queued under the stream's lock, so that the pump receives it before a command that removes the watcher.
+	// admit runs under the stream's lock, so that the pump starts the watcher before any command removes it.
 	revision, ok := s.hub.admit(w)
 	if !ok {
 		return 0, ErrClosed
@@ -143,7 +146,8 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	return w.ID, nil
 }
 
-// Check returns the errors of Stream.Watch for a negative Start and for missing permissions. It allocates no watcher.
+// Check returns the error that Stream.Watch would return for a negative Start or for missing permissions, without
+// allocating a watcher.
 func (r *Request) Check() error {
 	if r.Start < 0 {
 		return kv.ErrCompacted
@@ -185,8 +189,8 @@ func (s *Stream) assignIDLocked(w *watcher) error {
 	return nil
 }
 
-// Cancel ends a watcher and queues the response that it was canceled. None of its events follow. Cancel returns false
-// if there is no such watcher. It waits and fails like Watch.
+// Cancel ends the watcher with the given ID, and queues a Canceled response, after which the watcher receives no
+// events. It returns false if there is no such watcher. It blocks and fails like Watch.
 func (s *Stream) Cancel(ctx context.Context, id int64) (bool, error) {
 	if err := s.awaitControlRoom(ctx); err != nil {
 		return false, err
@@ -212,8 +216,8 @@ func (s *Stream) endLocked(w *watcher, r Response, control bool) {
 	s.pushLocked(item{Response: r, control: control})
 }
 
-// Reject queues the response that a watcher could not be created, in the order of the requests. It waits and fails like
-// Watch.
+// Reject queues a response which reports that a watcher could not be created, so that responses keep the order of the
+// requests. It blocks and fails like Watch.
 func (s *Stream) Reject(ctx context.Context, reason error) error {
 	if err := s.awaitControlRoom(ctx); err != nil {
 		return err
@@ -234,9 +238,10 @@ func (s *Stream) Reject(ctx context.Context, reason error) error {
 	return nil
 }
 
-// Progress requests one response with ID -1. It is queued as soon as every watcher of the stream has received
-// everything at least up to the store's current revision. One response answers all requests whose revision it
-// reaches; later requests do not delay it. A stream without watchers gets no response.
+// Progress requests a progress notification for the whole stream, with ID -1. The notification is queued as soon as
+// every watcher of the stream has received all events up to at least the store's current revision. One notification
+// answers all requests up to its revision, and later requests do not delay it. A stream without watchers gets no
+// notification.
 func (s *Stream) Progress() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -251,10 +256,10 @@ func (s *Stream) Progress() {
 	}
 }
 
-// Next returns the next response, in order. It may read the store. The caller must have sent the previous response:
-// until this call its events count towards Options.QueueBytes. The error is the context's or the error that ended the
-// stream. In the latter case the queued responses are lost, and the client resumes after the last revision that it has
-// received.
+// Next blocks until it can return the next response. It may read from the store. The caller must have finished sending
+// the previous response, whose events count towards Options.QueueBytes until this call. Next fails with the error of
+// ctx or the error that ended the stream. In the latter case the queued responses are lost, and the client resumes
+// after the last revision that it received.
 func (s *Stream) Next(ctx context.Context) (Response, error) {
 	for {
 		r, ok, err := s.take()
@@ -269,9 +274,9 @@ func (s *Stream) Next(ctx context.Context) (Response, error) {
 	}
 }
 
-// Previous returns the version before an event, for a watcher with Request.PrevKV: Event.Prev or, if that was deferred,
-// the version that the store has now. It is nil if there was none or if it is compacted. An error means that the store
-// cannot be read.
+// Previous returns the key's version before e, for a watcher with Request.PrevKV. That is Event.Prev or, if the version
+// was not cached, the result of reading the store now. It is nil if there was no such version or if it is compacted. An
+// error means that the store cannot be read.
 func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 	if e.DeferredBytes == 0 {
 		return e.Prev, nil
@@ -282,7 +287,7 @@ func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 	return previous.read(e)
 }
 
-// take is Next, but returns false if the queue is empty.
+// take is a variant of Next that returns false instead of blocking if the queue is empty.
 func (s *Stream) take() (Response, bool, error) {
 	r, ok, err := s.dequeue()
 	if !ok {
@@ -318,7 +323,7 @@ func (s *Stream) dequeue() (Response, bool, error) {
 		s.requestResumeLocked()
 	}
 	if len(s.mu.items) == 0 {
-		s.keptBytes.Store(0) // it may include dropped responses
+		s.keptBytes.Store(0) // the count may still include dropped responses
 		return Response{}, false, nil
 	}
 
@@ -358,8 +363,8 @@ func (s *Stream) popLocked() item {
 	return it
 }
 
-// requestResumeLocked notifies the pump once that the queue has room again. It waits until half of the allowed size is
-// free, so that a watcher returns to history for more than a single response.
+// requestResumeLocked asks the pump, at most once, to resume the blocked watchers. It does so only when the queue is at
+// most half full, so that a resumed watcher can read more than a single response from history.
 func (s *Stream) requestResumeLocked() {
 	if len(s.mu.blocked.items) == 0 || s.mu.resumeRequested {
 		return
@@ -380,8 +385,7 @@ func (s *Stream) requestResumeLocked() {
 	}
 }
 
-// awaitControlRoom waits until a response to a request may be queued. It returns with the stream locked, unless it
-// fails.
+// awaitControlRoom blocks until a control response may be queued. On success it returns with the stream locked.
 func (s *Stream) awaitControlRoom(ctx context.Context) error {
 	for {
 		s.mu.Lock()
@@ -428,7 +432,8 @@ func (s *Stream) Close() {
 	s.releaseSendingLocked()
 }
 
-// fail ends the stream with the given error, unless it has ended already. The response that is being sent still counts.
+// fail ends the stream with the given error, unless it has already ended. The response that is being sent remains
+// charged to the hub.
 func (s *Stream) fail(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
