@@ -23,14 +23,17 @@ func TestLostPermission(t *testing.T) {
 		b.watch(Request{Key: []byte("other")})
 		b.write(event)
 		if got := b.responses(); len(got) != 3 {
-			t.Fatalf("with the permission: %q", got)
+			t.Fatalf("%s: responses with permission = %q, want two creations and one event", name, got)
 		}
 
 		refusal = auth.ErrDenied
 		then(b)
 		want := []string{describe(Response{Revision: b.hub.revision(), Canceled: true, Err: refusal})}
-		if got := b.responses(); !slices.Equal(got, want) || b.hub.Stats().Watchers != 1 {
-			t.Errorf("%s: %q with %d watchers, want %q with 1", name, got, b.hub.Stats().Watchers, want)
+		if got := b.responses(); !slices.Equal(got, want) {
+			t.Errorf("%s: responses after the revocation = %q, want %q", name, got, want)
+		}
+		if got := b.hub.Stats().Watchers; got != 1 {
+			t.Errorf("%s: Watchers = %d, want 1", name, got)
 		}
 	}
 }

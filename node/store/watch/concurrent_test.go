@@ -112,7 +112,7 @@ func (c *stressTest) churn(ctx context.Context, seed uint64) error {
 		s.Progress()
 		s.Close()
 		if _, err := s.Next(ctx); !errors.Is(err, ErrClosed) {
-			return fmt.Errorf("next on a closed stream: %w", err)
+			return fmt.Errorf("Next on a closed stream: error = %w, want ErrClosed", err)
 		}
 
 		c.hub.Stats()
@@ -166,10 +166,12 @@ func TestConcurrentWatchers(t *testing.T) {
 	c.hub.Close()
 	c.hub.Close()
 	if _, err := c.hub.Stream().Watch(ctx, Request{}); !errors.Is(err, ErrClosed) {
-		t.Errorf("a watcher of a closed hub: %v", err)
+		t.Errorf("Watch on a closed hub: error = %v, want ErrClosed", err)
 	}
-	if s := c.hub.Stats(); s.QueuedBytes != 0 || s.Streams != 0 || c.store.opened() != 0 {
-		t.Errorf("after the end: %+v, %d views are open", s, c.store.opened())
+	wantNothingQueued(t, c.hub)
+	wantNoOpenViews(t, c.store)
+	if got := c.hub.Stats().Streams; got != 0 {
+		t.Errorf("Streams after Close = %d, want 0", got)
 	}
 }
 
@@ -191,7 +193,7 @@ func TestCloseWakesReaders(t *testing.T) {
 	h.Close()
 	for range readers {
 		if err := <-errs; !errors.Is(err, ErrClosed) {
-			t.Error(err)
+			t.Errorf("Next during Close: error = %v, want ErrClosed", err)
 		}
 	}
 }

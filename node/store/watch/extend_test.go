@@ -7,19 +7,16 @@ import "testing"
 func (b *fixture) wantExtended(events int, want string) {
 	b.Helper()
 	b.runUntilIdle()
-	r, ok, err := b.stream.take()
-	if !ok || err != nil {
-		b.Fatalf("no response: %v", err)
-	}
+	r := b.next()
 
 	b.stream.Extend(&r, events*(eventOverhead+20))
 	if got := describe(r); got != want {
-		b.Errorf("got   %q\nwant  %q", got, want)
+		b.Errorf("extended response:\ngot   %q\nwant  %q", got, want)
 	}
 }
 
 // Extend joins a watcher's responses across the responses of other watchers, but not across a progress notification.
-func TestExtend(t *testing.T) {
+func TestExtendJoinsUpToProgress(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.hub.limits.joinBytes = 0
 	b.watch(Request{Key: key(1), PrevKV: true})
@@ -38,8 +35,9 @@ func TestExtend(t *testing.T) {
 	b.wantExtended(9, "1@7 k002=a/3 k002=b/5 k002=c/7")
 	b.wantResponses("0@6 k001=c/6(b/4)", "-1@7", "1@8 k002=d/8")
 
-	if stats := b.hub.Stats(); stats.QueuedBytes != 0 || stats.Events != 7 {
-		t.Errorf("%d bytes are queued after %d events, want 0 after 7", stats.QueuedBytes, stats.Events)
+	wantNothingQueued(t, b.hub)
+	if got := b.hub.Stats().Events; got != 7 {
+		t.Errorf("Events = %d, want 7", got)
 	}
 }
 
@@ -101,6 +99,6 @@ func TestExtendedResponseGetsMoreTime(t *testing.T) {
 
 	b.tick(3)
 	if b.stream.unreadBytes() == 0 {
-		t.Error("the stream does not count as unread after that time")
+		t.Error("the stream does not count as unread after the time for three responses")
 	}
 }

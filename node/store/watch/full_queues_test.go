@@ -41,9 +41,7 @@ func (f *fullHub) open(r Request) *Stream {
 	if _, err := s.Watch(context.Background(), r); err != nil {
 		f.Fatal(err)
 	}
-	if r, ok, err := s.take(); !ok || err != nil || !r.Created {
-		f.Fatalf("%+v, %v, %v instead of created", r, ok, err)
-	}
+	wantCreated(f.T, s)
 	return s
 }
 
@@ -70,7 +68,7 @@ func (f *fullHub) events(s *Stream) (all []kv.Revision) {
 		}
 	}
 
-	f.Fatal("the stream does not end")
+	f.Fatal("the stream still has responses after 1,000 reads")
 	return nil
 }
 
@@ -92,7 +90,7 @@ func TestUnreadStreamsAreBounded(t *testing.T) {
 	}
 
 	if f.hub.hasRoom() {
-		t.Error("the queues are not full")
+		t.Error("hasRoom() = true, want the queues to be full")
 	}
 
 	for _, s := range f.unread {
@@ -100,8 +98,10 @@ func TestUnreadStreamsAreBounded(t *testing.T) {
 	}
 
 	f.runUntilIdle()
-	if s := f.hub.Stats(); s.QueuedBytes != 0 || s.Watchers != 0 || s.Behind != 0 {
-		t.Errorf("after the end: %+v", s)
+	wantNothingQueued(t, f.hub)
+	wantBehind(t, f.hub, 0)
+	if got := f.hub.Stats().Watchers; got != 0 {
+		t.Errorf("Watchers after closing all streams = %d, want 0", got)
 	}
 }
 
@@ -166,13 +166,16 @@ func TestUnreadStreamsEndOnlyForOthers(t *testing.T) {
 	f.events(reader)
 	f.tick(100)
 	if n := countEnded(); n != 0 {
-		t.Fatalf("%d streams have ended although no reader lacks room", n)
+		t.Fatalf("%d streams have ended while the reader only got small events, want 0", n)
 	}
 
 	f.write(put(2, string(make([]byte, largeValue))))
 	f.tick(1)
-	if n := countEnded(); n != 6 || !f.hub.hasRoom() {
-		t.Errorf("%d streams have ended, want 6; %+v", n, f.hub.Stats())
+	if n := countEnded(); n != 6 {
+		t.Errorf("%d streams have ended, want 6; stats: %+v", n, f.hub.Stats())
+	}
+	if !f.hub.hasRoom() {
+		t.Error("the queues are still full after unread streams were ended")
 	}
 	if got := f.events(reader); len(got) != 1 {
 		t.Errorf("the reader received revisions %v, want one", got)

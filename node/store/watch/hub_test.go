@@ -69,7 +69,7 @@ func (b *fixture) responses() []string {
 		b.runUntilIdle()
 	}
 
-	b.Fatal("the stream does not end")
+	b.Fatal("the stream still has responses after 10,000 reads")
 	return nil
 }
 
@@ -104,7 +104,7 @@ func describe(r Response) string {
 func (b *fixture) wantResponses(want ...string) {
 	b.Helper()
 	if got := b.responses(); !slices.Equal(got, want) {
-		b.Errorf("got   %q\nwant  %q", got, want)
+		b.Errorf("responses:\ngot   %q\nwant  %q", got, want)
 	}
 }
 
@@ -116,7 +116,36 @@ func (b *fixture) wantUnordered(want ...string) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		b.Errorf("got   %q\nwant  %q", got, want)
+		b.Errorf("sorted responses:\ngot   %q\nwant  %q", got, want)
+	}
+}
+
+// wantCreated takes the next response from s, which must report that a watcher was created.
+func wantCreated(t *testing.T, s *Stream) {
+	t.Helper()
+	if r, ok, err := s.take(); !ok || err != nil || !r.Created {
+		t.Fatalf("take() = %+v, %v, %v; want a Created response", r, ok, err)
+	}
+}
+
+func wantNothingQueued(t *testing.T, h *Hub) {
+	t.Helper()
+	if got := h.Stats().QueuedBytes; got != 0 {
+		t.Errorf("QueuedBytes = %d, want 0", got)
+	}
+}
+
+func wantBehind(t *testing.T, h *Hub, want int) {
+	t.Helper()
+	if got := h.Stats().Behind; got != want {
+		t.Errorf("%d watchers are behind, want %d", got, want)
+	}
+}
+
+func wantNoOpenViews(t *testing.T, s *store) {
+	t.Helper()
+	if got := s.opened(); got != 0 {
+		t.Errorf("%d store snapshots are open, want 0", got)
 	}
 }
 
@@ -124,39 +153,39 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 	b := newFixture(t, Options{})
 	for _, want := range []int64{0, 1} {
 		if id := b.watch(Request{Key: key(1)}); id != want {
-			t.Errorf("given %d, want %d", id, want)
+			t.Errorf("automatic ID = %d, want %d", id, want)
 		}
 	}
 
 	if id := b.watch(Request{Key: key(1), ID: 2}); id != 2 {
-		t.Errorf("asked for 2, given %d", id)
+		t.Errorf("explicit ID = %d, want 2", id)
 	}
 	if id := b.watch(Request{Key: key(1)}); id != 3 {
-		t.Errorf("given %d beside 0, 1 and 2, want 3", id)
+		t.Errorf("automatic ID while 0, 1 and 2 are in use = %d, want 3", id)
 	}
 	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1), ID: 2}); !errors.Is(err, ErrDuplicate) {
-		t.Errorf("2 again: %v", err)
+		t.Errorf("Watch with an ID in use: error = %v, want ErrDuplicate", err)
 	}
 
 	for _, r := range []Request{{Key: key(2), End: key(1)}, {Key: key(2), End: key(2)}} {
 		if _, err := b.stream.Watch(context.Background(), r); !errors.Is(err, ErrEmptyRange) {
-			t.Errorf("range %q: %v", r.Key, err)
+			t.Errorf("Watch of [%q, %q): error = %v, want ErrEmptyRange", r.Key, r.End, err)
 		}
 	}
 
 	_, err := b.stream.Watch(context.Background(), Request{Key: key(2), Start: -1})
 	if !errors.Is(err, kv.ErrCompacted) {
-		t.Errorf("negative start: %v", err)
+		t.Errorf("Watch with a negative Start: error = %v, want ErrCompacted", err)
 	}
 	if ok, err := b.stream.Cancel(context.Background(), 2); !ok || err != nil {
-		t.Errorf("cancel: %v, %v", ok, err)
+		t.Errorf("Cancel = %v, %v; want true, nil", ok, err)
 	}
 	if ok, err := b.stream.Cancel(context.Background(), 2); ok || err != nil {
-		t.Errorf("cancel again: %v, %v", ok, err)
+		t.Errorf("second Cancel = %v, %v; want false, nil", ok, err)
 	}
 
 	if err := b.stream.Reject(context.Background(), ErrEmptyRange); err != nil {
-		t.Error(err)
+		t.Errorf("Reject: error = %v, want nil", err)
 	}
 
 	b.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled",
@@ -316,13 +345,13 @@ func TestRepeatedProgressRequests(t *testing.T) {
 		}
 
 		if synced := b.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
-			t.Fatalf("round %d: received progress up to %d, the watchers are at %d", i, received, synced)
+			t.Fatalf("round %d: progress = %d with watchers at %d, want at least %d", i, received, synced, synced-2*ahead)
 		}
 	}
 
 	b.runUntilIdle()
 	if r, ok, _ := b.stream.take(); !ok || r.ID != -1 || r.Revision != 1+ahead+rounds {
-		t.Errorf("at rest: %+v (%v), want progress of all", r, ok)
+		t.Errorf("last response = %+v (ok: %v), want stream progress at revision %d", r, ok, 1+ahead+rounds)
 	}
 }
 
@@ -346,12 +375,13 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 		b.write(put(1, string(make([]byte, value))))
 		b.runUntilIdle()
 		if b.stream.mu.bytes > 10*value {
-			t.Fatalf("%d bytes are queued", b.stream.mu.bytes)
+			t.Fatalf("%d bytes are queued, want at most %d", b.stream.mu.bytes, 10*value)
 		}
 	}
 
-	if s := b.hub.Stats(); s.Behind != 1 || s.RingBytes > 5*value || s.RingBytes == 0 {
-		t.Errorf("the statistics are %+v, want one watcher behind, and 1 to %d bytes in the ring", s, 5*value)
+	wantBehind(t, b.hub, 1)
+	if got := b.hub.Stats().RingBytes; got == 0 || got > 5*value {
+		t.Errorf("RingBytes = %d, want 1 to %d", got, 5*value)
 	}
 
 	next := kv.Revision(2)
@@ -369,9 +399,14 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 		b.runUntilIdle()
 	}
 
-	if s := b.hub.Stats(); next != 302 || s.Behind != 0 || s.QueuedBytes != 0 || s.Events != 300 {
-		t.Errorf("at the end: next %d, %+v", next, s)
+	if next != 302 {
+		t.Errorf("last received revision = %d, want 301", next-1)
 	}
+	if got := b.hub.Stats().Events; got != 300 {
+		t.Errorf("Events = %d, want 300", got)
+	}
+	wantBehind(t, b.hub, 0)
+	wantNothingQueued(t, b.hub)
 }
 
 // A response larger than every budget is still delivered.
@@ -409,7 +444,7 @@ func TestReadErrorEndsStream(t *testing.T) {
 	b.watch(Request{Key: key(1), Start: 2})
 	b.wantResponses("ended: broken disk")
 	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1)}); !errors.Is(err, broken) {
-		t.Errorf("watch on an ended stream: %v", err)
+		t.Errorf("Watch on the failed stream: error = %v, want %v", err, broken)
 	}
 
 	b.store.fail(nil)
@@ -417,19 +452,20 @@ func TestReadErrorEndsStream(t *testing.T) {
 	b.runUntilIdle()
 	for _, want := range []string{"0@2 created", "0@3 k001=b/3"} {
 		if r, ok, err := other.take(); !ok || err != nil || describe(r) != want {
-			t.Errorf("the other stream: %v, %v, %v; want %s", r, ok, err, want)
+			t.Errorf("take() on the other stream = %v, %v, %v; want %s", r, ok, err, want)
 		}
 	}
 
-	if s := b.hub.Stats(); s.Watchers != 1 || s.Streams != 1 || b.store.opened() != 0 {
-		t.Errorf("%+v, %d views are open", s, b.store.opened())
+	if s := b.hub.Stats(); s.Watchers != 1 || s.Streams != 1 {
+		t.Errorf("got %d watchers and %d streams, want 1 of each", s.Watchers, s.Streams)
 	}
+	wantNoOpenViews(t, b.store)
 
 	// A corrupt block in the ring has the same effect.
 	b.hub.Publish(kv.Changes{Revision: 4, Blocks: [][]byte{{0xff, 0xff}}})
 	b.runUntilIdle()
 	if _, _, err := other.take(); !errors.Is(err, kv.ErrCorrupt) {
-		t.Errorf("a damaged block: %v", err)
+		t.Errorf("take() after a corrupt block: error = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -443,7 +479,7 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := b.stream.Watch(ctx, Request{Key: key(1)}); !errors.Is(err, context.Canceled) {
-		t.Errorf("one more: %v", err)
+		t.Errorf("Watch with a full queue: error = %v, want it to block and return context.Canceled", err)
 	}
 
 	const callers = 3
@@ -463,7 +499,7 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 
 	for range callers {
 		if err := <-errs; err != nil {
-			t.Error(err)
+			t.Errorf("blocked Watch after the client has read: error = %v, want nil", err)
 		}
 	}
 }
@@ -490,11 +526,9 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	}
 
 	if n := len(near.mu.items); n != 2 {
-		t.Errorf("%d answers are queued for a watcher of the newest events, want 2", n)
+		t.Errorf("%d responses are queued for a watcher of the newest events, want 2", n)
 	}
-	if s := b.hub.Stats(); s.Behind != 1 {
-		t.Errorf("%+v, want one behind", s)
-	}
+	wantBehind(t, b.hub, 1)
 }
 
 // A watcher that is a few revisions behind does not wait for watchers of old revisions even if the ring is empty, as it
@@ -522,26 +556,27 @@ func TestRecentWatcherWithoutRing(t *testing.T) {
 		b.hub.Step()
 	}
 
-	if s := b.hub.Stats(); s.Behind != 20 || len(near.mu.items) != 2 {
-		t.Errorf("%+v, and %d responses for the recent watcher; want 20 behind, and 2", s, len(near.mu.items))
+	wantBehind(t, b.hub, 20)
+	if n := len(near.mu.items); n != 2 {
+		t.Errorf("%d responses are queued for the recent watcher, want 2", n)
 	}
 }
 
 // The ring is empty while there are no watchers. A watcher that needs events from that time reads them from history.
 func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 	b := newFixture(t, Options{})
-	holds := func(want bool) {
+	writeAndCheckRing := func(wantFilled bool) {
 		t.Helper()
 		b.write(put(1, "a"))
 		b.hub.Step()
-		if s := b.hub.Stats(); s.RingBytes > 0 != want {
-			t.Errorf("%d watchers, and the ring has %d bytes", s.Watchers, s.RingBytes)
+		if s := b.hub.Stats(); (s.RingBytes > 0) != wantFilled {
+			t.Errorf("with %d watchers: RingBytes = %d, want non-zero: %v", s.Watchers, s.RingBytes, wantFilled)
 		}
 	}
 
-	holds(false)
+	writeAndCheckRing(false)
 	b.watch(Request{Key: key(1), Start: 2})
-	holds(true)
+	writeAndCheckRing(true)
 	b.runUntilIdle()
 	if received := strings.Count(strings.Join(b.responses(), " "), "=a/"); received != 2 {
 		t.Errorf("received %d revisions, want 2", received)
@@ -549,7 +584,7 @@ func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 
 	b.stream.Close()
 	b.hub.Step()
-	holds(false)
+	writeAndCheckRing(false)
 }
 
 // A catch-up group picks up the waiting watchers that it reaches. They do not each read the whole history.
@@ -577,15 +612,15 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	for b.hub.Step() {
 		iterations++
 		if iterations > 2*revisions/4 {
-			t.Fatalf("%d iterations of 4 revisions for %d revisions, and %d watchers are still behind",
-				iterations, revisions, b.hub.Stats().Behind)
+			t.Fatalf("%d watchers are still behind after %d iterations, want all to catch up in %d",
+				b.hub.Stats().Behind, iterations, 2*revisions/4)
 		}
 	}
 
 	received := b.responses()
 	for i := range watchers {
-		if received[i] != fmt.Sprintf("%d@%d created", i, revisions+1) {
-			t.Errorf("got %s", received[i])
+		if want := fmt.Sprintf("%d@%d created", i, revisions+1); received[i] != want {
+			t.Errorf("response %d = %q, want %q", i, received[i], want)
 		}
 	}
 
@@ -620,9 +655,7 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 
 		b.runUntilIdle()
 		b.watch(Request{Key: key(1), Start: 2})
-		if r, ok, _ := b.stream.take(); !ok || !r.Created {
-			t.Fatalf("%+v instead of created", r)
-		}
+		wantCreated(t, b.stream)
 
 		for range 8 {
 			b.write(put(1, "b"))
@@ -647,16 +680,17 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 				answers++
 			}
 			if synced := b.hub.pump.synced.revision; answers == 1 && synced >= next {
-				t.Fatalf("budget %d: the synced group is at %d and was not overtaken at %d", budget, synced, next)
+				t.Fatalf("budget %d: the synced group is at %d, want it overtaken and below %d", budget, synced, next)
 			}
 			if !b.hub.Step() && !ok {
 				break
 			}
 		}
 
-		if s := b.hub.Stats(); next != 20 || s.Behind != 0 {
-			t.Errorf("budget %d: received up to %d, want 20; %+v", budget, next, s)
+		if next != 20 {
+			t.Errorf("budget %d: last received revision = %d, want 19", budget, next-1)
 		}
+		wantBehind(t, b.hub, 0)
 	}
 }
 
@@ -667,21 +701,18 @@ func TestEventsCountUntilSent(t *testing.T) {
 	b.wantResponses("0@1 created")
 	b.write(put(1, "value"))
 	b.runUntilIdle()
-	if _, ok, err := b.stream.take(); !ok || err != nil || b.hub.queued.Load() == 0 {
-		t.Fatalf("%d bytes are queued while an event is sent: %v, %v", b.hub.queued.Load(), ok, err)
+	b.next()
+	if b.hub.queued.Load() == 0 {
+		t.Fatal("QueuedBytes = 0 while an event is being sent, want more")
 	}
-	if _, ok, err := b.stream.take(); ok || err != nil || b.hub.queued.Load() != 0 {
-		t.Fatalf("%d bytes are queued after everything was sent: %v, %v", b.hub.queued.Load(), ok, err)
+	if _, ok, err := b.stream.take(); ok || err != nil {
+		t.Fatalf("take() on an empty queue = %v, %v; want false, nil", ok, err)
 	}
+	wantNothingQueued(t, b.hub)
 
 	b.write(put(1, "value"))
 	b.runUntilIdle()
-	if _, ok, err := b.stream.take(); !ok || err != nil {
-		t.Fatalf("take returns %v (error %v), want a response", ok, err)
-	}
-
+	b.next()
 	b.stream.Close()
-	if n := b.hub.queued.Load(); n != 0 {
-		t.Errorf("%d bytes are queued after the stream's end", n)
-	}
+	wantNothingQueued(t, b.hub)
 }

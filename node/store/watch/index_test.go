@@ -35,8 +35,8 @@ func TestIndexAgainstAList(t *testing.T) {
 				in := (w.single && string(k) == w.key) ||
 					(!w.single && string(k) >= w.key && (w.end == "" || string(k) < w.end))
 				if in != (found[w] == 1) {
-					t.Fatalf("seed=%d: key %s, range [%q, %q) single %v: found %d times",
-						seed, k, w.key, w.end, w.single, found[w])
+					t.Fatalf("seed=%d: key %s matched range [%q, %q) (single: %v) %d times, want one match: %v",
+						seed, k, w.key, w.end, w.single, found[w], in)
 				}
 				delete(found, w)
 			}
@@ -55,7 +55,7 @@ func TestIndexAgainstAList(t *testing.T) {
 		}
 
 		if len(x.keys) > 0 || x.ranges != nil {
-			t.Fatalf("seed=%d: the index of no watchers is not empty", seed)
+			t.Fatalf("seed=%d: the index is not empty after all watchers were removed", seed)
 		}
 	}
 }
@@ -80,9 +80,11 @@ func checkTree(n *node) error {
 		}
 	}
 
-	if maxEnd != n.maxEnd || len(n.bucket.watchers) == 0 {
-		return fmt.Errorf("node [%q, %q): maximum end %q, want %q; %d watchers",
-			n.key, n.end, n.maxEnd, maxEnd, len(n.bucket.watchers))
+	if maxEnd != n.maxEnd {
+		return fmt.Errorf("node [%q, %q): maxEnd = %q, want %q", n.key, n.end, n.maxEnd, maxEnd)
+	}
+	if len(n.bucket.watchers) == 0 {
+		return fmt.Errorf("node [%q, %q) has no watchers, and should have been removed", n.key, n.end)
 	}
 
 	return nil
@@ -109,7 +111,7 @@ func TestRangeTreeStaysShallow(t *testing.T) {
 	}
 
 	if d := depth(x.ranges); d > 60 {
-		t.Errorf("100,000 ranges are %d deep", d)
+		t.Errorf("depth of a tree with 100,000 ranges = %d, want at most 60", d)
 	}
 
 	found := 0

@@ -27,7 +27,7 @@ func TestViolationsAreFound(t *testing.T) {
 
 		violate(b.hub, b.stream.mu.watchers[id])
 		if err := b.hub.CheckInvariants(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want an error with %q", err, want)
+			t.Errorf("CheckInvariants() = %v, want an error that contains %q", err, want)
 		}
 	}
 }

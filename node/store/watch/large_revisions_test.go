@@ -38,13 +38,13 @@ func (b *fixture) readPrevious(s *Stream) (events int) {
 	b.Helper()
 	r, ok, err := s.take()
 	if !ok || err != nil {
-		b.Fatalf("%v, %v instead of events", ok, err)
+		b.Fatalf("take() = %v, %v; want a response with events", ok, err)
 	}
 
 	for _, e := range r.Events {
 		prev, err := s.Previous(e)
 		if err != nil || prev == nil || len(prev.Value) != previousSize || string(prev.Key) != string(e.KV.Key) {
-			b.Fatalf("previous version of %s: %+v, %v", e.KV.Key, prev, err)
+			b.Fatalf("Previous(%s) = %+v, %v; want that key with a %d-byte value", e.KV.Key, prev, err, previousSize)
 		}
 	}
 
@@ -62,9 +62,7 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if r, ok, err := s.take(); !ok || err != nil || !r.Created {
-				t.Fatalf("%+v, %v, %v instead of created", r, ok, err)
-			}
+			wantCreated(t, s)
 			streams = append(streams, s)
 		}
 	})
@@ -79,9 +77,7 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 		}
 	}
 
-	if b.store.opened() != 0 {
-		t.Errorf("%d views are open", b.store.opened())
-	}
+	wantNoOpenViews(t, b.store)
 }
 
 // A watcher that does not accept fragments is canceled at a revision that does not fit in one message, and receives
@@ -109,16 +105,18 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 		case ok && r.Canceled:
 			canceled = r.ID == 0 && errors.Is(r.Err, ErrTooLarge)
 		case len(r.Events) > 0 && r.ID == 0:
-			t.Errorf("the watcher of previous versions got %d events", len(r.Events))
+			t.Errorf("the watcher with PrevKV got %d events, want none", len(r.Events))
 		}
 	}
 
-	if !canceled || b.hub.Stats().Watchers != 2 {
-		t.Errorf("canceled: %v; %d watchers are left, want 2", canceled, b.hub.Stats().Watchers)
+	if !canceled {
+		t.Error("the watcher with PrevKV was not canceled with ErrTooLarge")
 	}
-	if r, ok, err := few.take(); !ok || err != nil || !r.Created {
-		t.Fatalf("%+v, %v, %v instead of created", r, ok, err)
+	if got := b.hub.Stats().Watchers; got != 2 {
+		t.Errorf("Watchers = %d, want 2", got)
 	}
+
+	wantCreated(t, few)
 	if n := b.readPrevious(few); n != 10 {
 		t.Errorf("%d events, want 10", n)
 	}
@@ -150,7 +148,7 @@ func (b *fixture) next() Response {
 	b.Helper()
 	r, ok, err := b.stream.take()
 	if !ok || err != nil {
-		b.Fatalf("%v, %v instead of a response", ok, err)
+		b.Fatalf("take() = %v, %v; want a response", ok, err)
 	}
 	return r
 }
@@ -174,7 +172,7 @@ func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 
 	for range 2 {
 		if r := b.next(); (r.Large != nil) != r.Request.PrevKV {
-			t.Errorf("with previous versions %v: %d events are queued", r.Request.PrevKV, len(r.Events))
+			t.Errorf("watcher with PrevKV = %v: Large = %v, want a Large only with PrevKV", r.Request.PrevKV, r.Large)
 		}
 	}
 }
@@ -183,7 +181,7 @@ func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 func TestLargeRevisionIsNotQueued(t *testing.T) {
 	b := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
 	if queued := b.hub.Stats().QueuedBytes; queued > 3*eventOverhead {
-		t.Errorf("%d bytes are queued", queued)
+		t.Errorf("QueuedBytes = %d, want at most %d", queued, 3*eventOverhead)
 	}
 
 	large := b.next()
@@ -195,12 +193,15 @@ func TestLargeRevisionIsNotQueued(t *testing.T) {
 		next++
 		return nil
 	})
-	if err != nil || next != 90 {
-		t.Errorf("the events end before key %d: %v", next, err)
+	if err != nil {
+		t.Errorf("ReadLarge: error = %v, want nil", err)
+	}
+	if next != 90 {
+		t.Errorf("the events end before key %d, want 90", next)
 	}
 
 	if one := b.next(); len(one.Events) != 1 || one.ID != 1 {
-		t.Errorf("the watcher of one key receives %s", describe(one))
+		t.Errorf("next response = %s, want one event for watcher 1", describe(one))
 	}
 }
 
@@ -212,9 +213,7 @@ func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	b.runUntilIdle()
 	b.hub.Publish(b.store.compact(4))
 	b.tick(keptTicks + 1)
-	if n := b.store.opened(); n != 0 {
-		t.Errorf("%d views are open", n)
-	}
+	wantNoOpenViews(t, b.store)
 
 	r := b.next()
 	err := b.stream.ReadLarge(&r, func(*kv.Event, *kv.KeyValue) error { return errors.New("an event") })
@@ -223,9 +222,11 @@ func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	}
 
 	b.wantResponses()
-	if stats := b.hub.Stats(); stats.Watchers != 0 || stats.QueuedBytes != 0 || b.store.opened() != 0 {
-		t.Errorf("%+v, and %d open views", stats, b.store.opened())
+	if got := b.hub.Stats().Watchers; got != 0 {
+		t.Errorf("Watchers = %d, want 0", got)
 	}
+	wantNothingQueued(t, b.hub)
+	wantNoOpenViews(t, b.store)
 }
 
 // A watcher that keeps up receives a large revision, no matter how soon the revision is compacted. The subtests differ
@@ -263,9 +264,10 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 			b.runUntilIdle()
 			c.read(t, 10)
 			b.runUntilIdle()
-			if c.got != keys+1 || b.store.opened() != 0 {
-				t.Errorf("received %d events, want %d; %d views are open", c.got, keys+1, b.store.opened())
+			if c.got != keys+1 {
+				t.Errorf("received %d events, want %d", c.got, keys+1)
 			}
+			wantNoOpenViews(t, b.store)
 		})
 	}
 }
@@ -298,8 +300,14 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 			b.hub.Publish(b.store.write(never, slices.Collect(slices.Chunk(puts, test.perRevision))...))
 
 			r := groupRead{hub: b.hub, pump: &b.hub.pump, group: b.hub.pump.synced}
-			if err := r.spans(b.hub.mu.ring.spans); err != nil || !r.moved || r.matches > n*n/10 {
-				t.Errorf("%d matches for %d watchers and events; moved: %v; error: %v", r.matches, n, r.moved, err)
+			if err := r.spans(b.hub.mu.ring.spans); err != nil {
+				t.Fatal(err)
+			}
+			if !r.moved {
+				t.Error("the group did not advance")
+			}
+			if r.matches > n*n/10 {
+				t.Errorf("%d matches for %d watchers and events, want at most %d", r.matches, n, n*n/10)
 			}
 		})
 	}
@@ -313,7 +321,7 @@ func TestNoHistoryIsKeptOnFullDisk(t *testing.T) {
 		b.runUntilIdle()
 
 		if keeps := b.hub.KeepsHistory(); keeps == low {
-			t.Errorf("low on space: %v; keeps history: %v", low, keeps)
+			t.Errorf("with LowOnSpace = %v: KeepsHistory() = %v, want %v", low, keeps, !low)
 		}
 	}
 }

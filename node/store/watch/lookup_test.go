@@ -39,7 +39,7 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 			h.Publish(s.write(never, []kv.KeyValue{put(1, "new")}))
 			written := time.Now()
 			if err := quick.receive(t, i+1); err != nil || time.Since(written) > 0 {
-				t.Errorf("the watcher without lookups gets write %d after %v: %v", i, time.Since(written), err)
+				t.Errorf("watcher without PrevKV, write %d: delay %v, error %v; want neither", i, time.Since(written), err)
 				break
 			}
 		}
@@ -47,10 +47,10 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 		select {
 		case err := <-caughtUp:
 			if err != nil {
-				t.Error(err)
+				t.Errorf("watcher with PrevKV: %v", err)
 			}
 		case <-time.After(100 * time.Millisecond):
-			t.Error("the watcher of previous versions has not caught up")
+			t.Error("the watcher with PrevKV has not caught up 100 ms after the last write")
 			slow.stream.Close()
 			<-caughtUp
 		}
@@ -83,14 +83,16 @@ func TestLookupsOverlapWithSending(t *testing.T) {
 				<-time.After(time.Second)
 				resumed := time.Now()
 				if err := c.receive(t, writes); err != nil || time.Since(resumed) > 0 {
-					t.Errorf("the sender has waited for the disk for %v: %v", time.Since(resumed), err)
+					t.Errorf("reading the backlog: delay %v, error %v; want neither", time.Since(resumed), err)
 				}
 			}
 
 			c.stream.Close()
 			<-time.After(time.Second)
-			if queued := h.Stats().QueuedBytes; queued != 0 || s.opened() != 0 || h.readingAhead.Load() != 0 {
-				t.Errorf("%d bytes are queued, and %d views are open", queued, s.opened())
+			wantNothingQueued(t, h)
+			wantNoOpenViews(t, s)
+			if got := h.readingAhead.Load(); got != 0 {
+				t.Errorf("%d streams are reading ahead after Close, want 0", got)
 			}
 		})
 	}
@@ -125,7 +127,7 @@ func TestStreamsShareLookups(t *testing.T) {
 	}
 
 	if n := b.store.lookups(); n != 1 {
-		t.Errorf("%d lookups for one event", n)
+		t.Errorf("%d lookups for one event on two streams, want 1", n)
 	}
 }
 
@@ -144,7 +146,7 @@ func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
 
 	plain.read(t, 2)
 	if kept := plain.stream.keptBytes.Load(); kept != 0 {
-		t.Errorf("the stream still counts %d bytes of previous versions", kept)
+		t.Errorf("keptBytes after all events were read = %d, want 0", kept)
 	}
 }
 
@@ -167,8 +169,7 @@ func TestCompactionOfQueuedEvents(t *testing.T) {
 		b.wantResponses("0@4 created", want)
 
 		b.runUntilIdle()
-		if queued := b.hub.Stats().QueuedBytes; queued != 0 || b.store.opened() != 0 {
-			t.Errorf("%d bytes are queued, and %d views are open", queued, b.store.opened())
-		}
+		wantNothingQueued(t, b.hub)
+		wantNoOpenViews(t, b.store)
 	}
 }

@@ -348,7 +348,7 @@ func (c *client) check(r Response) error {
 	case r.ID == -1:
 		return c.checkProgress(r)
 	case x == nil:
-		return fmt.Errorf("answer for watcher %d, which does not exist: %+v", r.ID, r)
+		return fmt.Errorf("response for watcher %d, which does not exist: %+v", r.ID, r)
 	case r.Created:
 		if x.created == 0 && x.request.Start == 0 {
 			x.next = r.Revision + 1
@@ -359,13 +359,13 @@ func (c *client) check(r Response) error {
 		x.createdSeen = true
 		return nil
 	case !x.createdSeen:
-		return fmt.Errorf("watcher %d: %+v before it was created", r.ID, r)
+		return fmt.Errorf("watcher %d: got %+v, want the Created response first", r.ID, r)
 	case r.Canceled:
-		return c.canceled(x, r)
+		return c.checkCanceled(x, r)
 	case len(r.Events) > 0:
-		return c.events(x, r)
+		return c.checkEvents(x, r)
 	case !x.request.Progress:
-		return fmt.Errorf("watcher %d has not asked for progress", r.ID)
+		return fmt.Errorf("watcher %d got a progress notification that it did not request", r.ID)
 	}
 
 	return c.checkDelivered(x, r.Revision)
@@ -388,17 +388,18 @@ func (c *client) readLarge(r *Response) error {
 	return err
 }
 
-func (c *client) canceled(x *expectation, r Response) error {
+func (c *client) checkCanceled(x *expectation, r Response) error {
 	delete(c.live, x.id)
 	_, compacted := c.store.revisions()
 	switch {
 	case r.Err != nil:
 		c.large++
-		return c.tooLarge(x, r)
+		return c.checkTooLarge(x, r)
 	case r.CompactRevision == 0 && !x.canceled:
 		return fmt.Errorf("watcher %d was canceled without a reason", x.id)
 	case r.CompactRevision > compacted || (r.CompactRevision > 0 && x.next >= r.CompactRevision):
-		return fmt.Errorf("watcher %d canceled at compaction %d, it needs %d", x.id, r.CompactRevision, x.next)
+		return fmt.Errorf("watcher %d canceled with CompactRevision %d, want one above its next revision %d, up to %d",
+			x.id, r.CompactRevision, x.next, compacted)
 	case r.CompactRevision > 0:
 		c.compacted++
 	}
@@ -407,7 +408,7 @@ func (c *client) canceled(x *expectation, r Response) error {
 }
 
 // checkTooLarge checks that the watcher's next revision really is too large for one message.
-func (c *client) tooLarge(x *expectation, r Response) error {
+func (c *client) checkTooLarge(x *expectation, r Response) error {
 	all := c.store.allEvents()
 	expected := x.expected(all, r.Revision)
 	bytes := 0
@@ -422,16 +423,16 @@ func (c *client) tooLarge(x *expectation, r Response) error {
 	}
 
 	if !errors.Is(r.Err, ErrTooLarge) || x.request.Fragment || int64(bytes) <= c.stream.hub.opts.MessageBytes {
-		return fmt.Errorf("watcher %d %+v: canceled with %v where the next revision takes %d bytes",
-			x.id, x.request, r.Err, bytes)
+		return fmt.Errorf("watcher %d %+v: canceled with %v at a revision of %d bytes, "+
+			"want only ErrTooLarge, without Fragment, and above MessageBytes", x.id, x.request, r.Err, bytes)
 	}
 
 	return nil
 }
 
-func (c *client) events(x *expectation, r Response) error {
+func (c *client) checkEvents(x *expectation, r Response) error {
 	if x.stale {
-		return fmt.Errorf("watcher %d began below the compaction and got events", x.id)
+		return fmt.Errorf("watcher %d got events, although its start revision was compacted", x.id)
 	}
 
 	all := c.store.allEvents()
@@ -445,7 +446,7 @@ func (c *client) events(x *expectation, r Response) error {
 		if !sameKV(&e.KV, &expected[i].KV) {
 			return fmt.Errorf("watcher %d: event %+v, want %+v", x.id, e.KV, expected[i].KV)
 		}
-		if err := c.prev(x, e, all); err != nil {
+		if err := c.checkPrevious(x, e, all); err != nil {
 			return err
 		}
 	}
@@ -455,7 +456,7 @@ func (c *client) events(x *expectation, r Response) error {
 	return nil
 }
 
-func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
+func (c *client) checkPrevious(x *expectation, e *Event, all []kv.Event) error {
 	if !x.request.PrevKV {
 		return nil
 	}
@@ -472,9 +473,9 @@ func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
 	case err != nil:
 		return err
 	case got == nil && !none && e.KV.ModRevision > compacted:
-		return fmt.Errorf("watcher %d: no previous version with %+v", x.id, e.KV)
+		return fmt.Errorf("watcher %d: previous version of %+v = nil, want %+v", x.id, e.KV, prev.KV)
 	case got != nil && (none || !sameKV(got, &prev.KV)):
-		return fmt.Errorf("watcher %d: previous version %+v of %+v", x.id, got, e.KV)
+		return fmt.Errorf("watcher %d: previous version of %+v = %+v, want %+v", x.id, e.KV, got, prev)
 	}
 
 	return nil
@@ -491,15 +492,20 @@ func (c *client) checkDelivered(x *expectation, r kv.Revision) error {
 		return fmt.Errorf("watcher %d: progress %d, but it has not received %+v", x.id, r, expected[0])
 	}
 	if r < x.request.Start || r < x.next-1 {
-		return fmt.Errorf("watcher %d: progress %d, it was at %d and starts at %d", x.id, r, x.next, x.request.Start)
+		return fmt.Errorf("watcher %d: progress = %d, want at least %d", x.id, r, max(x.request.Start, x.next-1))
 	}
 	x.next = r + 1
 	return nil
 }
 
 func (c *client) checkProgress(r Response) error {
-	if r.Created || r.Canceled || len(r.Events) > 0 || c.requestedAt == 0 || r.Revision < c.lastProgress {
-		return fmt.Errorf("progress %+v, asked at %d, received %d before", r, c.requestedAt, c.lastProgress)
+	switch {
+	case r.Created || r.Canceled || len(r.Events) > 0:
+		return fmt.Errorf("response with ID -1 = %+v, want only progress", r)
+	case c.requestedAt == 0:
+		return fmt.Errorf("got progress %d without a request", r.Revision)
+	case r.Revision < c.lastProgress:
+		return fmt.Errorf("progress = %d, want at least the previous progress %d", r.Revision, c.lastProgress)
 	}
 
 	c.lastProgress = r.Revision
@@ -572,7 +578,7 @@ func (c *client) watch(t *testing.T, published kv.Revision, compacted kv.Revisio
 	}
 
 	if c.live[id] != nil && !c.live[id].canceled {
-		t.Fatalf("watcher %d given twice", id)
+		t.Fatalf("Watch returned the ID %d, which is already in use", id)
 	}
 
 	c.live[id] = x

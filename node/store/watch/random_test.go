@@ -288,10 +288,10 @@ func (w *world) checkEnd() {
 		}
 
 		if waits := c.stream.mu.progressRequested; waits != future {
-			w.t.Errorf("stream %d: open progress request: %v; watcher with a future start: %v", i, waits, future)
+			w.t.Errorf("stream %d: progress request still open = %v, want %v (only with a future start)", i, waits, future)
 		}
 		if len(c.live) > 0 && !future && c.lastProgress < c.requestedAt {
-			w.t.Errorf("stream %d: asked for progress at %d, received %d", i, c.requestedAt, c.lastProgress)
+			w.t.Errorf("stream %d: last progress = %d, want at least %d", i, c.lastProgress, c.requestedAt)
 		}
 
 		w.total["events"] += c.got
@@ -300,9 +300,11 @@ func (w *world) checkEnd() {
 		w.total["deferred previous versions"] += c.deferred
 	}
 
-	s := w.hub.Stats()
-	if s.Behind != 0 || s.QueuedBytes != 0 || s.RingBytes > w.hub.opts.RingBytes || w.store.opened() != 0 {
-		w.t.Errorf("at rest: %+v, %d views are open", s, w.store.opened())
+	wantBehind(w.t, w.hub, 0)
+	wantNothingQueued(w.t, w.hub)
+	wantNoOpenViews(w.t, w.store)
+	if got := w.hub.Stats().RingBytes; got > w.hub.opts.RingBytes {
+		w.t.Errorf("RingBytes = %d, want at most %d", got, w.hub.opts.RingBytes)
 	}
 
 	for _, c := range w.clients {
@@ -312,11 +314,23 @@ func (w *world) checkEnd() {
 
 	w.runUntilIdle()
 	p := &w.hub.pump
-	n := w.hub.Stats()
-	if n.Watchers != 0 || n.Streams != 0 || len(p.synced.members.items)+len(p.catchUpGroups)+
-		len(p.progressWatchers.items)+len(p.progressRequests.items)+len(p.synced.later) != 0 ||
-		len(p.synced.all.keys) != 0 || p.synced.all.ranges != nil {
-		w.t.Errorf("closed streams left something behind: %+v, %+v", n, p)
+	stats := w.hub.Stats()
+	for what, n := range map[string]int{
+		"watchers":               stats.Watchers,
+		"streams":                stats.Streams,
+		"synced watchers":        len(p.synced.members.items),
+		"postponed watchers":     len(p.synced.later),
+		"indexed keys":           len(p.synced.all.keys),
+		"catch-up groups":        len(p.catchUpGroups),
+		"watchers with Progress": len(p.progressWatchers.items),
+		"open progress requests": len(p.progressRequests.items),
+	} {
+		if n != 0 {
+			w.t.Errorf("%d %s remain after all streams were closed, want 0", n, what)
+		}
+	}
+	if p.synced.all.ranges != nil {
+		w.t.Error("the range index is not empty after all streams were closed")
 	}
 }
 
@@ -347,7 +361,7 @@ func TestWatchersAgainstModel(t *testing.T) {
 		"deferred previous versions",
 	} {
 		if total[what] < worlds/4 {
-			t.Errorf("only %d %s: the test exercises too little", total[what], what)
+			t.Errorf("coverage: %d %s, want at least %d", total[what], what, worlds/4)
 		}
 	}
 }
