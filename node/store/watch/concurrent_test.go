@@ -54,7 +54,7 @@ func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 	defer cl.stream.Close()
 
 	for range 20 {
-		r := anyRequest(rng, 40, 10)
+		r := randomRequest(rng, 40, 10)
 		r.Start = kv.Revision(rng.IntN(3))
 		id, err := cl.stream.Watch(ctx, r)
 		if err != nil {
@@ -97,7 +97,7 @@ func (c *stressTest) churn(ctx context.Context, seed uint64) error {
 	for {
 		s := c.hub.Stream()
 		for range 10 {
-			id, err := s.Watch(ctx, anyRequest(rng, 40, 10))
+			id, err := s.Watch(ctx, randomRequest(rng, 40, 10))
 			if err != nil {
 				return err
 			}

@@ -26,7 +26,7 @@ func (s *Stream) Extend(r *Response, maxBytes int) {
 		if size > maxBytes || !s.takeSuccessor(r) {
 			return
 		}
-		s.forgetKept(&next)
+		s.releaseCachedBytes(&next)
 	}
 }
 

@@ -140,10 +140,10 @@ func TestLargeEventsPassFullQueues(t *testing.T) {
 }
 
 // tick advances the hub's clock by the given number of seconds.
-func (b *fixture) tick(seconds int) {
+func (f *fixture) tick(seconds int) {
 	for range seconds {
-		b.hub.Tick(time.Unix(1+b.hub.ticks.Load(), 0))
-		b.runUntilIdle()
+		f.hub.Tick(time.Unix(1+f.hub.ticks.Load(), 0))
+		f.runUntilIdle()
 	}
 }
 

@@ -20,9 +20,9 @@ type limits struct {
 	events  int // events read from history
 	matches int // pairs of an event and a watcher that receives it
 	bytes   int
-	// readers is the maximum number of goroutines that run lookups for one stream. It includes the stream's sender,
+	// lookupGoroutines is the maximum number of goroutines that run lookups for one stream. It includes the stream's sender,
 	// which runs lookups even if the limit is 0.
-	readers int
+	lookupGoroutines int
 	// catchUpGroups is the maximum number of catch-up groups. It applies separately to groups that read old revisions
 	// and to groups that read recent ones. A revision is recent if it is in the ring or among the last recentRevisions.
 	catchUpGroups   int
@@ -343,7 +343,7 @@ func (r *groupRead) countLarge(w *watcher) bool {
 	limit := r.hub.limits.revisionBytes
 	tooLarge := r.heldBytes > limit || (w.PrevKV && r.prevBytes > limit)
 	if len(w.batch) > 0 && tooLarge {
-		w.leaveToSender()
+		w.replaceWithLarge()
 	}
 	if w.large == nil {
 		return false

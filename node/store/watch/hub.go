@@ -135,10 +135,10 @@ type Hub struct {
 		tick      time.Time // the latest time passed to TickProgress; zero once the pump has processed it
 		closed    bool
 	}
-	notify  chan struct{}  // wakes the pump
-	done    chan struct{}  // closed to stop the pump
-	running sync.WaitGroup // the pump and the read-ahead workers
-	readers chan struct{}  // semaphore that limits the number of concurrent lookups
+	notify      chan struct{}  // wakes the pump
+	done        chan struct{}  // closed to stop the pump
+	running     sync.WaitGroup // the pump and the read-ahead workers
+	lookupSlots chan struct{}  // semaphore that limits the number of concurrent lookups
 
 	watchers atomic.Int64
 	behind   atomic.Int64
@@ -156,7 +156,7 @@ type Hub struct {
 // New starts a hub. It must be closed.
 func New(o Options) *Hub {
 	h := NewStepped(o)
-	h.limits.readers = maxReaders
+	h.limits.lookupGoroutines = maxConcurrentLookups
 	h.running.Go(h.pump.run)
 	return h
 }
@@ -165,11 +165,11 @@ func New(o Options) *Hub {
 func NewStepped(o Options) *Hub {
 	o.setDefaults()
 	h := &Hub{
-		opts:    o,
-		limits:  defaultLimits(),
-		notify:  make(chan struct{}, 1),
-		done:    make(chan struct{}),
-		readers: make(chan struct{}, maxReaders),
+		opts:        o,
+		limits:      defaultLimits(),
+		notify:      make(chan struct{}, 1),
+		done:        make(chan struct{}),
+		lookupSlots: make(chan struct{}, maxConcurrentLookups),
 	}
 
 	h.mu.ring.max = o.RingBytes

@@ -24,41 +24,41 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, o Options) *fixture {
-	b := &fixture{T: t, store: newStore()}
-	o.History, o.Revision = b.store.view, 1
-	b.hub = NewStepped(o)
-	b.stream = b.hub.Stream()
-	return b
+	f := &fixture{T: t, store: newStore()}
+	o.History, o.Revision = f.store.view, 1
+	f.hub = NewStepped(o)
+	f.stream = f.hub.Stream()
+	return f
 }
 
-func (b *fixture) runUntilIdle() {
-	b.Helper()
+func (f *fixture) runUntilIdle() {
+	f.Helper()
 	for range 10_000 {
-		if !b.hub.Step() {
+		if !f.hub.Step() {
 			return
 		}
 	}
-	b.Fatal("the pump still has work after 10,000 iterations")
+	f.Fatal("the pump still has work after 10,000 iterations")
 }
 
-func (b *fixture) write(changes ...kv.KeyValue) { b.hub.Publish(b.store.write(never, changes)) }
+func (f *fixture) write(changes ...kv.KeyValue) { f.hub.Publish(f.store.write(never, changes)) }
 
-func (b *fixture) watch(r Request) int64 {
-	b.Helper()
-	id, err := b.stream.Watch(context.Background(), r)
+func (f *fixture) watch(r Request) int64 {
+	f.Helper()
+	id, err := f.stream.Watch(context.Background(), r)
 	if err != nil {
-		b.Fatal(err)
+		f.Fatal(err)
 	}
 	return id
 }
 
 // responses runs the hub and reads the stream until both are idle. It returns the responses as formatted by describe.
-func (b *fixture) responses() []string {
-	b.Helper()
-	b.runUntilIdle()
+func (f *fixture) responses() []string {
+	f.Helper()
+	f.runUntilIdle()
 	var lines []string
 	for range 10_000 {
-		r, ok, err := b.stream.take()
+		r, ok, err := f.stream.take()
 		if err != nil {
 			return append(lines, "ended: "+err.Error())
 		}
@@ -66,10 +66,10 @@ func (b *fixture) responses() []string {
 			return lines
 		}
 		lines = append(lines, describe(r))
-		b.runUntilIdle()
+		f.runUntilIdle()
 	}
 
-	b.Fatal("the stream still has responses after 10,000 reads")
+	f.Fatal("the stream still has responses after 10,000 reads")
 	return nil
 }
 
@@ -101,22 +101,22 @@ func describe(r Response) string {
 	return line
 }
 
-func (b *fixture) wantResponses(want ...string) {
-	b.Helper()
-	if got := b.responses(); !slices.Equal(got, want) {
-		b.Errorf("responses:\ngot   %q\nwant  %q", got, want)
+func (f *fixture) wantResponses(want ...string) {
+	f.Helper()
+	if got := f.responses(); !slices.Equal(got, want) {
+		f.Errorf("responses:\ngot   %q\nwant  %q", got, want)
 	}
 }
 
 // wantUnordered is like wantResponses, but ignores the order: the order among watchers of the same event is not
 // defined.
-func (b *fixture) wantUnordered(want ...string) {
-	b.Helper()
-	got := b.responses()
+func (f *fixture) wantUnordered(want ...string) {
+	f.Helper()
+	got := f.responses()
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		b.Errorf("sorted responses:\ngot   %q\nwant  %q", got, want)
+		f.Errorf("sorted responses:\ngot   %q\nwant  %q", got, want)
 	}
 }
 
@@ -150,110 +150,110 @@ func wantNoOpenViews(t *testing.T, s *store) {
 }
 
 func TestWatchIDsMatchEtcd(t *testing.T) {
-	b := newFixture(t, Options{})
+	f := newFixture(t, Options{})
 	for _, want := range []int64{0, 1} {
-		if id := b.watch(Request{Key: key(1)}); id != want {
+		if id := f.watch(Request{Key: key(1)}); id != want {
 			t.Errorf("automatic ID = %d, want %d", id, want)
 		}
 	}
 
-	if id := b.watch(Request{Key: key(1), ID: 2}); id != 2 {
+	if id := f.watch(Request{Key: key(1), ID: 2}); id != 2 {
 		t.Errorf("explicit ID = %d, want 2", id)
 	}
-	if id := b.watch(Request{Key: key(1)}); id != 3 {
+	if id := f.watch(Request{Key: key(1)}); id != 3 {
 		t.Errorf("automatic ID while 0, 1 and 2 are in use = %d, want 3", id)
 	}
-	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1), ID: 2}); !errors.Is(err, ErrDuplicate) {
+	if _, err := f.stream.Watch(context.Background(), Request{Key: key(1), ID: 2}); !errors.Is(err, ErrDuplicate) {
 		t.Errorf("Watch with an ID in use: error = %v, want ErrDuplicate", err)
 	}
 
 	for _, r := range []Request{{Key: key(2), End: key(1)}, {Key: key(2), End: key(2)}} {
-		if _, err := b.stream.Watch(context.Background(), r); !errors.Is(err, ErrEmptyRange) {
+		if _, err := f.stream.Watch(context.Background(), r); !errors.Is(err, ErrEmptyRange) {
 			t.Errorf("Watch of [%q, %q): error = %v, want ErrEmptyRange", r.Key, r.End, err)
 		}
 	}
 
-	_, err := b.stream.Watch(context.Background(), Request{Key: key(2), Start: -1})
+	_, err := f.stream.Watch(context.Background(), Request{Key: key(2), Start: -1})
 	if !errors.Is(err, kv.ErrCompacted) {
 		t.Errorf("Watch with a negative Start: error = %v, want ErrCompacted", err)
 	}
-	if ok, err := b.stream.Cancel(context.Background(), 2); !ok || err != nil {
+	if ok, err := f.stream.Cancel(context.Background(), 2); !ok || err != nil {
 		t.Errorf("Cancel = %v, %v; want true, nil", ok, err)
 	}
-	if ok, err := b.stream.Cancel(context.Background(), 2); ok || err != nil {
+	if ok, err := f.stream.Cancel(context.Background(), 2); ok || err != nil {
 		t.Errorf("second Cancel = %v, %v; want false, nil", ok, err)
 	}
 
-	if err := b.stream.Reject(context.Background(), ErrEmptyRange); err != nil {
+	if err := f.stream.Reject(context.Background(), ErrEmptyRange); err != nil {
 		t.Errorf("Reject: error = %v, want nil", err)
 	}
 
-	b.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled",
+	f.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled",
 		"-1@1 created canceled watcher range is empty")
 }
 
 func TestOneResponsePerRevision(t *testing.T) {
-	b := newFixture(t, Options{})
+	f := newFixture(t, Options{})
 	all := Request{Key: []byte{0}, End: []byte{0}, PrevKV: true}
-	b.watch(all)
+	f.watch(all)
 	noPut, noDelete := all, Request{Key: key(0), End: key(9), NoDelete: true}
 	noPut.NoPut = true
-	b.watch(noPut)
-	b.watch(noDelete)
-	b.wantUnordered("0@1 created", "1@1 created", "2@1 created")
-	b.write(put(1, "a"), put(2, "b"))
-	b.wantUnordered("0@2 k001=a/2 k002=b/2", "2@2 k001=a/2 k002=b/2")
-	b.write(del(1))
-	b.wantUnordered("0@3 k001=/3(a/2)", "1@3 k001=/3(a/2)")
-	b.write(put(1, "c"), del(2))
-	b.wantUnordered("0@4 k001=c/4 k002=/4(b/2)", "1@4 k002=/4(b/2)", "2@4 k001=c/4")
+	f.watch(noPut)
+	f.watch(noDelete)
+	f.wantUnordered("0@1 created", "1@1 created", "2@1 created")
+	f.write(put(1, "a"), put(2, "b"))
+	f.wantUnordered("0@2 k001=a/2 k002=b/2", "2@2 k001=a/2 k002=b/2")
+	f.write(del(1))
+	f.wantUnordered("0@3 k001=/3(a/2)", "1@3 k001=/3(a/2)")
+	f.write(put(1, "c"), del(2))
+	f.wantUnordered("0@4 k001=c/4 k002=/4(b/2)", "1@4 k002=/4(b/2)", "2@4 k001=c/4")
 }
 
 func TestRevisionsAreNotMergedAcrossProgress(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.watch(Request{Key: key(1)})
-	b.write(put(1, "a"))
-	b.write(put(1, "b"))
-	b.runUntilIdle()
-	b.stream.Progress()
-	b.runUntilIdle()
-	b.write(put(1, "c"))
-	b.wantResponses("0@1 created", "0@3 k001=a/2 k001=b/3", "-1@3", "0@4 k001=c/4")
+	f := newFixture(t, Options{})
+	f.watch(Request{Key: key(1)})
+	f.write(put(1, "a"))
+	f.write(put(1, "b"))
+	f.runUntilIdle()
+	f.stream.Progress()
+	f.runUntilIdle()
+	f.write(put(1, "c"))
+	f.wantResponses("0@1 created", "0@3 k001=a/2 k001=b/3", "-1@3", "0@4 k001=c/4")
 }
 
 // A client may give a watcher the ID -1. Its events must not be mistaken for a progress notification.
 func TestProgressFollowsEventsOfWatcherMinusOne(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.watch(Request{Key: key(1), ID: -1})
-	b.write(put(1, "a"))
-	b.write(put(2, "b"))
-	b.runUntilIdle()
-	b.stream.Progress()
-	b.runUntilIdle()
-	b.wantResponses("-1@1 created", "-1@2 k001=a/2", "-1@3")
+	f := newFixture(t, Options{})
+	f.watch(Request{Key: key(1), ID: -1})
+	f.write(put(1, "a"))
+	f.write(put(2, "b"))
+	f.runUntilIdle()
+	f.stream.Progress()
+	f.runUntilIdle()
+	f.wantResponses("-1@1 created", "-1@2 k001=a/2", "-1@3")
 }
 
 // Watchers with compacted, past, current and future start revisions each begin at the right event. The ID of each
 // watcher is 10 plus its start revision.
 func TestStartRevisions(t *testing.T) {
-	b := newFixture(t, Options{})
+	f := newFixture(t, Options{})
 	for _, v := range []string{"a", "b", "c"} {
-		b.write(put(1, v))
+		f.write(put(1, v))
 	}
 
-	b.hub.Publish(b.store.compact(3))
+	f.hub.Publish(f.store.compact(3))
 	for _, start := range []kv.Revision{2, 3, 4, 5, 6, 0} {
-		b.watch(Request{Key: key(1), ID: 10 + int64(start), Start: start, PrevKV: true})
+		f.watch(Request{Key: key(1), ID: 10 + int64(start), Start: start, PrevKV: true})
 	}
 
-	b.stream.Progress()
-	b.wantUnordered("10@4 created", "12@4 canceled compacted 3", "12@4 created", "13@4 created",
+	f.stream.Progress()
+	f.wantUnordered("10@4 created", "12@4 canceled compacted 3", "12@4 created", "13@4 created",
 		"13@4 k001=b/3 k001=c/4(b/3)",
 		"14@4 created", "14@4 k001=c/4(b/3)", "15@4 created", "16@4 created")
-	b.write(put(1, "d"))
-	b.wantUnordered("10@5 k001=d/5(c/4)", "13@5 k001=d/5(c/4)", "14@5 k001=d/5(c/4)", "15@5 k001=d/5(c/4)")
-	b.write(put(1, "e"))
-	if received := b.responses(); len(received) != 6 || received[5] != "-1@6" {
+	f.write(put(1, "d"))
+	f.wantUnordered("10@5 k001=d/5(c/4)", "13@5 k001=d/5(c/4)", "14@5 k001=d/5(c/4)", "15@5 k001=d/5(c/4)")
+	f.write(put(1, "e"))
+	if received := f.responses(); len(received) != 6 || received[5] != "-1@6" {
 		t.Errorf("got %q, want five events and then the progress that waited for the last watcher", received)
 	}
 }
@@ -261,80 +261,80 @@ func TestStartRevisions(t *testing.T) {
 // After the store has installed a snapshot, a watcher continues from history. A watcher with a future start revision
 // receives nothing early.
 func TestStoreSwitch(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.watch(Request{Key: key(1)})
-	b.watch(Request{Key: key(1), Start: 6, Progress: true})
-	b.write(put(1, "a"))
-	b.wantResponses("0@1 created", "1@1 created", "0@2 k001=a/2")
+	f := newFixture(t, Options{})
+	f.watch(Request{Key: key(1)})
+	f.watch(Request{Key: key(1), Start: 6, Progress: true})
+	f.write(put(1, "a"))
+	f.wantResponses("0@1 created", "1@1 created", "0@2 k001=a/2")
 	for _, v := range []string{"b", "c"} {
-		b.store.write(never, []kv.KeyValue{put(1, v)})
+		f.store.write(never, []kv.KeyValue{put(1, v)})
 	}
 
-	b.hub.Publish(kv.Changes{Revision: 4, Switched: true})
-	b.stream.Progress()
-	b.hub.Tick(time.Unix(1, 0))
-	b.runUntilIdle()
-	b.hub.Tick(time.Unix(1e6, 0))
-	b.wantResponses("0@4 k001=b/3 k001=c/4")
-	b.store.write(never, []kv.KeyValue{put(1, "d")}, []kv.KeyValue{put(1, "e")}, []kv.KeyValue{put(2, "x")})
-	b.store.compact(6)
-	b.hub.Publish(kv.Changes{Revision: 7, Compacted: 6, Switched: true})
-	b.wantResponses("0@7 canceled compacted 6", "1@6 k001=e/6", "-1@7")
+	f.hub.Publish(kv.Changes{Revision: 4, Switched: true})
+	f.stream.Progress()
+	f.hub.Tick(time.Unix(1, 0))
+	f.runUntilIdle()
+	f.hub.Tick(time.Unix(1e6, 0))
+	f.wantResponses("0@4 k001=b/3 k001=c/4")
+	f.store.write(never, []kv.KeyValue{put(1, "d")}, []kv.KeyValue{put(1, "e")}, []kv.KeyValue{put(2, "x")})
+	f.store.compact(6)
+	f.hub.Publish(kv.Changes{Revision: 7, Compacted: 6, Switched: true})
+	f.wantResponses("0@7 canceled compacted 6", "1@6 k001=e/6", "-1@7")
 }
 
 func TestProgressOnlyWhenIdle(t *testing.T) {
-	b := newFixture(t, Options{ProgressInterval: time.Minute})
-	b.watch(Request{Key: key(1), Progress: true})
-	b.watch(Request{Key: key(2)})
+	f := newFixture(t, Options{ProgressInterval: time.Minute})
+	f.watch(Request{Key: key(1), Progress: true})
+	f.watch(Request{Key: key(2)})
 	at := time.Unix(1e9, 0)
 
 	tick := func(d time.Duration) {
 		at = at.Add(d)
-		b.hub.Tick(at)
-		b.runUntilIdle()
+		f.hub.Tick(at)
+		f.runUntilIdle()
 	}
 
 	tick(0)
-	b.wantResponses("0@1 created", "1@1 created")
+	f.wantResponses("0@1 created", "1@1 created")
 	tick(59 * time.Second)
-	b.wantResponses()
-	b.write(put(2, "a"))
+	f.wantResponses()
+	f.write(put(2, "a"))
 	tick(time.Second)
-	b.wantResponses("1@2 k002=a/2")
+	f.wantResponses("1@2 k002=a/2")
 	tick(time.Second)
-	b.wantResponses("0@2")
+	f.wantResponses("0@2")
 	tick(59 * time.Second)
-	b.write(put(1, "b"))
-	b.wantResponses("0@3 k001=b/3")
+	f.write(put(1, "b"))
+	f.wantResponses("0@3 k001=b/3")
 	tick(time.Second)
-	b.wantResponses()
+	f.wantResponses()
 	tick(59 * time.Second)
-	b.wantResponses()
+	f.wantResponses()
 	tick(time.Second)
 	tick(time.Hour)
 	tick(time.Hour) // the client has not read the last notification: no second one is queued
-	b.wantResponses("0@3")
+	f.wantResponses("0@3")
 }
 
 // A client may request progress repeatedly, as a waiting Kubernetes API server does ten times a second. It must receive
 // responses even if the store is always ahead of the watchers, so each response answers the oldest open request.
 func TestRepeatedProgressRequests(t *testing.T) {
 	const ahead, rounds = 5, 40
-	b := newFixture(t, Options{})
-	b.hub.limits.bytes = 1 // one revision per iteration
-	b.watch(Request{Key: key(1)})
-	b.wantResponses("0@1 created")
+	f := newFixture(t, Options{})
+	f.hub.limits.bytes = 1 // one revision per iteration
+	f.watch(Request{Key: key(1)})
+	f.wantResponses("0@1 created")
 	for range ahead {
-		b.write(put(2, "a"))
+		f.write(put(2, "a"))
 	}
 
 	received := kv.Revision(0)
 	for i := range rounds {
-		b.write(put(2, "a"))
-		b.stream.Progress()
-		b.hub.Step()
+		f.write(put(2, "a"))
+		f.stream.Progress()
+		f.hub.Step()
 		for {
-			r, ok, err := b.stream.take()
+			r, ok, err := f.stream.take()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -344,49 +344,49 @@ func TestRepeatedProgressRequests(t *testing.T) {
 			received = r.Revision
 		}
 
-		if synced := b.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
+		if synced := f.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
 			t.Fatalf("round %d: progress = %d with watchers at %d, want at least %d", i, received, synced, synced-2*ahead)
 		}
 	}
 
-	b.runUntilIdle()
-	if r, ok, _ := b.stream.take(); !ok || r.ID != -1 || r.Revision != 1+ahead+rounds {
+	f.runUntilIdle()
+	if r, ok, _ := f.stream.take(); !ok || r.ID != -1 || r.Revision != 1+ahead+rounds {
 		t.Errorf("last response = %+v (ok: %v), want stream progress at revision %d", r, ok, 1+ahead+rounds)
 	}
 }
 
 func TestNoProgressWithoutWatchers(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.stream.Progress()
-	b.wantResponses()
-	b.watch(Request{Key: key(1)})
-	b.stream.Progress()
-	b.stream.Progress()
-	b.wantResponses("0@1 created", "-1@1")
+	f := newFixture(t, Options{})
+	f.stream.Progress()
+	f.wantResponses()
+	f.watch(Request{Key: key(1)})
+	f.stream.Progress()
+	f.stream.Progress()
+	f.wantResponses("0@1 created", "-1@1")
 }
 
 // A slow stream queues at most Options.StreamBytes. When its client resumes, it receives all missed events from
 // history.
 func TestSlowStreamReadsHistory(t *testing.T) {
 	const value = 1000
-	b := newFixture(t, Options{StreamBytes: 10 * value, RingBytes: 5 * value})
-	b.watch(Request{Key: key(1)})
+	f := newFixture(t, Options{StreamBytes: 10 * value, RingBytes: 5 * value})
+	f.watch(Request{Key: key(1)})
 	for range 300 {
-		b.write(put(1, string(make([]byte, value))))
-		b.runUntilIdle()
-		if b.stream.mu.bytes > 10*value {
-			t.Fatalf("%d bytes are queued, want at most %d", b.stream.mu.bytes, 10*value)
+		f.write(put(1, string(make([]byte, value))))
+		f.runUntilIdle()
+		if f.stream.mu.bytes > 10*value {
+			t.Fatalf("%d bytes are queued, want at most %d", f.stream.mu.bytes, 10*value)
 		}
 	}
 
-	wantBehind(t, b.hub, 1)
-	if got := b.hub.Stats().RingBytes; got == 0 || got > 5*value {
+	wantBehind(t, f.hub, 1)
+	if got := f.hub.Stats().RingBytes; got == 0 || got > 5*value {
 		t.Errorf("RingBytes = %d, want 1 to %d", got, 5*value)
 	}
 
 	next := kv.Revision(2)
 	for range 1000 {
-		r, ok, err := b.stream.take()
+		r, ok, err := f.stream.take()
 		if err != nil || !ok {
 			break
 		}
@@ -396,74 +396,74 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 			}
 			next++
 		}
-		b.runUntilIdle()
+		f.runUntilIdle()
 	}
 
 	if next != 302 {
 		t.Errorf("last received revision = %d, want 301", next-1)
 	}
-	if got := b.hub.Stats().Events; got != 300 {
+	if got := f.hub.Stats().Events; got != 300 {
 		t.Errorf("Events = %d, want 300", got)
 	}
-	wantBehind(t, b.hub, 0)
-	wantNothingQueued(t, b.hub)
+	wantBehind(t, f.hub, 0)
+	wantNothingQueued(t, f.hub)
 }
 
 // A response larger than every budget is still delivered.
 func TestResponseLargerThanLimits(t *testing.T) {
-	b := newFixture(t, Options{StreamBytes: 10, QueueBytes: 10, RingBytes: 10})
-	b.watch(Request{Key: key(1)})
-	b.watch(Request{Key: key(1)})
-	b.write(put(1, "much more than fits"))
-	b.write(put(1, "and again"))
-	b.wantUnordered("0@1 created", "1@1 created", "0@2 k001=much more than fits/2", "1@2 k001=much more than fits/2",
+	f := newFixture(t, Options{StreamBytes: 10, QueueBytes: 10, RingBytes: 10})
+	f.watch(Request{Key: key(1)})
+	f.watch(Request{Key: key(1)})
+	f.write(put(1, "much more than fits"))
+	f.write(put(1, "and again"))
+	f.wantUnordered("0@1 created", "1@1 created", "0@2 k001=much more than fits/2", "1@2 k001=much more than fits/2",
 		"0@3 k001=and again/3", "1@3 k001=and again/3")
 }
 
 func TestNoDecodingWithoutWatchers(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.hub.Publish(kv.Changes{Revision: 2, Blocks: [][]byte{{0xff, 0xff}}}) // not a valid block: reading it fails
-	b.runUntilIdle()
-	b.watch(Request{Key: key(1)})
-	b.wantResponses("0@2 created")
+	f := newFixture(t, Options{})
+	f.hub.Publish(kv.Changes{Revision: 2, Blocks: [][]byte{{0xff, 0xff}}}) // not a valid block: reading it fails
+	f.runUntilIdle()
+	f.watch(Request{Key: key(1)})
+	f.wantResponses("0@2 created")
 }
 
 // A read error ends only the streams that need the unreadable events.
 func TestReadErrorEndsStream(t *testing.T) {
 	broken := errors.New("broken disk")
-	b := newFixture(t, Options{})
-	b.write(put(1, "a"))
-	other := b.hub.Stream()
+	f := newFixture(t, Options{})
+	f.write(put(1, "a"))
+	other := f.hub.Stream()
 	if _, err := other.Watch(context.Background(), Request{Key: key(1)}); err != nil {
 		t.Fatal(err)
 	}
 
-	b.runUntilIdle()
-	b.hub.mu.ring.clear()
-	b.store.fail(broken)
-	b.watch(Request{Key: key(1), Start: 2})
-	b.wantResponses("ended: broken disk")
-	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1)}); !errors.Is(err, broken) {
+	f.runUntilIdle()
+	f.hub.mu.ring.clear()
+	f.store.fail(broken)
+	f.watch(Request{Key: key(1), Start: 2})
+	f.wantResponses("ended: broken disk")
+	if _, err := f.stream.Watch(context.Background(), Request{Key: key(1)}); !errors.Is(err, broken) {
 		t.Errorf("Watch on the failed stream: error = %v, want %v", err, broken)
 	}
 
-	b.store.fail(nil)
-	b.write(put(1, "b"))
-	b.runUntilIdle()
+	f.store.fail(nil)
+	f.write(put(1, "b"))
+	f.runUntilIdle()
 	for _, want := range []string{"0@2 created", "0@3 k001=b/3"} {
 		if r, ok, err := other.take(); !ok || err != nil || describe(r) != want {
 			t.Errorf("take() on the other stream = %v, %v, %v; want %s", r, ok, err, want)
 		}
 	}
 
-	if s := b.hub.Stats(); s.Watchers != 1 || s.Streams != 1 {
+	if s := f.hub.Stats(); s.Watchers != 1 || s.Streams != 1 {
 		t.Errorf("got %d watchers and %d streams, want 1 of each", s.Watchers, s.Streams)
 	}
-	wantNoOpenViews(t, b.store)
+	wantNoOpenViews(t, f.store)
 
 	// A corrupt block in the ring has the same effect.
-	b.hub.Publish(kv.Changes{Revision: 4, Blocks: [][]byte{{0xff, 0xff}}})
-	b.runUntilIdle()
+	f.hub.Publish(kv.Changes{Revision: 4, Blocks: [][]byte{{0xff, 0xff}}})
+	f.runUntilIdle()
 	if _, _, err := other.take(); !errors.Is(err, kv.ErrCorrupt) {
 		t.Errorf("take() after a corrupt block: error = %v, want ErrCorrupt", err)
 	}
@@ -471,14 +471,14 @@ func TestReadErrorEndsStream(t *testing.T) {
 
 // A client that sends requests without reading has to wait. The queue of responses stays bounded.
 func TestRequestsWaitForUnreadResponses(t *testing.T) {
-	b := newFixture(t, Options{})
+	f := newFixture(t, Options{})
 	for range maxControls {
-		b.watch(Request{Key: key(1)})
+		f.watch(Request{Key: key(1)})
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := b.stream.Watch(ctx, Request{Key: key(1)}); !errors.Is(err, context.Canceled) {
+	if _, err := f.stream.Watch(ctx, Request{Key: key(1)}); !errors.Is(err, context.Canceled) {
 		t.Errorf("Watch with a full queue: error = %v, want it to block and return context.Canceled", err)
 	}
 
@@ -486,13 +486,13 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 	errs := make(chan error, callers)
 	for range callers {
 		go func() {
-			_, err := b.stream.Watch(context.Background(), Request{Key: key(1)})
+			_, err := f.stream.Watch(context.Background(), Request{Key: key(1)})
 			errs <- err
 		}()
 	}
 
 	for range maxControls + callers {
-		if _, err := b.stream.Next(context.Background()); err != nil {
+		if _, err := f.stream.Next(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -506,57 +506,57 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 
 // A watcher whose events are all in the ring does not wait for watchers that read the whole history.
 func TestRingReadersDoNotWaitForHistory(t *testing.T) {
-	b := newFixture(t, Options{RingBytes: 3000})
-	b.watch(Request{Key: key(2)}) // without a watcher the ring is empty
+	f := newFixture(t, Options{RingBytes: 3000})
+	f.watch(Request{Key: key(2)}) // without a watcher the ring is empty
 	for range 1000 {
-		b.write(put(1, "a"))
+		f.write(put(1, "a"))
 	}
 
-	b.runUntilIdle()
-	b.hub.limits = limits{events: 1, bytes: 1, catchUpGroups: 1, joinBytes: 1000}
-	b.watch(Request{Key: key(1), Start: 2})
-	b.hub.Step()
-	near := b.hub.Stream()
+	f.runUntilIdle()
+	f.hub.limits = limits{events: 1, bytes: 1, catchUpGroups: 1, joinBytes: 1000}
+	f.watch(Request{Key: key(1), Start: 2})
+	f.hub.Step()
+	near := f.hub.Stream()
 	if _, err := near.Watch(context.Background(), Request{Key: key(1), Start: 1000}); err != nil {
 		t.Fatal(err)
 	}
 
 	for range 20 {
-		b.hub.Step()
+		f.hub.Step()
 	}
 
 	if n := len(near.mu.items); n != 2 {
 		t.Errorf("%d responses are queued for a watcher of the newest events, want 2", n)
 	}
-	wantBehind(t, b.hub, 1)
+	wantBehind(t, f.hub, 1)
 }
 
 // A watcher that is a few revisions behind does not wait for watchers of old revisions even if the ring is empty, as it
 // is after a large deletion. The old watchers' iterations also end early if each event matches many watchers.
 func TestRecentWatcherWithoutRing(t *testing.T) {
-	b := newFixture(t, Options{RingBytes: 1})
+	f := newFixture(t, Options{RingBytes: 1})
 	for range 1000 {
-		b.write(put(1, "a"))
+		f.write(put(1, "a"))
 	}
 
-	b.hub.limits.catchUpGroups = 1
-	b.hub.limits.matches = 10
-	b.hub.limits.joinDistance = 10
-	b.hub.limits.recentRevisions = 10
+	f.hub.limits.catchUpGroups = 1
+	f.hub.limits.matches = 10
+	f.hub.limits.joinDistance = 10
+	f.hub.limits.recentRevisions = 10
 	for range 20 {
-		b.watch(Request{Key: key(1), Start: 2})
+		f.watch(Request{Key: key(1), Start: 2})
 	}
-	b.hub.Step()
+	f.hub.Step()
 
-	near := b.hub.Stream()
+	near := f.hub.Stream()
 	if _, err := near.Watch(t.Context(), Request{Key: key(1), Start: 1000}); err != nil {
 		t.Fatal(err)
 	}
 	for range 20 {
-		b.hub.Step()
+		f.hub.Step()
 	}
 
-	wantBehind(t, b.hub, 20)
+	wantBehind(t, f.hub, 20)
 	if n := len(near.mu.items); n != 2 {
 		t.Errorf("%d responses are queued for the recent watcher, want 2", n)
 	}
@@ -564,35 +564,35 @@ func TestRecentWatcherWithoutRing(t *testing.T) {
 
 // The ring is empty while there are no watchers. A watcher that needs events from that time reads them from history.
 func TestRingIsEmptyWithoutWatchers(t *testing.T) {
-	b := newFixture(t, Options{})
+	f := newFixture(t, Options{})
 	writeAndCheckRing := func(wantFilled bool) {
 		t.Helper()
-		b.write(put(1, "a"))
-		b.hub.Step()
-		if s := b.hub.Stats(); (s.RingBytes > 0) != wantFilled {
+		f.write(put(1, "a"))
+		f.hub.Step()
+		if s := f.hub.Stats(); (s.RingBytes > 0) != wantFilled {
 			t.Errorf("with %d watchers: RingBytes = %d, want non-zero: %v", s.Watchers, s.RingBytes, wantFilled)
 		}
 	}
 
 	writeAndCheckRing(false)
-	b.watch(Request{Key: key(1), Start: 2})
+	f.watch(Request{Key: key(1), Start: 2})
 	writeAndCheckRing(true)
-	b.runUntilIdle()
-	if received := strings.Count(strings.Join(b.responses(), " "), "=a/"); received != 2 {
+	f.runUntilIdle()
+	if received := strings.Count(strings.Join(f.responses(), " "), "=a/"); received != 2 {
 		t.Errorf("received %d revisions, want 2", received)
 	}
 
-	b.stream.Close()
-	b.hub.Step()
+	f.stream.Close()
+	f.hub.Step()
 	writeAndCheckRing(false)
 }
 
 // A catch-up group picks up the waiting watchers that it reaches. They do not each read the whole history.
 func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	const revisions, watchers = 400, 39
-	b := newFixture(t, Options{RingBytes: 1})
+	f := newFixture(t, Options{RingBytes: 1})
 
-	b.hub.limits = limits{
+	f.hub.limits = limits{
 		matches:       1000,
 		events:        4,
 		bytes:         1 << 20,
@@ -601,23 +601,23 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	}
 
 	for range revisions {
-		b.write(put(1, "a"))
+		f.write(put(1, "a"))
 	}
 
 	for i := range watchers {
-		b.watch(Request{Key: key(1), Start: kv.Revision(2 + 10*i)})
+		f.watch(Request{Key: key(1), Start: kv.Revision(2 + 10*i)})
 	}
 
 	iterations := 0
-	for b.hub.Step() {
+	for f.hub.Step() {
 		iterations++
 		if iterations > 2*revisions/4 {
 			t.Fatalf("%d watchers are still behind after %d iterations, want all to catch up in %d",
-				b.hub.Stats().Behind, iterations, 2*revisions/4)
+				f.hub.Stats().Behind, iterations, 2*revisions/4)
 		}
 	}
 
-	received := b.responses()
+	received := f.responses()
 	for i := range watchers {
 		if want := fmt.Sprintf("%d@%d created", i, revisions+1); received[i] != want {
 			t.Errorf("response %d = %q, want %q", i, received[i], want)
@@ -639,32 +639,32 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 // room in its stream.
 func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 	for _, budget := range []int{1 << 20, 2500} {
-		b := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
+		f := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
 		// An iteration reads one span from the ring, or 20 events from history.
-		b.hub.limits.events = 100
-		b.hub.limits.bytes = 95
-		b.hub.limits.catchUpGroups = 1
-		other := b.hub.Stream()
+		f.hub.limits.events = 100
+		f.hub.limits.bytes = 95
+		f.hub.limits.catchUpGroups = 1
+		other := f.hub.Stream()
 		if _, err := other.Watch(context.Background(), Request{Key: key(2)}); err != nil {
 			t.Fatal(err)
 		}
 
 		for range 10 {
-			b.write(put(1, "a"))
+			f.write(put(1, "a"))
 		}
 
-		b.runUntilIdle()
-		b.watch(Request{Key: key(1), Start: 2})
-		wantCreated(t, b.stream)
+		f.runUntilIdle()
+		f.watch(Request{Key: key(1), Start: 2})
+		wantCreated(t, f.stream)
 
 		for range 8 {
-			b.write(put(1, "b"))
+			f.write(put(1, "b"))
 		}
 
-		b.hub.Step()
+		f.hub.Step()
 		next, answers := kv.Revision(2), 0
 		for range 100 {
-			r, ok, err := b.stream.take()
+			r, ok, err := f.stream.take()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -679,10 +679,10 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 			if ok {
 				answers++
 			}
-			if synced := b.hub.pump.synced.revision; answers == 1 && synced >= next {
+			if synced := f.hub.pump.synced.revision; answers == 1 && synced >= next {
 				t.Fatalf("budget %d: the synced group is at %d, want it overtaken and below %d", budget, synced, next)
 			}
-			if !b.hub.Step() && !ok {
+			if !f.hub.Step() && !ok {
 				break
 			}
 		}
@@ -690,29 +690,29 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 		if next != 20 {
 			t.Errorf("budget %d: last received revision = %d, want 19", budget, next-1)
 		}
-		wantBehind(t, b.hub, 0)
+		wantBehind(t, f.hub, 0)
 	}
 }
 
 // Events that are being sent to a client count as queued until the next response is taken.
 func TestEventsCountUntilSent(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.watch(Request{Key: key(1)})
-	b.wantResponses("0@1 created")
-	b.write(put(1, "value"))
-	b.runUntilIdle()
-	b.next()
-	if b.hub.queued.Load() == 0 {
+	f := newFixture(t, Options{})
+	f.watch(Request{Key: key(1)})
+	f.wantResponses("0@1 created")
+	f.write(put(1, "value"))
+	f.runUntilIdle()
+	f.next()
+	if f.hub.queued.Load() == 0 {
 		t.Fatal("QueuedBytes = 0 while an event is being sent, want more")
 	}
-	if _, ok, err := b.stream.take(); ok || err != nil {
+	if _, ok, err := f.stream.take(); ok || err != nil {
 		t.Fatalf("take() on an empty queue = %v, %v; want false, nil", ok, err)
 	}
-	wantNothingQueued(t, b.hub)
+	wantNothingQueued(t, f.hub)
 
-	b.write(put(1, "value"))
-	b.runUntilIdle()
-	b.next()
-	b.stream.Close()
-	wantNothingQueued(t, b.hub)
+	f.write(put(1, "value"))
+	f.runUntilIdle()
+	f.next()
+	f.stream.Close()
+	wantNothingQueued(t, f.hub)
 }

@@ -20,7 +20,7 @@ func TestIndexAgainstAList(t *testing.T) {
 				x.remove(list[i])
 				list = slices.Delete(list, i, i+1)
 			} else {
-				w, err := newWatcher(nil, anyRequest(rng, 40, 1))
+				w, err := newWatcher(nil, randomRequest(rng, 40, 1))
 				if err != nil {
 					t.Fatal(err)
 				}

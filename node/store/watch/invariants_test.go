@@ -15,18 +15,18 @@ func TestViolationsAreFound(t *testing.T) {
 		"has left":       func(_ *Hub, w *watcher) { w.removed = true },
 		"indexed: false": func(_ *Hub, w *watcher) { w.NoPut = true },
 		"must skip":      func(_ *Hub, w *watcher) { w.next = 9 },
-		"not queued":     func(_ *Hub, w *watcher) { w.leaveToSender() },
+		"not queued":     func(_ *Hub, w *watcher) { w.replaceWithLarge() },
 		"an empty queue": func(_ *Hub, w *watcher) { w.stream.mu.blocked.add(w) },
 		"no assignment":  func(h *Hub, w *watcher) { h.pump.waiting = []*watcher{w} },
 		"the ring ends":  func(h *Hub, _ *watcher) { h.mu.revision++ },
 	} {
-		b := newFixture(t, Options{})
-		id := b.watch(Request{Key: key(1)})
-		b.write(put(1, "a"))
-		b.responses()
+		f := newFixture(t, Options{})
+		id := f.watch(Request{Key: key(1)})
+		f.write(put(1, "a"))
+		f.responses()
 
-		violate(b.hub, b.stream.mu.watchers[id])
-		if err := b.hub.CheckInvariants(); err == nil || !strings.Contains(err.Error(), want) {
+		violate(f.hub, f.stream.mu.watchers[id])
+		if err := f.hub.CheckInvariants(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("CheckInvariants() = %v, want an error that contains %q", err, want)
 		}
 	}

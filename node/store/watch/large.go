@@ -21,8 +21,8 @@ type Large struct {
 // uncounted is the value of Large.events if the number is unknown. The sender then reads to the end of the revision.
 const uncounted = -1
 
-// leaveToSender replaces the events collected for w in the current revision with a Large.
-func (w *watcher) leaveToSender() {
+// replaceWithLarge replaces the events collected for w in the current revision with a Large.
+func (w *watcher) replaceWithLarge() {
 	w.large = &Large{first: w.first, events: len(w.batch)}
 	w.batch = nil
 }

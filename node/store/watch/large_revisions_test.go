@@ -13,38 +13,38 @@ import (
 const (
 	largeKeys    = 100
 	previousSize = 10_000
-	// keptBytes limits the previous versions that a stream caches, and messageBytes limits one message.
-	keptBytes    = 5 * previousSize
+	// cachedBytes limits the previous versions that a stream caches, and messageBytes limits one message.
+	cachedBytes  = 5 * previousSize
 	messageBytes = 20 * previousSize
 )
 
 // deleteLarge writes large values, calls watch to add watchers, and deletes all values in one revision.
 func deleteLarge(t *testing.T, watch func(*fixture)) *fixture {
-	b := newFixture(t, Options{StreamBytes: keptBytes, QueueBytes: messageBytes})
+	f := newFixture(t, Options{StreamBytes: cachedBytes, QueueBytes: messageBytes})
 	var puts, deletions []kv.KeyValue
 	for i := range largeKeys {
 		puts = append(puts, put(i, strings.Repeat("x", previousSize)))
 		deletions = append(deletions, del(i))
 	}
-	b.write(puts...)
-	watch(b)
-	b.write(deletions...)
-	b.runUntilIdle()
-	return b
+	f.write(puts...)
+	watch(f)
+	f.write(deletions...)
+	f.runUntilIdle()
+	return f
 }
 
 // readPrevious takes the next response, which must have events, and reads the previous version of each.
-func (b *fixture) readPrevious(s *Stream) (events int) {
-	b.Helper()
+func (f *fixture) readPrevious(s *Stream) (events int) {
+	f.Helper()
 	r, ok, err := s.take()
 	if !ok || err != nil {
-		b.Fatalf("take() = %v, %v; want a response with events", ok, err)
+		f.Fatalf("take() = %v, %v; want a response with events", ok, err)
 	}
 
 	for _, e := range r.Events {
 		prev, err := s.Previous(e)
 		if err != nil || prev == nil || len(prev.Value) != previousSize || string(prev.Key) != string(e.KV.Key) {
-			b.Fatalf("Previous(%s) = %+v, %v; want that key with a %d-byte value", e.KV.Key, prev, err, previousSize)
+			f.Fatalf("Previous(%s) = %+v, %v; want that key with a %d-byte value", e.KV.Key, prev, err, previousSize)
 		}
 	}
 
@@ -55,9 +55,9 @@ func (b *fixture) readPrevious(s *Stream) (events int) {
 // sent, and every watcher receives all of them.
 func TestPreviousVersionsAreBounded(t *testing.T) {
 	var streams []*Stream
-	b := deleteLarge(t, func(b *fixture) {
+	f := deleteLarge(t, func(f *fixture) {
 		for range 3 {
-			s := b.hub.Stream()
+			s := f.hub.Stream()
 			_, err := s.Watch(context.Background(), Request{Key: key(0), End: []byte{0}, PrevKV: true, Fragment: true})
 			if err != nil {
 				t.Fatal(err)
@@ -67,38 +67,38 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 		}
 	})
 
-	maxBytes := int64(keptBytes + largeKeys*(eventOverhead+len(key(0))+len(streams)*pointerBytes))
+	maxBytes := int64(cachedBytes + largeKeys*(eventOverhead+len(key(0))+len(streams)*pointerBytes))
 	for _, s := range streams {
-		if n := b.readPrevious(s); n != largeKeys {
+		if n := f.readPrevious(s); n != largeKeys {
 			t.Errorf("%d events, want %d", n, largeKeys)
 		}
-		if queued := b.hub.Stats().QueuedBytes; queued > maxBytes {
+		if queued := f.hub.Stats().QueuedBytes; queued > maxBytes {
 			t.Errorf("%d bytes are queued, want at most %d", queued, maxBytes)
 		}
 	}
 
-	wantNoOpenViews(t, b.store)
+	wantNoOpenViews(t, f.store)
 }
 
 // A watcher that does not accept fragments is canceled at a revision that does not fit in one message, and receives
 // nothing later. A watcher that matches only a small part of the same revision receives that part.
 func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	var few *Stream
-	b := deleteLarge(t, func(b *fixture) {
-		b.watch(Request{Key: key(0), End: []byte{0}, PrevKV: true})
-		b.watch(Request{Key: key(0), End: []byte{0}})
-		few = b.hub.Stream()
+	f := deleteLarge(t, func(f *fixture) {
+		f.watch(Request{Key: key(0), End: []byte{0}, PrevKV: true})
+		f.watch(Request{Key: key(0), End: []byte{0}})
+		few = f.hub.Stream()
 		_, err := few.Watch(context.Background(), Request{Key: key(largeKeys - 10), End: []byte{0}, PrevKV: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 	})
 
-	b.write(put(1, "later"))
+	f.write(put(1, "later"))
 	canceled := false
 	for range 5 {
-		b.runUntilIdle()
-		r, ok, err := b.stream.take()
+		f.runUntilIdle()
+		r, ok, err := f.stream.take()
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -112,12 +112,12 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	if !canceled {
 		t.Error("the watcher with PrevKV was not canceled with ErrTooLarge")
 	}
-	if got := b.hub.Stats().Watchers; got != 2 {
+	if got := f.hub.Stats().Watchers; got != 2 {
 		t.Errorf("Watchers = %d, want 2", got)
 	}
 
 	wantCreated(t, few)
-	if n := b.readPrevious(few); n != 10 {
+	if n := f.readPrevious(few); n != 10 {
 		t.Errorf("%d events, want 10", n)
 	}
 }
@@ -125,53 +125,53 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 // deleteMany creates the watchers, and then deletes so many keys in one revision that the hub queues a placeholder (a
 // Large) instead of the events.
 func deleteMany(t *testing.T, watchers ...Request) *fixture {
-	b := newFixture(t, Options{})
-	b.hub.limits.revisionBytes = 5 * eventOverhead
+	f := newFixture(t, Options{})
+	f.hub.limits.revisionBytes = 5 * eventOverhead
 	var puts, deletions []kv.KeyValue
 	for i := range largeKeys {
 		puts = append(puts, put(i, "v"))
 		deletions = append(deletions, del(i))
 	}
 
-	b.write(puts...)
+	f.write(puts...)
 	for _, r := range watchers {
-		b.watch(r)
+		f.watch(r)
 	}
-	b.responses()
-	b.write(deletions...)
-	b.runUntilIdle()
-	return b
+	f.responses()
+	f.write(deletions...)
+	f.runUntilIdle()
+	return f
 }
 
 // next takes the next response, which must already be queued.
-func (b *fixture) next() Response {
-	b.Helper()
-	r, ok, err := b.stream.take()
+func (f *fixture) next() Response {
+	f.Helper()
+	r, ok, err := f.stream.take()
 	if !ok || err != nil {
-		b.Fatalf("take() = %v, %v; want a response", ok, err)
+		f.Fatalf("take() = %v, %v; want a response", ok, err)
 	}
 	return r
 }
 
 // Large previous versions make a revision large only for the watchers that receive them.
 func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.hub.limits.revisionBytes = 5 * previousSize
+	f := newFixture(t, Options{})
+	f.hub.limits.revisionBytes = 5 * previousSize
 	var puts, deletions []kv.KeyValue
 	for i := range 10 {
 		puts = append(puts, put(i, strings.Repeat("x", previousSize)))
 		deletions = append(deletions, del(i))
 	}
 
-	b.write(puts...)
-	b.watch(Request{Key: key(0), End: key(10), PrevKV: true})
-	b.watch(Request{Key: key(0), End: key(10)})
-	b.responses()
-	b.write(deletions...)
-	b.runUntilIdle()
+	f.write(puts...)
+	f.watch(Request{Key: key(0), End: key(10), PrevKV: true})
+	f.watch(Request{Key: key(0), End: key(10)})
+	f.responses()
+	f.write(deletions...)
+	f.runUntilIdle()
 
 	for range 2 {
-		if r := b.next(); (r.Large != nil) != r.Request.PrevKV {
+		if r := f.next(); (r.Large != nil) != r.Request.PrevKV {
 			t.Errorf("watcher with PrevKV = %v: Large = %v, want a Large only with PrevKV", r.Request.PrevKV, r.Large)
 		}
 	}
@@ -179,14 +179,14 @@ func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 
 // The events of a large revision are not queued. The watcher of one key receives its event as usual.
 func TestLargeRevisionIsNotQueued(t *testing.T) {
-	b := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
-	if queued := b.hub.Stats().QueuedBytes; queued > 3*eventOverhead {
+	f := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
+	if queued := f.hub.Stats().QueuedBytes; queued > 3*eventOverhead {
 		t.Errorf("QueuedBytes = %d, want at most %d", queued, 3*eventOverhead)
 	}
 
-	large := b.next()
+	large := f.next()
 	next := 10
-	err := b.stream.ReadLarge(&large, func(e *kv.Event, _ *kv.KeyValue) error {
+	err := f.stream.ReadLarge(&large, func(e *kv.Event, _ *kv.KeyValue) error {
 		if string(e.KV.Key) != string(key(next)) {
 			t.Errorf("event of %s, want %s", e.KV.Key, key(next))
 		}
@@ -200,7 +200,7 @@ func TestLargeRevisionIsNotQueued(t *testing.T) {
 		t.Errorf("the events end before key %d, want 90", next)
 	}
 
-	if one := b.next(); len(one.Events) != 1 || one.ID != 1 {
+	if one := f.next(); len(one.Events) != 1 || one.ID != 1 {
 		t.Errorf("next response = %s, want one event for watcher 1", describe(one))
 	}
 }
@@ -208,25 +208,25 @@ func TestLargeRevisionIsNotQueued(t *testing.T) {
 // If a large revision is still queued long after it was compacted, the watcher is canceled and receives no later
 // events. A client that does not read thus cannot keep a snapshot open.
 func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
-	b := deleteMany(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
-	b.write(put(1, "later"))
-	b.runUntilIdle()
-	b.hub.Publish(b.store.compact(4))
-	b.tick(keptTicks + 1)
-	wantNoOpenViews(t, b.store)
+	f := deleteMany(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
+	f.write(put(1, "later"))
+	f.runUntilIdle()
+	f.hub.Publish(f.store.compact(4))
+	f.tick(keptTicks + 1)
+	wantNoOpenViews(t, f.store)
 
-	r := b.next()
-	err := b.stream.ReadLarge(&r, func(*kv.Event, *kv.KeyValue) error { return errors.New("an event") })
+	r := f.next()
+	err := f.stream.ReadLarge(&r, func(*kv.Event, *kv.KeyValue) error { return errors.New("an event") })
 	if !errors.Is(err, ErrCanceled) || !r.Canceled || r.CompactRevision != 4 {
 		t.Errorf("got %s (error %v), want ErrCanceled with the compact revision 4", describe(r), err)
 	}
 
-	b.wantResponses()
-	if got := b.hub.Stats().Watchers; got != 0 {
+	f.wantResponses()
+	if got := f.hub.Stats().Watchers; got != 0 {
 		t.Errorf("Watchers = %d, want 0", got)
 	}
-	wantNothingQueued(t, b.hub)
-	wantNoOpenViews(t, b.store)
+	wantNothingQueued(t, f.hub)
+	wantNoOpenViews(t, f.store)
 }
 
 // A watcher that keeps up receives a large revision, no matter how soon the revision is compacted. The subtests differ
@@ -241,33 +241,33 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 
 	for _, when := range []string{"queued", "in the ring", "only in the store", "compaction not published"} {
 		t.Run(when, func(t *testing.T) {
-			b := newFixture(t, Options{})
-			b.write(puts...)
-			c := newClient(b.hub, b.store)
+			f := newFixture(t, Options{})
+			f.write(puts...)
+			c := newClient(f.hub, f.store)
 			c.watch(t, 2, 0, Request{Key: key(0), End: []byte{0}, PrevKV: true})
-			b.runUntilIdle()
+			f.runUntilIdle()
 
-			changes := b.store.write(never, deletions)
+			changes := f.store.write(never, deletions)
 			if when == "only in the store" {
 				changes.Blocks = nil
 			}
-			b.hub.Publish(changes)
+			f.hub.Publish(changes)
 			if when == "queued" {
-				b.runUntilIdle()
+				f.runUntilIdle()
 			}
-			b.write(put(1, "later"))
-			compaction := b.store.compact(4)
+			f.write(put(1, "later"))
+			compaction := f.store.compact(4)
 			if when != "compaction not published" {
-				b.hub.Publish(compaction)
+				f.hub.Publish(compaction)
 			}
 
-			b.runUntilIdle()
+			f.runUntilIdle()
 			c.read(t, 10)
-			b.runUntilIdle()
+			f.runUntilIdle()
 			if c.got != keys+1 {
 				t.Errorf("received %d events, want %d", c.got, keys+1)
 			}
-			wantNoOpenViews(t, b.store)
+			wantNoOpenViews(t, f.store)
 		})
 	}
 }
@@ -290,17 +290,17 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 		"future start":   {Request{Start: 1e9}, n},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newFixture(t, Options{})
+			f := newFixture(t, Options{})
 			for i := range n {
-				b.stream = b.hub.Stream()
+				f.stream = f.hub.Stream()
 				test.request.End = append([]byte("z"), key(i)...)
-				b.watch(test.request)
+				f.watch(test.request)
 			}
-			b.runUntilIdle()
-			b.hub.Publish(b.store.write(never, slices.Collect(slices.Chunk(puts, test.perRevision))...))
+			f.runUntilIdle()
+			f.hub.Publish(f.store.write(never, slices.Collect(slices.Chunk(puts, test.perRevision))...))
 
-			r := groupRead{hub: b.hub, pump: &b.hub.pump, group: b.hub.pump.synced}
-			if err := r.spans(b.hub.mu.ring.spans); err != nil {
+			r := groupRead{hub: f.hub, pump: &f.hub.pump, group: f.hub.pump.synced}
+			if err := r.spans(f.hub.mu.ring.spans); err != nil {
 				t.Fatal(err)
 			}
 			if !r.moved {
@@ -315,12 +315,12 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 
 func TestNoHistoryIsKeptOnFullDisk(t *testing.T) {
 	for _, low := range []bool{false, true} {
-		b := deleteMany(t, Request{Key: key(0), End: []byte{0}})
-		b.hub.opts.LowOnSpace = func() bool { return low }
-		b.hub.Publish(b.store.compact(3))
-		b.runUntilIdle()
+		f := deleteMany(t, Request{Key: key(0), End: []byte{0}})
+		f.hub.opts.LowOnSpace = func() bool { return low }
+		f.hub.Publish(f.store.compact(3))
+		f.runUntilIdle()
 
-		if keeps := b.hub.KeepsHistory(); keeps == low {
+		if keeps := f.hub.KeepsHistory(); keeps == low {
 			t.Errorf("with LowOnSpace = %v: KeepsHistory() = %v, want %v", low, keeps, !low)
 		}
 	}

@@ -49,7 +49,7 @@ func (s *Stream) complete(r *Response) error {
 		return err
 	}
 
-	s.forgetKept(r)
+	s.releaseCachedBytes(r)
 
 	// Only a response with a single revision can be too large, because revisions are joined only while the response is
 	// small.
@@ -102,7 +102,7 @@ func (s *Stream) runLookups(r *Response) error {
 		s.mu.Unlock()
 		return err
 	}
-	s.startReadersLocked(missing)
+	s.startReadAheadLocked(missing)
 	s.hub.retain(missing) // if the stream ends meanwhile, it releases its own references
 	s.mu.Unlock()
 	defer s.hub.release(missing)
@@ -129,8 +129,8 @@ func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	}
 	defer close(l.done)
 
-	h.readers <- struct{}{}
-	defer func() { <-h.readers }()
+	h.lookupSlots <- struct{}{}
+	defer func() { <-h.lookupSlots }()
 
 	if l.value {
 		l.err = h.readValue(e)
@@ -141,16 +141,16 @@ func (s *Stream) lookUp(e *Event, previous *previousReader) {
 
 	e.Prev, l.err = previous.read(e)
 	size := e.prevBytes()
-	if !h.mayKeep(s.keptBytes.Add(int64(size))) {
-		s.keptBytes.Add(-int64(size))
+	if !h.mayCache(s.cachedBytes.Add(int64(size))) {
+		s.cachedBytes.Add(-int64(size))
 		e.Prev = nil
 		e.DeferredBytes = size
 	}
 	h.addQueued(e.prevBytes())
 }
 
-// mayKeep reports whether a stream may cache the given total size of previous versions.
-func (h *Hub) mayKeep(bytes int64) bool { return bytes <= int64(h.opts.StreamBytes) && h.hasRoom() }
+// mayCache reports whether a stream may cache the given total size of previous versions.
+func (h *Hub) mayCache(bytes int64) bool { return bytes <= int64(h.opts.StreamBytes) && h.hasRoom() }
 
 // compactedError reports that the value of a queued event has been compacted. Its value is the compact revision.
 type compactedError kv.Revision

@@ -113,20 +113,20 @@ func (c *client) receive(t *testing.T, events int) error {
 }
 
 func TestStreamsShareLookups(t *testing.T) {
-	b := newFixture(t, Options{})
-	b.write(put(1, "a"))
-	clients := []*client{newClient(b.hub, b.store), newClient(b.hub, b.store)}
+	f := newFixture(t, Options{})
+	f.write(put(1, "a"))
+	clients := []*client{newClient(f.hub, f.store), newClient(f.hub, f.store)}
 	for _, c := range clients {
 		c.watch(t, 2, 0, Request{Key: key(1), PrevKV: true})
 	}
 
-	b.write(put(1, "b"))
-	b.runUntilIdle()
+	f.write(put(1, "b"))
+	f.runUntilIdle()
 	for _, c := range clients {
 		c.read(t, 2)
 	}
 
-	if n := b.store.lookups(); n != 1 {
+	if n := f.store.lookups(); n != 1 {
 		t.Errorf("%d lookups for one event on two streams, want 1", n)
 	}
 }
@@ -134,19 +134,19 @@ func TestStreamsShareLookups(t *testing.T) {
 // A stream that looked up a previous version only for another stream must stop counting it as cached. Otherwise the
 // stream would eventually reach its limit and stop reading ahead.
 func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
-	b := newFixture(t, Options{})
+	f := newFixture(t, Options{})
 	for range 3 {
-		b.write(put(1, "a"))
+		f.write(put(1, "a"))
 	}
 
-	b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
-	plain := newClient(b.hub, b.store)
+	f.watch(Request{Key: key(1), Start: 2, PrevKV: true})
+	plain := newClient(f.hub, f.store)
 	plain.watch(t, 4, 0, Request{Key: key(1), Start: 2})
-	b.runUntilIdle()
+	f.runUntilIdle()
 
 	plain.read(t, 2)
-	if kept := plain.stream.keptBytes.Load(); kept != 0 {
-		t.Errorf("keptBytes after all events were read = %d, want 0", kept)
+	if kept := plain.stream.cachedBytes.Load(); kept != 0 {
+		t.Errorf("cachedBytes after all events were read = %d, want 0", kept)
 	}
 }
 
@@ -157,19 +157,19 @@ func TestCompactionOfQueuedEvents(t *testing.T) {
 		keptTicks:     "0@4 k001=a/2 k001=b/3(a/2) k001=c/4(b/3)",
 		keptTicks + 1: "0@4 canceled compacted 4",
 	} {
-		b := newFixture(t, Options{})
+		f := newFixture(t, Options{})
 		for _, value := range []string{"a", "b", "c"} {
-			b.write(put(1, value))
+			f.write(put(1, value))
 		}
-		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
-		b.runUntilIdle()
+		f.watch(Request{Key: key(1), Start: 2, PrevKV: true})
+		f.runUntilIdle()
 
-		b.hub.Publish(b.store.compact(4))
-		b.tick(ticks)
-		b.wantResponses("0@4 created", want)
+		f.hub.Publish(f.store.compact(4))
+		f.tick(ticks)
+		f.wantResponses("0@4 created", want)
 
-		b.runUntilIdle()
-		wantNothingQueued(t, b.hub)
-		wantNoOpenViews(t, b.store)
+		f.runUntilIdle()
+		wantNothingQueued(t, f.hub)
+		wantNoOpenViews(t, f.store)
 	}
 }

@@ -328,7 +328,7 @@ type client struct {
 	large        int         // watchers canceled with ErrTooLarge
 	// deferred counts the events whose previous version was deferred.
 	deferred int
-	reason   error
+	closeErr error // set if the test has closed the stream on purpose
 }
 
 // check checks one response against the store.
@@ -532,7 +532,7 @@ func (c *client) read(t *testing.T, n int) int {
 	t.Helper()
 	for i := range n {
 		r, ok, err := c.stream.take()
-		if err != nil && c.reason != nil {
+		if err != nil && c.closeErr != nil {
 			return i
 		}
 		if errors.Is(err, ErrUnread) {
@@ -591,8 +591,8 @@ func put(i int, value string) kv.KeyValue { return kv.KeyValue{Key: key(i), Valu
 
 func del(i int) kv.KeyValue { return kv.KeyValue{Key: key(i)} }
 
-// anyRequest returns a random request.
-func anyRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
+// randomRequest returns a random request.
+func randomRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
 	r := Request{
 		Key:      key(rng.IntN(keys)),
 		PrevKV:   rng.IntN(3) == 0,

@@ -40,7 +40,7 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 			s.hub.pump.needsRoom = true
 		}
 		if bytes > reserve && w.large == nil {
-			w.leaveToSender()
+			w.replaceWithLarge()
 			bytes = eventOverhead
 		}
 	}

@@ -117,9 +117,9 @@ func (w *world) compactSome() {
 	}
 }
 
-// switchOver simulates the installation of a snapshot: the store jumps to a later state, and the batches in between are
+// installSnapshot simulates the installation of a snapshot: the store jumps to a later state, and the batches in between are
 // never published.
-func (w *world) switchOver() {
+func (w *world) installSnapshot() {
 	w.publishAll()
 	for range w.rng.IntN(4) {
 		w.write()
@@ -143,7 +143,7 @@ func (w *world) watch() {
 	if c.stream.mu.controls >= maxControls-1 {
 		c.read(w.t, 1000)
 	}
-	r := anyRequest(w.rng, w.keys, w.published)
+	r := randomRequest(w.rng, w.keys, w.published)
 	if id := 1000 + w.rng.Int64N(1e9); w.rng.IntN(4) == 0 && c.live[id] == nil {
 		r.ID = id
 	}
@@ -221,7 +221,7 @@ func (w *world) step() {
 	case n < 98:
 		w.compactSome()
 	case n < 99 && w.rng.IntN(4) == 0:
-		w.switchOver()
+		w.installSnapshot()
 	case w.rng.IntN(8) == 0:
 		w.reopen()
 	}
@@ -308,7 +308,7 @@ func (w *world) checkEnd() {
 	}
 
 	for _, c := range w.clients {
-		c.reason = ErrClosed
+		c.closeErr = ErrClosed
 		c.stream.Close()
 	}
 

@@ -15,11 +15,11 @@ import "slices"
 // The longer the backlog, the more workers the stream gets. Workers are only an optimization, and may stop at any time,
 // because the sender itself runs every lookup for its current response that no worker has started.
 const (
-	// maxReaders limits the concurrent lookups of all streams, because an fsync of the write-ahead log may have to wait
+	// maxConcurrentLookups limits the concurrent lookups of all streams, because an fsync of the write-ahead log may have to wait
 	// behind them in the disk's queue.
-	maxReaders = 32
-	// lookupsPerReader is the number of pending lookups that justify one more worker.
-	lookupsPerReader = 2
+	maxConcurrentLookups = 32
+	// lookupsPerWorker is the number of pending lookups that justify one more worker.
+	lookupsPerWorker = 2
 	// lookupsAhead limits how far a stream reads ahead. No further responses are scanned once this many lookups are
 	// pending.
 	lookupsAhead = 1024
@@ -27,7 +27,7 @@ const (
 
 // readAhead is the state of a stream's read-ahead workers. It is guarded by the stream's lock.
 type readAhead struct {
-	readers int
+	workers int // number of running workers
 	// pending holds the events that wait for a worker, with one reference each (see Hub.retain). It is empty if no
 	// workers are running.
 	pending []*Event
@@ -35,58 +35,70 @@ type readAhead struct {
 	next uint64
 }
 
-// startReadersLocked hands lookups to the workers, and starts more workers if the backlog justifies them. urgent holds
+// startReadAheadLocked hands lookups to the workers, and starts more workers if the backlog justifies them. urgent holds
 // the events of the response that the sender is waiting for. They take precedence over the events in the queue.
-func (s *Stream) startReadersLocked(urgent []*Event) {
-	h := s.hub
-	a := &s.mu.ahead
-	share := s.readerShareLocked()
-	if share <= 0 || !s.mayReadAheadLocked() {
+func (s *Stream) startReadAheadLocked(urgent []*Event) {
+	limit := s.maxWorkersLocked()
+	if limit <= 0 || !s.mayReadAheadLocked() {
 		return
 	}
 
-	var queued []*Event
-	end := s.mu.first + uint64(len(s.mu.items))
-	for a.next = max(a.next, s.mu.first); a.next < end && len(a.pending)+len(queued) < lookupsAhead; a.next++ {
-		queued = s.queuedLocked(a.next).appendMissing(queued)
-	}
-
-	wanted := min((len(urgent)+len(a.pending)+len(queued)-1)/lookupsPerReader, share)
-	if a.readers == 0 {
+	ahead := &s.mu.ahead
+	queued := s.scanQueueLocked()
+	backlog := len(urgent) + len(ahead.pending) + len(queued) - 1 // the sender runs one lookup itself
+	wanted := min(backlog/lookupsPerWorker, limit)
+	if ahead.workers == 0 {
 		if wanted <= 0 {
-			return
+			return // the sender can handle so few lookups alone
 		}
-		h.readingAhead.Add(1)
+		s.hub.readingAhead.Add(1)
 	}
 
-	h.retain(urgent)
-	h.retain(queued)
-	a.pending = append(slices.Insert(a.pending, 0, urgent...), queued...)
+	s.hub.retain(urgent)
+	s.hub.retain(queued)
+	ahead.pending = slices.Insert(ahead.pending, 0, urgent...)
+	ahead.pending = append(ahead.pending, queued...)
 
-	for ; a.readers < wanted; a.readers++ {
-		h.running.Go(s.runReader)
+	for ahead.workers < wanted {
+		ahead.workers++
+		s.hub.running.Go(s.runWorker)
 	}
 }
 
-// readerShareLocked returns the maximum number of workers for this stream. The limit is divided equally among the
+// scanQueueLocked returns the events that still need a lookup in the queued responses that have not been scanned yet.
+// It stops once lookupsAhead lookups would be pending.
+func (s *Stream) scanQueueLocked() []*Event {
+	ahead := &s.mu.ahead
+	ahead.next = max(ahead.next, s.mu.first) // skip the responses that the sender has taken
+	end := s.mu.first + uint64(len(s.mu.items))
+
+	var events []*Event
+	for ahead.next < end && len(ahead.pending)+len(events) < lookupsAhead {
+		events = s.queuedLocked(ahead.next).appendMissing(events)
+		ahead.next++
+	}
+	return events
+}
+
+// maxWorkersLocked returns the maximum number of workers for this stream. The limit is divided equally among the
 // streams that read ahead, including this one.
-func (s *Stream) readerShareLocked() int {
+func (s *Stream) maxWorkersLocked() int {
 	streams := int(s.hub.readingAhead.Load())
-	if s.mu.ahead.readers == 0 {
+	if s.mu.ahead.workers == 0 {
 		streams++
 	}
-	return (s.hub.limits.readers - 1) / streams
+	return (s.hub.limits.lookupGoroutines - 1) / streams
 }
 
 // mayReadAheadLocked reports whether the stream is open and has memory to cache more previous versions. Without that
 // memory, reading ahead is useless, because the sender would have to read the versions again. A quarter of the stream's
 // limit is left for the lookups that are already running.
 func (s *Stream) mayReadAheadLocked() bool {
-	return s.mu.err == nil && s.hub.mayKeep(s.keptBytes.Load()+int64(s.hub.opts.StreamBytes/4))
+	return s.mu.err == nil && s.hub.mayCache(s.cachedBytes.Load()+int64(s.hub.opts.StreamBytes/4))
 }
 
-// runReader is the main function of a worker.
-func (s *Stream) runReader() {
+// runWorker is the main function of a worker.
+func (s *Stream) runWorker() {
 	previous := previousReader{hub: s.hub}
 	defer previous.close()
 
@@ -103,32 +115,39 @@ func (s *Stream) takePending() *Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	a := &s.mu.ahead
-	if len(a.pending) > 0 && a.readers <= s.readerShareLocked() && s.mayReadAheadLocked() {
-		e := a.pending[0]
-		a.pending[0] = nil
-		a.pending = a.pending[1:]
-		return e
-	}
-
-	a.readers--
-	if a.readers > 0 {
+	ahead := &s.mu.ahead
+	if len(ahead.pending) == 0 || ahead.workers > s.maxWorkersLocked() || !s.mayReadAheadLocked() {
+		s.removeWorkerLocked()
 		return nil
 	}
 
-	if len(a.pending) > 0 {
-		a.next = 0 // rescan the queue next time, to find the dropped events again
-	}
-	s.hub.release(a.pending)
-	a.pending = nil
-	s.hub.readingAhead.Add(-1)
-	return nil
+	e := ahead.pending[0]
+	ahead.pending[0] = nil
+	ahead.pending = ahead.pending[1:]
+	return e
 }
 
-// forgetKept subtracts r's previous versions from the bytes that the stream has cached, so that the workers can read
+// removeWorkerLocked records that a worker exits. The last worker drops the pending lookups, which leaves them to the
+// sender or to later workers.
+func (s *Stream) removeWorkerLocked() {
+	ahead := &s.mu.ahead
+	ahead.workers--
+	if ahead.workers > 0 {
+		return
+	}
+
+	if len(ahead.pending) > 0 {
+		ahead.next = 0 // rescan the queue next time, to find the dropped events again
+	}
+	s.hub.release(ahead.pending)
+	ahead.pending = nil
+	s.hub.readingAhead.Add(-1)
+}
+
+// releaseCachedBytes subtracts r's previous versions from the bytes that the stream has cached, so that the workers can read
 // further ahead. The sender calls it once all lookups for r are complete. The count is only an estimate, because
 // another stream may have read some of the versions. Options.QueueBytes is the exact bound.
-func (s *Stream) forgetKept(r *Response) {
+func (s *Stream) releaseCachedBytes(r *Response) {
 	var bytes int64
 	for _, e := range r.Events {
 		// Even without PrevKV, the stream may have read the previous version for another stream.
@@ -136,5 +155,5 @@ func (s *Stream) forgetKept(r *Response) {
 			bytes += int64(e.prevBytes() + e.DeferredBytes)
 		}
 	}
-	s.keptBytes.Add(-min(bytes, s.keptBytes.Load()))
+	s.cachedBytes.Add(-min(bytes, s.cachedBytes.Load()))
 }

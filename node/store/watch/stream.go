@@ -88,7 +88,7 @@ type Stream struct {
 	}
 	notify      chan struct{} // signals that there is a response or an error
 	controlRoom chan struct{} // signals an error, or that fewer than maxControls control responses are queued
-	keptBytes   atomic.Int64  // size of the previous versions cached for the queued responses
+	cachedBytes atomic.Int64  // size of the previous versions cached for the queued responses
 
 	// Owned by the pump:
 	behind      int         // watchers that are behind
@@ -323,7 +323,7 @@ func (s *Stream) dequeue() (Response, bool, error) {
 		s.requestResumeLocked()
 	}
 	if len(s.mu.items) == 0 {
-		s.keptBytes.Store(0) // the count may still include dropped responses
+		s.cachedBytes.Store(0) // the count may still include dropped responses
 		return Response{}, false, nil
 	}
 
