@@ -2,32 +2,35 @@ package mvcc
 
 import "raftsman.dev/node/store/engine"
 
-// Batch collects writes on top of the newest snapshot, and reads the state with them. The store reuses one batch.
+// Batch collects writes on top of the newest snapshot, and commits them atomically. Reads through the batch see these
+// writes. If deletions take too much memory, the batch writes them to the database early, as a "partial batch" (see
+// partial.go). The store has a single Batch, which it reuses.
 type Batch struct {
 	s     *Store
 	state *State
-	index indexEdit // the regions of the database, which may have partial batches
+	index indexEdit // the per-region key counts of the database, including partial batches
 
 	writes     WriteSet
-	rows       []byte // the rows of the written versions, one after the other
+	rows       []byte // the encoded version rows, concatenated
 	values     []separatedValue
-	valueBytes int // of the separated values, before compression
+	valueBytes int // total size of the separated values, before compression
 	history    history
 	attached   attachedKeys
 	counts     WriteCounts
 
-	deletionBytes int // memory of the deletions since the last partial batch
+	deletionBytes int // memory used by deletions since the last partial batch
 	lookup        lookup
 	buf           []byte // scratch
 }
 
-// WriteCounts are the numbers of a batch's writes.
+// WriteCounts counts the puts and deletions in a batch.
 type WriteCounts struct {
 	Puts      uint64
 	Deletions uint64
 }
 
-// Begin begins a batch, which must be ended. state is a copy of the newest one, and the batch updates it.
+// Begin starts a batch. The caller must call End when done. state must be a copy of the newest state, and the batch
+// updates it in place.
 func (s *Store) Begin(state *State) *Batch {
 	b := &s.batch
 	b.End()
@@ -46,7 +49,7 @@ func (b *Batch) End() {
 // maxScratchBytes is the largest scratch buffer, in bytes, that a batch keeps for the next one.
 const maxScratchBytes = 8 << 20
 
-// dropWrites removes the keys and events from the batch. Their numbers stay.
+// dropWrites removes the keys and events from the batch, but keeps the write counts and the current event position.
 func (b *Batch) dropWrites() {
 	b.lookup.close()
 	b.writes.clear()
@@ -62,11 +65,11 @@ func (b *Batch) dropWrites() {
 	}
 }
 
-// writeOverhead is about how many bytes a write takes in a batch besides its key and value, with its event
-// and its rows. A full batch has fewer than maxReused writes.
+// writeOverhead is the approximate memory of a write in a batch, including its event and rows but not its key and
+// value. It is large enough that a batch reaches its byte limit before it has maxReused writes.
 const writeOverhead = 640
 
-// Bytes returns about how much memory the writes take.
+// Bytes returns the approximate memory used by the batch's writes.
 func (b *Batch) Bytes() int {
 	return len(b.rows) + b.valueBytes + writeOverhead*(len(b.writes.list)+len(b.writes.older))
 }
@@ -74,13 +77,14 @@ func (b *Batch) Bytes() int {
 // Counts returns the numbers of writes since Begin.
 func (b *Batch) Counts() WriteCounts { return b.counts }
 
-// Blocks returns the events since the last partial batch, with all values. The caller may keep the blocks.
+// Blocks returns the encoded events since the last partial batch, including all values. The caller may keep the blocks.
 func (b *Batch) Blocks() [][]byte { return b.history.all() }
 
-// NewWriteSet returns an empty set for writes that the caller only plans.
+// NewWriteSet returns an empty WriteSet, in which the caller can simulate writes without applying them.
 func (b *Batch) NewWriteSet() WriteSet { return WriteSet{hash: b.s.opts.Hash} }
 
-// Write adds a key's new version, which replaces previous; version 0 is a deletion. Revisions must not decrease.
+// Write adds kv as the new version of its key, replacing previous. A kv with Version 0 is a deletion. Revisions must
+// not decrease from one call to the next.
 func (b *Batch) Write(kv KeyValue, previous Meta) {
 	event := b.WriteWithoutHistory(kv, previous)
 	b.history.add(&event)
@@ -97,7 +101,7 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 	switch {
 	case previous.Version == 0:
 	case previous.ModRevision == kv.ModRevision:
-		// The transaction deletes a key that it has put, and overwrites that row.
+		// The transaction deletes a key that it has just put, so the deletion overwrites the put's row.
 		b.state.UsedBytes -= previous.place().rowBytes(kv.Key)
 	default:
 		event.SetReplaced(previous)
@@ -125,14 +129,14 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 	return event
 }
 
-// AwaitDiskSpace calls Options.MakeRoom for the writes of the batch. An open lookup would keep the tables on disk that
-// Reclaim replaces.
+// AwaitDiskSpace calls Options.MakeRoom with the size of the batch. It first closes the batch's iterators, which would
+// otherwise pin the tables that engine.DB.Reclaim tries to free.
 func (b *Batch) AwaitDiskSpace() error {
 	b.lookup.close()
 	return b.s.opts.MakeRoom(b.Bytes())
 }
 
-// Stored returns the state of the database, without the writes that the batch still holds.
+// Stored returns a reader of the database alone, without the writes that the batch still holds in memory.
 func (b *Batch) Stored() Reader {
 	return Reader{
 		r:        b.s.db,
@@ -165,8 +169,8 @@ func (b *Batch) knownMeta(key []byte, hash uint64) (Meta, bool) {
 	return b.s.cache.get(key, hash)
 }
 
-// VersionAt returns a key's version at a revision, which may be a deletion, or the zero value if there is none. It is
-// valid until the next read.
+// VersionAt returns the version that key had at the given revision. The result may be a deletion, and is the zero value
+// if there is no version. It is valid until the next read.
 func (b *Batch) VersionAt(key []byte, at Revision) (KeyValue, error) {
 	for p := b.writes.find(key, b.s.opts.Hash(key)); p != nil; p = b.writes.replacedBy(p) {
 		if p.kv.ModRevision <= at {
@@ -176,18 +180,21 @@ func (b *Batch) VersionAt(key []byte, at Revision) (KeyValue, error) {
 	return b.lookup.find(key, at)
 }
 
-// ScanPresent calls f for the live keys in [lo, hi) like Reader.Scan, and also for the batch's own deletions.
+// ScanPresent calls f for the live keys in [lo, hi), like Reader.Scan but including the batch's writes. f also receives
+// the deletions that the batch holds.
 func (b *Batch) ScanPresent(lo, hi []byte, f func(*KeyValue) error) error {
 	return b.writes.ScanOver(b.Stored().scanLive, lo, hi, f)
 }
 
-// ScanAll is ScanPresent with all deletions that GC has not removed. Each of them costs as much as a live key.
+// ScanAll is like ScanPresent, but also visits all stored deletions that GC has not removed yet. Each of them costs as
+// much as a live key.
 func (b *Batch) ScanAll(lo, hi []byte, f func(*KeyValue) error) error {
 	return b.writes.ScanOver(b.Stored().scanVersions, lo, hi, f)
 }
 
-// Commit writes the batch atomically, with the rows that fill adds. The state is final when fill is called. The caller
-// must close the snapshot of the result. After an error the store must be opened again if it HasPartialBatches.
+// Commit writes the batch atomically, together with the rows that fill adds. The State is final by the time fill is
+// called. The caller must close the returned snapshot. If Commit fails while Store.HasPartialBatches is true, the store
+// must be reopened.
 func (b *Batch) Commit(fill func(*engine.Writer)) (*Snapshot, error) {
 	b.s.mu.Lock()
 	defer b.s.mu.Unlock()
@@ -221,14 +228,15 @@ func (b *Batch) writeRowsLocked(fill func(*engine.Writer)) error {
 		return err
 	}
 
-	// After the commit, because it may fail. Before the next snapshot, whose readers trust the range cache.
+	// The caches are updated after the commit, because the commit may fail, and before the next snapshot, whose readers
+	// rely on the range cache.
 	b.s.ranges.update(touched, &b.writes, b.state.Revision)
 	b.s.cacheWrites(b)
 	return nil
 }
 
-// cacheWrites records in memory the keys that the batch has written to the database. Deleted keys are not added,
-// because one large deletion would replace all keys that are in use.
+// cacheWrites updates the cache of newest versions with b's writes. A deleted key is updated but not added, because one
+// large deletion would otherwise evict all keys that are in use.
 func (s *Store) cacheWrites(b *Batch) {
 	for i := range b.writes.list {
 		p := &b.writes.list[i]
@@ -240,7 +248,7 @@ func (s *Store) cacheWrites(b *Batch) {
 	}
 }
 
-// newRows begins a batch of the engine with room for the rows of b. stored is the history.
+// newRows starts an engine batch that is sized for b's rows. stored holds the history blocks to be written.
 func (b *Batch) newRows(stored []block) engine.Writer {
 	size := len(b.rows) + 96*(len(b.writes.list)+len(b.writes.older)) + 1024
 	for i := range b.values {
@@ -252,8 +260,8 @@ func (b *Batch) newRows(stored []block) engine.Writer {
 	return engine.Writer{Batch: b.s.db.NewBatch(size)}
 }
 
-// fillWrites converts the keys and events to rows, by kind and in key order: the database inserts them fastest in that
-// order. stored is the history.
+// fillWrites adds the batch's versions, values, history blocks (stored) and lease attachments to rows. It adds them by
+// kind and in key order, because the engine inserts sorted rows fastest.
 func (b *Batch) fillWrites(rows *engine.Writer, stored []block) {
 	setVersion := func(p *pending) {
 		b.buf = VersionRow(b.buf[:0], p.kv.Key, p.kv.ModRevision)

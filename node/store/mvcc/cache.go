@@ -6,19 +6,20 @@ import (
 	"math/bits"
 )
 
-// metaCache caches the newest version, without the value, of keys that were written or looked up, so that a put need
-// not read the database. A hit is always exact; a miss only costs a read. It is used by the applying goroutine alone.
-// It consists of shards that grow independently up to a limit: a store with few keys has a small cache, and no write
-// waits for the whole cache to grow.
+// metaCache caches the metadata of the newest version of recently written or looked up keys, so that a put need not
+// read the database. A hit is always correct, and a miss only costs a read. Only the writing goroutine uses the cache.
+// It consists of shards that grow independently up to a limit, so a store with few keys has a small cache, and no write
+// waits for the whole cache to be resized.
 type metaCache struct {
 	shards []cacheShard
 	shift  int // number of bits to shift a hash right to get its shard
 }
 
-// cacheShard contains no pointers: the slots are in one table and the keys in one ring buffer, in which new keys
-// overwrite the oldest ones. A slot is a hit only if its whole key is still in the ring and equal.
+// cacheShard is a hash table with open addressing. To avoid work for the garbage collector, its entries contain no
+// pointers: the keys are stored in one ring buffer, in which new keys overwrite the oldest. A slot matches only if its
+// whole key is still in the ring and equals the searched key.
 type cacheShard struct {
-	hashes   []uint64 // of the slots, in a separate array so that a search reads little memory; 0 is empty
+	hashes   []uint64 // one per slot, 0 if empty; a separate array, so that a search reads little memory
 	slots    []cacheSlot
 	ring     []byte
 	at       uint64 // total number of bytes written to the ring
@@ -28,7 +29,7 @@ type cacheShard struct {
 
 // cacheSlot is the position of a key in the ring and the fields of its Meta, packed to save memory.
 type cacheSlot struct {
-	at          uint64 // beginning of the key, as a total number of bytes written
+	at          uint64 // offset of the key in the sequence of all bytes ever written to the ring
 	valueBytes  uint32
 	len         uint16
 	separated   bool
@@ -60,12 +61,13 @@ func (s *cacheSlot) set(p Meta) {
 const (
 	// cacheWays is the number of consecutive slots that a key may use. With fewer, a nearly full table loses many keys.
 	cacheWays = 32
-	// cacheFull is how many eighths of a shard's slots must be in use before it grows. Below that, a key without an
-	// empty slot replaces another one, because a larger table would be mostly empty.
+	// cacheFull is the load, in eighths, that a shard must exceed before a lack of free slots makes it grow. Below that
+	// load, a key that finds no free slot evicts another key, because a larger table would be mostly empty.
 	cacheFull = 6
-	// cacheKeyBytes is the size of the ring per slot. All keys fit if they are that long on average.
+	// cacheKeyBytes is the ring size per slot. All keys fit if their average length does not exceed it.
 	cacheKeyBytes = 32
-	// cacheShards is the number of shards if each may have cacheLeast slots, which is their initial size.
+	// cacheShards is the number of shards, and cacheLeast their initial number of slots. A cache that is too small for
+	// that has a single shard.
 	cacheShards = 64
 	cacheLeast  = 64
 )
@@ -103,7 +105,7 @@ func (c *metaCache) get(key []byte, hash uint64) (Meta, bool) { return c.shard(h
 
 func (c *metaCache) put(key []byte, hash uint64, p Meta) { c.shard(hash).put(key, hash, p) }
 
-// update is put for a key that is not worth the place of another one.
+// update is like put, but does nothing if the key is not cached yet, so it never evicts another key.
 func (c *metaCache) update(key []byte, hash uint64, p Meta) {
 	shard := c.shard(hash)
 	if i := shard.find(key, hash); i >= 0 {
@@ -116,7 +118,7 @@ func (c *cacheShard) size() int { return len(c.slots) - cacheWays }
 // first returns the index of a key's first slot.
 func (c *cacheShard) first(hash uint64) int { return int(hash >> 1 & uint64(c.size()-1)) }
 
-// find returns the slot of a key, or -1. The lowest bit of the hash is ignored.
+// find returns the index of key's slot, or -1. The lowest bit of the hash is ignored.
 func (c *cacheShard) find(key []byte, hash uint64) int {
 	first := c.first(hash)
 	for i, h := range c.hashes[first : first+cacheWays] {
@@ -161,16 +163,16 @@ func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 	c.slots[i].set(p)
 }
 
-// fits reports whether a new key needs no larger shard.
+// fits reports whether a new key can be added without growing the shard.
 func (c *cacheShard) fits(key []byte, hash uint64) bool {
 	hasSlot := c.hashes[c.victim(hash)] == 0 || c.used <= c.size()/8*cacheFull
 	return hasSlot && c.at+uint64(len(key)) <= uint64(len(c.ring))
 }
 
-// enter assigns a slot to a key.
+// enter assigns slot i to key, and copies the key into the ring.
 func (c *cacheShard) enter(i int, key []byte, hash uint64) {
 	room := uint64(len(c.ring)) - c.at%uint64(len(c.ring))
-	if room < uint64(len(key)) { // a key is stored in one piece
+	if room < uint64(len(key)) { // a key never wraps around the end of the ring
 		c.at += room
 	}
 	copy(c.ring[c.at%uint64(len(c.ring)):], key)
@@ -195,7 +197,7 @@ func (c *cacheShard) grow() {
 	}
 }
 
-// victim returns an empty slot, or the one whose key was written first.
+// victim returns the slot for a new key: an empty slot if there is one, and otherwise the slot with the oldest key.
 func (c *cacheShard) victim(hash uint64) int {
 	first := c.first(hash)
 	best := first

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// TestCacheIsExactAndBounded: a hit always returns the key's newest version, also if keys have equal hashes, overwrite
-// each other or are too long; and the cache does not exceed its size.
+// A cache hit always returns the key's newest version, even if keys have equal hashes, evict each other or are too
+// long. The cache never exceeds its size limit.
 func TestCacheIsExactAndBounded(t *testing.T) {
 	for _, seed := range seeds.Of(t, 20) {
 		rng := rand.New(rand.NewPCG(seed, 9))
@@ -51,7 +51,7 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 	}
 }
 
-// TestCacheCapacity: a cache filled to three quarters has lost few keys, and a cache with few keys is small.
+// A cache with few keys is small, and a cache that is three quarters full has evicted few keys.
 func TestCacheCapacity(t *testing.T) {
 	const slots = 1 << 14
 	c := newMetaCache(slots)
@@ -88,13 +88,13 @@ func TestCacheCapacity(t *testing.T) {
 		}
 	}
 
-	if missing > slots*3/4/8 { // lost where eight consecutive slots are full before the shard grows
+	if missing > slots*3/4/8 { // a key is evicted if all its candidate slots are taken before the shard grows
 		t.Fatalf("%d of %d keys are missing, want at most an eighth", missing, slots*3/4)
 	}
 }
 
-// TestCacheKeepsKeysThatFit: a cache that has grown to 95 % of its limit has lost few keys on the way. Each lost key
-// costs a put a read of the database.
+// A cache that is filled to 95% of its limit has evicted few keys while growing. Each evicted key costs a put a
+// database read.
 func TestCacheKeepsKeysThatFit(t *testing.T) {
 	const slots, keys = 1 << 18, 250_000
 	c := newMetaCache(slots)

@@ -6,8 +6,11 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// Count returns the number of keys in [lo, hi); a nil hi is no upper bound. At the newest revision it scans at most a
-// part of two regions.
+// The store keeps the number of live keys for each region, a contiguous range of a few hundred keys (see region.go). A
+// count adds up the regions that lie completely within the range, and scans only the regions at its two ends.
+
+// Count returns the number of keys in [lo, hi). A nil hi means no upper bound. At the newest revision, it scans at most
+// two regions.
 func (s Reader) Count(lo, hi []byte) (int64, error) {
 	keys := Span{lo, hi}
 	if err := s.meter.add(command.SeekWork); err != nil || keys.empty() {
@@ -24,8 +27,7 @@ func (s Reader) Count(lo, hi []byte) (int64, error) {
 	return s.countPresent(keys)
 }
 
-// CountWith returns the number of keys in a span after the writes of the batch, and after further writes that the
-// caller plans.
+// CountWith returns the number of keys that the span would contain after the batch's writes and the planned writes.
 func (b *Batch) CountWith(planned *WriteSet, keys Span) (int64, error) {
 	n, err := b.Stored().Count(keys.Lo, keys.Hi)
 	if err != nil {
@@ -51,7 +53,7 @@ func addedKeys(before *Meta, after *KeyValue) int64 {
 	return min(after.Version, 1) - min(before.Version, 1)
 }
 
-// countPresent counts a span at the newest revision, whatever the reader's own is.
+// countPresent counts the keys in the span at the snapshot's newest revision, regardless of the reader's revision.
 func (s Reader) countPresent(keys Span) (int64, error) {
 	s.at = Latest
 	first, beforeFirst := s.index.locate(keys.Lo)
@@ -73,7 +75,7 @@ func (s Reader) countPresent(keys Span) (int64, error) {
 	return head + beforeLast - upToFirst + tail, err
 }
 
-// countWithin counts the keys of a span that are in one region.
+// countWithin counts the keys that are both in the span and in reg.
 func (s Reader) countWithin(reg *region, keys Span) (int64, error) {
 	part := keys.intersect(reg.Span)
 	if reg.live == 0 || part.empty() {
@@ -83,19 +85,19 @@ func (s Reader) countWithin(reg *region, keys Span) (int64, error) {
 		return int64(len(entry.within(part))), nil
 	}
 
-	s.index = nil // the cache has counted this scan already
+	s.index = nil // scan the rows directly, so that the range cache does not count this scan twice
 	n, _, err := s.countKeys(part, math.MaxInt64)
 	return n, err
 }
 
-// StartOfLast returns a key from which a scan of [lo, hi) still finds the last n keys. At the newest revision it finds
-// at most two regions more. At an earlier revision the key is lo.
+// StartOfLast returns a start key from which a scan up to hi still finds the last n keys of [lo, hi). At the newest
+// revision, that scan finds at most two regions' worth of extra keys. At an earlier revision, the result is lo.
 func (s Reader) StartOfLast(lo, hi []byte, n int64) []byte {
 	if s.at != Latest || s.index == nil {
 		return lo
 	}
 
-	certain := s.index.liveKeys() // at least that many keys are below hi
+	certain := s.index.liveKeys() // a lower bound for the number of keys below hi
 	if hi != nil {
 		_, certain = s.index.locate(hi)
 	}

@@ -9,14 +9,15 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Every page of a list at an earlier revision returns the number of all remaining keys at that revision. It is the
-// present number, corrected by the events since. If those are many, only the first page reads them: each later page
-// subtracts the keys since an earlier page from that page's count.
+// Every page of a paginated list reports the number of remaining keys at the list's revision. However, the key counts
+// that the store keeps for each region (see region.go) describe only the newest revision. A past count is therefore the
+// present count, corrected by the events since that revision. If there are many such events, only the first page reads
+// them, and its count is cached. A later page takes the cached count and subtracts the keys that it has skipped.
 
-// fewEvents is the number of events up to which they are read for every count.
+// fewEvents is the number of events up to which a count simply reads them all, without using the cache.
 const fewEvents = 256
 
-// countPast returns the number of keys in a span at the past revision.
+// countPast returns the number of keys in the span at the reader's revision, which is not the newest.
 func (s Reader) countPast(keys Span) (int64, error) {
 	if n, ok, err := s.countByEvents(keys, fewEvents); ok || err != nil {
 		return n, err
@@ -29,10 +30,11 @@ func (s Reader) countPast(keys Span) (int64, error) {
 	return n, err
 }
 
-// countDistantPast is countPast after many events. If a scan of the keys costs less, it scans them instead.
+// countDistantPast is countPast for a revision that many events have followed. It scans the keys instead of the events
+// if that is cheaper.
 func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if earlier, ok := s.store.pastCounts.nearest(s.at, keys); ok {
-		if bytes.Equal(earlier.Lo, keys.Lo) { // also if both are nil, which would be no upper bound
+		if bytes.Equal(earlier.Lo, keys.Lo) { // countAfter would mistake a nil Lo for "no upper bound"
 			return earlier.n, nil
 		}
 		return s.countAfter(earlier, keys)
@@ -51,11 +53,11 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 	return n, err
 }
 
-// eventsPerDeletedKey is how many events can be read in the time in which a scan of the past finds a key that was
-// deleted since. The scan needs a seek for it, whereas hundreds of events share a row.
+// eventsPerDeletedKey is the cost of scanning a key that has since been deleted, relative to reading an event. The scan
+// needs a seek for such a key, whereas hundreds of events share one row.
 const eventsPerDeletedKey = 4
 
-// deletedSince estimates how many keys of a span were deleted after the reader's revision. It errs on the high side.
+// deletedSince estimates how many keys in the span were deleted after the reader's revision. It errs on the high side.
 func (s Reader) deletedSince(keys Span) (n int64) {
 	for reg := s.nextRegion(keys); reg != nil; reg = s.nextRegion(keys) {
 		if reg.lastDeletion > s.at {
@@ -69,11 +71,12 @@ func (s Reader) deletedSince(keys Span) (n int64) {
 	return n
 }
 
-// pageKeys is a number of keys that the pages of a list rarely exceed.
+// pageKeys is a number of keys that a page of a list rarely exceeds.
 const pageKeys = 1 << 14
 
-// countAfter counts a span that is the end of an earlier span. It reads the keys between their beginnings or the events
-// since the revision, whichever are fewer. Neither number is known, so it tries both with a growing limit.
+// countAfter counts keys, which must be a suffix of the span of the cached count earlier. It reads either the keys
+// between the two start keys or the events since the revision, whichever are fewer. Neither number is known in advance,
+// so it tries both with a doubling limit.
 func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 	for most := int64(pageKeys); ; most *= 2 {
 		passed, ok, err := s.countKeys(Span{earlier.Lo, keys.Lo}, most)
@@ -87,7 +90,8 @@ func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 	}
 }
 
-// countByEvents corrects the present count by the events since the revision. ok is as in lostKeys.
+// countByEvents corrects the present count by the events since the reader's revision. ok is false if there are more
+// than maxEvents.
 func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err error) {
 	lost, ok, err := s.lostKeys(keys, maxEvents)
 	if !ok {
@@ -98,8 +102,8 @@ func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err
 	return now + lost, true, err
 }
 
-// lostKeys returns how many more keys of a span were deleted than created after the state's revision. ok is false if
-// there are more than maxEvents since then.
+// lostKeys returns the number of deletions minus the number of creations in the span after the reader's revision. ok is
+// false if there are more than maxEvents events since then.
 func (s Reader) lostKeys(keys Span, maxEvents int64) (n int64, ok bool, err error) {
 	if int64(s.revision-s.at) > maxEvents { // each revision has an event
 		return 0, false, nil
@@ -114,7 +118,8 @@ func (s Reader) lostKeys(keys Span, maxEvents int64) (n int64, ok bool, err erro
 		case !keys.contains(e.KV.Key):
 		case e.Deletion():
 			n++
-		case e.replaced.revision == 0: // a replayed put of version 1 may replace a version
+		case e.replaced.revision == 0:
+			// A creation; Version is no test, as a replayed put of version 1 may replace a key.
 			n--
 		}
 
@@ -136,9 +141,9 @@ func (s Reader) countKeys(keys Span, maxKeys int64) (n int64, ok bool, err error
 }
 
 const (
-	// keptPastCounts is how many counts are remembered, and so how many lists can proceed at the same time.
+	// keptPastCounts is the number of cached counts, and thus the number of concurrent lists that benefit.
 	keptPastCounts = 256
-	// maxPastCountBytes bounds the size of the two keys of a remembered count.
+	// maxPastCountBytes limits the combined size of the start and end key of a cached count.
 	maxPastCountBytes = 2 << 10
 )
 
@@ -149,14 +154,15 @@ type pastCount struct {
 	n  int64
 }
 
-// pastCounts remembers the latest counts at earlier revisions. No result depends on it. It is safe for concurrent use.
+// pastCounts caches the most recent counts at past revisions. It affects only performance, and is safe for concurrent
+// use.
 type pastCounts struct {
 	mu     sync.Mutex
 	counts [keptPastCounts]pastCount
-	next   int // the oldest one
+	next   int // index of the oldest count, which is replaced next
 }
 
-// nearest returns the count at a revision of the smallest span that contains keys and has the same end.
+// nearest returns the cached count at the given revision for the smallest span that contains keys and has the same end.
 func (p *pastCounts) nearest(at Revision, keys Span) (best pastCount, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,7 +177,7 @@ func (p *pastCounts) nearest(at Revision, keys Span) (best pastCount, ok bool) {
 	return best, ok
 }
 
-// add remembers a count in place of the oldest one.
+// add caches a count, replacing the oldest.
 func (p *pastCounts) add(at Revision, keys Span, n int64) {
 	if len(keys.Lo)+len(keys.Hi) > maxPastCountBytes {
 		return

@@ -8,10 +8,10 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key,
-// and the deletions of that revision, which have version 0. Large values are left out: see KeyValue.ValueBytes and
-// KeyValue.ValueSum. The order is not defined. f must not keep its argument and must not wait for a client, because an
-// open iterator keeps tables in memory. Current stops at the first error of f, and returns it.
+// Current calls f for each version that would survive a compaction at the view's revision: the newest version of every
+// live key, and the deletions made in that revision, which have Version 0. The order is unspecified. Large values are
+// omitted; see KeyValue.ValueBytes and KeyValue.ValueSum. f must not retain its argument. It must not block on a client
+// either, because an open iterator pins tables in memory. Current stops at the first error from f, and returns it.
 func (v *View) Current(f func(KeyValue) error) error {
 	if err := v.scan(nil, nil, f); err != nil {
 		return err
@@ -24,8 +24,8 @@ func (v *View) Current(f func(KeyValue) error) error {
 	})
 }
 
-// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not
-// keep its argument.
+// CurrentFrom calls f for the newest version of each live key at or after key, in key order, until f returns false. f
+// must not retain its argument.
 func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
 	return engine.WithoutStop(v.scan(key, nil, v.withValues(func(kv KeyValue) error {
 		if !f(kv) {
@@ -35,23 +35,24 @@ func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
 	})))
 }
 
-// CurrentByRevision is Current with all values, in the order of modification revisions, and of keys within a revision.
-// That is the order in which large values are stored. f must not keep its argument, and may wait.
+// CurrentByRevision is like Current, but includes all values, and visits the versions ordered by modification revision
+// and then by key. Large values are stored in that order. f must not retain its argument, but may block.
 //
-// The store is sorted by key, so one scan passes all rows to an external sort. Small values travel in their rows, and
-// large ones are read in their stored order afterwards, so no key needs a random lookup. If the sort lacks disk space,
-// it repeats the scan. A scan calls pace for every key. pace may pause it briefly, or end it with an error.
+// Because the store is sorted by key, a scan first passes all rows to an external sort. Small values are sorted along
+// with their rows, and large values are read sequentially afterwards, so no key needs a random read. If the sort lacks
+// disk space, it repeats the scan. The scan calls pace for every key. pace may pause the scan briefly, or end it by
+// returning an error.
 //
-// The memory is about sorting.MemoryBytes, besides the version that f receives.
+// The call uses about sorting.MemoryBytes of memory, in addition to the version that f receives.
 func (v *View) CurrentByRevision(sorting extsort.Resources, pace func() error, f func(KeyValue) error) error {
 	return v.byRevision(v.Current, sorting, pace, f)
 }
 
-// VersionScan calls f once for each of some versions of a view, without their separated values. It stops at the first
-// error of f, and returns it.
+// VersionScan iterates over a set of versions in a view, without their separated (large) values. It calls f once for
+// each version, stops at the first error from f, and returns that error.
 type VersionScan func(f func(KeyValue) error) error
 
-// CheckValues verifies that the separated values of some versions exist and match their KeyValue.ValueSum. Like
+// CheckValues verifies that the separated values of the given versions exist and match their KeyValue.ValueSum. Like
 // CurrentByRevision, it reads the values in their stored order, and may run the whole scan more than once.
 func (v *View) CheckValues(versions VersionScan, sorting extsort.Resources) error {
 	separated := func(f func(KeyValue) error) error {
@@ -67,7 +68,7 @@ func (v *View) CheckValues(versions VersionScan, sorting extsort.Resources) erro
 	return v.byRevision(separated, sorting, pace, func(kv KeyValue) error { return v.meter.add(kv.fetchWork()) })
 }
 
-// byRevision is CurrentByRevision for any versions.
+// byRevision implements CurrentByRevision for an arbitrary set of versions.
 func (v *View) byRevision(
 	versions VersionScan,
 	sorting extsort.Resources,

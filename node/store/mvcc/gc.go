@@ -5,15 +5,20 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// The package doc shows which rows GC removes. It follows the events, so it needs no lookup and no scan of the keys.
+// Garbage collection (GC) removes the rows that a compaction has made unreadable. It reads the history blocks in
+// revision order. Each event records which version it replaced, so GC needs neither lookups nor a scan of the keys. A
+// GC step has two phases: the sweep removes replaced versions, and the drop removes old history blocks together with
+// the version rows of their deletions. The package doc has an example.
 //
 // Invariants:
-//   - Every row k is the present version of a key, or a stored event will remove it.
-//   - A block is dropped only after it is swept. Otherwise the versions that it has replaced would stay for ever.
-//   - So a deletion is removed only after all versions before it. Otherwise the key would reappear.
-//   - A row v exists exactly as long as its row k.
+//   - Every version row is either the current version of a key, or will be removed by a stored event.
+//   - A block is dropped only after it has been swept. Otherwise the versions that its events replaced would stay
+//     forever.
+//   - As a result, a deletion is removed only after all earlier versions of its key. Otherwise the key would reappear.
+//   - A value row exists exactly as long as its version row.
 
-// MaxPurgeBytes is the size of the deleted rows' keys at which each part of a step of GC ends with the current block.
+// MaxPurgeBytes limits each phase of a GC step. Once the keys of the deleted rows reach this size, the phase ends after
+// the current block.
 const MaxPurgeBytes = 512 << 10
 
 // purgeStep is one commit of GC.
@@ -23,27 +28,27 @@ type purgeStep struct {
 	index  indexEdit
 	rows   engine.Writer
 	row    []byte // scratch
-	events int    // that the current part has visited
-	bytes  int    // of the keys of the rows that the current part has deleted
+	events int    // events visited in the current phase
+	bytes  int    // total key size of the rows deleted in the current phase
 
-	merged []*rangeSlot // of the regions that the step has merged
+	merged []*rangeSlot // range cache slots of the regions that this step has merged
 }
 
-// Purge is the result of a step of GC.
+// Purge is the result of one GC step.
 type Purge struct {
 	// Snapshot is the state after the step. The caller must close it.
 	Snapshot *Snapshot
-	// Swept and Dropped are the numbers of events that the two parts of the step have visited.
+	// Swept and Dropped are the numbers of events that the sweep and drop phases visited.
 	Swept, Dropped int
 }
 
-// IsPurged reports whether GC has nothing left to do up to a revision.
+// IsPurged reports whether GC has finished all work up to the revision upTo.
 func (s *State) IsPurged(upTo Revision) bool {
 	return upTo < 1 || (s.swept.revision > upTo+1 && s.dropped.revision > upTo)
 }
 
-// Purge commits one step of GC towards state.Purged: about that many events, in bounded memory. state and fill are used
-// as in Begin and Batch.Commit.
+// Purge commits one GC step towards state.Purged. Each phase visits about the given number of events, and uses bounded
+// memory. state is used as in Begin, and fill as in Batch.Commit.
 func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purge, error) {
 	step := purgeStep{
 		db:    s.db,
@@ -80,9 +85,9 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 	return Purge{Snapshot: snapshot, Swept: swept, Dropped: step.events}, nil
 }
 
-// sweep removes the versions that the next events have replaced. It goes one revision beyond the purged one: the events
-// of that revision stay, but no read needs what they replaced. Otherwise a deletion and a compaction at its revision
-// would free nothing until the next write, which a full disk may refuse.
+// sweep removes the versions that the next events replaced. It goes one revision beyond State.Purged: the events of
+// that revision stay, but no read needs the versions that they replaced. Otherwise, deleting keys and compacting at
+// that revision would free nothing until the next write, which may be rejected if the disk is full.
 func (p *purgeStep) sweep(events int) error {
 	from, upTo := p.state.swept, p.state.Purged+1
 	p.state.swept = eventPosition{revision: upTo + 1}
@@ -102,8 +107,8 @@ func (p *purgeStep) sweep(events int) error {
 	})
 }
 
-// drop removes the next blocks that are swept and have no event after the purged revision, with the rows of their
-// deletions.
+// drop removes the next history blocks that have been swept and contain no event after State.Purged. It also removes
+// the version rows of the deletions in those blocks.
 func (p *purgeStep) drop(events int) error {
 	from := p.state.dropped
 	p.state.dropped = eventPosition{revision: p.state.Purged + 1}
@@ -132,8 +137,9 @@ func (p *purgeStep) drop(events int) error {
 	})
 }
 
-// eachBlock begins a part of the step, and calls f for the blocks from a position on until f returns an error. If the
-// part has visited that many events or is full, it ends earlier, and sets next to the position at which to continue.
+// eachBlock runs one phase of the step. It calls f for each block starting at from, until f returns an error. It stops
+// early once the phase has visited the given number of events or reached MaxPurgeBytes, and then sets *next to the
+// position at which the next step continues.
 func (p *purgeStep) eachBlock(
 	from eventPosition,
 	events int,
@@ -154,7 +160,7 @@ func (p *purgeStep) eachBlock(
 	}))
 }
 
-// removeVersion deletes the rows of a version, if there is one.
+// removeVersion deletes the version row of v and its value row, if any. It does nothing if v is zero.
 func (p *purgeStep) removeVersion(key []byte, v versionPlace) {
 	if v.revision == 0 {
 		return

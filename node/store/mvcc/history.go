@@ -10,10 +10,13 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
+// The history is the sequence of all events in revision order, which watchers and garbage collection read. Events are
+// packed into blocks, and each block is one row of the engine. The package doc describes the format.
+
 // blockBytes is the size at which a history block is closed.
 const blockBytes = 32 << 10
 
-// eventPosition is the position of an event in the history: its revision and its number within that revision, from 0.
+// eventPosition identifies an event in the history by its revision and its zero-based index within that revision.
 type eventPosition struct {
 	revision Revision
 	sub      uint32
@@ -23,8 +26,8 @@ func (p eventPosition) before(other eventPosition) bool {
 	return cmp.Or(cmp.Compare(p.revision, other.revision), cmp.Compare(p.sub, other.sub)) < 0
 }
 
-// rowHistory returns the key of the block whose last event is at p. The block that contains an event is therefore the
-// first one at or after the event's own position.
+// rowHistory returns the row key of the block whose last event is at p. Because blocks are keyed by their last event, a
+// seek to an event's position finds the block that contains it.
 func rowHistory(p eventPosition) []byte {
 	return p.append(make([]byte, 0, 13))
 }
@@ -41,7 +44,7 @@ func decodeHistoryKey(key []byte) (eventPosition, error) {
 	return eventPosition{Revision(binary.BigEndian.Uint64(key[1:])), binary.BigEndian.Uint32(key[9:])}, nil
 }
 
-// blockRowBytes returns about how much space the row of a block takes.
+// blockRowBytes returns the approximate size of a block's row.
 func blockRowBytes(block []byte) int64 { return int64(len(block)) + 24 }
 
 // AppendEvent appends an event to a block. last is the revision of the block's last event, or 0 for an empty block.
@@ -85,8 +88,8 @@ func decodeEvent(d *codec.Decoder, last Revision) (e Event, err error) {
 	return e, err
 }
 
-// EachEvent calls f for the events of a block, in order, until f returns false. Keys and values alias the block. Blocks
-// from Changes contain all values. Errors match ErrCorrupt.
+// EachEvent calls f for each event in block, in order, until f returns false. Keys and values alias the block. Blocks
+// from Batch.Blocks contain all values. Errors match engine.ErrCorrupt.
 func EachEvent(block []byte, f func(Event) bool) error {
 	d := codec.NewDecoder(block)
 	for last := Revision(0); d.Len() > 0; {
@@ -99,7 +102,7 @@ func EachEvent(block []byte, f func(Event) bool) error {
 	return nil
 }
 
-// checkBlock validates a received history row.
+// checkBlock validates a history row that was received in a snapshot.
 func checkBlock(key, value []byte) error {
 	last, err := decodeHistoryKey(key)
 	if err != nil {
@@ -121,8 +124,8 @@ func checkBlock(key, value []byte) error {
 	return nil
 }
 
-// eachBlock calls f for every block that may contain events at or after a position, in order, until f returns an error,
-// which it returns. f must not keep its argument.
+// eachBlock calls f, in order, for every block that may contain events at or after from. It stops at the first error
+// from f, and returns it. f must not retain the block.
 func eachBlock(r engine.Reader, from eventPosition, f func(last eventPosition, block []byte) error) error {
 	from.revision = max(from.revision, 0)
 	first := rowHistory(from)
@@ -135,8 +138,8 @@ func eachBlock(r engine.Reader, from eventPosition, f func(last eventPosition, b
 	})
 }
 
-// EachStoredEvent calls f for every event at or after revision from, in order, until f returns an error, which it
-// returns. Separated values are missing. f must not keep its argument.
+// EachStoredEvent calls f, in order, for every event at or after the revision from. It stops at the first error from f,
+// and returns it. Separated (large) values are omitted. f must not retain its argument.
 func EachStoredEvent(r engine.Reader, from Revision, f func(Event) error) error {
 	return eachBlock(r, eventPosition{revision: from}, func(_ eventPosition, block []byte) error {
 		return EachEventOf(block, func(e Event) error {
@@ -148,7 +151,7 @@ func EachStoredEvent(r engine.Reader, from Revision, f func(Event) error) error 
 	})
 }
 
-// EachEventOf is EachEvent until f returns an error, which it returns.
+// EachEventOf is like EachEvent, but stops at the first error from f and returns it.
 func EachEventOf(block []byte, f func(Event) error) error {
 	var stop error
 	err := EachEvent(block, func(e Event) bool {
@@ -158,8 +161,8 @@ func EachEventOf(block []byte, f func(Event) error) error {
 	return cmp.Or(err, stop)
 }
 
-// readBlock returns a copy of the first block that ends at or after a position, and the position of its last event. The
-// block is nil if there is none.
+// readBlock returns a copy of the first block that ends at or after from, and the position of its last event. The block
+// is nil if there is none.
 func readBlock(r engine.Reader, from eventPosition) (last eventPosition, block []byte, err error) {
 	err = eachBlock(r, from, func(at eventPosition, found []byte) error {
 		last, block = at, bytes.Clone(found)

@@ -2,12 +2,15 @@ package mvcc
 
 import "slices"
 
-// history collects a batch's events in two forms. plain contains all events with their values, for the watchers.
-// Its blocks are also stored as they are, up to the first event with a separated value. That event and all later events
-// are stored as bare blocks, which only refer to such values.
+// history encodes a batch's events into blocks, in two forms. Watchers need the plain form, which includes all values.
+// On disk, however, a large value is separated into its own row, and the event only refers to it; that is the bare
+// form.
+//
+// To avoid encoding every event twice, the plain blocks are also stored on disk up to the first event with a separated
+// value. That event and all later events are stored in bare blocks.
 type history struct {
 	plain, bare blocks
-	storedPlain int           // number of plain blocks that are stored, if there are bare ones
+	storedPlain int           // if there are bare blocks: the number of plain blocks that precede them on disk
 	last        eventPosition // of the newest event
 }
 
@@ -43,8 +46,8 @@ func (h *history) stored() []block {
 	return slices.Concat(h.plain.list[:h.storedPlain], h.bare.list)
 }
 
-// all returns all blocks with their values. They have little spare capacity, because the watch hub keeps them and
-// counts only their length.
+// all returns the plain blocks. It trims their spare capacity, because the watch hub keeps the blocks and accounts only
+// for their length.
 func (h *history) all() [][]byte {
 	var all [][]byte
 	for _, b := range h.plain.list {
@@ -56,7 +59,7 @@ func (h *history) all() [][]byte {
 	return all
 }
 
-// clear removes the blocks. The plain ones belong to the caller of Batch.Blocks now.
+// clear removes all blocks. The plain blocks are not reused, because the caller of Batch.Blocks owns them.
 func (h *history) clear() {
 	h.plain.clear(true)
 	h.bare.clear(false)
@@ -66,28 +69,28 @@ func (h *history) clear() {
 type block struct {
 	events []byte
 	last   eventPosition // of the last event
-	single bool          // it was allocated for one event, and takes no other
+	single bool          // allocated for exactly one event, so no others are appended
 }
 
-// blocks collects events in one of the two forms.
+// blocks is a sequence of blocks under construction, in either the plain or the bare form.
 type blocks struct {
-	list  []block // the last one is open
+	list  []block // events are appended to the last block
 	spare []byte  // buffer for the first block
-	hint  int     // expected size of a block: the largest of the previous batch
+	hint  int     // expected block size: the size of the previous batch's largest block
 }
 
 // eventOverhead is about how many bytes an event takes in a block besides its key and value.
 const eventOverhead = 64
 
-// addWithValue appends an event with its separated value, in a block of its own. In a block that grows, the value would
-// be copied several times.
+// addWithValue appends e together with its separated value, in a block of its own. In a growing block, the large value
+// would be copied several times.
 func (b *blocks) addWithValue(e Event, at eventPosition) {
 	e.KV.ref = valueRef{}
 	room := make([]byte, 0, len(e.KV.Key)+len(e.KV.Value)+eventOverhead)
 	b.list = append(b.list, block{events: AppendEvent(room, 0, &e), last: at, single: true})
 }
 
-// add appends the event at a position. It begins a new block if the open one is full.
+// add appends e, whose position is at. It starts a new block if the last block is full.
 func (b *blocks) add(e *Event, at eventPosition) {
 	size := len(e.KV.Key) + eventOverhead
 	if !e.KV.separated() {
@@ -97,7 +100,7 @@ func (b *blocks) add(e *Event, at eventPosition) {
 	n := len(b.list)
 	fits := n > 0 && !b.list[n-1].single && len(b.list[n-1].events)+size <= blockBytes
 	if !fits {
-		if n > 0 && b.list[n-1].single { // the next large value may follow at once
+		if n > 0 && b.list[n-1].single { // another large value may follow, so allocate little
 			b.hint = 0
 		}
 		if b.spare == nil {
@@ -112,7 +115,7 @@ func (b *blocks) add(e *Event, at eventPosition) {
 	open.last = at
 }
 
-// clear removes all blocks. If handedOver is set, they belong to a receiver now and must not be reused.
+// clear removes all blocks. If handedOver is set, another component now owns the blocks, so their memory is not reused.
 func (b *blocks) clear(handedOver bool) {
 	if n := len(b.list); n > 0 {
 		last := b.list[n-1].events

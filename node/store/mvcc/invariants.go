@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// ErrInvariant matches the errors of CheckInvariants, except for failed reads.
+// ErrInvariant matches every error from CheckInvariants other than a read error.
 var ErrInvariant = errors.New("the rows of the store are inconsistent")
 
 func violated(format string, args ...any) error {
@@ -33,7 +33,8 @@ func (v *View) CheckInvariants() error {
 	return nil
 }
 
-// checkIfSmall is CheckInvariants for a store that can afford it often. It leaves failed reads to the real readers.
+// checkIfSmall runs CheckInvariants if the store is small enough to afford it after every GC run. It ignores read
+// errors, which regular reads will report.
 func (s *Snapshot) checkIfSmall() error {
 	if s.state.UsedBytes > 256<<10 {
 		return nil
@@ -46,14 +47,15 @@ func (s *Snapshot) checkIfSmall() error {
 	return nil
 }
 
-// rowCheck compares the kinds of rows with each other. Its maps have the keys of rows.
+// rowCheck cross-checks the different kinds of rows. Its maps are keyed by row key.
 type rowCheck struct {
 	*View
-	removable map[string]bool // versions that a stored event will remove
-	needed    map[string]bool // values and attachments to which a version refers
+	removable map[string]bool // version rows that a stored event will remove
+	needed    map[string]bool // value rows and lease attachment rows that a version refers to
 	usedBytes int64
 }
 
+// events reads the history, and records which versions garbage collection will remove.
 func (c *rowCheck) events() error {
 	return eachBlock(c.snap, eventPosition{}, func(last eventPosition, block []byte) error {
 		if last.revision > c.State.Revision {
@@ -71,6 +73,7 @@ func (c *rowCheck) events() error {
 	})
 }
 
+// versions checks that every version is current or removable, and records the rows that it refers to.
 func (c *rowCheck) versions() error {
 	var laterKey []byte
 	return engine.EachRowOfKind(c.snap, "the versions", KindVersion, func(row, value []byte) error {
@@ -105,6 +108,7 @@ func (c *rowCheck) versions() error {
 	})
 }
 
+// references checks that exactly the needed value rows and attachment rows exist.
 func (c *rowCheck) references() error {
 	for _, kind := range []byte{KindAttached, KindValue} {
 		err := engine.EachRowOfKind(c.snap, "values and attachments", kind, func(row, _ []byte) error {
@@ -125,7 +129,8 @@ func (c *rowCheck) references() error {
 	return nil
 }
 
-// checkRegions compares the rows s with the tree, the range cache and the keys.
+// checkRegions checks that the stored key counts of each region match the in-memory tree, the range cache and the
+// actual keys.
 func (v *View) checkRegions() error {
 	stored, err := readRegions(v.snap)
 	if err != nil {
@@ -176,7 +181,7 @@ func (v *View) checkKeysOf(reg *region) error {
 	return nil
 }
 
-// checkRangeCacheLocked checks the range cache against the newest regions, without a read.
+// checkRangeCacheLocked checks the range cache against the newest regions, without reading the database.
 func (s *Store) checkRangeCacheLocked() error {
 	total := 0
 	for element := s.ranges.slots.Front(); element != nil; element = element.Next() {

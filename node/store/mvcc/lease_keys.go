@@ -10,7 +10,9 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// The keys of a lease are its rows a. They are never held in memory, because a lease may have very many.
+// For each key that is attached to a lease, the store has an attachment row whose row key is the lease ID followed by
+// the key. The keys of a lease are always read from these rows and never held in memory, because a lease may have very
+// many keys.
 
 // AttachedIter iterates over the keys of one lease at a time. Moving it to another lease is far cheaper than a new
 // iterator, which matters because leases expire by the thousand. It must be closed.
@@ -18,13 +20,13 @@ type AttachedIter struct {
 	r     engine.Reader
 	meter *meter
 	it    engine.Iterator // nil until the first use
-	lease []byte          // the common beginning of the lease's rows
+	lease []byte          // the row key prefix of the current lease
 }
 
-// First moves to the first key of a lease at or after a key, and returns it. The key is nil if there is none, and is
-// valid until the next move.
+// First moves to the first key of the lease id at or after from, and returns it, or nil if there is none. The key is
+// valid until the iterator moves again.
 func (a *AttachedIter) First(id int64, from []byte) ([]byte, error) {
-	// Without exact bounds, a move would pass the deleted rows of all the revoked leases that follow.
+	// Without exact bounds, the iterator would have to skip the tombstones of all revoked leases that follow.
 	a.lease = AttachedRow(a.lease[:0], id, nil)
 	end := AttachedRow(nil, id+1, nil)
 	if id == -1 { // the highest ID as an unsigned number
@@ -42,12 +44,12 @@ func (a *AttachedIter) First(id int64, from []byte) ([]byte, error) {
 	return a.Seek(from)
 }
 
-// Seek is First within the same lease.
+// Seek moves to the current lease's first key at or after from. It returns the key like First.
 func (a *AttachedIter) Seek(from []byte) ([]byte, error) {
 	return a.key(a.it.Seek(slices.Concat(a.lease, from)))
 }
 
-// Next is Seek for the key after the current one.
+// Next moves to the current lease's next key. It returns the key like First.
 func (a *AttachedIter) Next() ([]byte, error) { return a.key(a.it.Next()) }
 
 func (a *AttachedIter) key(found bool) ([]byte, error) {
@@ -60,8 +62,8 @@ func (a *AttachedIter) key(found bool) ([]byte, error) {
 	return a.it.Key()[len(a.lease):], nil
 }
 
-// Each calls f for the keys of a lease from a key on, in order, until f returns an error, which it returns. f must not
-// keep the key.
+// Each calls f, in order, for the keys of the lease id at or after from. It stops at the first error from f, and
+// returns it. f must not retain the key.
 func (a *AttachedIter) Each(id int64, from []byte, f func(key []byte) error) error {
 	key, err := a.First(id, from)
 	for ; key != nil; key, err = a.Next() {
@@ -72,7 +74,8 @@ func (a *AttachedIter) Each(id int64, from []byte, f func(key []byte) error) err
 	return err
 }
 
-// Close releases the state. The error of Close is ignored, because the moves have already reported it.
+// Close releases the engine's iterator. It ignores that iterator's error, which First, Seek or Next has already
+// reported.
 func (a *AttachedIter) Close() {
 	if a.it != nil {
 		_ = a.it.Close()
@@ -93,12 +96,13 @@ func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
 	}))
 }
 
-// ScanAttached calls f for the keys of a lease from a key on, in order, with their newest versions. It includes the
-// batch's own writes. It stops at the first error of f and returns it. f must not keep the key, and must not write.
+// ScanAttached calls f, in order, for the keys of the lease id at or after from, with the newest version of each. It
+// includes the batch's own writes. It stops at the first error from f, and returns it. f must not retain the key, and
+// must not write to the batch.
 func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Meta) error) error {
 	visit := func(key []byte) (err error) {
 		newest, known := b.knownMeta(key, b.s.opts.Hash(key))
-		if !known { // it is about to be deleted, so it is not cached
+		if !known { // do not cache the key, which is about to be deleted
 			newest, err = b.lookup.newestMeta(key)
 		}
 		if err != nil || newest.Lease != id { // detached or deleted by now
@@ -107,11 +111,12 @@ func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Me
 		return f(key, newest)
 	}
 
+	// Merge the keys that the batch has attached with the stored keys.
 	own := b.AttachedTo(id)
 	own = slices.DeleteFunc(own, func(key []byte) bool { return bytes.Compare(key, from) < 0 })
 	slices.SortFunc(own, bytes.Compare)
 	own = slices.CompactFunc(own, bytes.Equal)
-	visitOwn := func(before []byte) error { // the batch's own keys before a key, or all remaining ones if it is nil
+	visitOwn := func(before []byte) error { // visits the batch's keys below before, or all if it is nil
 		for ; len(own) > 0 && (before == nil || bytes.Compare(own[0], before) < 0); own = own[1:] {
 			if err := visit(own[0]); err != nil {
 				return err
@@ -146,7 +151,7 @@ func (b *Batch) AttachedIter() *AttachedIter { return &b.lookup.attached }
 // attachedKeys are the keys that a batch has attached to leases, including keys that it has detached again.
 type attachedKeys struct {
 	list []attachedKey
-	last map[int64]int32 // by lease: index of its newest key in list, plus 1
+	last map[int64]int32 // by lease ID: the index of the lease's newest key in list, plus 1
 }
 
 type attachedKey struct {
@@ -176,7 +181,8 @@ func (b *Batch) AttachedTo(id int64) (keys [][]byte) {
 	return keys
 }
 
-// fillAttached converts the changes of the leases' keys to rows. order contains the written keys in order.
+// fillAttached writes and deletes the attachment rows of keys whose lease has changed. order holds the indexes of the
+// batch's writes in key order.
 func (b *Batch) fillAttached(rows *engine.Writer, order []int32) {
 	for _, i := range order {
 		p := &b.writes.list[i]
@@ -203,7 +209,7 @@ func EachAttachedKey(r engine.Reader, f func(lease int64, key []byte)) error {
 	})
 }
 
-// AttachedRow appends the key of the row that attaches a key to a lease.
+// AttachedRow appends to dst the key of the row that attaches key to the lease id.
 func AttachedRow(dst []byte, id int64, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(dst, KindAttached), uint64(id)), key...)
 }

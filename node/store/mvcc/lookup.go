@@ -6,7 +6,8 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// lookup reads the newest versions of keys for writes. It must be closed before the state changes.
+// lookup reads key versions and lease attachments from the database on behalf of a Batch. It keeps its iterators open
+// between reads. They do not see later writes, so close must be called before the database changes.
 type lookup struct {
 	db       engine.DB
 	finder   engine.Finder // nil until the first use
@@ -20,13 +21,13 @@ func (l *lookup) open(db engine.DB) {
 	l.attached.r = db
 }
 
-// newestMeta returns a key's newest version, or the revision of its deletion.
+// newestMeta returns the metadata of key's newest version. For a deleted key, only ModRevision is set.
 func (l *lookup) newestMeta(key []byte) (Meta, error) {
 	kv, err := l.find(key, Latest)
 	return kv.Meta(), err
 }
 
-// find is findVersion on the database.
+// find returns the version that key had at the given revision. See findVersion.
 func (l *lookup) find(key []byte, at Revision) (KeyValue, error) {
 	if l.finder == nil {
 		finder, err := l.db.NewFinder()
@@ -39,7 +40,8 @@ func (l *lookup) find(key []byte, at Revision) (KeyValue, error) {
 	return findVersion(l.finder, &l.row, key, at)
 }
 
-// close releases the state. Errors of Close are ignored, because the lookups have already reported them.
+// close releases the iterators; the next read reopens them. It ignores their errors, which the reads have already
+// reported.
 func (l *lookup) close() {
 	if l.finder != nil {
 		_ = l.finder.Close()

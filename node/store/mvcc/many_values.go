@@ -10,13 +10,14 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Separated values are stored in the order of their revisions. A range needs them in the order of their keys, so it
-// looks up several at once. A backup takes them as they are stored, in one sequential pass.
+// Large values are separated from their keys, and stored in rows of their own in revision order. This file has two ways
+// to read many of them. A range request needs them in key order, so FetchAll does random reads in parallel. A backup
+// accepts them in their stored order, so valuePass reads them sequentially.
 
 // fetchers is the number of goroutines that read the values of a large range.
 const fetchers = 4
 
-// fetchWork returns the work to read the value of a scanned version.
+// fetchWork returns the cost of reading kv's value, in the units of command.KeyWork.
 func (kv *KeyValue) fetchWork() int {
 	work := command.KeyWork(kv.ValueBytes())
 	if kv.separated() {
@@ -25,8 +26,9 @@ func (kv *KeyValue) fetchWork() int {
 	return work
 }
 
-// FetchAll reads the values in rounds. Only a read with a Budget.Step uses further goroutines: its caller bounds the
-// number of such reads, and no goroutine runs while Step waits.
+// FetchAll fills in the separated values of kvs. It works in rounds, and charges each round to the read's budget first.
+// Extra goroutines are used only if the read has a Budget.Step, because the caller limits the number of such reads. No
+// extra goroutine runs while Step blocks.
 func (s Reader) FetchAll(kvs []KeyValue) error {
 	const roundWork = 2 * fetchers * StepWork
 	for len(kvs) > 0 {
@@ -52,7 +54,7 @@ func (s Reader) FetchAll(kvs []KeyValue) error {
 	return nil
 }
 
-// fetchTogether reads separated values on that many goroutines, the caller's included.
+// fetchTogether reads the separated values of kvs on the given number of goroutines, including the caller's.
 func fetchTogether(r engine.Reader, kvs []KeyValue, goroutines int) error {
 	var taken atomic.Int64
 	fetch := func() error {
@@ -74,26 +76,27 @@ func fetchTogether(r engine.Reader, kvs []KeyValue, goroutines int) error {
 	return cmp.Or(errs[:]...)
 }
 
-// maxPassBytes is how much a valuePass reads with one iterator at most, apart from its last version.
+// maxPassBytes limits the bytes that a valuePass reads with one iterator. The last version may exceed it.
 const maxPassBytes = 4 << 20
 
-// valuePass adds the values to versions that come in the order of their rows v, and passes them to visit. The engine
-// reads ahead for an iterator, but not for single lookups. An open iterator keeps tables in memory, and visit may wait
-// for a client. So the pass collects some versions, copies their rows, and visits them once the iterator is closed.
+// valuePass fills in the separated values of versions that arrive in the stored order of these values, and passes the
+// versions to visit. It uses an iterator, because the engine reads ahead for iterators but not for single lookups.
+// However, an open iterator pins tables in memory, and visit may block on a client. The pass therefore buffers up to
+// maxBytes of versions, copies their value rows, and calls visit only after it has closed the iterator.
 type valuePass struct {
 	r        engine.Reader
 	visit    func(KeyValue) error // must not keep its argument
 	maxBytes int
 
 	versions []KeyValue
-	bytes    int    // of the versions with their rows
-	rows     []byte // of the separated values, one after the other
+	bytes    int    // total size of the buffered versions and their value rows
+	rows     []byte // the value rows of the buffered versions, concatenated
 	value    []byte // scratch
 }
 
-// add adds a version, and does not keep its argument. The caller calls flush after the last one.
+// add adds kv to the pass, without retaining its memory. The caller must call flush after the last version.
 func (p *valuePass) add(kv KeyValue) error {
-	if len(p.versions) == 0 && !kv.separated() { // it is complete, and no earlier version waits
+	if len(p.versions) == 0 && !kv.separated() { // kv has its value, and no earlier version is buffered
 		return p.visit(kv)
 	}
 

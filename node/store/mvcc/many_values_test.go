@@ -2,11 +2,11 @@ package mvcc
 
 import "testing"
 
-// TestPassCountsKeys: long keys count towards the memory of a pass.
+// A valuePass counts the size of keys, not only of values, towards its memory limit.
 func TestPassCountsKeys(t *testing.T) {
 	s := newTestStore(t, 4)
 	pass := valuePass{r: s.db, visit: func(KeyValue) error { return nil }, maxBytes: 16_000}
-	pass.versions = []KeyValue{{}} // the next versions must wait behind this one
+	pass.versions = []KeyValue{{}} // a non-empty buffer forces the next versions to be buffered too
 	for range 10 {
 		must(t, pass.add(KeyValue{Key: make([]byte, 8000)}))
 	}

@@ -6,33 +6,36 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// One command may delete more keys than fit into memory. Its batch then writes partial batches to the database before
-// it commits. Readers stay on the snapshot from before them. With room for two deletions, at revision 7:
+// One command may delete more keys than fit into memory. Its batch then writes the deletions to the database in several
+// "partial batches" before it commits. Until the commit, readers keep using the previous snapshot. In this example,
+// revision 7 deletes three keys, and there is memory for two deletions:
 //
 //	step             rows in the database             stored revision  readers see
 //	before           a@2 b@3 c@4                      6                a b c
 //	partial batch    + deletions a@7 b@7, their block 6                a b c
 //	commit           + deletion c@7, its block        7                nothing
 //
-// A crash may leave the middle state on disk. It needs no mark: its block is later than the stored revision. Open
-// removes that block and the rows of its events, and the log applies the command again.
+// A crash may leave the middle state on disk. No flag is needed to detect this, because the history block has a later
+// revision than the stored revision. Open removes that block and the rows of its events, and the command is then
+// replayed from the log.
 //
 // Invariants:
-//   - No snapshot has an event or a version after its revision.
+//   - No snapshot contains an event or a version after its revision.
 //   - A partial batch writes each version together with its event. Otherwise Open could not find the version.
-//   - Only the commit writes rows of regions, so Open has none to undo.
+//   - Only the final commit writes region rows (the key counts), so Open need not undo any.
 
-// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows and the batch.
+// These constants estimate the memory for deleting one key, which is used by its event, its rows and the batch. They
+// were measured with keys of 40 to 1000 bytes.
 const (
 	removalOverhead = 1 << 10 // bytes
 	removalFactor   = 8       // times the key's length
 )
 
-// RemovalBytes returns about how much memory the deletion of a key takes until its rows are written.
+// RemovalBytes returns the approximate memory that deleting key takes until its rows are written.
 func RemovalBytes(key []byte) int { return removalOverhead + removalFactor*len(key) }
 
-// BeforeDeletion precedes each deletion whose number no request bounds. It writes a partial batch once these have
-// filled the memory.
+// BeforeDeletion must be called before each deletion in an operation that can delete any number of keys. It writes a
+// partial batch once these deletions have used up Options.PartialBatchBytes.
 func (b *Batch) BeforeDeletion(key []byte) error {
 	if b.deletionBytes >= b.s.opts.PartialBatchBytes {
 		if err := b.WritePartial(); err != nil {
@@ -63,8 +66,8 @@ func (b *Batch) WritePartial() error {
 // HasPartialBatches reports whether the database has writes of a batch that is not committed.
 func (s *Store) HasPartialBatches() bool { return s.partial }
 
-// undoPartialBatches removes all writes after the committed revision. Each block is undone in one commit, so the work
-// can be interrupted and repeated.
+// undoPartialBatches removes all writes after the committed revision. Each history block is undone atomically, so the
+// work can be interrupted and repeated.
 func undoPartialBatches(db engine.DB, committed Revision) error {
 	for from := (eventPosition{revision: committed + 1}); ; from.sub++ {
 		var block []byte
@@ -78,8 +81,8 @@ func undoPartialBatches(db engine.DB, committed Revision) error {
 	}
 }
 
-// undoBlock removes a block with the versions of its events, and attaches their keys to the leases that they had at the
-// committed revision.
+// undoBlock removes a history block and the versions that its events wrote. It reattaches their keys to the leases that
+// they had at the committed revision.
 func undoBlock(db engine.DB, committed Revision, last eventPosition, block []byte) error {
 	finder, err := db.NewFinder()
 	if err != nil {

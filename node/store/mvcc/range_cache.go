@@ -9,36 +9,39 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Within a region, a scan still passes deleted keys, old versions and the engine's own tombstones. Locks, queues and
-// registries scan the same few live keys among them again and again. So the live keys of regions that are scanned
-// often are kept in memory, and each commit updates them:
+// The key space is divided into regions of a few hundred keys (see region.go). Within a region, a scan still has to
+// skip deleted keys, old versions and the engine's tombstones. Locks, queues and registries repeatedly scan the same
+// few live keys among many such rows. The range cache therefore keeps the live keys of frequently scanned regions in
+// memory, and each commit updates them. "since" is the revision from which a cache entry is valid:
 //
 //	revision 20  the 16th scan of the region fills its entry   since 20: k@18 l@19
 //	revision 21  put x, in another region                      since 20: k@18 l@19
 //	revision 22  delete k                                       since 22: l@19
 //
-// A reader at revision 22 or later uses the entry. One that still has the snapshot of revision 21 reads the database.
-// So old snapshots hold no memory of the cache.
+// A reader at revision 22 or later uses the entry. A reader that still has the snapshot of revision 21 reads the
+// database instead, so old snapshots do not pin cache memory.
 //
 // Invariants:
-//   - An entry has exactly the live keys of its region, at every revision from its own to the newest.
-//   - Only regions of the newest tree have an entry. No commit would update any other.
-//   - The entries take at most Options.RangeCacheBytes.
+//   - An entry holds exactly the live keys of its region, at every revision from since to the newest.
+//   - Only regions in the newest region tree have an entry, because commits would not update any other region.
+//   - The entries take at most Options.RangeCacheBytes in total.
 const (
-	// hotScans is the number of scans after which a region is cached. If more is scanned than fits, entries are
-	// evicted before they are used; filling them then adds one scan to this many.
+	// hotScans is the number of scans after which a region is cached. If the scanned data does not fit in the cache,
+	// entries are evicted before they are used. The overhead is then limited to one extra scan per hotScans scans.
 	hotScans = 16
-	// coldCommits is how often an entry is updated without a scan before it is dropped. Each update copies its list.
+	// coldCommits is the number of updates without a scan after which an entry is dropped, because each update copies
+	// the entry's key list.
 	coldCommits = 256
-	// cachedKeyOverhead is about how many bytes a key, or an empty entry, takes besides keys and values.
+	// cachedKeyOverhead is the approximate memory of a cached key without its key and value bytes, and of an empty
+	// entry.
 	cachedKeyOverhead = 128
 )
 
-// rangeSlot is the place of a region in the range cache.
+// rangeSlot holds a region's cache entry, if any, and its usage counters.
 type rangeSlot struct {
 	entry   atomic.Pointer[rangeEntry]
-	scans   atomic.Int32  // of the database, since the last attempt to fill the entry
-	commits atomic.Int32  // since the last use of the entry
+	scans   atomic.Int32  // database scans since the last attempt to fill the entry
+	commits atomic.Int32  // updates since the entry was last used
 	element *list.Element // in rangeCache.slots; under Store.mu
 }
 
@@ -82,7 +85,7 @@ func (e *rangeEntry) within(keys Span) []*KeyValue {
 	return kvs[:to]
 }
 
-// withWrites returns the entry after the writes of a batch, which are in key order.
+// withWrites returns a copy of the entry with a batch's writes applied. writes holds indexes into w, in key order.
 func (e *rangeEntry) withWrites(w *WriteSet, writes []int32, revision Revision) *rangeEntry {
 	next := &rangeEntry{since: revision, kvs: make([]*KeyValue, 0, len(e.kvs)+len(writes)), bytes: e.bytes}
 	rest := e.kvs
@@ -98,7 +101,7 @@ func (e *rangeEntry) withWrites(w *WriteSet, writes []int32, revision Revision) 
 	}
 
 	next.kvs = append(next.kvs, rest...)
-	if cap(next.kvs) > 2*len(next.kvs) { // bytes does not count the room of deleted keys
+	if cap(next.kvs) > 2*len(next.kvs) { // e.bytes does not account for the capacity left by deleted keys
 		next.kvs = append([]*KeyValue(nil), next.kvs...)
 	}
 	return next
@@ -108,10 +111,10 @@ func (e *rangeEntry) withWrites(w *WriteSet, writes []int32, revision Revision) 
 type rangeCache struct {
 	maxBytes int
 	bytes    int
-	slots    list.List // of *rangeSlot with entries; the first was set longest ago
+	slots    list.List // the *rangeSlots that have an entry, least recently set first
 }
 
-// set sets the entry of a slot, and evicts others until it fits.
+// set stores e in slot, and evicts entries until the cache is within its limit.
 func (c *rangeCache) set(slot *rangeSlot, e *rangeEntry) {
 	if old := slot.entry.Swap(e); old != nil {
 		c.bytes -= old.bytes
@@ -135,7 +138,7 @@ func (c *rangeCache) drop(slot *rangeSlot) {
 	}
 }
 
-// update applies the writes of a batch, whose newest revision is given.
+// update applies a batch's writes to the cached regions. revision is the batch's newest revision.
 func (c *rangeCache) update(touched []regionWrites, w *WriteSet, revision Revision) {
 	for _, t := range touched {
 		slot := t.before.slot
@@ -146,15 +149,17 @@ func (c *rangeCache) update(touched []regionWrites, w *WriteSet, revision Revisi
 		case entry != nil:
 			c.set(slot, entry.withWrites(w, t.writes, revision))
 		case t.before.live == 0 && t.before.deleted > 0:
-			// A new key among deleted ones, such as the next holder of a lock. Its entry needs no read.
+			// The region had no live keys, as when a lock gets its next holder, so the entry can be built without a
+			// read.
 			empty := rangeEntry{bytes: cachedKeyOverhead}
 			c.set(slot, empty.withWrites(w, t.writes, revision))
 		}
 	}
 }
 
-// cached returns the entry of a region that a reader at a revision is about to scan, or nil. It fills the entry of a
-// region that is scanned often, or whose keys are mostly deleted: that entry is small, and saves the most.
+// cached returns the entry for reg that is valid at revision, or nil. A reader calls it before it scans the region. It
+// fills the entry if the region is scanned often, or if most of its keys are deleted, in which case the entry is small
+// and saves the most work.
 func (s *Store) cached(reg *region, revision Revision) *rangeEntry {
 	sparse := reg.deleted > 4*reg.live
 	if reg.slot.entry.Load() == nil && (sparse || reg.slot.scans.Add(1) >= hotScans) {
@@ -173,8 +178,9 @@ func (s *rangeSlot) use(revision Revision) *rangeEntry {
 	return entry
 }
 
-// fillEntry caches a region, or leaves that to a later scan. It holds the lock while it reads: the regions that need
-// the cache most are written so often that an entry which was read without the lock would always be outdated.
+// fillEntry tries to cache reg. If that is not possible now, a later scan tries again. fillEntry holds the store's lock
+// while it reads, because the regions that benefit most are written so often that an entry read without the lock would
+// always be outdated.
 func (s *Store) fillEntry(reg *region) {
 	if !s.mu.TryLock() {
 		return
@@ -197,7 +203,7 @@ func (s *Store) fillEntry(reg *region) {
 		}
 		return nil
 	})
-	if err == nil { // otherwise the scan itself meets the error, if it concerns its keys
+	if err == nil { // a read error is left to the caller's scan, if it affects that scan's keys
 		s.ranges.set(reg.slot, entry)
 	}
 }

@@ -8,28 +8,32 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Reader reads the keys at one revision, which must not be older than the compacted one.
+// Reader reads the keys at one revision, which must not be compacted. It uses the key counts of the regions (see
+// region.go) to skip ranges without live keys, and the range cache to avoid reading the database.
 type Reader struct {
 	r     engine.Reader
 	at    Revision
 	meter *meter
 
-	// Without these, a scan passes all deleted keys and leaves the range cache alone.
+	// The following fields are optional. Without them, a scan steps over every deleted key and does not use the range
+	// cache.
 	store    *Store
 	index    *regionTree
-	revision Revision // the newest one in r
+	revision Revision // the newest revision in r
 }
 
-// NewReader returns a reader of the newest versions in a database that need not have regions.
+// NewReader returns a reader of the newest versions in r. It does not use regions, so r need not contain any.
 func NewReader(r engine.Reader) Reader { return Reader{r: r, at: Latest} }
 
-// Find returns a key's version without a separated value. The caller owns the result.
+// Find returns key's version, and whether the key exists. A separated (large) value is omitted; see Complete. The
+// caller owns the result.
 func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 	if err := s.meter.add(command.LookupWork); err != nil {
 		return KeyValue{}, false, err
 	}
 
-	// The lookup of a deleted key passes the engine's tombstones of all its versions, so it counts like a scan.
+	// Looking up a deleted key steps over the engine's tombstones for all its versions. Such a lookup therefore uses
+	// the range cache, and counts as a scan of the region.
 	reg := s.index.find(key)
 	mayBeDeleted := s.at == Latest && reg != nil && reg.lastDeletion > 0
 	if mayBeDeleted && s.knowsAbsent(reg, key) {
@@ -43,7 +47,7 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 	return kv, exists, err
 }
 
-// knowsAbsent reports whether the memory shows that a key of a region does not exist now.
+// knowsAbsent reports whether reg's key count or cache entry proves that key does not exist now.
 func (s Reader) knowsAbsent(reg *region, key []byte) bool {
 	entry := reg.slot.use(s.revision)
 	if entry == nil {
@@ -53,7 +57,7 @@ func (s Reader) knowsAbsent(reg *region, key []byte) bool {
 	return !found
 }
 
-// findRow is Find on the rows alone.
+// findRow implements Find by reading the database, without regions or the range cache.
 func (s Reader) findRow(key []byte) (KeyValue, bool, error) {
 	finder, err := s.r.NewFinder()
 	if err != nil {
@@ -75,7 +79,7 @@ func (s Reader) findRow(key []byte) (KeyValue, bool, error) {
 	return kv, true, nil
 }
 
-// Complete returns a copy of a version that was found, with its value. The caller owns it.
+// Complete returns a copy of kv, a result of Find or Scan, with its value filled in. The caller owns the copy.
 func (s Reader) Complete(kv KeyValue) (KeyValue, error) {
 	if err := s.meter.add(kv.fetchWork()); err != nil {
 		return KeyValue{}, err
@@ -83,13 +87,13 @@ func (s Reader) Complete(kv KeyValue) (KeyValue, error) {
 	return kv.complete(s.r)
 }
 
-// Scan calls f for every key in [lo, hi) in order, until f returns an error, which it returns. A nil hi is no upper
-// bound. f must neither keep nor change the key and the value. Separated values are missing.
+// Scan calls f for every key in [lo, hi), in order. A nil hi means no upper bound. It stops at the first error from f,
+// and returns it. f must not retain or modify the key and the value. Separated values are omitted.
 func (s Reader) Scan(lo, hi []byte, f func(KeyValue) error) error {
 	return s.scanLive(lo, hi, func(kv *KeyValue) error { return f(*kv) })
 }
 
-// scanLive is Scan with a version that f must not change.
+// scanLive is like Scan, but passes a pointer to the version, which f must not modify.
 func (s Reader) scanLive(lo, hi []byte, f func(*KeyValue) error) error {
 	visitLive := func(kv *KeyValue) error {
 		if kv.Version == 0 {
@@ -107,7 +111,7 @@ func (s Reader) scanLive(lo, hi []byte, f func(*KeyValue) error) error {
 	return s.scanRegions(Span{lo, hi}, visitLive)
 }
 
-// scanRegions visits the regions that may have keys. f also receives some deletions.
+// scanRegions scans the regions that may contain live keys in the span. f may also receive deletions.
 func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 	var it *versionIter
 	defer func() {
@@ -130,7 +134,8 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 			continue
 		}
 
-		// With a later upper bound, the last move would pass the tombstones of all empty regions that follow.
+		// The iterator is bounded to this region. Otherwise its last step would cross the tombstones of all empty
+		// regions that follow.
 		if it != nil {
 			it.rows.SetBounds(rowBound(nil, part.Lo), upperBound(part.Hi))
 		} else if it, err = newVersionIter(s.r, part.Lo, part.Hi, s.at); err != nil {
@@ -142,7 +147,7 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 	return err
 }
 
-// nextRegion returns the first region that may have keys of a span at the reader's revision, or nil.
+// nextRegion returns the first region that may contain keys of the span at the reader's revision, or nil.
 func (s Reader) nextRegion(keys Span) *region {
 	reg, before := s.index.locate(keys.Lo)
 	if s.at == Latest {
@@ -161,7 +166,8 @@ func (s Reader) nextRegion(keys Span) *region {
 	return nil
 }
 
-// entryOf returns the cached keys of a region, or nil. A scan of the past fills no entry, which would be too new.
+// entryOf returns the range cache entry for reg, or nil. A scan at a past revision never fills an entry, because the
+// entry would be too new for it.
 func (s Reader) entryOf(reg *region) *rangeEntry {
 	if s.at == Latest {
 		return s.store.cached(reg, s.revision)
@@ -181,7 +187,7 @@ func (s Reader) visitCached(kvs []*KeyValue, f func(*KeyValue) error) error {
 	return nil
 }
 
-// scanVersions is Scan on the rows alone, with all deletions.
+// scanVersions is like Scan, but always reads the database, and also passes deletions to f.
 func (s Reader) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
 	if err := s.meter.add(command.SeekWork); err != nil {
 		return err

@@ -11,36 +11,38 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// A range returns the number of all its keys, even with a limit of 1. And the rows of deleted keys stay until a
-// compaction, often thousands for each live key. So the key space is divided into regions, whose numbers of keys are
-// stored with each commit. This is a queue with regions of four keys; consumed keys are in parentheses:
+// A range response includes the total number of keys in the range, even with a limit of 1. Also, the rows of deleted
+// keys stay until a compaction, often thousands for each live key. To make counts and scans cheap, the key space is
+// divided into contiguous regions, and each commit stores the number of live and deleted keys in the regions that it
+// changes. This example shows a queue with regions of four keys. Consumed (deleted) keys are in parentheses:
 //
 //	region   ["",e)            [e,i)             [i,m)         [m,q)     [q,end)
 //	keys      (a) (b) (c) (d)   (e) (f) (g) (h)   (i) (j) k l   m n o p   q r
 //	live      0                 0                 2             4         2
 //
-// A scan of [a,r) begins at i. A count of [a,r) takes 0+0+2+4 from the tree, and scans only [q,r).
+// A scan of [a,r) starts at i. A count of [a,r) takes 0+0+2+4 from the region tree, and scans only [q,r).
 //
-// A region is split once it has splitFactor times its initial number of keys, live or deleted. So one live key costs
-// at most that many deleted ones. When GC has removed the deletions, small neighbours are merged: here the first three.
+// A region is split once its live and deleted keys exceed splitFactor times its initial size. A scan therefore skips at
+// most that many deleted keys for each live key. When garbage collection (GC) has removed the deletions, small adjacent
+// regions are merged, such as the first three in the example.
 //
 // Invariants:
-//   - The regions cover all keys without a gap or an overlap.
+//   - The regions cover the key space without gaps or overlaps.
 //   - A region's number of live keys is exact in every snapshot.
-//   - A region without live keys has had none since its last deletion. So scans of the recent past skip it too.
-//   - The rows s of a snapshot are exactly its tree.
+//   - A region without live keys has been empty since lastDeletion, so scans of the recent past can skip it too.
+//   - The region rows of a snapshot match its region tree exactly.
 const splitFactor = 4
 
-// region is immutable.
+// region is a contiguous key range with its key counts. It is immutable once it is in a tree.
 type region struct {
 	Span
 	live int64
-	// deleted is at least the number of deleted keys that still have rows, unless GC is about to remove them. It only
-	// decides about splits, merges, caching and the way to count the past.
+	// deleted is an upper bound for the number of deleted keys that still have rows, not counting rows that GC is about
+	// to remove. It affects only performance: splits, merges, caching, and how past revisions are counted.
 	deleted int64
-	// lastDeletion is a revision after which none of its absent keys was deleted.
+	// lastDeletion is an upper bound for the revisions at which the region's absent keys were deleted.
 	lastDeletion Revision
-	// slot is shared by all states of the region, until it is split or merged.
+	// slot is the region's place in the range cache. All copies of the region share it until a split or merge.
 	slot *rangeSlot
 }
 
@@ -48,7 +50,7 @@ func newRegion(keys Span) *region { return &region{Span: keys, slot: new(rangeSl
 
 func (s *region) storedKeys() int64 { return s.live + s.deleted }
 
-// decodeRegion decodes a row s. The end of the region is the beginning of the next one, and is not set.
+// decodeRegion decodes a region row. It does not set Hi, which is the start of the next region.
 func decodeRegion(key, value []byte) (*region, error) {
 	d := codec.NewDecoder(value)
 	s := newRegion(Span{Lo: bytes.Clone(key[1:])})
@@ -79,7 +81,8 @@ func readRegions(r engine.Reader) (all []*region, err error) {
 	return all, err
 }
 
-// loadIndex reads the regions. A new or salvaged database has none; then it counts all keys and stores the result.
+// loadIndex reads the regions. If there are none, as in a new or salvaged database, it scans all keys to create them,
+// and stores the result.
 func (s *Store) loadIndex() (*regionTree, error) {
 	stored, err := readRegions(s.db)
 	if err != nil {
@@ -104,11 +107,11 @@ func (s *Store) loadIndex() (*regionTree, error) {
 	return edit.root, rows.Commit()
 }
 
-// indexEdit changes the regions for one commit.
+// indexEdit accumulates the changes to the region tree for one commit.
 type indexEdit struct {
 	opts    *Options
 	root    *regionTree
-	changed [][]byte // the beginnings of the regions that were put or removed
+	changed [][]byte // start keys of the regions that were put or removed
 }
 
 func (s *Store) editIndex() indexEdit { return indexEdit{opts: &s.opts, root: s.newest.index} }
@@ -118,7 +121,7 @@ func (e *indexEdit) put(s *region) {
 	e.changed = append(e.changed, s.Lo)
 }
 
-// fill converts the changes to rows.
+// fill writes the rows of the changed regions, and deletes the rows of the removed regions.
 func (e *indexEdit) fill(rows *engine.Writer) {
 	slices.SortFunc(e.changed, bytes.Compare)
 
@@ -142,8 +145,8 @@ type regionWrites struct {
 	split  bool
 }
 
-// addWrites counts the keys that a batch creates and deletes, and splits the regions that become too large. scan reads
-// the state with these writes.
+// addWrites updates the key counts for the writes in w, and splits regions that become too large. scan must read the
+// state that includes these writes.
 func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]regionWrites, error) {
 	rest := w.inOrder()
 	touched := make([]regionWrites, 0, len(rest))
@@ -165,7 +168,7 @@ func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]regionWrites, er
 
 		tooLarge := after.storedKeys() > splitFactor*int64(e.opts.RegionKeys)
 		if tooLarge {
-			// Damage in the rows of other keys must not fail this write. The region then stays large.
+			// Corruption in the rows of other keys must not fail this write. The region then just stays large.
 			if err := e.split(before.Span, scan); err != nil && !errors.Is(err, engine.ErrCorrupt) {
 				return nil, err
 			}
@@ -177,7 +180,7 @@ func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]regionWrites, er
 	return touched, nil
 }
 
-// count adds a key's newest version to a region that is not in a tree yet.
+// count adds kv, the newest version of a key, to the counts. The region must not be in a tree yet.
 func (s *region) count(kv *KeyValue) {
 	if kv.Version == 0 {
 		s.deleted++
@@ -187,7 +190,8 @@ func (s *region) count(kv *KeyValue) {
 	}
 }
 
-// split counts the keys of a region anew, and replaces it by regions of the initial size. An error changes nothing.
+// split recounts the region that covers keys, and replaces it with regions of Options.RegionKeys keys. On error,
+// nothing is changed.
 func (e *indexEdit) split(keys Span, scan versionScan) error {
 	last := newRegion(keys)
 	parts := []*region{last}
@@ -210,9 +214,10 @@ func (e *indexEdit) split(keys Span, scan versionScan) error {
 	return nil
 }
 
-// removeDeletion records that GC removes a deletion. GC works in the order of revisions, so with a region's last one
-// all its deleted keys go. Subtracting each would be wrong: a split counts a key once, however often it was deleted.
-// The region is then merged with small neighbours. The result has the slots of the merged regions.
+// removeDeletion records that GC removes the deletion kv. GC works in revision order, so when it reaches a region's
+// last deletion, the region's deleted count is reset to 0. Decrementing the count for each deletion would be wrong,
+// because a split counts a key only once, however often it was deleted. The region is then merged with small
+// neighbours. removeDeletion returns the range cache slots of the merged regions.
 func (e *indexEdit) removeDeletion(kv *KeyValue) (merged []*rangeSlot) {
 	found := e.root.find(kv.Key)
 	if found.deleted == 0 || kv.ModRevision < found.lastDeletion {
@@ -232,7 +237,8 @@ func (e *indexEdit) removeDeletion(kv *KeyValue) (merged []*rangeSlot) {
 	return merged
 }
 
-// mergeIfSmall merges two neighbours that together do not exceed a new region, and then returns their slots.
+// mergeIfSmall merges two adjacent regions if together they have at most Options.RegionKeys keys. If it does, it
+// returns their range cache slots.
 func (e *indexEdit) mergeIfSmall(first, second *region) []*rangeSlot {
 	if first.storedKeys()+second.storedKeys() > int64(e.opts.RegionKeys) {
 		return nil
@@ -243,7 +249,8 @@ func (e *indexEdit) mergeIfSmall(first, second *region) []*rangeSlot {
 	both.deleted = first.deleted + second.deleted
 	both.lastDeletion = max(first.lastDeletion, second.lastDeletion)
 
-	// The engine's own tombstones stay until it compacts them, and no count shows them. Only one scan should pass them.
+	// The engine's tombstones stay until the engine compacts them, and the counts do not show them. The merged region
+	// is therefore cached on its first scan, so that only one scan has to step over them.
 	both.slot.scans.Store(hotScans)
 
 	e.root = e.root.remove(second.Lo)

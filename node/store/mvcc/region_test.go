@@ -10,6 +10,9 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
+// A region is a contiguous key range whose live and deleted keys the store counts. These tests measure the cost of a
+// scan in "moves": steps of an engine iterator from one key to the next.
+
 func keysOf(from, to int) (keys [][]byte) {
 	for i := from; i < to; i++ {
 		keys = append(keys, numbered(i))
@@ -28,7 +31,7 @@ func scanned(t *testing.T, r Reader, lo, hi []byte) (all []string) {
 	return all
 }
 
-// wantScan scans all keys, and checks their number and the cost.
+// wantScan scans the whole store, and checks the number of keys found and the number of iterator moves.
 func (s *testStore) wantScan(keys, maxMoves int) {
 	s.t.Helper()
 	s.moves = 0
@@ -37,8 +40,8 @@ func (s *testStore) wantScan(keys, maxMoves int) {
 	}
 }
 
-// TestScansCostTheirLiveKeys: among many deleted keys, the first scan after a start passes one region for each live
-// key. Repeated scans read nothing, also while keys come and go.
+// Among many deleted keys, the first scan after a restart reads only one region for each live key. Repeated scans do
+// not read the database at all, even while keys are created and deleted.
 func TestScansCostTheirLiveKeys(t *testing.T) {
 	const size = 16
 	s := newTestStore(t, size)
@@ -55,8 +58,9 @@ func TestScansCostTheirLiveKeys(t *testing.T) {
 	}
 }
 
-// TestKeysThatWereDeletedOften: GC of their earlier deletions merges no regions that still have their rows. The next
-// page of a list, which reads the recent past, skips these regions too.
+// If keys were deleted several times, garbage collection of the earlier deletions must not merge regions that still
+// hold the rows of the last deletion. A scan of the recent past, such as the next page of a list, skips these regions
+// too.
 func TestKeysThatWereDeletedOften(t *testing.T) {
 	const size = 16
 	s := newTestStore(t, size)
@@ -77,7 +81,7 @@ func TestKeysThatWereDeletedOften(t *testing.T) {
 	s.wantScan(2, splitFactor*size)
 }
 
-// TestPollingForDeletedKey: repeated reads of a deleted key need no row, also after GC.
+// Repeated reads of a deleted key are eventually served from memory, even after garbage collection.
 func TestPollingForDeletedKey(t *testing.T) {
 	s := newTestStore(t, 16)
 	s.write("v", keysOf(0, 3)...)
@@ -96,7 +100,7 @@ func TestPollingForDeletedKey(t *testing.T) {
 	}
 }
 
-// TestUnreadEntryIsDropped: writes do not update the range cache for ever after the last scan.
+// A range cache entry that is no longer scanned is dropped, so that writes do not keep updating it.
 func TestUnreadEntryIsDropped(t *testing.T) {
 	s := newTestStore(t, 16)
 	s.write("v", keysOf(0, 10)...)
@@ -116,7 +120,7 @@ func TestUnreadEntryIsDropped(t *testing.T) {
 	}
 }
 
-// TestQueueLeavesNoRegions: the number of regions follows the stored keys, not all keys that ever existed.
+// The number of regions depends on the keys that are stored now, not on all keys that ever existed.
 func TestQueueLeavesNoRegions(t *testing.T) {
 	const size = 8
 	const length, step = 200, 25
@@ -177,6 +181,7 @@ func TestRegionsAgainstRows(t *testing.T) {
 	}
 }
 
+// compareWithRows checks reads of a random range in v against readers that use neither regions nor the range cache.
 func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 	lo, hi := numbered(rng.IntN(130)), numbered(rng.IntN(130))
 	if rng.IntN(4) == 0 {

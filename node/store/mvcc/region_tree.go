@@ -2,13 +2,15 @@ package mvcc
 
 import "bytes"
 
-// regionTree is an immutable set of regions that covers all keys. It is a treap: a search tree by the beginnings of
-// the regions, and a heap by random priorities. A change copies one path, so each snapshot keeps its own tree at
-// little cost. nil is the empty tree.
+// regionTree is an immutable search tree of regions, the contiguous key ranges whose live keys the store counts. Each
+// node also holds the total for its subtree, so the number of keys before any region is found in logarithmic time.
+//
+// The tree is a treap: a search tree by start key, and a heap by random priority, which keeps it balanced. A change
+// copies only the path from the root, so each snapshot can cheaply keep its own tree. nil is the empty tree.
 type regionTree struct {
 	region      *region
 	priority    uint64
-	live        int64 // keys of the whole subtree
+	live        int64 // number of live keys in the whole subtree
 	left, right *regionTree
 }
 
@@ -19,7 +21,7 @@ func (t *regionTree) liveKeys() int64 {
 	return t.live
 }
 
-// withChildren returns a copy of the root with other subtrees.
+// withChildren returns a copy of the node t with the given subtrees.
 func (t *regionTree) withChildren(left, right *regionTree) *regionTree {
 	return &regionTree{
 		region:   t.region,
@@ -30,7 +32,7 @@ func (t *regionTree) withChildren(left, right *regionTree) *regionTree {
 	}
 }
 
-// put adds a region, or replaces the one with the same beginning.
+// put returns a tree that contains s, replacing any region with the same start key.
 func (t *regionTree) put(s *region, priority uint64) *regionTree {
 	if t == nil {
 		return &regionTree{region: s, priority: priority, live: s.live}
@@ -55,7 +57,7 @@ func (t *regionTree) put(s *region, priority uint64) *regionTree {
 	return replaced.withChildren(t.left, t.right)
 }
 
-// remove removes the region that begins at a key. It must exist.
+// remove returns a tree without the region that starts at lo. That region must exist.
 func (t *regionTree) remove(lo []byte) *regionTree {
 	switch bytes.Compare(lo, t.region.Lo) {
 	case -1:
@@ -101,7 +103,7 @@ func (t *regionTree) find(key []byte) *region {
 	return found
 }
 
-// previous returns the region before another one, or nil.
+// previous returns the region before s, or nil.
 func (t *regionTree) previous(s *region) (found *region) {
 	for t != nil {
 		if bytes.Compare(s.Lo, t.region.Lo) <= 0 {
@@ -114,7 +116,8 @@ func (t *regionTree) previous(s *region) (found *region) {
 	return found
 }
 
-// holding returns the region of live key number n, counted from 0, or nil if there are fewer keys.
+// regionOfNthKey returns the region that contains the live key with the zero-based index n, or nil if there are too few
+// keys.
 func (t *regionTree) holding(n int64) *region {
 	for t != nil {
 		before := t.left.liveKeys()

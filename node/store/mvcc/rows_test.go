@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// sampleEvents returns a put of a small value and one of a separated value.
+// sampleEvents returns two puts: one with an inline value, and one whose value is stored in a separate row.
 func sampleEvents() (small, large Event) {
 	small.replaced = versionPlace{revision: 2, valueBytes: 3}
 	small.KV = KeyValue{
@@ -27,7 +27,7 @@ func sampleEvents() (small, large Event) {
 	return small, large
 }
 
-// TestGoldenForms pins the encoding of all rows, which is frozen.
+// TestGoldenForms pins the on-disk encoding of all rows, which must not change.
 func TestGoldenForms(t *testing.T) {
 	small, large := sampleEvents()
 	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionPlace{300, 200, true}}
@@ -67,7 +67,7 @@ func TestGoldenForms(t *testing.T) {
 	}
 }
 
-// FuzzDecodeRows: no row makes a decoder panic, and a version keeps its meaning when it is encoded again.
+// No input makes a row decoder panic, and a decoded version survives another round trip unchanged.
 func FuzzDecodeRows(f *testing.F) {
 	f.Add(AppendVersion(nil, &KeyValue{
 		CreateRevision: 2,
@@ -97,8 +97,8 @@ func FuzzDecodeRows(f *testing.F) {
 	})
 }
 
-// TestRowsAreInOrder: rows sort by key and then by descending revision, whatever bytes the keys have, and the bound of
-// a key separates them.
+// Version rows sort by key and then by descending revision, whatever bytes the keys contain. rowBound sorts between the
+// rows of different keys.
 func TestRowsAreInOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	random := func() ([]byte, Revision) {

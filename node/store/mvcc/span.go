@@ -6,7 +6,7 @@ import (
 	"sort"
 )
 
-// Span is the keys [Lo, Hi); a nil Hi is no upper bound.
+// Span is the key range [Lo, Hi). A nil Hi means no upper bound.
 type Span struct{ Lo, Hi []byte }
 
 // endsAfter reports whether a key is below the span's upper bound.
@@ -27,7 +27,7 @@ func (s Span) intersect(other Span) Span {
 	return s
 }
 
-// Coverage is a set of keys, as sorted spans that are not empty and do not overlap.
+// Coverage is a set of keys, represented as sorted, non-empty spans that do not overlap.
 type Coverage []Span
 
 // search returns the index of the first span that ends after a key.
@@ -35,24 +35,27 @@ func (c Coverage) search(key []byte) int {
 	return sort.Search(len(c), func(i int) bool { return c[i].endsAfter(key) })
 }
 
-// Contains reports whether the set has a key.
+// Contains reports whether key is in the set.
 func (c Coverage) Contains(key []byte) bool {
 	i := c.search(key)
 	return i < len(c) && c[i].contains(key)
 }
 
-// Overlaps reports whether the set has any key of a span.
+// Overlaps reports whether any key of s is in the set.
 func (c Coverage) Overlaps(s Span) bool {
 	i := c.search(s.Lo)
 	return i < len(c) && s.endsAfter(c[i].Lo)
 }
 
-// Add adds a span to the set, and returns the parts of it that are new, in order.
+// Add adds s to the set, and returns the parts of s that were not covered before, in order. For example, adding [a,e)
+// to a set that holds [b,c) returns [a,b) and [c,e).
 func (c *Coverage) Add(s Span) (added []Span) {
 	if s.empty() {
 		return nil
 	}
 
+	// The spans all[from:to] overlap s, and are replaced by their union with s. rest is the part of s after the spans
+	// that have been visited.
 	all := *c
 	from := all.search(s.Lo)
 	to, union := from, s

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestCoverage compares the added parts of random spans with a set of single keys.
+// Coverage.Add returns exactly the keys that were not covered before. The test adds random spans, and tracks the
+// covered keys in an array.
 func TestCoverage(t *testing.T) {
 	const keys = 12
 	rng := rand.New(rand.NewPCG(1, 7))

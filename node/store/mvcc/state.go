@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// The kinds of this package's rows: the first bytes of their keys.
+// The row kinds of this package. A row's kind is the first byte of its key.
 const (
 	KindAttached = 'a'
 	KindHistory  = 'h'
@@ -18,7 +18,8 @@ const (
 	KindValue    = engine.ValueKind
 )
 
-// CheckRow validates a received row. The error matches command.ErrMalformed or engine.ErrCorrupt.
+// CheckRow validates a row that was received in a snapshot. The error matches command.ErrMalformed or
+// engine.ErrCorrupt.
 func CheckRow(key, value []byte) error {
 	var err error
 	switch {
@@ -36,7 +37,7 @@ func CheckRow(key, value []byte) error {
 	return err
 }
 
-// State holds the numbers that describe the rows. The caller stores it with every commit.
+// State holds the store's revisions and counters. The caller persists it with every commit.
 type State struct {
 	Revision Revision
 	// Compacted is the oldest revision that can be read, or -1 before the first compaction.
@@ -46,23 +47,25 @@ type State struct {
 	Local
 }
 
-// Local is the part of a state in which members may differ.
+// Local is the part of State that may differ between members.
 type Local struct {
-	// Purged is the newest revision whose events may be incomplete, or -1.
+	// Purged is the newest revision whose events garbage collection (GC) may have removed, or -1.
 	Purged Revision
 	// UsedBytes is about the size of the versions, values and events that GC has not removed.
 	UsedBytes int64
 
-	swept, dropped eventPosition // where the two parts of GC continue
+	swept, dropped eventPosition // the positions at which the two GC phases continue
 }
 
-// never is the compacted revision before the first compaction: as in etcd, revision 0 can still be compacted.
+// never is the value of Compacted before the first compaction. It is not 0 because, as in etcd, revision 0 can be
+// compacted.
 const never Revision = -1
 
 // NewState returns the state of an empty store.
 func NewState() State { return State{Revision: 1, Compacted: never, Local: Local{Purged: never}} }
 
-// CheckRevision returns ErrFutureRevision or ErrCompacted if a revision cannot be read; 0 and less are the newest one.
+// CheckRevision returns ErrFutureRevision or ErrCompacted if r cannot be read. An r of 0 or less means the newest
+// revision.
 func (s *State) CheckRevision(r Revision) error {
 	switch {
 	case r > s.Revision:

@@ -8,21 +8,23 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Options configure a store. All are required. No result depends on any of them, so members may differ.
+// Options configures a store. All fields are required. They do not affect results, so they may differ between members.
 type Options struct {
 	// CacheSlots is the maximum number of keys whose newest version is cached for writes.
 	CacheSlots int
-	// RegionKeys is the number of keys in a new region, at least 2.
+	// RegionKeys is the number of keys in a new region, a key range whose keys are counted together. It must be at
+	// least 2.
 	RegionKeys int
-	// RangeCacheBytes bounds the memory of the regions whose live keys are cached.
+	// RangeCacheBytes limits the memory for caching the live keys of frequently scanned regions.
 	RangeCacheBytes int
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own.
 	ValueSeparationThreshold int
-	// PartialBatchBytes is about how much memory deletions take before they are written as a partial batch.
+	// PartialBatchBytes is the approximate memory that deletions may take before they are written to the database ahead
+	// of their commit, as a partial batch.
 	PartialBatchBytes int
-	// Hash is the hash function of tables in memory.
+	// Hash is the hash function for in-memory hash tables.
 	Hash func(key []byte) uint64
-	// MakeRoom is called before a partial batch writes about that many bytes. Its error fails the write.
+	// MakeRoom is called before a partial batch is written, with its approximate size. An error fails the write.
 	MakeRoom func(bytes int) error
 }
 
@@ -37,16 +39,17 @@ type Store struct {
 	cache metaCache
 	batch Batch
 
-	// mu orders the writes of keys and the changes of the range cache. Readers never wait for it. Only the writer
-	// changes newest and partial, so it reads them without the lock.
+	// mu serializes key writes and range cache updates. Readers never block on it. Only the writer modifies newest and
+	// partial, so the writer may read them without the lock.
 	mu      sync.Mutex
 	newest  *Snapshot
-	partial bool // the database is ahead of newest
+	partial bool // the database has uncommitted writes that newest does not include
 	ranges  rangeCache
 }
 
-// Open undoes partial batches and reads the regions. state is the one that was stored with the last commit. The caller
-// must close the snapshot, and all others, before the database. Errors come from the engine.
+// Open opens the store in db. It rolls back uncommitted partial batches, and loads the regions. state must be the State
+// that was stored with the last commit. The caller must close the returned snapshot, and all later snapshots, before it
+// closes the database. Errors come from the engine.
 func Open(db engine.DB, state State, opts Options) (*Store, *Snapshot, error) {
 	if err := undoPartialBatches(db, state.Revision); err != nil {
 		return nil, nil, err
@@ -65,10 +68,11 @@ func Open(db engine.DB, state State, opts Options) (*Store, *Snapshot, error) {
 	return s, s.snapshotLocked(state, index), nil
 }
 
-// Close ends the writing, and frees the writer's cache. Snapshots stay readable.
+// Close frees the writer's cache. The store must not be written afterwards, but its snapshots stay readable.
 func (s *Store) Close() { s.cache = metaCache{} }
 
-// Snapshot is the state after one commit. All its readers share it, and the last Close releases it.
+// Snapshot is the state after one commit. It is reference-counted: all readers share it, and the last Close releases
+// it.
 type Snapshot struct {
 	store *Store
 	rows  engine.Snapshot
@@ -85,7 +89,7 @@ func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
 	return s.newest
 }
 
-// Acquire adds a user, unless the last one has closed the snapshot.
+// Acquire adds a reference. It returns false if the snapshot has already been released.
 func (s *Snapshot) Acquire() bool {
 	for {
 		n := s.users.Load()
@@ -95,7 +99,7 @@ func (s *Snapshot) Acquire() bool {
 	}
 }
 
-// Close removes a user.
+// Close drops a reference.
 func (s *Snapshot) Close() error {
 	if s.users.Add(-1) > 0 {
 		return nil

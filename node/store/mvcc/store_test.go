@@ -25,7 +25,7 @@ type testStore struct {
 	*Store
 	t     *testing.T
 	state State
-	moves int // of the iterators over snapshots, from one key to the next
+	moves int // steps of snapshot iterators from one key to the next
 }
 
 func newTestStore(t *testing.T, regionKeys int) *testStore {
@@ -46,7 +46,7 @@ func newTestStore(t *testing.T, regionKeys int) *testStore {
 	return s
 }
 
-// reopen forgets everything that is only in memory.
+// reopen simulates a restart, which discards the caches.
 func (s *testStore) reopen() {
 	var err error
 	s.Store, _, err = Open(s.db, s.state, s.opts)
@@ -84,7 +84,7 @@ func (s *testStore) write(value string, keys ...[]byte) {
 	must(s.t, err)
 }
 
-// compact compacts at a revision, and runs GC to its end.
+// compact compacts at the given revision, and runs garbage collection to completion.
 func (s *testStore) compact(at Revision) {
 	s.state.Compacted = at
 	s.state.Purged = at - 1
@@ -94,6 +94,7 @@ func (s *testStore) compact(at Revision) {
 	}
 }
 
+// countedDB wraps a database to count the steps of its snapshots' iterators.
 type countedDB struct {
 	engine.DB
 	moves *int
@@ -121,7 +122,8 @@ func (i countedIterator) NextPrefix() bool {
 	return i.Iterator.NextPrefix()
 }
 
-// TestExampleOfGC is the example of the package doc.
+// Garbage collection leaves the rows that the example in the package doc shows. In the expected strings, "h3" is the
+// history block of revision 3, "a@6" is a version row, and "v2" is the value row of revision 2.
 func TestExampleOfGC(t *testing.T) {
 	s := newTestStore(t, 4)
 	a, b := []byte("a"), []byte("b")
@@ -156,7 +158,7 @@ func TestExampleOfGC(t *testing.T) {
 	}
 }
 
-// TestInvariantsFindMissingRows: the check notices the loss of any single row.
+// CheckInvariants detects a missing version row, value row, history block or region row.
 func TestInvariantsFindMissingRows(t *testing.T) {
 	for _, row := range [][]byte{
 		VersionRow(nil, numbered(1), 2),

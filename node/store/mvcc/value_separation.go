@@ -15,21 +15,21 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// A large value is separated: it is compressed and stored in a row of its own, whose key is the revision and the key of
-// the write. The version's row and the event in the history refer to it and contain everything else. The value is
-// written once instead of twice, in order of revisions, so compactions need not sort it, and the rows that the
-// database sorts by key are small.
+// A large value is "separated": it is compressed and stored in a value row of its own, keyed by the revision and key of
+// the write. The version row and the history event contain only a reference to it. This has three benefits. The value
+// is written once instead of twice. Value rows are written in key order, so the engine's compactions need not sort
+// them. And the version rows, which the engine does have to sort, stay small.
 
 // valueRef describes a separated value. It is zero if the value is not separated.
 type valueRef struct {
-	bytes  uint32 // of the value
-	stored uint32 // bytes of its row; fewer if it is compressed
+	bytes  uint32 // size of the value
+	stored uint32 // size of the value row, which is smaller if the value is compressed
 	sum    uint64 // XXH64 of the value
 }
 
 func (kv *KeyValue) separated() bool { return kv.ref.stored > 0 }
 
-// ValueBytes returns the size of the value, also of one that the store has left out.
+// ValueBytes returns the size of the value, even if the read omitted the value itself.
 func (kv *KeyValue) ValueBytes() int {
 	if kv.separated() {
 		return int(kv.ref.bytes)
@@ -37,7 +37,7 @@ func (kv *KeyValue) ValueBytes() int {
 	return len(kv.Value)
 }
 
-// ValueSum returns the XXH64 of the value, also of one that the store has left out.
+// ValueSum returns the XXH64 of the value, even if the read omitted the value itself.
 func (kv *KeyValue) ValueSum() uint64 {
 	if kv.separated() {
 		return kv.ref.sum
@@ -45,15 +45,15 @@ func (kv *KeyValue) ValueSum() uint64 {
 	return xxhash.Sum64(kv.Value)
 }
 
-// separatedValue is the content of a row v in a batch.
+// separatedValue is a value row that a batch has not written yet.
 type separatedValue struct {
 	key      []byte
 	revision Revision
 	stored   []byte
 }
 
-// Separate separates the value of a new version if it is large. compressed is the value as a block of S2, or nil if it
-// has not been compressed yet.
+// Separate moves the value of the new version kv into a value row if the value is large. compressed is the value as an
+// S2 block, or nil if it has not been compressed yet.
 func (b *Batch) Separate(kv *KeyValue, compressed []byte) {
 	if len(kv.Value) < b.s.opts.ValueSeparationThreshold {
 		return
@@ -81,8 +81,8 @@ func ValueRow(dst []byte, at Revision, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(dst, KindValue), uint64(at)), key...)
 }
 
-// AppendStored appends a version in its stored form: nothing for a deletion; a zero byte and the version with a
-// reference in place of a separated value; and otherwise the same as AppendVersion.
+// AppendStored appends the stored form of kv to b. A deletion is empty. A version with a separated value is a zero
+// byte, the metadata and the reference to the value. Any other version is encoded by AppendVersion.
 func AppendStored(b []byte, kv *KeyValue) []byte {
 	switch {
 	case kv.Version == 0:
@@ -97,9 +97,9 @@ func AppendStored(b []byte, kv *KeyValue) []byte {
 	return binary.LittleEndian.AppendUint64(b, kv.ref.sum)
 }
 
-// decodeStored decodes a version that is not a deletion. The value aliases b and is missing if it is separated.
+// decodeStored decodes a version that is not a deletion. The value aliases b, and is nil if it is separated.
 func decodeStored(key, b []byte) (KeyValue, error) {
-	if len(b) == 0 || b[0] != 0 { // no create revision is 0
+	if len(b) == 0 || b[0] != 0 { // an inline version starts with its create revision, which is never 0
 		return decodeVersion(key, b)
 	}
 
@@ -118,8 +118,8 @@ func decodeStored(key, b []byte) (KeyValue, error) {
 	return kv, nil
 }
 
-// fetch reads the value of a version if it is separated. The value is in *buf, which grows as needed. If buf is nil,
-// the caller owns the value.
+// fetch reads kv's value if it is separated. The value is stored in *buf, which grows as needed. If buf is nil, the
+// value is newly allocated.
 func (kv *KeyValue) fetch(r engine.Reader, buf *[]byte) error {
 	if !kv.separated() {
 		return nil
@@ -137,8 +137,8 @@ func (kv *KeyValue) fetch(r engine.Reader, buf *[]byte) error {
 	return cmp.Or(kv.setValue(stored, buf), closer.Close())
 }
 
-// valueNotFound returns the error for a lookup of a separated value that has found no row. err comes from the engine,
-// and may be nil.
+// valueNotFound returns the error for a separated value whose row was not found. err is the engine's error, and may be
+// nil.
 func (kv *KeyValue) valueNotFound(err error) error {
 	what := fmt.Sprintf("the value of key %q of revision %d", kv.Key, kv.ModRevision)
 	if err != nil {
@@ -147,7 +147,7 @@ func (kv *KeyValue) valueNotFound(err error) error {
 	return fmt.Errorf("%s is not in the store: %w", what, engine.ErrCorrupt)
 }
 
-// setValue sets a separated value from its row, using buf as fetch does.
+// setValue decompresses and verifies the value row stored, and sets kv.Value. It uses buf like fetch.
 func (kv *KeyValue) setValue(stored []byte, buf *[]byte) error {
 	ok := true
 	if kv.ref.stored < kv.ref.bytes {
@@ -172,11 +172,11 @@ func (kv KeyValue) complete(r engine.Reader) (KeyValue, error) {
 	return kv, err
 }
 
-// Clone returns a copy of a scanned version, which the caller owns. If the value is missing, it still refers to it.
+// Clone returns a deep copy of kv. If the value was omitted, the copy keeps the reference to it.
 func (kv KeyValue) Clone() KeyValue {
 	kv.Key = bytes.Clone(kv.Key)
 	kv.Value = bytes.Clone(kv.Value)
-	if len(kv.Value) > 0 { // a batch has the separated values of its own writes
+	if len(kv.Value) > 0 { // the value is present despite ref if kv comes from an uncommitted batch
 		kv.ref = valueRef{}
 	}
 	return kv

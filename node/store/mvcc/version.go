@@ -32,8 +32,8 @@ type KeyValue struct {
 	Version        int64
 	Lease          int64
 
-	// ref is set if the value is stored in a row of its own. Value is then missing, except in the batch that writes it.
-	// It is never set in a result.
+	// ref is set if the value is stored in a separate row and has not been read yet. Value is then nil, except in the
+	// batch that writes it. ref is never set in a result for a client.
 	ref valueRef
 }
 
@@ -42,27 +42,27 @@ type KeyValue struct {
 type Event struct {
 	KV KeyValue
 
-	replaced versionPlace // the version that GC removes for the event; zero if no earlier revision has left one
+	replaced versionPlace // the version that this event replaces, for garbage collection; zero if none
 }
 
 // Deletion reports whether the key was deleted.
 func (e *Event) Deletion() bool { return e.KV.Version == 0 }
 
-// SetReplaced records the version of an earlier revision that the event replaces or deletes.
+// SetReplaced records previous as the version, from an earlier revision, that the event replaces or deletes.
 func (e *Event) SetReplaced(previous Meta) { e.replaced = previous.place() }
 
-// ReplacedBytes returns the stored size of the value that the event replaces. If that value is compressed, it is up to
-// 16 times as large.
+// ReplacedBytes returns the stored size of the value that the event replaces. If that value is compressed, its real
+// size may be up to 16 times larger.
 func (e *Event) ReplacedBytes() int { return int(e.replaced.valueBytes) }
 
-// versionPlace describes the rows of a version, for their removal.
+// versionPlace holds the information that garbage collection needs to delete a version's rows without reading them.
 type versionPlace struct {
 	revision   Revision
 	valueBytes uint32 // as stored
 	separated  bool
 }
 
-// rowBytes returns about how much space the rows of the version take.
+// rowBytes returns the approximate size of the version's rows.
 func (v versionPlace) rowBytes(key []byte) int64 {
 	const overhead = 24
 	rows := 1
@@ -72,7 +72,8 @@ func (v versionPlace) rowBytes(key []byte) int64 {
 	return int64(rows*(overhead+len(key))) + int64(v.valueBytes)
 }
 
-// EventSum returns what an event adds to the history sum. A deletion has version 0. It is frozen: see the package doc.
+// EventSum returns the hash that an event adds to the history sum, a checksum of all writes. A deletion has Version 0.
+// Backups depend on this definition, so it must never change.
 func EventSum(event *KeyValue) uint64 {
 	var fields [40]byte
 	binary.LittleEndian.PutUint64(fields[0:], xxhash.Sum64(event.Key))
@@ -83,8 +84,8 @@ func EventSum(event *KeyValue) uint64 {
 	return xxhash.Sum64(fields[:])
 }
 
-// Meta is the part of a key's newest version that a write needs. Version 0 with a modification revision is a
-// deletion. The zero value means that nothing is known of the key.
+// Meta is the metadata of a key's newest version, which a write needs to create the next version. Version 0 with a
+// non-zero ModRevision is a deletion. The zero value means that the store has no version of the key.
 type Meta struct {
 	CreateRevision Revision
 	ModRevision    Revision
@@ -111,10 +112,10 @@ func (kv *KeyValue) Meta() Meta {
 	}
 }
 
-// AppendVersion appends a version of a key: its metadata, then its value.
+// AppendVersion appends kv's metadata and then its value to b.
 func AppendVersion(b []byte, kv *KeyValue) []byte { return append(AppendMetadata(b, kv), kv.Value...) }
 
-// AppendMetadata appends the four numbers of a version.
+// AppendMetadata appends kv's create revision, modification revision, version and lease to b.
 func AppendMetadata(b []byte, kv *KeyValue) []byte {
 	b = binary.AppendUvarint(b, uint64(kv.CreateRevision))
 	b = binary.AppendUvarint(b, uint64(kv.ModRevision))

@@ -10,19 +10,20 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Every version of a key is a row k. The versions of a key are neighbours, the newest first, so one seek finds the
-// version at any revision. See the package doc for the format.
+// Every version of a key is one row of the engine. The row key is the escaped user key, followed by engine.PrefixEnd
+// and the inverted revision. The versions of a key are therefore adjacent, newest first, and a single seek finds the
+// version at any revision. The package doc describes the format.
 
 const (
 	// Latest is a revision after all others.
 	Latest Revision = math.MaxInt64
-	// zeroEscape follows each zero byte of a key in its rows, so that no key contains engine.PrefixEnd.
+	// zeroEscape is inserted after each zero byte of a user key, so that no escaped key contains engine.PrefixEnd.
 	zeroEscape = 0xff
 	// revisionBytes is the size of the revision at the end of a row's key.
 	revisionBytes = 8
 )
 
-// rowBound returns the key that follows the rows of all smaller keys and precedes the rows of key.
+// rowBound appends to dst a row key that sorts after the rows of all smaller keys and before the rows of key.
 func rowBound(dst, key []byte) []byte {
 	dst = append(dst, KindVersion)
 	for {
@@ -44,8 +45,8 @@ func upperBound(hi []byte) []byte {
 	return rowBound(nil, hi)
 }
 
-// VersionRow returns the key of the row for a key's version at a revision. If there is no such row, the next one with
-// the same prefix is the newest version before that revision.
+// VersionRow appends to dst the row key for key's version at the given revision. If that row does not exist, the next
+// row with the same prefix is the newest version before that revision.
 func VersionRow(dst, key []byte, at Revision) []byte {
 	return appendRevision(append(rowBound(dst, key), engine.PrefixEnd...), at)
 }
@@ -54,7 +55,7 @@ func appendRevision(prefix []byte, at Revision) []byte {
 	return binary.BigEndian.AppendUint64(prefix, ^uint64(at))
 }
 
-// RevisionOf returns the revision in the key of a row k.
+// RevisionOf extracts the revision from the key of a version row.
 func RevisionOf(row []byte) (Revision, error) {
 	if len(row) <= revisionBytes || engine.Split(row) != len(row)-revisionBytes {
 		return 0, fmt.Errorf("row %x of a version: %w", row, engine.ErrCorrupt)
@@ -62,7 +63,8 @@ func RevisionOf(row []byte) (Revision, error) {
 	return Revision(^binary.BigEndian.Uint64(row[len(row)-revisionBytes:])), nil
 }
 
-// KeyOf returns the key to which a row k belongs. The row must have passed RevisionOf. The result may alias it.
+// KeyOf extracts the user key from the key of a version row, which RevisionOf must have accepted. The result may alias
+// row.
 func KeyOf(row []byte) []byte {
 	key := row[1 : len(row)-revisionBytes-len(engine.PrefixEnd)]
 	if bytes.IndexByte(key, 0) < 0 {
@@ -71,8 +73,8 @@ func KeyOf(row []byte) []byte {
 	return bytes.ReplaceAll(key, []byte{0, zeroEscape}, []byte{0})
 }
 
-// decodeRow decodes the row of a key's version at a revision. An empty row is a deletion. The value aliases the row,
-// and is missing if it is separated.
+// decodeRow decodes the contents of the version row for key at the given revision. An empty row is a deletion. The
+// value aliases the row, and is nil if it is stored in a separate row.
 func decodeRow(key []byte, at Revision, row []byte) (KeyValue, error) {
 	if len(row) == 0 {
 		return KeyValue{Key: key, ModRevision: at}, nil
@@ -86,7 +88,7 @@ func decodeRow(key []byte, at Revision, row []byte) (KeyValue, error) {
 	return kv, err
 }
 
-// checkVersionRow validates a received row k.
+// checkVersionRow validates a version row that was received in a snapshot.
 func checkVersionRow(row, value []byte) error {
 	at, err := RevisionOf(row)
 	if err != nil {
@@ -101,8 +103,8 @@ func checkVersionRow(row, value []byte) error {
 	return err
 }
 
-// findVersion returns a key's version at a revision, which may be a deletion, or the zero value if there is none. It is
-// valid until the finder's next call. row is scratch memory.
+// findVersion returns the version that key had at the given revision. The result may be a deletion, and is the zero
+// value if there is no version. It is valid until the next call to f. row is scratch memory.
 func findVersion(f engine.Finder, row *[]byte, key []byte, at Revision) (KeyValue, error) {
 	*row = VersionRow((*row)[:0], key, at)
 	found, value, err := f.Find(*row)
@@ -120,17 +122,17 @@ func findVersion(f engine.Finder, row *[]byte, key []byte, at Revision) (KeyValu
 	return decodeRow(key, mod, value)
 }
 
-// versionIter iterates over the keys of a range in order, with the version of each at one revision. That may be a
-// deletion. It skips keys that have only later versions. It must be closed.
+// versionIter iterates over the keys of a range in order, and yields the version that each had at one revision, which
+// may be a deletion. It skips keys that have only later versions. It must be closed.
 type versionIter struct {
 	rows engine.Iterator
 	at   Revision
 	row  []byte // scratch
 
-	meter *meter // moves fail with its error
+	meter *meter // counts the work; its error stops the iteration
 
 	kv  KeyValue // the current version, valid until the next move; without a separated value
-	err error    // why a move has failed; nil at the end of the range
+	err error    // the error that stopped the iteration; nil at the end of the range
 }
 
 // newVersionIter returns an iterator before the first key of [lo, hi); a nil hi is no upper bound.
@@ -147,7 +149,7 @@ func (it *versionIter) first() bool { return it.settle(it.rows.First()) }
 
 func (it *versionIter) next() bool { return it.settle(it.rows.NextPrefix()) }
 
-// each calls f for all keys within the bounds, until f returns an error, which it returns.
+// each calls f for all keys within the bounds. It stops at the first error from f, and returns it.
 func (it *versionIter) each(f func(*KeyValue) error) error {
 	for ok := it.first(); ok; ok = it.next() {
 		if err := f(&it.kv); err != nil {
@@ -157,7 +159,8 @@ func (it *versionIter) each(f func(*KeyValue) error) error {
 	return it.err
 }
 
-// settle moves from a key's newest row to the first row that is not later than the iterator's revision.
+// settle advances from a key's newest row to the next row that is not newer than the iterator's revision, and decodes
+// it.
 func (it *versionIter) settle(found bool) bool {
 	for found {
 		row := it.rows.Key()
@@ -183,5 +186,5 @@ func (it *versionIter) settle(found bool) bool {
 	return false
 }
 
-// close releases the iterator. The error of Close is ignored, because the moves have already reported it.
+// close releases the iterator. It ignores the engine's error, which first or next has already reported.
 func (it *versionIter) close() { _ = it.rows.Close() }

@@ -6,14 +6,14 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Versions calls f once for every version and every deletion that can still be read, of the keys with a prefix, in the
-// order of the keys. newest is set for the present version of a key. Large values are left out: see
-// KeyValue.ValueBytes. f must not keep its argument.
+// Versions calls f for every uncompacted version and deletion of the keys with the given prefix, in key order. newest
+// is true for the current version of a live key. Large values are omitted; see KeyValue.ValueBytes. f must not retain
+// its argument.
 //
-// The scan calls pace at every step, also at those that find nothing. It may pause the scan briefly, or end it with an
-// error.
+// The scan calls pace for every row, including rows that it skips. pace may pause the scan briefly, or end it by
+// returning an error.
 func (v *View) Versions(prefix []byte, pace func() error, f func(kv KeyValue, newest bool)) error {
-	var later KeyValue // of the previous row, without its value
+	var later KeyValue // key and revision of the previous row, which is newer if it has the same key
 	var key []byte
 
 	first := rowBound(nil, prefix)

@@ -8,10 +8,11 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// View reads a snapshot, which must stay open meanwhile. Every read may fail with engine.ErrCorrupt or an error of the
-// disk. A method whose callback returns an error stops and returns that error.
+// View reads from a snapshot, which must stay open while the view is used. Every read may fail with engine.ErrCorrupt
+// or an I/O error. If a callback returns an error, the method stops and returns that error.
 type View struct {
-	// State is the view's own copy. Its compacted revision may be lowered to just above the purged one.
+	// State is a private copy of the snapshot's state. The caller may lower State.Compacted as far as State.Purged+1,
+	// to read history that is compacted but not yet removed.
 	State State
 
 	snap  engine.Reader
@@ -25,10 +26,10 @@ func (s *Snapshot) View() View {
 	return View{State: s.state, snap: s.rows, store: s.store, index: s.index}
 }
 
-// Unreadable returns a view whose reads fail with an error.
+// Unreadable returns a view whose reads all fail with err.
 func Unreadable(state State, err error) View { return View{State: state, snap: unreadable{err}} }
 
-// unreadable is a state whose reads fail.
+// unreadable is an engine.Reader whose reads all fail.
 type unreadable struct{ err error }
 
 func (u unreadable) Get([]byte) ([]byte, io.Closer, error) { return nil, nil, u.err }
@@ -43,14 +44,15 @@ func (v *View) Revision() Revision { return v.State.Revision }
 // Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
 func (v *View) Compacted() Revision { return v.State.Compacted }
 
-// HistorySum returns the sum of all events up to the view's revision. Two stores of one cluster that have the same sum
-// at a revision have had the same writes up to it.
+// HistorySum returns a checksum of all events up to the view's revision. If two stores of one cluster have the same sum
+// at a revision, they have applied the same writes up to it.
 func (v *View) HistorySum() uint64 { return v.State.HistorySum }
 
-// Rows returns the rows of all kinds.
+// Rows returns a reader of the snapshot's raw rows.
 func (v *View) Rows() engine.Reader { return v.snap }
 
-// At returns the keys at a revision that has passed State.CheckRevision; 0 and less are the newest one.
+// At returns a reader of the keys at the given revision, which State.CheckRevision must have accepted. A revision of 0
+// or less means the newest.
 func (v *View) At(revision Revision) Reader {
 	if revision <= 0 || revision >= v.State.Revision {
 		revision = Latest
@@ -65,21 +67,21 @@ func (v *View) At(revision Revision) Reader {
 	}
 }
 
-// scan is Reader.Scan of the newest rows, for passes over the whole store. These must not evict the range cache, and
-// must show what is on disk.
+// scan is like Reader.Scan at the newest revision, but bypasses the range cache. It is for scans of the whole store,
+// which must not evict cache entries and must see the data that is on disk.
 func (v *View) scan(lo, hi []byte, f func(KeyValue) error) error {
 	return Reader{r: v.snap, at: Latest, meter: v.meter}.Scan(lo, hi, f)
 }
 
-// AllAt calls f for all keys at a revision in order, as they are on disk, without separated values. f must not
-// keep them.
+// AllAt calls f, in order, for all keys at the given revision. It bypasses the range cache, and omits separated (large)
+// values. f must not retain its argument.
 func (v *View) AllAt(revision Revision, f func(KeyValue) error) error {
 	return Reader{r: v.snap, at: revision, meter: v.meter}.Scan(nil, nil, f)
 }
 
-// BareEvents calls f for all events from revision from to the view's revision, in order, until f returns false. It
-// leaves out the separated values, so it reads the disk in order. WithValue adds such a value. f must not keep the
-// event. BareEvents returns ErrCompacted if some of these events may have been purged.
+// BareEvents calls f, in order, for all events from the revision from up to the view's revision, until f returns false.
+// It omits separated values, so that it reads the disk sequentially; WithValue reads such a value. f must not retain
+// the event. BareEvents returns ErrCompacted if some of the events may have been removed.
 func (v *View) BareEvents(from Revision, f func(Event) bool) error {
 	if from < v.State.Compacted {
 		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.State.Compacted, ErrCompacted)
@@ -93,8 +95,8 @@ func (v *View) BareEvents(from Revision, f func(Event) bool) error {
 	}))
 }
 
-// WithValue adds the value to a version from BareEvents, which may come from another view. Its revision must not be
-// compacted. The caller owns the value.
+// WithValue returns a version from BareEvents with its value filled in. The version may come from another view, but its
+// revision must not be compacted. The caller owns the value.
 func (v *View) WithValue(bare KeyValue) (KeyValue, error) {
 	if err := bare.fetch(v.snap, nil); !errors.Is(err, engine.ErrCorrupt) {
 		return bare, err
@@ -109,8 +111,8 @@ func (v *View) WithValue(bare KeyValue) (KeyValue, error) {
 	return stored, err
 }
 
-// StoredEvents is BareEvents with all values, and without regard to the compacted revision. Events up to State.Purged
-// may be missing.
+// StoredEvents is like BareEvents, but includes all values and ignores the compacted revision. Events up to
+// State.Purged may be missing.
 func (v *View) StoredEvents(from Revision, f func(Event) bool) error {
 	var value []byte
 	return engine.WithoutStop(EachStoredEvent(v.snap, from, func(e Event) error {
@@ -124,9 +126,9 @@ func (v *View) StoredEvents(from Revision, f func(Event) bool) error {
 	}))
 }
 
-// RevisionEvents calls f for the events of a revision, in order. It starts with the block that has event number first,
-// counted from 0. f must not keep the event. It may wait for a client: the view holds one block and one value
-// meanwhile, and no iterator. It returns ErrCompacted if the revision is compacted.
+// RevisionEvents calls f, in order, for the events of the revision at. It starts at the history block that contains the
+// event with the zero-based index first. f must not retain the event. f may block on a client, because only one block
+// and one value are held meanwhile, and no iterator. RevisionEvents returns ErrCompacted if the revision is compacted.
 func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) error {
 	if at < v.State.Compacted {
 		return fmt.Errorf("events of revision %d, compacted at %d: %w", at, v.State.Compacted, ErrCompacted)
@@ -169,8 +171,8 @@ func (v *View) VersionAt(key []byte, at Revision) (kv KeyValue, ok bool, err err
 	return kv, ok && err == nil, err
 }
 
-// VersionFinder is View.VersionAt for a series of keys, on one goroutine. It keeps the engine's tables open between the
-// calls, so it must be closed soon, and before its view.
+// VersionFinder is a faster View.VersionAt for a series of keys, for use by one goroutine. It keeps the engine's tables
+// open between calls, so it must be closed soon, and before its view.
 type VersionFinder interface {
 	VersionAt(key []byte, at Revision) (KeyValue, bool, error)
 	Close() error
@@ -205,7 +207,7 @@ func (f *versionFinder) VersionAt(key []byte, at Revision) (KeyValue, bool, erro
 	return kv, err == nil, err
 }
 
-// fetch is KeyValue.fetch, and counts the work.
+// fetch reads kv's separated value, and charges the work to the view's budget.
 func (v *View) fetch(kv *KeyValue, buf *[]byte) error {
 	if err := v.meter.add(kv.fetchWork()); err != nil {
 		return err
@@ -213,7 +215,7 @@ func (v *View) fetch(kv *KeyValue, buf *[]byte) error {
 	return kv.fetch(v.snap, buf)
 }
 
-// withValues returns a function that reads the value of a version and passes both to f, which must not keep them.
+// withValues wraps f so that it receives each version with its value filled in. f must not retain its argument.
 func (v *View) withValues(f func(KeyValue) error) func(KeyValue) error {
 	var value []byte
 	return func(kv KeyValue) error {

@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// TestWithValueInAnotherStore: a watcher has queued an event, and then its member installs a snapshot.
+// WithValue finds the value of an event that was read from another store, which may store the value in a different
+// form. This happens when a watcher has queued an event and its member then installs a snapshot.
 func TestWithValueInAnotherStore(t *testing.T) {
 	const value = "a separated value"
 	before := newTestStore(t, 100)

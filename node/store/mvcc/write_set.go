@@ -16,12 +16,14 @@ import (
 //	older      b@5   a@6              a read at 6 needs these, and so do the rows of the batch
 //
 // Invariants:
-//   - A key has one entry in list, whose index stays the same until clear. sorted and the links depend on that.
-//   - Along the links to older versions, the revisions of a key fall strictly.
-//   - Every version of a key has the same before, here a@2.
+//   - Each key has one entry in list, whose index stays the same until clear. The sorted slice and the links depend on
+//     that.
+//   - Following the links to older versions, a key's revisions strictly decrease.
+//   - All versions of a key have the same pending.before, the version in the database (a@2 in the example).
 //
-// The set does not copy keys and values. It finds keys by the hash that the cache needs anyway, because a map of
-// strings would allocate a copy of each key. It sorts only when a scan or the commit needs the order.
+// The set does not copy keys and values. It indexes keys by hash, because the batch computes the hash for its cache
+// anyway, and a map of strings would allocate a copy of each key. It sorts only when a scan or the commit needs the
+// order.
 type WriteSet struct {
 	hash   func(key []byte) uint64
 	list   []pending
@@ -54,7 +56,7 @@ func (l link) in(versions []pending) *pending {
 	return &versions[l-1]
 }
 
-// maxReused is the largest number of versions for which a set's memory is used again. A map does not shrink, so after
+// maxReused is the largest number of versions after which clear keeps the set's memory. A map does not shrink, so after
 // one huge batch every small batch would pay for clearing it.
 const maxReused = 1 << 13
 
@@ -96,16 +98,16 @@ func (w *WriteSet) put(p pending) {
 
 // replace overwrites a key's entry in list with its next version.
 func (w *WriteSet) replace(old *pending, p pending) {
-	// A version of the same revision is dropped. No later read can see it, and it would overwrite its successor in the
-	// database: both have the same row, and fillWrites writes older after list.
+	// An old version with the same revision is dropped. No later read can see it, and it would overwrite its successor
+	// in the database: both have the same row key, and fillWrites writes w.older after w.list.
 	p.replaced = old.replaced
 	if old.kv.ModRevision < p.kv.ModRevision {
 		w.older = append(w.older, *old)
 		p.replaced = link(len(w.older))
 	}
 
-	// The caller has passed old as the previous version. But the counts of the regions and the keys of the leases
-	// change by the difference between the database and the newest version.
+	// The caller has set p.before to the old entry. However, the key counts and the lease attachments must change by
+	// the difference between the database and the newest version, so the database's version is kept.
 	p.before = old.before
 	p.collision = old.collision
 	*old = p
@@ -179,17 +181,18 @@ func (w *WriteSet) within(lo, hi []byte) []int32 {
 // Count returns the number of written keys in a span, including deleted keys.
 func (w *WriteSet) Count(keys Span) int { return len(w.within(keys.Lo, keys.Hi)) }
 
-// versionScan calls f with the newest version of each key in [lo, hi), which may be a deletion, like Reader.Scan.
+// versionScan is like Reader.Scan, but the version that f receives for a key in [lo, hi) may also be a deletion.
 type versionScan func(lo, hi []byte, f func(*KeyValue) error) error
 
-// ScanOver is the versionScan of a state with the set's writes on top. It merges two sorted sequences, in which the
-// set's version of a key hides the base's version:
+// ScanOver scans [lo, hi) as if the set's writes had been applied to the state that base scans. It merges two sorted
+// sequences, in which the set's version of a key hides the base's version:
 //
 //	base     a@2         c@3             d@4
 //	set            b@7   c@8 (deleted)         e@8
 //	result   a@2   b@7   c@8 (deleted)   d@4   e@8
 //
-// The base drives the merge. Before each of its keys come the set's smaller keys, and the rest follows at the end.
+// The base scan drives the merge. The set's smaller keys are emitted before each base key, and its remaining keys at
+// the end.
 func (w *WriteSet) ScanOver(base versionScan, lo, hi []byte, f func(*KeyValue) error) error {
 	own := w.within(lo, hi)
 	if len(own) == 0 {
