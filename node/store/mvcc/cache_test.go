@@ -39,14 +39,20 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 			} else if got, ok := c.get(key, hash); ok {
 				hits++
 				if want, known := newest[string(key)]; !known || got != want {
-					t.Fatalf("seed %d, step %d: key of %d bytes: %+v, want %+v", seed, step, len(key), got, want)
+					t.Fatalf("seed %d, step %d: get(%d-byte key) = %+v, want %+v", seed, step, len(key), got, want)
 				}
 			}
 		}
 
-		if s := &c.shards[0]; hits == 0 || s.size() > limit || len(s.ring) != cacheKeyBytes*s.size() {
-			t.Fatalf("seed %d: %d hits, %d slots, a ring of %d bytes; want some hits, at most %d slots, %d bytes",
-				seed, hits, s.size(), len(s.ring), limit, cacheKeyBytes*s.size())
+		if hits == 0 {
+			t.Fatalf("seed %d: the cache had no hits, want some", seed)
+		}
+		s := &c.shards[0]
+		if s.size() > limit {
+			t.Fatalf("seed %d: %d slots, want at most %d", seed, s.size(), limit)
+		}
+		if want := cacheKeyBytes * s.size(); len(s.ring) != want {
+			t.Fatalf("seed %d: ring size = %d, want %d", seed, len(s.ring), want)
 		}
 	}
 }
@@ -112,6 +118,6 @@ func TestCacheKeepsKeysThatFit(t *testing.T) {
 
 	t.Logf("lost %d of %d keys", lost, keys)
 	if lost > keys/25 {
-		t.Error("the cache has lost more than 4 % of the keys")
+		t.Errorf("the cache has lost %d keys, want at most %d (4%%)", lost, keys/25)
 	}
 }

@@ -12,6 +12,6 @@ func TestPassCountsKeys(t *testing.T) {
 	}
 
 	if len(pass.versions) > 2 {
-		t.Errorf("the pass holds %d keys of 8000 bytes, with a limit of %d", len(pass.versions), pass.maxBytes)
+		t.Errorf("the pass buffers %d keys of 8000 bytes, want at most 2 (%d bytes)", len(pass.versions), pass.maxBytes)
 	}
 }

@@ -35,8 +35,11 @@ func scanned(t *testing.T, r Reader, lo, hi []byte) (all []string) {
 func (s *testStore) wantScan(keys, maxMoves int) {
 	s.t.Helper()
 	s.moves = 0
-	if got := scanned(s.t, s.view().At(0), nil, nil); len(got) != keys || s.moves > maxMoves {
-		s.t.Fatalf("%d keys in %d moves, want %d in at most %d", len(got), s.moves, keys, maxMoves)
+	if got := scanned(s.t, s.view().At(0), nil, nil); len(got) != keys {
+		s.t.Fatalf("the scan found %d keys, want %d", len(got), keys)
+	}
+	if s.moves > maxMoves {
+		s.t.Fatalf("the scan took %d moves, want at most %d", s.moves, maxMoves)
 	}
 }
 
@@ -61,7 +64,7 @@ func TestScansCostTheirLiveKeys(t *testing.T) {
 // If keys were deleted several times, garbage collection of the earlier deletions must not merge regions that still
 // hold the rows of the last deletion. A scan of the recent past, such as the next page of a list, skips these regions
 // too.
-func TestKeysThatWereDeletedOften(t *testing.T) {
+func TestScanSkipsRepeatedlyDeletedKeys(t *testing.T) {
 	const size = 16
 	s := newTestStore(t, size)
 	for range 5 {
@@ -74,9 +77,11 @@ func TestKeysThatWereDeletedOften(t *testing.T) {
 	s.reopen()
 
 	s.moves = 0
-	if got := scanned(t, s.view().At(s.state.Revision-1), nil, nil); len(got) != 1 || s.moves > splitFactor*size {
-		t.Errorf("the scan of the past finds %v in %d moves, want one key in at most %d",
-			got, s.moves, splitFactor*size)
+	if got := scanned(t, s.view().At(s.state.Revision-1), nil, nil); len(got) != 1 {
+		t.Errorf("the scan of the previous revision found %v, want one key", got)
+	}
+	if s.moves > splitFactor*size {
+		t.Errorf("the scan of the previous revision took %d moves, want at most %d", s.moves, splitFactor*size)
 	}
 	s.wantScan(2, splitFactor*size)
 }
@@ -132,8 +137,10 @@ func TestQueueLeavesNoRegions(t *testing.T) {
 		s.compact(s.state.Revision)
 	}
 
-	if all, err := readRegions(s.db); err != nil || len(all) > 2*length/size {
-		t.Errorf("%d regions for %d keys with error %v, want at most %d", len(all), length, err, 2*length/size)
+	all, err := readRegions(s.db)
+	must(t, err)
+	if len(all) > 2*length/size {
+		t.Errorf("%d regions for %d keys, want at most %d", len(all), length, 2*length/size)
 	}
 }
 
@@ -191,27 +198,32 @@ func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 	want := scanned(t, NewReader(v.Rows()), lo, hi)
 	got := scanned(t, v.At(0), lo, hi)
 	n, err := v.At(0).Count(lo, hi)
-	if err != nil || !slices.Equal(got, want) || n != int64(len(want)) {
-		t.Fatalf("[%s, %s) at revision %d has %d keys %v, want %v: %v", lo, hi, v.Revision(), n, got, want, err)
+	must(t, err)
+	if !slices.Equal(got, want) {
+		t.Fatalf("Scan(%s, %s) at revision %d = %v, want %v", lo, hi, v.Revision(), got, want)
+	}
+	if n != int64(len(want)) {
+		t.Fatalf("Count(%s, %s) at revision %d = %d, want %d", lo, hi, v.Revision(), n, len(want))
 	}
 
 	_, exists, err := v.At(0).Find(lo)
 	if _, want, _ := NewReader(v.Rows()).Find(lo); err != nil || exists != want {
-		t.Fatalf("%s at revision %d exists: %t with error %v, want %t", lo, v.Revision(), exists, err, want)
+		t.Fatalf("Find(%s) at revision %d = %t, %v; want %t, nil", lo, v.Revision(), exists, err, want)
 	}
 
 	at := max(v.Revision()-Revision(rng.IntN(8)), v.Compacted(), 1)
 	got = scanned(t, v.At(at), lo, hi)
 	if want := scanned(t, Reader{r: v.Rows(), at: at}, lo, hi); !slices.Equal(got, want) {
-		t.Fatalf("[%s, %s) at revision %d of %d has %v, want %v", lo, hi, at, v.Revision(), got, want)
+		t.Fatalf("Scan(%s, %s) at revision %d of %d = %v, want %v", lo, hi, at, v.Revision(), got, want)
 	}
 	if n, err := v.At(at).Count(lo, hi); err != nil || n != int64(len(got)) {
-		t.Fatalf("[%s, %s) at revision %d of %d counts %d keys of %v: %v", lo, hi, at, v.Revision(), n, got, err)
+		t.Fatalf("Count(%s, %s) at revision %d of %d = %d, %v; want %d", lo, hi, at, v.Revision(), n, err, len(got))
 	}
 
 	last := 1 + rng.IntN(10)
 	start := v.At(0).StartOfLast(lo, hi, int64(last))
 	if found := len(scanned(t, v.At(0), start, hi)); found < min(last, len(want)) || found > len(want) {
-		t.Fatalf("the last %d keys of %v do not follow %s", last, want, start)
+		t.Fatalf("StartOfLast(%d) = %s, from which a scan finds %d keys; want the last keys of %v",
+			last, start, found, want)
 	}
 }

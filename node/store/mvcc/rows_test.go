@@ -62,7 +62,7 @@ func TestGoldenForms(t *testing.T) {
 		"attached key": {AttachedRow(nil, 258, []byte("k")), "6100000000000001026b"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
-			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
+			t.Errorf("%s is encoded as %s, want %s (the format must not change)", name, got, form.want)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestRowsAreInOrder(t *testing.T) {
 			t.Fatalf("the row of %q at %d is below the bound of %q: %t, want %t", a, aAt, b, below, !below)
 		}
 		if at, err := RevisionOf(row); err != nil || at != aAt || !bytes.Equal(KeyOf(row), a) {
-			t.Fatalf("the row of %q at %d is decoded as %q at %d with error %v", a, aAt, KeyOf(row), at, err)
+			t.Fatalf("decoded row = %q at %d (error %v), want %q at %d", KeyOf(row), at, err, a, aAt)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // Coverage.Add returns exactly the keys that were not covered before. The test adds random spans, and tracks the
 // covered keys in an array.
-func TestCoverage(t *testing.T) {
+func TestCoverageAddReturnsNewKeys(t *testing.T) {
 	const keys = 12
 	rng := rand.New(rand.NewPCG(1, 7))
 	for range 500 {
