@@ -97,12 +97,12 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 
 	event := Event{KV: kv}
 	written := kv.Meta()
-	b.state.UsedBytes += written.place().rowBytes(kv.Key)
+	b.state.UsedBytes += written.location().rowBytes(kv.Key)
 	switch {
 	case previous.Version == 0:
 	case previous.ModRevision == kv.ModRevision:
 		// The transaction deletes a key that it has just put, so the deletion overwrites the put's row.
-		b.state.UsedBytes -= previous.place().rowBytes(kv.Key)
+		b.state.UsedBytes -= previous.location().rowBytes(kv.Key)
 	default:
 		event.SetReplaced(previous)
 	}

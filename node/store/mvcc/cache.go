@@ -66,15 +66,15 @@ const (
 	cacheFull = 6
 	// cacheKeyBytes is the ring size per slot. All keys fit if their average length does not exceed it.
 	cacheKeyBytes = 32
-	// cacheShards is the number of shards, and cacheLeast their initial number of slots. A cache that is too small for
+	// cacheShards is the number of shards, and cacheMinSlots their initial number of slots. A cache that is too small for
 	// that has a single shard.
-	cacheShards = 64
-	cacheLeast  = 64
+	cacheShards   = 64
+	cacheMinSlots = 64
 )
 
 func newMetaCache(slots int) metaCache {
 	n := 1
-	if slots >= cacheShards*cacheLeast {
+	if slots >= cacheShards*cacheMinSlots {
 		n = cacheShards
 	}
 
@@ -85,7 +85,7 @@ func newMetaCache(slots int) metaCache {
 	}
 
 	for i := range c.shards {
-		c.shards[i] = newCacheShard(min(limit, cacheLeast), limit)
+		c.shards[i] = newCacheShard(min(limit, cacheMinSlots), limit)
 	}
 	return c
 }

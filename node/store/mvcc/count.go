@@ -101,7 +101,7 @@ func (s Reader) StartOfLast(lo, hi []byte, n int64) []byte {
 	if hi != nil {
 		_, certain = s.index.locate(hi)
 	}
-	reg := s.index.holding(max(certain-n, 0))
+	reg := s.index.regionOfNthKey(max(certain-n, 0))
 	if reg == nil || !(Span{lo, hi}).contains(reg.Lo) {
 		return lo
 	}

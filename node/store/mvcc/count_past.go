@@ -44,7 +44,7 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	lost, ok, err := s.lostKeys(keys, now+eventsPerDeletedKey*s.deletedSince(keys))
+	lost, ok, err := s.netDeletions(keys, now+eventsPerDeletedKey*s.deletedSince(keys))
 	if ok || err != nil {
 		return now + lost, err
 	}
@@ -93,7 +93,7 @@ func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 // countByEvents corrects the present count by the events since the reader's revision. ok is false if there are more
 // than maxEvents.
 func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err error) {
-	lost, ok, err := s.lostKeys(keys, maxEvents)
+	lost, ok, err := s.netDeletions(keys, maxEvents)
 	if !ok {
 		return 0, false, err
 	}
@@ -102,9 +102,9 @@ func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err
 	return now + lost, true, err
 }
 
-// lostKeys returns the number of deletions minus the number of creations in the span after the reader's revision. ok is
+// netDeletions returns the number of deletions minus the number of creations in the span after the reader's revision. ok is
 // false if there are more than maxEvents events since then.
-func (s Reader) lostKeys(keys Span, maxEvents int64) (n int64, ok bool, err error) {
+func (s Reader) netDeletions(keys Span, maxEvents int64) (n int64, ok bool, err error) {
 	if int64(s.revision-s.at) > maxEvents { // each revision has an event
 		return 0, false, nil
 	}

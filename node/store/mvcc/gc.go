@@ -129,7 +129,7 @@ func (p *purgeStep) drop(events int) error {
 		return EachEvent(block, func(e Event) bool {
 			p.events++
 			if e.Deletion() {
-				p.removeVersion(e.KV.Key, versionPlace{revision: e.KV.ModRevision})
+				p.removeVersion(e.KV.Key, versionLocation{revision: e.KV.ModRevision})
 				p.merged = append(p.merged, p.index.removeDeletion(&e.KV)...)
 			}
 			return true
@@ -161,7 +161,7 @@ func (p *purgeStep) eachBlock(
 }
 
 // removeVersion deletes the version row of v and its value row, if any. It does nothing if v is zero.
-func (p *purgeStep) removeVersion(key []byte, v versionPlace) {
+func (p *purgeStep) removeVersion(key []byte, v versionLocation) {
 	if v.revision == 0 {
 		return
 	}

@@ -102,7 +102,7 @@ func (c *rowCheck) versions() error {
 		}
 
 		meta := kv.Meta()
-		c.usedBytes += meta.place().rowBytes(kv.Key)
+		c.usedBytes += meta.location().rowBytes(kv.Key)
 		laterKey = bytes.Clone(kv.Key)
 		return nil
 	})

@@ -46,7 +46,7 @@ func (s Reader) FetchAll(kvs []KeyValue) error {
 		if s.meter != nil && s.meter.step != nil {
 			goroutines = min(n, fetchers, fetchers*work/roundWork)
 		}
-		if err := fetchTogether(s.r, kvs[:n], goroutines); err != nil {
+		if err := fetchInParallel(s.r, kvs[:n], goroutines); err != nil {
 			return err
 		}
 		kvs = kvs[n:]
@@ -54,8 +54,8 @@ func (s Reader) FetchAll(kvs []KeyValue) error {
 	return nil
 }
 
-// fetchTogether reads the separated values of kvs on the given number of goroutines, including the caller's.
-func fetchTogether(r engine.Reader, kvs []KeyValue, goroutines int) error {
+// fetchInParallel reads the separated values of kvs on the given number of goroutines, including the caller's.
+func fetchInParallel(r engine.Reader, kvs []KeyValue, goroutines int) error {
 	var taken atomic.Int64
 	fetch := func() error {
 		for n := taken.Add(1); n <= int64(len(kvs)); n = taken.Add(1) {

@@ -151,7 +151,7 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 func (s Reader) nextRegion(keys Span) *region {
 	reg, before := s.index.locate(keys.Lo)
 	if s.at == Latest {
-		reg = s.index.holding(before)
+		reg = s.index.regionOfNthKey(before)
 	}
 
 	for reg != nil && !keys.intersect(reg.Span).empty() {

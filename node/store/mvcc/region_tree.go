@@ -118,7 +118,7 @@ func (t *regionTree) previous(s *region) (found *region) {
 
 // regionOfNthKey returns the region that contains the live key with the zero-based index n, or nil if there are too few
 // keys.
-func (t *regionTree) holding(n int64) *region {
+func (t *regionTree) regionOfNthKey(n int64) *region {
 	for t != nil {
 		before := t.left.liveKeys()
 		switch {

@@ -11,7 +11,7 @@ import (
 
 // sampleEvents returns two puts: one with an inline value, and one whose value is stored in a separate row.
 func sampleEvents() (small, large Event) {
-	small.replaced = versionPlace{revision: 2, valueBytes: 3}
+	small.replaced = versionLocation{revision: 2, valueBytes: 3}
 	small.KV = KeyValue{
 		Key:            []byte("k"),
 		CreateRevision: 2,
@@ -30,7 +30,7 @@ func sampleEvents() (small, large Event) {
 // TestGoldenForms pins the on-disk encoding of all rows, which must not change.
 func TestGoldenForms(t *testing.T) {
 	small, large := sampleEvents()
-	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionPlace{300, 200, true}}
+	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionLocation{300, 200, true}}
 	state := State{
 		Revision:   77,
 		Compacted:  9,

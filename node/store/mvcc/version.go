@@ -42,28 +42,28 @@ type KeyValue struct {
 type Event struct {
 	KV KeyValue
 
-	replaced versionPlace // the version that this event replaces, for garbage collection; zero if none
+	replaced versionLocation // the version that this event replaces, for garbage collection; zero if none
 }
 
 // Deletion reports whether the key was deleted.
 func (e *Event) Deletion() bool { return e.KV.Version == 0 }
 
 // SetReplaced records previous as the version, from an earlier revision, that the event replaces or deletes.
-func (e *Event) SetReplaced(previous Meta) { e.replaced = previous.place() }
+func (e *Event) SetReplaced(previous Meta) { e.replaced = previous.location() }
 
 // ReplacedBytes returns the stored size of the value that the event replaces. If that value is compressed, its real
 // size may be up to 16 times larger.
 func (e *Event) ReplacedBytes() int { return int(e.replaced.valueBytes) }
 
-// versionPlace holds the information that garbage collection needs to delete a version's rows without reading them.
-type versionPlace struct {
+// versionLocation holds the information that garbage collection needs to delete a version's rows without reading them.
+type versionLocation struct {
 	revision   Revision
 	valueBytes uint32 // as stored
 	separated  bool
 }
 
 // rowBytes returns the approximate size of the version's rows.
-func (v versionPlace) rowBytes(key []byte) int64 {
+func (v versionLocation) rowBytes(key []byte) int64 {
 	const overhead = 24
 	rows := 1
 	if v.separated {
@@ -96,8 +96,8 @@ type Meta struct {
 	separated  bool   // its value is stored in a row of its own
 }
 
-func (m *Meta) place() versionPlace {
-	return versionPlace{revision: m.ModRevision, valueBytes: m.valueBytes, separated: m.separated}
+func (m *Meta) location() versionLocation {
+	return versionLocation{revision: m.ModRevision, valueBytes: m.valueBytes, separated: m.separated}
 }
 
 // Meta returns the version without its key and its value.
