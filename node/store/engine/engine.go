@@ -1,6 +1,9 @@
-// Package engine is the interface between the store and its storage engine: numbered generations of sorted rows, one of
-// which is the current one. There are two implementations with the same behaviour: lsm, on Pebble, and memory, for
-// simulations. The store's tests run on both.
+// Package engine defines the interface between the store and its storage engine. An engine stores sorted key-value
+// pairs, called rows, in numbered databases, called generations. One generation is current. A snapshot from another
+// member is loaded into a new generation, which then replaces the current one atomically.
+//
+// There are two implementations with the same behaviour: lsm, which uses Pebble, and memory, for simulations. The
+// store's tests run on both.
 package engine
 
 import (
@@ -10,21 +13,21 @@ import (
 	"io"
 )
 
-// ErrCorrupt matches all errors about damaged stored data. Both engines return it when they open and when they read,
-// with the name of the damaged file or row.
+// ErrCorrupt matches all errors about corrupt stored data. Both engines may return it when opening and when reading,
+// together with the name of the damaged file or row.
 var ErrCorrupt = errors.New("store is damaged")
 
-// The keys of versioned rows begin with VersionedKind. Their prefix ends with the first PrefixEnd, and the rest tells
-// the versions apart. Any other key is a prefix as a whole. All rows are sorted by the bytes of their keys.
+// The key of a versioned row starts with VersionedKind. Its prefix extends through the first PrefixEnd, and the rest of
+// the key identifies the version. For any other row, the whole key is the prefix. All rows are sorted bytewise by key.
 const (
 	VersionedKind = 'k'
 	PrefixEnd     = "\x00\x01"
 )
 
-// ValueKind begins the keys of rows that are large, and are written in ascending order.
+// ValueKind is the first key byte of the rows that hold large values. These rows are written in ascending key order.
 const ValueKind = 'v'
 
-// Split returns the length of a key's prefix.
+// Split returns the length of key's prefix.
 func Split(key []byte) int {
 	if len(key) == 0 || key[0] != VersionedKind {
 		return len(key)
@@ -38,40 +41,41 @@ func Split(key []byte) int {
 // Engine stores the generations of one store. Calls must not be concurrent, except for Open and Remove of different
 // generations.
 type Engine interface {
-	// Current returns the current generation; ok is false for a new, empty store. Data without a current generation is
-	// corruption.
+	// Current returns the number of the current generation. ok is false for a new, empty store. If there is data but no
+	// current generation, the store is corrupt.
 	Current() (number uint64, ok bool, err error)
 	// SetCurrent makes a generation the current one, atomically and durably.
 	SetCurrent(number uint64) error
-	// Open opens a generation, which can be open only once at a time. If exists is set and it does not exist, that is
-	// corruption; if exists is not set, it is created. onCorruption is called, on any goroutine, for each corruption
-	// that a read or the engine itself finds. The failed read returns an error as well.
+	// Open opens a generation, which must not be open already. A missing generation is reported as corruption if exists
+	// is set, and is created otherwise. onCorruption is called, on any goroutine, whenever a read or the engine's
+	// background work finds corruption. The failed read also returns an error.
 	Open(number uint64, exists bool, onCorruption func(error)) (DB, error)
-	// Remove removes a generation that is not open. It is no error if it does not exist.
+	// Remove deletes a generation, which must not be open. A missing generation is not an error.
 	Remove(number uint64) error
-	// RemoveOthers removes all generations but one, and the remains of an interrupted SetCurrent.
+	// RemoveOthers deletes all generations except the given one, and any leftovers of an interrupted SetCurrent.
 	RemoveOthers(number uint64) error
 }
 
-// Reader reads a state. The returned keys and values are valid until the next move or Close, and must not be modified.
+// Reader reads rows. The returned keys and values must not be modified, and are valid only until the iterator moves or
+// until Close.
 type Reader interface {
-	// Get returns the value of a key. A nil closer means that there is no such row.
+	// Get returns the value of key. A nil closer means that there is no such row.
 	Get(key []byte) (value []byte, closer io.Closer, err error)
-	// NewIter iterates over the rows in [lo, hi) in order; nil is no bound.
+	// NewIter returns an iterator over the rows in [lo, hi). A nil bound means no bound.
 	NewIter(lo, hi []byte) (Iterator, error)
-	// NewFinder returns a Finder for the state as it is now.
+	// NewFinder returns a Finder that does not see later writes.
 	NewFinder() (Finder, error)
 }
 
-// Iterator starts before the first row.
+// Iterator iterates over rows in key order. It is initially positioned before the first row.
 type Iterator interface {
-	// First, Next and Seek report whether they found a row. Seek moves to the first row at or after a key within the
-	// bounds; that is far cheaper than a new iterator.
+	// First, Next and Seek report whether they found a row. Seek moves to the first row at or after key, which must be
+	// within the bounds. That is far cheaper than creating a new iterator.
 	First() bool
 	Next() bool
 	Seek(key []byte) bool
-	// NextPrefix is Next to the first row with another prefix, however many rows lie between. The upper bound must be a
-	// prefix as a whole.
+	// NextPrefix moves to the next row with a different prefix, however many rows it has to skip. The iterator's upper
+	// bound must be a bare prefix, without a version.
 	NextPrefix() bool
 	// SetBounds replaces the bounds, neither of which may be nil. The next move must be First or Seek.
 	SetBounds(lo, hi []byte)
@@ -82,26 +86,26 @@ type Iterator interface {
 	Close() error
 }
 
-// Finder looks up single versioned rows. Unlike an Iterator, it skips the tables that lack a prefix.
+// Finder looks up individual versioned rows. Unlike an Iterator, it skips tables that do not contain the prefix.
 type Finder interface {
-	// Find returns the first row at or after a key that has the key's prefix. found is nil if there is none. The
-	// results are valid until the next call and must not be modified.
+	// Find returns the first row at or after key that has the same prefix as key. found is nil if there is none. The
+	// results are valid until the next call, and must not be modified.
 	Find(key []byte) (found, value []byte, err error)
 	Close() error
 }
 
-// Snapshot is a state that does not change until it is closed.
+// Snapshot is a point-in-time view of a generation.
 type Snapshot interface {
 	Reader
 	io.Closer
 }
 
-// DB is an open generation. Reads see its newest state. Only one goroutine may commit; all other calls are safe at the
-// same time. There is no write-ahead log: a loss of power goes back to the state after some complete batch, not older
-// than the last successful Flush.
+// DB is an open generation. Reads see its newest state. Only one goroutine may commit, but all other calls are safe for
+// concurrent use. There is no write-ahead log. After a power loss, the DB is at the state after some complete batch, no
+// older than the last successful Flush.
 type DB interface {
 	Reader
-	// NewDurableIter is NewIter on the state that would survive a loss of power now.
+	// NewDurableIter is like NewIter, but reads only the state that would survive a power loss now.
 	NewDurableIter(lo, hi []byte) (Iterator, error)
 	NewSnapshot() Snapshot
 	// NewBatch starts a batch of about the given number of bytes.
@@ -114,14 +118,16 @@ type DB interface {
 	Size() int64
 	// Unflushed is an upper bound for the bytes that have been committed but not flushed.
 	Unflushed() int64
-	// Unmerged is about how many bytes the largest pending compaction writes before it frees any. Reclaim makes it 0.
+	// Unmerged estimates how many bytes the largest pending compaction must write before it frees any space. It is 0
+	// after Reclaim.
 	Unmerged() int64
-	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space besides Unmerged.
+	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space beyond Unmerged.
 	Reclaim(ctx context.Context) error
-	// Warm reads up to that many bytes of its files into the page cache, until ctx ends.
+	// Warm reads up to the given number of bytes of the generation's files into the page cache. It stops when ctx is
+	// done.
 	Warm(ctx context.Context, bytes int64)
-	// CheckFile reads the file with the highest number below before, and verifies its checksums. It returns that
-	// number, or 0 if there is no such file. It calls pace with the bytes of each read, and stops with its error.
+	// CheckFile verifies the checksums of the file with the highest number below before. It returns that number, or 0
+	// if there is no such file. It calls pace with the size of each read, and stops if pace returns an error.
 	CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error)
 	// Close closes the generation. Data that was not flushed may be lost.
 	Close() error
@@ -141,7 +147,8 @@ type Loader interface {
 type Batch interface {
 	Set(key, value []byte) error
 	Delete(key []byte) error
-	// DeleteSized is Delete for a row whose value has that many bytes. It lets the engine free large rows first.
+	// DeleteSized is like Delete, and also passes the size of the row's value, so that the engine can free large rows
+	// first.
 	DeleteSized(key []byte, valueBytes int) error
 	Commit() error
 	Close() error

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// ErrStop ends an iteration early. The function that iterates returns it.
+// ErrStop is returned by a callback to end an iteration early. The iterating function passes it on to its caller, which
+// can filter it out with WithoutStop.
 var ErrStop = errors.New("stop")
 
 // WithoutStop returns nil for ErrStop, and any other error as it is.
@@ -16,8 +17,9 @@ func WithoutStop(err error) error {
 	return err
 }
 
-// EachRow calls f for the rows in [lo, hi) in order, until f returns an error, which it returns. newIter is a method of
-// an engine's reader, and what names the rows in its errors. f must not keep its arguments.
+// EachRow calls f for each row in [lo, hi), in order. It stops at the first error from f, and returns it. newIter is a
+// Reader's NewIter method or an equivalent, and what describes the rows in error messages. f must not retain its
+// arguments.
 func EachRow(
 	newIter func(lo, hi []byte) (Iterator, error),
 	what string,
@@ -37,12 +39,12 @@ func EachRow(
 	return ReadError(what, it.Error())
 }
 
-// EachRowOfKind is EachRow for all rows whose key begins with a given byte.
+// EachRowOfKind calls EachRow for all rows whose key starts with the byte prefix.
 func EachRowOfKind(r Reader, what string, prefix byte, f func(key, value []byte) error) error {
 	return EachRow(r.NewIter, what, []byte{prefix}, []byte{prefix + 1}, f)
 }
 
-// ReadError wraps an error of the engine with the data that was read. A nil err stays nil.
+// ReadError wraps an engine error with a description of the data that was being read. It returns nil if err is nil.
 func ReadError(what string, err error) error {
 	if err == nil {
 		return nil
@@ -50,7 +52,7 @@ func ReadError(what string, err error) error {
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-// Writer adds rows to a batch of the engine. It keeps the first error, which Commit returns.
+// Writer wraps a Batch so that callers need not check every write. It records the first error, which Commit returns.
 type Writer struct {
 	Batch Batch
 	err   error
@@ -62,7 +64,7 @@ func (w *Writer) Set(key, value []byte) { w.SetOrDelete(key, value, true) }
 // Delete removes a row.
 func (w *Writer) Delete(key []byte) { w.SetOrDelete(key, nil, false) }
 
-// DeleteSized is Delete for a row whose value has that many bytes.
+// DeleteSized deletes a row whose value has the given size. See Batch.DeleteSized.
 func (w *Writer) DeleteSized(key []byte, valueBytes int) {
 	if w.err == nil {
 		w.err = w.Batch.DeleteSized(key, valueBytes)
@@ -80,7 +82,7 @@ func (w *Writer) SetOrDelete(key, value []byte, present bool) {
 	}
 }
 
-// Commit commits the rows, unless one of them has failed.
+// Commit commits the batch, or returns the error of an earlier write.
 func (w *Writer) Commit() error {
 	if w.err != nil {
 		return w.err

@@ -7,11 +7,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tableBufferBytes is the size of the writes of a table.
+// tableBufferBytes is the size of the write buffer for a table file.
 const tableBufferBytes = 128 << 10
 
-// bufferedFS writes tables in large chunks. Pebble's own buffer has a fixed size of 4 KiB, which makes one system call
-// for each block. Pebble writes a table from start to end, and reads it only after it has synced and closed it.
+// bufferedFS writes tables in large chunks. Pebble's own buffer has a fixed size of 4 KiB, which costs one system call
+// per block. Buffering is safe because Pebble writes a table sequentially, and reads it only after syncing and closing
+// it.
 type bufferedFS struct{ vfs.FS }
 
 func (b bufferedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -22,7 +23,7 @@ func (b bufferedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 	return bufferedFile{f, bufio.NewWriterSize(f, tableBufferBytes)}, nil
 }
 
-// bufferedFile empties its buffer before every sync. After a failed write, all later calls fail, too.
+// bufferedFile flushes its buffer before every sync and before Close. After a failed write, all later calls fail too.
 type bufferedFile struct {
 	vfs.File
 	buffer *bufio.Writer

@@ -8,7 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestBufferedTables: each call that ends a series of writes passes them to the file, or returns their error.
+// Small writes to a table are buffered. Each kind of sync, and Close, writes the buffer to the file in one call, and
+// returns the error if that write fails.
 func TestBufferedTables(t *testing.T) {
 	for name, end := range map[string]func(vfs.File) error{
 		"Sync":     vfs.File.Sync,

@@ -8,26 +8,27 @@ import (
 )
 
 const (
-	// quietMemTables is the number of memtables that Pebble keeps without load.
+	// quietMemTables is the number of memtables that Pebble keeps when it is idle.
 	quietMemTables = 2
-	// busyMemTables is the least size of the cache under heavy writes, in memtables. Up to four memtables then wait for
-	// their flush, and open iterators keep some of the flushed ones.
+	// busyMemTables is the minimum cache size under heavy writes, as a multiple of the memtable size. Up to four
+	// memtables then wait to be flushed, and open iterators pin some that are already flushed.
 	busyMemTables = 8
-	// busyTime is the time after the start of a flush for which the writes count as heavy.
+	// busyTime is how long the write load counts as heavy after a flush has started.
 	busyTime = 2 * time.Second
 )
 
-// blockCache is Pebble's cache of blocks, with additional room during heavy writes.
+// blockCache is a Pebble block cache that grows temporarily during heavy writes.
 //
-// Pebble deducts all memtables from the size of its cache. Under heavy writes, nothing would be left of a small cache,
-// and every lookup would read the indexes and filters of its tables again. A cache that is always larger would fill up
-// on a quiet member too. So the additional room is reserved, and only released while memtables are being flushed.
+// Pebble deducts all memtables from its cache size. Under heavy writes, nothing would be left of a small cache, and
+// every lookup would have to read the table indexes and filters again. A permanently larger cache, however, would fill
+// up on an idle member too. The cache is therefore created with the larger size, and the extra part is blocked with
+// Cache.Reserve except while memtables are being flushed.
 type blockCache struct {
 	*pebble.Cache
 	spareBytes int
 
 	mu      sync.Mutex
-	release func() // ends the reservation; nil while the spare room is in use
+	release func() // undoes Cache.Reserve; nil while the extra space is available to the cache
 	timer   *time.Timer
 	closed  bool
 }
@@ -42,7 +43,7 @@ func newBlockCache(o Options) *blockCache {
 	return c
 }
 
-// grow is the listener for the start of a flush.
+// grow makes the extra space available for busyTime. It is called at the start of each flush.
 func (c *blockCache) grow(pebble.FlushInfo) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,14 +11,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestCacheSurvivesHeavyWrites: blocks stay cached although the memtables exceed the usual size of the cache. The
-// additional room is taken back when the flushes end.
+// During flushes, blocks stay cached even if the memtables exceed the normal cache size. The extra space is given up
+// when the flushes end.
 func TestCacheSurvivesHeavyWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openOn(t, vfs.NewMem())
 		defer d.Close()
 
-		// This stands for the memtables that wait for their flush.
+		// Simulate memtables that wait to be flushed and use up the whole normal cache size.
 		defer d.cache.Reserve(int(d.e.opts.BlockCacheBytes) + quietMemTables*int(d.e.opts.MemTableBytes))()
 
 		for i := range 2 {

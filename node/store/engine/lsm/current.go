@@ -15,6 +15,9 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
+// The store's directory may hold several generations (Pebble databases), for example while a snapshot is being
+// received. The file "current" holds the directory name of the generation in use, and a checksum.
+
 const (
 	currentFile = "current"
 	tempFile    = currentFile + ".tmp"
@@ -23,7 +26,7 @@ const (
 
 func generationName(number uint64) string { return fmt.Sprintf("gen-%016x", number) }
 
-// encodeCurrent returns the content of the file current.
+// encodeCurrent returns the contents of the file "current" for the given generation.
 func encodeCurrent(number uint64) []byte {
 	name := generationName(number)
 	return fmt.Appendf(nil, "%s %08x\n", name, crc32.Checksum([]byte(name), crc32.MakeTable(crc32.Castagnoli)))
@@ -39,13 +42,13 @@ func decodeCurrent(b []byte) (uint64, error) {
 	return 0, fmt.Errorf("content %q is not the name of a generation with its checksum: %w", b, engine.ErrCorrupt)
 }
 
-// Current reads the name of the current generation. Without that file it checks that the store is new. The error
-// matches engine.ErrCorrupt if the file is damaged or lost, or names a missing generation.
+// Current returns the number of the current generation. If the file "current" does not exist, it checks that the store
+// is new. The error matches engine.ErrCorrupt if that file is damaged or lost, or refers to a missing generation.
 func (e *Engine) Current() (number uint64, ok bool, err error) {
 	path := e.path(currentFile)
 	f, err := e.opts.FS.Open(path)
 	if isNotExist(err) && e.opts.ReadOnly {
-		return 0, false, nil // checkNew would remove the remains of an interrupted start
+		return 0, false, nil // checkNew would delete the leftovers of an interrupted start
 	}
 	if isNotExist(err) {
 		return 0, false, e.checkNew()
@@ -73,9 +76,9 @@ func (e *Engine) Current() (number uint64, ok bool, err error) {
 	return number, true, nil
 }
 
-// checkNew checks that a store without the file current is new. It may contain generation 1 without tables, from an
-// interrupted first start, and removes it. Tables are only written after the file, so a generation with tables means
-// that the file was lost.
+// checkNew checks that a store without the file "current" is really new. An interrupted first start may have left
+// generation 1 without tables, which checkNew removes. Tables are written only after the file exists, so a generation
+// with tables means that the file was lost.
 func (e *Engine) checkNew() error {
 	names, err := e.generations()
 	if err != nil {
@@ -103,7 +106,7 @@ func (e *Engine) checkNew() error {
 	return nil
 }
 
-// generations returns the names of all directories of generations, complete or not.
+// generations returns the names of all generation directories, including incomplete ones.
 func (e *Engine) generations() ([]string, error) {
 	names, err := e.opts.FS.List(e.dir)
 	if err != nil && !isNotExist(err) {
@@ -112,7 +115,8 @@ func (e *Engine) generations() ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, "gen-") }), nil
 }
 
-// SetCurrent makes a generation the current one. After an error of the disk either generation may be current.
+// SetCurrent atomically makes the given generation current. After an I/O error, either the old or the new generation
+// may be current.
 func (e *Engine) SetCurrent(number uint64) error {
 	fs := e.opts.FS
 	temp := e.path(tempFile)
@@ -151,10 +155,10 @@ func (e *Engine) remove(name string) error {
 	return nil
 }
 
-// RemoveOthers removes all other generations, which were replaced or come from interrupted imports.
+// RemoveOthers removes all generations except current. They have been replaced, or were left by interrupted imports.
 func (e *Engine) RemoveOthers(current uint64) error {
-	// The last process may have ended in SetCurrent, after the rename and without a successful sync. A power loss could
-	// then bring back the name of a generation that is removed here.
+	// The previous process may have died in SetCurrent, after the rename but before a successful sync. Without this
+	// sync, a power loss could bring back the old file "current", which refers to a generation that is removed here.
 	if err := syncDir(e.opts.FS, e.dir); err != nil {
 		return fmt.Errorf("store %s: %w", e.dir, err)
 	}

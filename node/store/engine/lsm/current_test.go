@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// TestGoldenCurrent pins the content of the file current. Version 1 is frozen.
+// TestGoldenCurrent pins the format of the file "current", which must not change.
 func TestGoldenCurrent(t *testing.T) {
 	const want = "67656e2d303030303030303030303030303130322037386237626164630a"
 	if got := hex.EncodeToString(encodeCurrent(258)); got != want {
@@ -17,7 +17,7 @@ func TestGoldenCurrent(t *testing.T) {
 	}
 }
 
-// FuzzDecodeCurrent: accepted content is exactly what would be written; everything else is reported as corruption.
+// decodeCurrent accepts only the exact output of encodeCurrent, and reports everything else as corruption.
 func FuzzDecodeCurrent(f *testing.F) {
 	f.Add(encodeCurrent(9))
 	f.Add([]byte("gen-"))

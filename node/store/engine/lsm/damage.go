@@ -15,12 +15,12 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// listener reports damage to onCorruption, and other errors of background work to the logger. By default Pebble would
-// end the process at the first damaged block.
+// listener returns a Pebble event listener that reports corruption to onCorruption, and other background errors to the
+// logger. By default, Pebble would exit the process at the first corrupt block.
 //
-// Pebble repeats some background work at once after it has met damage: a compaction of level 0, and the loading of a
-// table's statistics. That would take a whole processor. The failure itself is reported while Pebble holds its lock, so
-// the pause comes when the damage is met the next time.
+// After corruption, Pebble immediately retries some background work, namely level 0 compactions and the loading of
+// table statistics, which would keep a CPU busy. The listener cannot pause in BackgroundError, because Pebble holds its
+// lock during that call. It therefore pauses when the retry hits the corruption again.
 func (e *Engine) listener(onCorruption func(error)) *pebble.EventListener {
 	var retrying atomic.Bool
 	return &pebble.EventListener{
@@ -46,8 +46,9 @@ func damagedFile(path string, cause error) error {
 	return fmt.Errorf("%s: %w: %w", path, cause, engine.ErrCorrupt)
 }
 
-// CheckFile verifies all blocks of a table: data, index, filter and properties. It reads them from the disk, not from
-// Pebble's cache. There are no blob files, because the store separates large values itself.
+// CheckFile verifies all blocks (data, index, filter and properties) of the table with the highest number below before.
+// It reads them from the disk, not from Pebble's cache. There are no blob files to check, because the store separates
+// large values itself.
 func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error) {
 	number, err = d.tableBefore(before)
 	if err != nil || number == 0 {
@@ -76,7 +77,7 @@ func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64,
 	return number, damagedFile(path, err)
 }
 
-// tableBefore returns the highest number of a table in use that is below a number, or 0.
+// tableBefore returns the highest number of a live table that is less than before, or 0 if there is none.
 func (d db) tableBefore(before uint64) (number uint64, err error) {
 	levels, err := d.SSTables()
 	for _, table := range slices.Concat(levels...) {
@@ -87,7 +88,7 @@ func (d db) tableBefore(before uint64) (number uint64, err error) {
 	return number, err
 }
 
-// readTable calls f with a reader of a table that has no cache. It closes the file.
+// readTable calls f with an uncached reader for the table in file, and then closes the file.
 func (e *Engine) readTable(file vfs.File, f func(*sstable.Reader) error) error {
 	readable, err := sstable.NewSimpleReadable(file)
 	if err != nil {
@@ -107,7 +108,7 @@ func (e *Engine) readTable(file vfs.File, f func(*sstable.Reader) error) error {
 type pacedFile struct {
 	vfs.File
 	pace    func(bytes int) error
-	stopped error // of pace
+	stopped error // the error from pace, if any
 }
 
 func (f *pacedFile) ReadAt(b []byte, offset int64) (int, error) {

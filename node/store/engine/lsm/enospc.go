@@ -9,26 +9,31 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// DiskFullPolicy makes a store wait while the disk is full or the process has no file descriptor left. Pebble itself
-// retries a failed table forever without a pause, and ends the process if there is no space for its manifest.
+// DiskFullPolicy makes the store wait while the disk is full or the process has run out of file descriptors. Without
+// it, Pebble retries a failed table write forever without a pause, and exits the process if it cannot write its
+// manifest.
 type DiskFullPolicy struct {
-	// Wait is called, on any goroutine, before an operation is retried that found no space or no descriptor, and before
-	// the next table after one that failed for any reason. It also slows down work that fails at damage. The retry
-	// starts when Wait returns. Until then reads continue, and so do batches while there is space in the memtables.
+	// Wait is called, on any goroutine, before retrying an operation that failed for lack of space or file descriptors.
+	// It is also called before a table is created if the previous table failed for any reason, and to slow down
+	// background work that hits corruption. The retry starts when Wait returns. Meanwhile reads continue, and so do
+	// writes as long as the memtables have space.
 	//
-	// Wait returns an error, which must match its argument, if the store should be closed: the table then fails with
-	// it, and Pebble can be closed. Pebble keeps retrying until it is closed, so Wait must block for a moment even
-	// then. nil: a full disk is an error like any other.
+	// If the store is shutting down, Wait returns an error that wraps its argument. The table write then fails with
+	// that error, so that Pebble can be closed. Pebble keeps retrying until it is closed, so Wait must block briefly
+	// even then.
+	//
+	// If Wait is nil, a full disk is treated like any other error.
 	Wait func(error) error
-	// ReserveBytes is the free disk space, in bytes, that large flushes leave to compactions, which free space, and to
-	// the Raft log. Compactions, and the small flushes that let the log shrink, leave an eighth of it to the manifest.
+	// ReserveBytes is the free disk space that large flushes must leave for the Raft log and for compactions, which
+	// free space. Compactions and small flushes, which allow the log to be truncated, may use the reserve except for an
+	// eighth that is kept for the manifest.
 	ReserveBytes uint64
 }
 
 // compacting is Pebble's category for files that a compaction writes.
 const compacting vfs.DiskWriteCategory = "pebble-compaction"
 
-// manifestShare is ReserveBytes divided by the part of it that no table may use.
+// manifestShare defines the part of the reserve that no table may use: ReserveBytes/manifestShare.
 const manifestShare = 8
 
 // isShortage reports whether an error means that the disk is full or that no file descriptor is left.
@@ -40,15 +45,15 @@ func isNoDescriptor(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// retryFS is a file system that waits when the disk is full. A table fails at most once per call of Wait. All other
-// writes are retried until there is space, even if Wait returns an error: without space for its manifest Pebble would
-// end the process.
+// retryFS is a file system that applies a DiskFullPolicy. Table writes are allowed to fail, because Pebble retries
+// them, but at most one table fails per call to Wait. All other writes are retried until there is space, even if Wait
+// returns an error, because Pebble would exit the process if a manifest write failed.
 type retryFS struct {
 	vfs.FS
 	policy   DiskFullPolicy
 	work     *atomic.Uint64        // Options.Work
 	tableErr atomic.Pointer[error] // error of the last table that failed
-	added    atomic.Int64          // bytes of tables that add data, since their last check of the reserve
+	added    atomic.Int64          // bytes written by flushes and snapshot loads since the last reserve check
 }
 
 func newRetryFS(fs vfs.FS, p DiskFullPolicy, work *atomic.Uint64) vfs.FS {
@@ -81,11 +86,11 @@ func (f *retryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		if !isShortage(err) {
 			return f.wrap(file, name, false, err)
 		}
-		_ = f.policy.Wait(err) // retry even if the store should be closed: see retryFS
+		_ = f.policy.Wait(err) // retry even during shutdown; see retryFS
 	}
 }
 
-// waitAfterFailedTable calls Wait if the previous table has failed, and returns the error of Wait.
+// waitAfterFailedTable calls Wait if the previous table has failed, and returns Wait's error.
 func (f *retryFS) waitAfterFailedTable() error {
 	failure := f.tableErr.Swap(nil)
 	if failure == nil {
@@ -125,7 +130,7 @@ func (f *retryFS) wrap(file vfs.File, name string, isTable bool, err error) (vfs
 	return &retryFile{File: file, fs: f, name: name, isTable: isTable}, nil
 }
 
-// saveTableErr saves the error of a failed table.
+// saveTableErr records err, if it is not nil, so that the next table waits before it is created. It returns err.
 func (f *retryFS) saveTableErr(err error) error {
 	if err != nil {
 		f.tableErr.Store(&err)
@@ -133,7 +138,7 @@ func (f *retryFS) saveTableErr(err error) error {
 	return err
 }
 
-// Open opens a file for reading. If no descriptor is left it waits, until Wait returns an error.
+// Open opens a file for reading. If no file descriptor is available, it waits and retries until Wait returns an error.
 func (f *retryFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	for {
 		file, err := f.FS.Open(name, options...)
@@ -146,19 +151,19 @@ func (f *retryFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	}
 }
 
-// OpenDir opens a directory. Its sync is treated like a table's, because a flush includes it.
+// OpenDir opens a directory. A failed directory sync is treated like a failed table, because it is part of a flush.
 func (f *retryFS) OpenDir(name string) (vfs.File, error) {
 	dir, err := f.FS.OpenDir(name)
 	return f.wrap(dir, name, true, err)
 }
 
-// checkFree returns ENOSPC if fewer bytes than that are free.
+// checkFree returns ENOSPC if the free disk space is less than bytes.
 func (f *retryFS) checkFree(name string, bytes uint64) error {
 	usage, err := f.FS.GetDiskUsage(f.PathDir(name))
 	if err == nil && usage.AvailBytes < bytes {
 		return syscall.ENOSPC
 	}
-	return nil // no reserve if the free space is unknown
+	return nil // the reserve is not enforced if the free space is unknown
 }
 
 // retryFile is a file that is written through a retryFS.
@@ -167,11 +172,12 @@ type retryFile struct {
 	fs       *retryFS
 	name     string
 	isTable  bool
-	addsData bool // a table of a flush or of a received snapshot
+	addsData bool // the table is written by a flush or a snapshot load, not by a compaction
 	written  int  // bytes written since the last check of the reserve
 }
 
-// reserveCheckBytes is the number of bytes between two checks of the reserve, and so the size of a small flush.
+// reserveCheckBytes is the number of bytes written between two checks of the reserve. A flush that is smaller than this
+// may pass unchecked.
 const reserveCheckBytes = 256 << 10
 
 func (f *retryFile) Write(b []byte) (int, error) {
@@ -198,8 +204,8 @@ func (f *retryFile) writeTable(b []byte) (int, error) {
 	return n, f.save(err)
 }
 
-// checkReserve counts the bytes of the next write, and returns ENOSPC if the table may not grow. A flush has many
-// tables, which are counted together.
+// checkReserve accounts for a write of the given size, and returns ENOSPC if the table must not grow. A flush writes
+// many tables, whose sizes are counted together.
 func (f *retryFile) checkReserve(bytes int) error {
 	reserve := f.fs.policy.ReserveBytes
 	if f.addsData && f.fs.added.Add(int64(bytes)) >= reserveCheckBytes {
@@ -215,7 +221,7 @@ func (f *retryFile) checkReserve(bytes int) error {
 	return f.fs.checkFree(f.name, reserve/manifestShare)
 }
 
-// Sync records the error of a table that fails only now. A failed sync is never retried.
+// Sync syncs the file, and records an error as a failed table if the file is a table. A failed sync is never retried.
 func (f *retryFile) Sync() error { return f.save(f.File.Sync()) }
 
 // SyncData is like Sync.
@@ -230,7 +236,7 @@ func (f *retryFile) SyncTo(length int64) (bool, error) {
 // Close is like Sync.
 func (f *retryFile) Close() error { return f.save(f.File.Close()) }
 
-// save saves the error if the file is a table.
+// save records err as a failed table if the file is a table. It returns err.
 func (f *retryFile) save(err error) error {
 	if f.isTable {
 		return f.fs.saveTableErr(err)

@@ -10,7 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestRetriesKeepTheFirstError: while the store should be closed, each table waits and then fails with the same error.
+// During shutdown, DiskFullPolicy.Wait returns an error. Each retried table then fails with the same error, which must
+// not be wrapped once more per retry.
 func TestRetriesKeepTheFirstError(t *testing.T) {
 	policy := DiskFullPolicy{Wait: func(err error) error { return fmt.Errorf("stopped: %w", err) }}
 	files := newRetryFS(vfs.NewMem(), policy, new(atomic.Uint64))

@@ -9,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestOpenReplacesTheManifest: after a failed sync, the last record of the manifest may exist only in the page cache.
-// Yet a member treats everything in a newly opened store as durable. That is correct only because Pebble writes a new
-// manifest when it opens a database, which its documentation does not promise.
+// After a failed sync, the last manifest record may exist only in the page cache. Yet a member treats everything in a
+// newly opened store as durable. That is correct only because Pebble writes a new manifest when it opens a database.
+// Pebble's documentation does not promise this, so the test checks it.
 func TestOpenReplacesTheManifest(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	durableManifest := func() string {
@@ -46,7 +46,8 @@ type noDirSyncFS struct{ vfs.FS }
 
 func (noDirSyncFS) OpenDir(string) (vfs.File, error) { return nil, syscall.EIO }
 
-// TestInterruptedSwitchBecomesDurable: a start must not remove the old generation while the disk still names it.
+// If the switch to a new generation was not synced, RemoveOthers must make it durable before it removes the old
+// generation, to which the file "current" on disk still refers.
 func TestInterruptedSwitchBecomesDurable(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	e := New("store", Options{FS: disk})

@@ -16,24 +16,24 @@ import (
 const (
 	// memTables is the size of a loaded table, in memtables.
 	memTables = 2
-	// syncBytes is how many bytes of a table may be in the page cache before they are synced. A whole table in one
-	// burst would delay the next sync of the Raft log on the same disk.
+	// syncBytes is the amount of table data that may be dirty in the page cache. Syncing a whole table in one burst
+	// would delay the next sync of the Raft log on the same disk.
 	syncBytes = 512 << 10
 	// lowestLevel is the level into which an empty database ingests tables.
 	lowestLevel = 6
 )
 
-// loader fills an empty database with rows in key order: it writes tables in a directory beside the database, which
-// then ingests them. After an interruption, the next start removes that directory like a generation that is not
-// current.
+// loader bulk-loads rows in key order into an empty database. It writes tables to a directory next to the database,
+// which then ingests them. If the load is interrupted, the next start removes that directory along with the unused
+// generations.
 type loader struct {
 	db      *pebble.DB
 	fs      vfs.FS
 	dir     string
 	options sstable.WriterOptions
 	limit   int             // maximum size of a table's rows, in bytes
-	writer  *sstable.Writer // of the unfinished table; nil if there is none
-	bytes   int             // size of its rows
+	writer  *sstable.Writer // writes the current table; nil if there is none
+	bytes   int             // size of the rows in the current table
 	paths   []string
 }
 

@@ -15,24 +15,25 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Format is the version of Pebble's own files. It is pinned, not the newest one: as long as the layout version is the
-// same, the previous release must be able to read what a newer Pebble writes.
+// Format is Pebble's on-disk format version. It is pinned rather than set to the newest version, because the previous
+// Raftsman release must be able to read the files as long as the store's layout version is the same.
 const Format = pebble.FormatValueSeparation
 
-// Options configure the engine. All fields up to BlockCacheBytes, and Logger, are required.
+// Options configures the engine. FS, MemTableBytes, BlockCacheBytes and Logger are required.
 type Options struct {
 	FS vfs.FS
-	// MemTableBytes is the size of a memtable, which is what one flush makes durable.
+	// MemTableBytes is the size of a memtable, and thus the amount of data in one flush.
 	MemTableBytes uint64
-	// BlockCacheBytes is the largest size of the block cache, without the memtables. During heavy writes, both
-	// together may take the size of eight memtables if that is more.
+	// BlockCacheBytes is the maximum size of the block cache, not counting the memtables. During heavy writes, the
+	// cache and the memtables together may take eight times MemTableBytes if that is more.
 	BlockCacheBytes int64
 	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
 	OpenFiles int
 	Logger    pebble.Logger
 	// DiskFull configures waiting while the disk is full or no file descriptor is left; the zero value does not wait.
 	DiskFull DiskFullPolicy
-	// Work, if not nil, counts batches. With DiskFull it also counts writes to tables, and waits.
+	// Work, if not nil, is a progress counter that is incremented for each batch. If DiskFull.Wait is set, it is also
+	// incremented for each table write and each wait.
 	Work *atomic.Uint64
 	// BulkLoad makes flushes write larger tables. Use it only for a database that has no clients yet.
 	BulkLoad bool
@@ -40,7 +41,7 @@ type Options struct {
 	ReadOnly bool
 }
 
-// Engine stores generations in one directory.
+// Engine stores generations, each a Pebble database, in one directory.
 type Engine struct {
 	dir  string
 	opts Options
@@ -95,12 +96,14 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 	}, nil
 }
 
-// level0Tables is the number of tables from which level 0 is compacted although they do not overlap. The mover usually
-// keeps it below that. Pebble's default of 500 would leave a gigabyte for one later compaction.
+// level0Tables is the number of tables at which level 0 is compacted even if they do not overlap. The mover (see
+// mover.go) usually keeps level 0 below that. Pebble's default of 500 would accumulate a gigabyte for a single
+// compaction.
 const level0Tables = 64
 
-// A compaction of level 0 rewrites most of the level below it, however little it adds. So it waits for as many flushes
-// as make up level0Bytes, but not for more than maxLevel0Flushes, because a read looks into the tables of each flush.
+// A level 0 compaction rewrites most of the level below, however little data it adds. It is therefore delayed until the
+// flushes add up to level0Bytes, but by at most maxLevel0Flushes, because a read has to search the tables of each
+// flush.
 const (
 	level0Bytes      = 24 << 20
 	minLevel0Flushes = 2
@@ -110,18 +113,18 @@ const (
 // thresholdPerFlush is what each overlapping flush counts towards Pebble's L0CompactionThreshold.
 const thresholdPerFlush = 2
 
-// level0Threshold returns the L0CompactionThreshold for a size of the memtable.
+// level0Threshold returns the L0CompactionThreshold for the given memtable size.
 func level0Threshold(memTableBytes uint64) int {
 	flushes := level0Bytes / max(memTableBytes, 1)
 	return thresholdPerFlush * int(min(max(flushes, minLevel0Flushes), maxLevel0Flushes))
 }
 
-// manifestsPerMemTable is the size of a memtable divided by the size at which Pebble begins a new manifest.
+// manifestsPerMemTable sets the size at which Pebble rotates its manifest: MemTableBytes/manifestsPerMemTable.
 //
-// While Pebble opens a database, it holds every table that the manifest has ever listed in memory, which takes several
-// times the size of the file. With its default of 128 MiB, a small member that had written some tens of gigabytes since
-// its last start could not start again. A large database does not rotate too often: Pebble also waits until the
-// manifest has recorded as many changes as there are tables.
+// While Pebble opens a database, it keeps every table that the manifest has ever listed in memory, which takes several
+// times the manifest's size. With Pebble's default of 128 MiB, a small member that had written tens of gigabytes since
+// its last start would run out of memory on restart. A large database does not rotate too often, because Pebble also
+// waits until the manifest has recorded as many changes as there are tables.
 const manifestsPerMemTable = 16
 
 // options returns the Pebble options that all databases share.
@@ -142,8 +145,9 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 		EventListener:               e.listener(onCorruption),
 	}
 
-	// A bloom filter avoids most reads of tables that do not contain the key. An index that fits into one block saves a
-	// lookup for each read. With long keys it does not fit, and Pebble allocates 16 such blocks to write a table.
+	// A bloom filter avoids most reads of tables that do not contain the key. An index that fits in one block saves a
+	// lookup for each read. The block is not larger because, with long keys, Pebble allocates 16 index blocks to write
+	// a table.
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), IndexBlockSize: 64 << 10}
 	// The store compresses large values itself, once. Pebble would do that again at every compaction.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
@@ -155,11 +159,11 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	return options
 }
 
-// enlargeFlushedTables lets a flush write one table for each kind of row. Pebble waits for the sync of each table
-// before it begins the next, and with its default size these waits took a third of the time of a restore.
+// enlargeFlushedTables lets a flush write a single table for each kind of row. Pebble syncs each table before it starts
+// the next, and with the default table size these syncs take a third of the time of a restore.
 //
-// A compaction of level 0 must still fit into the reserve, so level 0 holds fewer of these tables, and a small volume
-// keeps small tables.
+// A level 0 compaction must still fit into the disk reserve. Level 0 therefore holds fewer of these tables, and a small
+// volume keeps small tables.
 func (e *Engine) enlargeFlushedTables(o *pebble.Options) {
 	const tables = level0Tables / 4
 	table := int64(min(e.opts.MemTableBytes, e.opts.DiskFull.ReserveBytes/tables))
@@ -172,8 +176,8 @@ func (e *Engine) enlargeFlushedTables(o *pebble.Options) {
 	o.TargetFileSizes[1] = 2 * defaultTableBytes // the lower levels keep their default sizes
 }
 
-// newComparer returns Pebble's default order of keys, with the prefixes of engine.Split. Bloom filters contain the
-// prefixes.
+// newComparer returns Pebble's default comparer, with engine.Split defining the key prefixes. Bloom filters contain
+// these prefixes.
 func newComparer() *pebble.Comparer {
 	c := *pebble.DefaultComparer
 	c.Split = engine.Split
@@ -194,11 +198,11 @@ func nextPrefix(dst, prefix []byte) []byte {
 	return dst
 }
 
-// splitByKind ends a table whenever the first byte of the keys changes. Rows of different kinds are never in one table,
-// so a compaction can process one kind alone. From level 0 Pebble still adds adjacent tables that overlap nothing
-// below, as long as the compaction does not become too large.
+// splitByKind ends a table whenever the first key byte, the row's kind, changes. Because a table never mixes kinds, a
+// compaction can process one kind alone. For level 0, Pebble still adds adjacent tables that overlap nothing below, as
+// long as the compaction does not become too large.
 func splitByKind(start []byte) (pebble.SpanPolicy, []byte, error) {
-	// Values stay in the blocks of their keys, where Pebble reports any damage with the name of the file.
+	// Keep values in the same blocks as their keys, where Pebble reports corruption with the file name.
 	policy := pebble.SpanPolicy{DisableValueSeparationBySuffix: true}
 	if len(start) == 0 || start[0] == 0xff {
 		return policy, nil, nil
@@ -206,8 +210,8 @@ func splitByKind(start []byte) (pebble.SpanPolicy, []byte, error) {
 	return policy, []byte{start[0] + 1}, nil
 }
 
-// openError adds ErrCorrupt to a failure to open the database, unless the operating system reports another cause (a
-// held lock, missing permission, a full disk, ...): then the data may be intact.
+// openError marks a failure to open the database as engine.ErrCorrupt, unless the operating system reports another
+// cause, such as a held lock, a missing permission or a full disk. In those cases the data may be intact.
 func openError(err error) error {
 	var errno syscall.Errno
 	if errors.As(err, &errno) && errno != syscall.ENOENT {
@@ -216,7 +220,8 @@ func openError(err error) error {
 	return errors.Join(err, engine.ErrCorrupt)
 }
 
-// markCorruption adds ErrCorrupt to Pebble's corruption errors; the message names the file. A nil err stays nil.
+// markCorruption makes Pebble's corruption errors match engine.ErrCorrupt, and adds the file name. It returns nil and
+// other errors unchanged.
 func markCorruption(err error) error {
 	if err == nil {
 		return nil

@@ -13,19 +13,19 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Pebble takes an invalid record of its manifest for a torn write. It opens at the state before that record, and
-// deletes all later tables. If correcting one bit makes a record valid, it is damaged and not torn. In that case
-// Open refuses the database, and Remains reads the corrected manifest.
+// Pebble treats an invalid manifest record as a torn write: it opens the database at the state before that record, and
+// deletes all later tables. If flipping a single bit makes the record valid, however, the record is corrupt rather than
+// torn. In that case Open fails, and SalvageReader reads the corrected manifest.
 //
-// A manifest has LevelDB's log format: blocks, each filled with chunks. A chunk is a checksum (4 bytes), the length of
-// the payload (2), a type (1), and the payload.
+// A manifest uses LevelDB's log format: a sequence of blocks, each filled with chunks. A chunk consists of a checksum
+// (4 bytes), the payload length (2 bytes), a type (1 byte), and the payload.
 const (
 	manifestBlockBytes = 32 << 10
 	chunkHeaderBytes   = 7
 )
 
-// checkManifest returns an error that matches engine.ErrCorrupt if the manifest of a database has a flipped bit. Pebble
-// reports all other errors when it opens the database.
+// checkManifest returns an error that matches engine.ErrCorrupt if the manifest in dir has a flipped bit. It ignores
+// all other problems, which Pebble reports when it opens the database.
 func checkManifest(fs vfs.FS, dir string) error {
 	description, err := pebble.Peek(dir, fs)
 	if err != nil || !description.Exists {
@@ -58,8 +58,8 @@ func (f correctedManifest) Read(block []byte) (int, error) {
 	return n, err
 }
 
-// correctBlock corrects the chunks of a block that have one flipped bit, and reports whether there were any. It stops
-// at any other invalid chunk.
+// correctBlock repairs, in place, the chunks in block that have one flipped bit, and reports whether there were any. It
+// stops at the first chunk that it cannot repair.
 func correctBlock(block []byte) (corrected bool) {
 	for len(block) >= chunkHeaderBytes {
 		if !isValidChunk(block) {
@@ -73,10 +73,11 @@ func correctBlock(block []byte) (corrected bool) {
 	return corrected
 }
 
-// correctChunk tries every bit of the first chunk. That takes a second for the largest one.
+// correctChunk tries flipping each bit of the block's first chunk, and reports whether that made the chunk valid. This
+// takes a second for a chunk of the maximum size.
 func correctChunk(block []byte) bool {
 	suspects := chunkBytes(block)
-	if suspects > len(block) { // torn, unless the length itself is wrong
+	if suspects > len(block) { // the chunk is torn, unless the length in its header is wrong
 		suspects = chunkHeaderBytes
 	}
 

@@ -9,12 +9,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestOpenAfterLongUptimeNeedsLittleMemory: the data stays the same, so the memory for opening the database must not
-// depend on the number of flushes since it was last opened.
+// The memory needed to open a database depends on its data, not on the number of flushes since it was last opened.
 func TestOpenAfterLongUptimeNeedsLittleMemory(t *testing.T) {
 	const (
 		flushes = 1000
-		kinds   = 8 // each flush writes one table for each
+		kinds   = 8 // each flush writes one table for each kind of row
 	)
 
 	disk := vfs.NewMem()

@@ -14,32 +14,33 @@ import (
 )
 
 const (
-	// minMovedBytes is how many bytes of values a flush must have for its tables to be moved. Smaller tables are better
-	// merged, or a quiet store would collect thousands of them.
+	// minMovedBytes is the minimum size of the value tables of a flush for them to be moved. Smaller tables should be
+	// merged instead, or an idle store would accumulate thousands of them.
 	minMovedBytes = 512 << 10
-	// maxMergedPerFreedByte is how many bytes a merge may read for each byte that its deletions free.
+	// maxMergedPerFreedByte is the number of bytes that a merge may read for each byte that its deletions free.
 	maxMergedPerFreedByte = 4
-	// moveTimeout is how long the closing of a database waits for the compaction of a move.
+	// moveTimeout is how long closing the database waits for a running move.
 	moveTimeout = time.Second
-	// maxFlushDelay is how long a flush waits for moves. The wait is limited because a move has the lowest priority,
-	// and Pebble's own compactions may take minutes, or never end on a full disk.
+	// maxFlushDelay is the maximum time that a flush waits for pending moves. The wait is limited because moves have
+	// the lowest priority, and Pebble's own compactions may take minutes, or never finish on a full disk.
 	maxFlushDelay = time.Second
-	// maxQueuedMoves is how many tables can wait for their move. Further tables are left to Pebble.
+	// maxQueuedMoves is the capacity of the queue of tables to move. Further tables are left to Pebble.
 	maxQueuedMoves = 256
 )
 
-// mover moves the tables of new large values out of level 0, which writes nothing but a record of the manifest.
+// mover moves newly flushed tables of large values from level 0 to the next level. Such a move only adds a manifest
+// record, and does not rewrite the table.
 //
-// These tables overlap no others, so Pebble would leave them in level 0 until that has level0Tables. Then it merges
-// them, which writes each value once more. Or, if they are too large for that, level 0 stays at its limit: each flush
-// then starts a compaction, for which Pebble prefers the keys. Rewriting all keys that often took a third of the CPU
-// time.
+// Large values are written in ascending key order, so their tables overlap no others. Pebble would leave them in level
+// 0 until it holds level0Tables tables, and then merge them, which writes each value again. If the tables are too large
+// to merge, level 0 stays at its limit instead. Every flush then triggers a compaction, for which Pebble prefers the
+// key tables, and rewriting all keys that often takes a third of the CPU time.
 //
-// Level 0 also reaches its limit if the writes are faster than the moves, and it does not recover while they last:
-// Pebble runs one compaction at a time, and the additional compactions of the keys leave no time for moves. Pebble does
-// not slow down the writes either, because it counts only tables that overlap. Thousands of tables would pile up, and
-// the cost of each move grows with their number. So a flush waits while too many moves are pending. Writes notice that
-// only if they fill all memtables meanwhile.
+// Level 0 also reaches its limit if writes outpace the moves, and it does not recover while the load lasts. Pebble runs
+// one compaction at a time, so the extra compactions of key tables leave no time for moves. Pebble does not throttle
+// writes either, because it counts only overlapping tables. Thousands of tables would pile up, and each move gets
+// slower as their number grows. A flush therefore waits while too many moves are pending. Writes are affected only if
+// they fill all memtables in the meantime.
 type mover struct {
 	tables chan pebble.TableInfo
 	// backlog is the number of queued tables above which a flush waits.
@@ -49,9 +50,9 @@ type mover struct {
 	moved      chan struct{} // signals the end of a move
 	stopping   chan struct{}
 	done       chan struct{}
-	cancel     context.CancelFunc // ends a move that has not begun
-	// inspecting is a lock that a move holds while it inspects tables. It is a channel because its holder waits for the
-	// disk, and the virtual time of a test stands still while a goroutine waits for a mutex.
+	cancel     context.CancelFunc // cancels a move whose compaction has not started
+	// inspecting is a lock that a move holds while it inspects tables. It is a channel because its holder does I/O, and
+	// the virtual time of testing/synctest does not advance while a goroutine waits for a mutex.
 	inspecting chan struct{}
 }
 
@@ -67,7 +68,7 @@ func newMover(level0Limit int) *mover {
 	}
 }
 
-// flushed is the EventListener's FlushEnd, which must not block.
+// flushed queues the value tables of a finished flush. It is Pebble's FlushEnd listener, so it must not block.
 func (m *mover) flushed(flush pebble.FlushInfo) {
 	var values []pebble.TableInfo
 	var bytes uint64
@@ -84,12 +85,12 @@ func (m *mover) flushed(flush pebble.FlushInfo) {
 	for _, table := range values {
 		select {
 		case m.tables <- table:
-		default: // it is left to Pebble
+		default: // the queue is full, so leave the table to Pebble
 		}
 	}
 }
 
-// kindOf returns the first byte of the keys in a table: see splitByKind.
+// kindOf returns the first byte that all keys in the table share; see splitByKind.
 func kindOf(table pebble.TableInfo) byte {
 	if key := table.Smallest.UserKey; len(key) > 0 {
 		return key[0]
@@ -138,8 +139,8 @@ func (m *mover) delayFlush() {
 // flushing is Pebble's category for files that a flush writes.
 const flushing vfs.DiskWriteCategory = "pebble-memtable-flush"
 
-// delayingFS delays the first table of each flush. The listener for the start of a flush cannot wait, because Pebble
-// calls it with the lock that the moves need.
+// delayingFS delays the first table of each flush while too many moves are pending. The FlushBegin listener cannot wait
+// itself, because Pebble calls it while holding a lock that the moves need.
 type delayingFS struct {
 	vfs.FS
 	mover *mover
@@ -161,9 +162,9 @@ func (m *mover) isStopping() bool {
 	}
 }
 
-// move compacts a table into the next level, if that is worth it.
+// move compacts table into the next level if isWorthMoving allows it.
 func (m *mover) move(ctx context.Context, db *pebble.DB, table pebble.TableInfo) {
-	// The range is the table's newest row, because Compact continues through all levels that overlap its range.
+	// The range covers only the table's last row, because Compact continues through all levels that overlap the range.
 	start := table.Largest.UserKey
 	end := append(slices.Clip(start), 0)
 
@@ -176,8 +177,8 @@ func (m *mover) move(ctx context.Context, db *pebble.DB, table pebble.TableInfo)
 	}
 }
 
-// compactUnlessClosed compacts a range. On a starved machine, moveTimeout can pass before the call has begun, and
-// Pebble reports a closed database with a panic.
+// compactUnlessClosed compacts [start, end), and tolerates a closed database, for which Pebble panics. On a starved
+// machine, moveTimeout can expire and the database be closed before this call has started.
 func compactUnlessClosed(ctx context.Context, db *pebble.DB, start, end []byte) {
 	defer func() {
 		cause := recover()
@@ -189,11 +190,12 @@ func compactUnlessClosed(ctx context.Context, db *pebble.DB, start, end []byte) 
 	_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
 }
 
-// isWorthMoving reports whether a table is still in level 0, and should leave it.
+// isWorthMoving reports whether table is still in level 0 and should be compacted now.
 //
-// A table with deletions by GC overlaps older values, so it is merged with them instead. That must be worth it: after
-// a compaction of each megabyte, each flush would rewrite the whole level. Deletions that free much must not wait,
-// because only below level 0 does Pebble count the space that they will free.
+// A table that contains deletions from garbage collection overlaps older values, so it has to be merged with them
+// rather than moved. The merge must free enough space to be worthwhile. Otherwise, if clients compact the history after
+// every megabyte, each flush would rewrite the whole level. On the other hand, deletions that free a lot must not wait,
+// because Pebble accounts for the space that they will free only once they are below level 0.
 func isWorthMoving(db *pebble.DB, table pebble.TableInfo, start, end []byte) bool {
 	levels, err := db.SSTables(pebble.WithKeyRangeFilter(start, end), pebble.WithProperties())
 	if err != nil || len(levels[0]) == 0 {
@@ -207,7 +209,7 @@ func isWorthMoving(db *pebble.DB, table pebble.TableInfo, start, end []byte) boo
 	return bytesBelow(db, table.Smallest.UserKey, end) <= freed*maxMergedPerFreedByte
 }
 
-// bytesBelow returns the size of the tables with which a range of level 0 would be merged.
+// bytesBelow returns the total size of the tables that the range [start, end) of level 0 would be merged with.
 func bytesBelow(db *pebble.DB, start, end []byte) (bytes uint64) {
 	sizes := db.Metrics().Levels
 	base := 1 + slices.IndexFunc(sizes[1:], func(l pebble.LevelMetrics) bool { return l.TablesCount > 0 })
@@ -222,10 +224,10 @@ func bytesBelow(db *pebble.DB, start, end []byte) (bytes uint64) {
 	return bytes
 }
 
-// stopAndClose ends the moves and closes the database.
+// stopAndClose stops the mover and closes the database.
 //
-// A move waits behind Pebble's own compactions, which on a full or damaged disk are repeated for ever. It can only be
-// canceled after Close: see Reclaim.
+// A move waits behind Pebble's own compactions, which are retried forever on a full or corrupt disk. The move can be
+// canceled only after the database is closed, because of the Pebble bug described in db.Reclaim.
 func (m *mover) stopAndClose(db *pebble.DB) error {
 	close(m.stopping)
 

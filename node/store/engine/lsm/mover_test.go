@@ -11,8 +11,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestValuesAreWrittenOnce: flushed values leave level 0 without being written again. A few deletions do not change
-// that, and many deletions free their space.
+// The mover moves flushed tables of large values (keys that start with "v") out of Pebble's level 0 without rewriting
+// them. See mover.go.
+
+// Flushed values leave level 0 without being rewritten. A few deletions do not cause a rewrite either, but many
+// deletions free their space.
 func TestValuesAreWrittenOnce(t *testing.T) {
 	const flushes = level0Tables + 1
 
@@ -96,14 +99,14 @@ func TestFlushesKeepPaceWithMoves(t *testing.T) {
 	})
 }
 
-// TestFlushDelayIsLimited checks that a stalled mover delays no flush while its backlog is small, and afterwards does
-// not stop the flushes.
+// A stalled mover does not delay flushes while its backlog is small. With a larger backlog, it delays each flush by
+// only maxFlushDelay.
 func TestFlushDelayIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openOn(t, slowOpenFS{vfs.NewMem(), time.Hour})
 		defer d.Close()
 
-		// The first table leaves the queue for the move that stalls.
+		// The first table does not count towards the backlog, because the stalled move has dequeued it.
 		undelayed := d.mover.backlog + 2
 		for i := range undelayed {
 			if got := timeFlush(t, d, i); got != 0 {
@@ -118,7 +121,7 @@ func TestFlushDelayIsLimited(t *testing.T) {
 	})
 }
 
-// TestCloseWhileTheMoverIsStalled: a member that stops on a stalled disk must not panic.
+// Closing the database while the mover waits for a stalled disk must not panic.
 func TestCloseWhileTheMoverIsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openOn(t, slowOpenFS{vfs.NewMem(), 2 * moveTimeout})

@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// orderedFS makes the name of a new manifest durable before Pebble refers to it. Pebble creates the manifest, names it
-// in a marker file, and then syncs the directory once. A loss of power before that sync may keep the marker and lose
-// the manifest, and the database can never be opened again.
+// orderedFS syncs the directory entry of a new manifest before Pebble refers to it. Pebble creates the manifest,
+// creates a marker file that points to it, and only then syncs the directory. A power loss before that sync could keep
+// the marker file but lose the manifest, and the database could never be opened again.
 type orderedFS struct{ vfs.FS }
 
 func (o orderedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {

@@ -9,15 +9,15 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Pebble's default size of a table in level 0, in bytes, and how many of them its base level holds. The sizes of all
-// other levels, and of compactions, follow from these.
+// Pebble's defaults for the size of a level 0 table, and for the number of such tables that fit in the base level. The
+// sizes of all other levels and of compactions are derived from these.
 const (
 	defaultTableBytes  = 2 << 20
 	tablesPerBaseLevel = 32
 )
 
-// limitTables makes tables and levels smaller on a small volume. A compaction frees its input only when it ends, so
-// its output must fit into the reserve.
+// limitTables makes tables and levels smaller on a small volume. A compaction frees its input only when it finishes, so
+// its output must fit into the disk reserve (ReserveBytes).
 func (p DiskFullPolicy) limitTables(o *pebble.Options) {
 	if p.ReserveBytes > 0 && p.ReserveBytes < level0Tables*defaultTableBytes {
 		o.L0CompactionFileThreshold = tablesPerBaseLevel
@@ -33,9 +33,9 @@ func (p DiskFullPolicy) limitTables(o *pebble.Options) {
 	o.LBaseMaxBytes = tablesPerBaseLevel * o.TargetFileSizes[0]
 }
 
-// Unmerged returns the size of level 0 and of the level into which it is compacted, unless that is the lowest one. The
-// tables of level 0 overlap each other, so one compaction may take all of them. Compactions of other levels take only a
-// few.
+// Unmerged returns the size of level 0 plus the size of the level that it is compacted into, unless that is the lowest
+// level. The tables of level 0 overlap each other, so one compaction may include all of them. Compactions of other
+// levels include only a few tables.
 func (d db) Unmerged() int64 {
 	levels := d.Metrics().Levels
 	for _, base := range levels[1 : len(levels)-1] {
@@ -46,8 +46,8 @@ func (d db) Unmerged() int64 {
 	return levels[0].TablesSize
 }
 
-// Reclaim compacts all rows into the lowest level, one table's range of keys at a time. It continues after an error,
-// because the next range may free the space that was missing, and returns the first one.
+// Reclaim compacts all rows into the lowest level, one table's key range at a time. It continues after an error,
+// because the next range may free the space that was missing, and returns the first error.
 func (d db) Reclaim(ctx context.Context) error {
 	d.closed.release()
 	levels, err := d.SSTables()
@@ -62,7 +62,7 @@ func (d db) Reclaim(ctx context.Context) error {
 	slices.SortFunc(edges, bytes.Compare)
 	edges = slices.CompactFunc(edges, bytes.Equal)
 
-	// Pebble 2.1 panics if a manual compaction is canceled after it has offered it to the scheduler.
+	// Pebble 2.1 panics if a manual compaction is canceled after Pebble has passed it to its scheduler.
 	uncanceled := context.WithoutCancel(ctx)
 
 	var first error

@@ -20,19 +20,19 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Remains reads the rows of a damaged database, and continues behind the parts that are unreadable.
+// Remains reads the intact rows of a corrupt database, and skips the key ranges that are unreadable.
 //
-// It reads through Pebble, which fails if any level that may hold a key is unreadable there. So a row that a damaged
-// table has replaced or deleted never reappears from an older table.
+// It reads through Pebble, which fails if any level that may hold a key is unreadable at that key. A row that a corrupt
+// table has replaced or deleted therefore never reappears from an older table.
 type Remains struct {
 	e     *Engine
 	db    *pebble.DB
-	edges map[string][][]byte // by the path of a damaged table; see edgeAfter
+	edges map[string][][]byte // cached boundaries of corrupt tables, by path; see edgeAfter
 }
 
-// OpenRemains opens the store in a directory, which no process may have open. It changes nothing there. Tables may be
-// missing, and so may the files that name the current generation and its manifest. The error matches engine.ErrCorrupt
-// if no manifest of that generation is readable.
+// OpenRemains opens the store in dir read-only. No other process may have the store open. It tolerates missing tables,
+// a missing file "current", and a missing manifest marker file. The error matches engine.ErrCorrupt if none of the
+// generation's manifests is readable.
 func OpenRemains(dir string, opts Options) (*Remains, error) {
 	files := &remainsFS{FS: opts.FS}
 	opts.FS = files
@@ -50,8 +50,9 @@ func OpenRemains(dir string, opts Options) (*Remains, error) {
 	options.DisableTableStats = true
 	db, err := pebble.Open(e.path(name), options.Clone())
 
-	// An earlier manifest describes an earlier state, which has its own applied index. Tables that were deleted since
-	// then are missing, and the log continues after it.
+	// If the current manifest is unusable, try each manifest, newest first. An earlier manifest describes an earlier
+	// state with its own applied index, from which the Raft log continues. Tables that have been deleted since then are
+	// missing.
 	for _, manifest := range files.manifests(e.path(name)) {
 		if err == nil || !errors.Is(openError(err), engine.ErrCorrupt) {
 			break
@@ -65,8 +66,8 @@ func OpenRemains(dir string, opts Options) (*Remains, error) {
 	return &Remains{e: e, db: db, edges: map[string][][]byte{}}, nil
 }
 
-// likelyGeneration returns the name of the current generation. If that is unknown it returns the oldest generation,
-// which was current at some time: a later generation may be an unfinished import.
+// likelyGeneration returns the directory name of the current generation. If that is unknown, it returns the oldest
+// generation, which must have been current at some time, whereas a later generation may be an unfinished import.
 func (e *Engine) likelyGeneration() (string, error) {
 	number, ok, err := e.Current()
 	if ok || (err != nil && !errors.Is(err, engine.ErrCorrupt)) {
@@ -86,12 +87,13 @@ func (e *Engine) likelyGeneration() (string, error) {
 // Close closes the database.
 func (r *Remains) Close() error { return r.db.Close() }
 
-// Rows calls row for the readable rows whose keys begin with a byte, in order. It calls gap where rows may be missing:
-// between the last row and the key resume. Neither may keep its arguments. Rows returns the first error of row, or one
-// that is not caused by damage.
+// Rows calls row, in order, for each readable row whose key starts with the byte kind. It calls gap wherever rows may
+// be missing, namely between the previous row and the key resume. Neither callback may retain its arguments. Rows
+// returns the first error from row, or a read error that is not caused by corruption.
 //
-// After an error it narrows the range to the next edge of the damaged table, and gives up only the keys between two
-// neighbouring edges. Here the second block of a table in level 0 is damaged:
+// The "edges" of a table are the keys at which its blocks start and end. After a read error, Rows narrows the range to
+// the next edge of the corrupt table, so that it loses only the keys between two adjacent edges. In this example, the
+// second block of a level 0 table is corrupt:
 //
 //	level 0:        [c  d] [f  g] [i  k]      edges: c, after d, after g, after k
 //	level 6:    a  b      e      h      m
@@ -117,7 +119,8 @@ func (r *Remains) Rows(kind byte, row func(key, value []byte) error, gap func(re
 	return nil
 }
 
-// read calls row for the rows in [from, limit) until it meets damage. next is the first key that it has not passed.
+// read calls row for the rows in [from, limit) until it hits corruption, which it returns as damage. next is the key at
+// which reading should continue.
 func (r *Remains) read(from, limit []byte, row func(key, value []byte) error) (next []byte, damage, err error) {
 	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: limit})
 	if err != nil {
@@ -139,8 +142,8 @@ func (r *Remains) read(from, limit []byte, row func(key, value []byte) error) (n
 	return next, it.Error(), nil
 }
 
-// edgeAfter returns the first edge after a key of the table that an error names, or nil. The edges of a table are its
-// first key, and the keys that follow each of its blocks.
+// edgeAfter returns the first edge after key in the table that the error damage refers to, or nil if there is none. The
+// edges of a table are its first key, and the key just after each of its blocks.
 func (r *Remains) edgeAfter(key []byte, damage error) []byte {
 	info := pebble.ExtractDataCorruptionInfo(damage)
 	if info == nil {
@@ -164,8 +167,8 @@ func (r *Remains) edgeAfter(key []byte, damage error) []byte {
 	return edges[i]
 }
 
-// separators returns an upper bound for the keys of each block of a table. It returns none if the table's index is
-// unreadable: then the whole table is.
+// separators returns an upper bound for the keys of each block in the table at path. It returns nil if the table's
+// index is unreadable, in which case the whole table is unreadable.
 func (r *Remains) separators(path string) (keys [][]byte) {
 	file, err := r.e.opts.FS.Open(path)
 	if err != nil {
@@ -196,15 +199,17 @@ func (r *Remains) separators(path string) (keys [][]byte) {
 	return keys
 }
 
-// remainsFS takes no lock, because the directory may be read-only. It reads zeros from sectors that the disk cannot
-// read, so that Pebble reports them as damage of their table.
+// remainsFS is the file system for reading a corrupt database. It takes no file lock, because the directory may be
+// read-only. It returns zeros for sectors that the disk cannot read, so that Pebble reports them as corruption of their
+// table.
 type remainsFS struct {
 	vfs.FS
-	// manifest, if set, takes the place of the manifest that Pebble's marker file names.
+	// manifest, if set, is used instead of the manifest that Pebble's marker file points to.
 	manifest string
 }
 
-// The beginnings of the names of Pebble's manifests, and of the empty file whose name ends with the current one.
+// The name prefixes of Pebble's manifests and of its marker file, an empty file whose name ends with the name of the
+// current manifest.
 const (
 	manifestPrefix = "MANIFEST-"
 	markerPrefix   = "marker.manifest."
@@ -241,8 +246,8 @@ func (f remainsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	return remainsFile{file}, nil
 }
 
-// Pebble reads each block of a table with one call, together with a trailer that ends with the block's checksum. Any
-// read of more than largeBlockBytes is such a block.
+// Pebble reads each table block with a single call, including a trailer that ends with the block's checksum. Any read
+// of more than largeBlockBytes is such a block read.
 const (
 	largeBlockBytes    = 8 << 10
 	blockChecksumBytes = 4

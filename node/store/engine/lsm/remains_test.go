@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestDamagedLargeValue: only the damaged value is lost, and its block never reaches Pebble's slow search for a flipped
-// bit. The long keys make the index of the table a large block too.
+// When a large value is corrupt, salvage loses only that value. The corrupt block is detected before Pebble starts its
+// slow search for a flipped bit. The long keys make the table's index a large block too.
 func TestDamagedLargeValue(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const names = "abcde"
@@ -52,7 +52,7 @@ func TestDamagedLargeValue(t *testing.T) {
 	}
 }
 
-// damageValue changes the first occurrence of a text in each table of the directory store.
+// damageValue overwrites the first occurrence of text with zeros in each table under the directory "store".
 func damageValue(t *testing.T, text string) {
 	tables, _ := filepath.Glob("store/*/*.sst")
 	for _, table := range tables {

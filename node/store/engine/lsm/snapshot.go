@@ -14,7 +14,7 @@ import (
 // releaseDelay is how long closed snapshots are collected before Pebble releases them.
 const releaseDelay = 10 * time.Millisecond
 
-// snapshot is a snapshot whose Close never waits.
+// snapshot is a Pebble snapshot whose Close never blocks; see closedSnapshots.
 type snapshot struct {
 	*pebble.Snapshot
 	closed *closedSnapshots
@@ -32,9 +32,9 @@ func (s *snapshot) Close() error {
 	return nil
 }
 
-// closedSnapshots releases snapshots in the background. When its oldest snapshot is closed, Pebble looks for a
-// compaction, and first waits for any write of its manifest. On a slow or full disk that would stop the applier, which
-// closes a snapshot at every commit.
+// closedSnapshots releases snapshots in the background. When its oldest snapshot is closed, Pebble tries to schedule a
+// compaction, and first waits for any manifest write in progress. On a slow or full disk, that would stall the
+// goroutine that applies log entries, which closes a snapshot at every commit.
 type closedSnapshots struct {
 	releasing sync.Mutex // taken before mu
 
@@ -42,7 +42,7 @@ type closedSnapshots struct {
 	pending []*pebble.Snapshot
 }
 
-// release returns when Pebble has released all snapshots that were closed before the call.
+// release blocks until Pebble has released all snapshots that were closed before the call.
 func (c *closedSnapshots) release() {
 	c.releasing.Lock()
 	defer c.releasing.Unlock()
@@ -52,8 +52,8 @@ func (c *closedSnapshots) release() {
 	c.pending = nil
 	c.mu.Unlock()
 
-	for _, s := range slices.Backward(pending) { // the oldest last, so that Pebble looks only once
-		_ = s.Close() // it has no error
+	for _, s := range slices.Backward(pending) { // oldest last, so that Pebble tries to schedule only once
+		_ = s.Close() // it never fails
 	}
 }
 

@@ -10,14 +10,15 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// A member that starts on another node has an empty page cache, and its first clients list their keys. Large values lie
-// in the order of their revisions, so that takes one operation of the disk for each key: 30 s for 15,000 values of
-// 10 KB, at 500 operations a second. Reading the same tables from start to end takes 3 s.
+// A member that starts on another node has an empty page cache, and its first clients typically list their keys. Large
+// values are stored in revision order, so a list needs one random read per key: 30 s for 15,000 values of 10 KB at 500
+// IOPS. Reading the same tables sequentially into the page cache takes only 3 s.
 
-// warmReadBytes is the size of one such read. Only one runs at a time, because syncs of the log wait behind it.
+// warmReadBytes is the size of one sequential read. Only one read runs at a time, because syncs of the Raft log have to
+// wait behind it.
 const warmReadBytes = 512 << 10
 
-// Warm reads the most useful tables that fit into the given bytes, until ctx ends.
+// Warm reads the most useful tables into the page cache, up to the given number of bytes. It stops when ctx is done.
 func (d db) Warm(ctx context.Context, bytes int64) {
 	buffer := make([]byte, warmReadBytes)
 	for _, number := range d.tablesToWarm(bytes) {
@@ -27,8 +28,9 @@ func (d db) Warm(ctx context.Context, bytes int64) {
 	}
 }
 
-// tablesToWarm returns the numbers of the most useful tables that fit: the keys, which every request needs, and then
-// the newest other rows, of which the fewest have been replaced.
+// tablesToWarm returns the numbers of the most useful tables that fit in room bytes. The key tables come first, because
+// every request needs them. The other tables follow newest first, because the newest rows are the least likely to be
+// obsolete.
 func (d db) tablesToWarm(room int64) (numbers []uint64) {
 	levels, _ := d.SSTables() // without options it reads no file
 	tables := slices.Concat(levels...)
@@ -53,7 +55,8 @@ func (d db) tablesToWarm(room int64) (numbers []uint64) {
 	return numbers
 }
 
-// warmTable reads a table. It ignores errors: a compaction may have deleted it, and real reads report damage.
+// warmTable reads one table. It ignores errors, because a compaction may have deleted the table, and regular reads will
+// report any corruption.
 func (d db) warmTable(ctx context.Context, number uint64, buffer []byte) {
 	file, err := d.e.opts.FS.Open(d.tablePath(number))
 	if err != nil {

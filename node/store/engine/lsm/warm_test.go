@@ -10,7 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestWarming: of four tables of 1 MiB, those that fit are read, the keys and the newest values first.
+// Warm reads as many tables as fit in its limit, starting with the key table ("k") and the newest value table ("v3").
+// The test has four tables of 1 MiB, and a limit of 2.5 MiB.
 func TestWarming(t *testing.T) {
 	const mebibyte = 1 << 20
 

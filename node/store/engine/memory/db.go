@@ -10,14 +10,14 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// db is an open generation.
+// db implements engine.DB for an open generation (one database) on the simulated disk.
 type db struct {
 	d            *Disk
 	g            *generation
 	onCorruption func(error)
 }
 
-// state is one state of an open generation.
+// state is an immutable view of a generation's rows. It implements engine.Snapshot.
 type state struct {
 	db   *db
 	rows rows
@@ -30,7 +30,7 @@ func (d *db) newest() state {
 	return state{d, d.g.newest()}
 }
 
-// durable returns the state that would survive a loss of power now.
+// durable returns the state that would survive a power loss now.
 func (d *db) durable() state {
 	d.d.mu.Lock()
 	defer d.d.mu.Unlock()
@@ -96,7 +96,7 @@ func (d *db) CheckFile(_ uint64, pace func(bytes int) error) (uint64, error) {
 	return 0, it.Error()
 }
 
-// Close drops everything that is not durable, so that the next opener cannot depend on it.
+// Close discards all unflushed writes, so that the next user of the generation cannot depend on them.
 func (d *db) Close() error {
 	d.d.mu.Lock()
 	defer d.d.mu.Unlock()
@@ -267,7 +267,7 @@ func (l loader) Finish() error {
 	return l.db.Flush()
 }
 
-// add records the state after a batch.
+// add records the state after a batch. If there are more than maxStates, it drops every other state.
 func (g *generation) add(s rows) {
 	g.unflushed = append(g.unflushed, s)
 	if len(g.unflushed) <= maxStates {

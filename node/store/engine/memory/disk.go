@@ -1,10 +1,10 @@
-// Package memory is the storage engine of simulated stores. It keeps rows in memory, on a simulated disk that can lose
-// power, fill up, fail and corrupt data. It is deterministic: it has no goroutines, clock or random source of its own.
-// Pebble makes older memtables durable at any time; here this happens when the caller requests it (FlushSome).
+// Package memory implements an in-memory storage engine for simulations. Its simulated disk can lose power, fill up,
+// fail and corrupt data. It is deterministic, because it has no goroutines, clock or random source of its own. Whereas
+// Pebble flushes older memtables at arbitrary times, this engine does so only when the caller requests it (FlushSome).
 //
-// A state is an immutable list of rows, so a snapshot needs no copy. The disk also keeps the state after each batch
-// since the newest durable one. A loss of power goes back to one of these states, never to one in between. Pebble
-// behaves in the same way, because its flushes are atomic.
+// A state is an immutable list of rows, so a snapshot needs no copy. For each generation (database), the disk keeps the
+// durable state and the state after each later batch. A power loss reverts to one of these states, never to the middle
+// of a batch. Pebble behaves the same way, because its flushes are atomic.
 package memory
 
 import (
@@ -19,18 +19,18 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// maxStates is the maximum number of states that are kept for a loss of power. Beyond it every other one is dropped, as
-// if memtables were larger.
+// maxStates is the maximum number of unflushed states that are kept for a power loss. Beyond that, every other state is
+// dropped, as if the memtables were larger.
 const maxStates = 256
 
-// Disk is the simulated disk of one store and implements engine.Engine. It knows which data would survive a loss of
-// power.
+// Disk is the simulated disk of one store, and implements engine.Engine. It tracks which data would survive a power
+// loss.
 type Disk struct {
 	mu struct {
 		sync.Mutex
 		generations map[uint64]*generation
 		current     uint64 // 0 while there is none
-		nameCorrupt bool   // the name of the current generation is damaged
+		nameCorrupt bool   // the record of which generation is current is corrupt
 		rules       []Rule
 		altered     []*row // rows that Alter has changed
 	}
@@ -44,7 +44,7 @@ type generation struct {
 	number    uint64
 	open      bool
 	durable   rows
-	unflushed []rows // the state after each batch since then, in order
+	unflushed []rows // the state after each batch since the durable state, in order
 }
 
 func (g *generation) newest() rows {
@@ -54,7 +54,7 @@ func (g *generation) newest() rows {
 	return g.durable
 }
 
-// flush makes the first n of the states since the durable one durable.
+// flush makes the first n unflushed batches durable.
 func (g *generation) flush(n int) {
 	if n > 0 {
 		g.durable = g.unflushed[n-1]
@@ -161,7 +161,7 @@ func (d *Disk) Generations() []uint64 {
 	return slices.Sorted(maps.Keys(d.mu.generations))
 }
 
-// FlushSome makes a random part of the batches durable that are not yet, as Pebble does when an older memtable is full.
+// FlushSome makes a random number of the oldest unflushed batches durable, as Pebble does when a memtable is full.
 func (d *Disk) FlushSome(rng *rand.Rand) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -171,9 +171,9 @@ func (d *Disk) FlushSome(rng *rand.Rand) {
 	}
 }
 
-// Crash returns the disk as it is found after a loss of power now. Each generation is at its durable state or, at
-// random, at a later state whose flush had finished but was not reported yet. Rules are removed; damage stays. The old
-// disk remains with the process that lost power: its further writes do not reach the new one.
+// Crash simulates a power loss, and returns the disk that the next process finds. Each generation is at its durable
+// state or, at random, at a later state whose flush had finished but was not reported yet. Fault rules are removed, but
+// corruption stays. The crashed process can keep using d, and its writes do not affect the returned disk.
 func (d *Disk) Crash(rng *rand.Rand) *Disk {
 	found := d.Clone()
 	if rng.IntN(2) == 0 {
@@ -185,7 +185,7 @@ func (d *Disk) Crash(rng *rand.Rand) *Disk {
 	return found
 }
 
-// Clone returns a copy of the disk without open generations and rules.
+// Clone returns a copy of the disk, in which all generations are closed and no fault rules are set.
 func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -200,5 +200,5 @@ func (d *Disk) Clone() *Disk {
 	return c
 }
 
-// errClosed is returned by closed generations. The store never uses one.
+// errClosed is returned when a closed generation is used, which the store never does.
 var errClosed = errors.New("generation is closed")

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Op is a set of operations.
+// Op is a bit set of disk operations into which a fault can be injected.
 type Op uint8
 
 const (
@@ -26,8 +26,8 @@ const (
 	OpSpace  = OpFlush | OpSwitch
 )
 
-// Rule is one fault. It lets the first After matching operations pass and hits the next Times ones, or all others if
-// Times is 0.
+// Rule injects a fault. The first After operations that match Ops succeed. The next Times matching operations fail, or
+// all further ones if Times is 0.
 type Rule struct {
 	Ops   Op
 	After int
@@ -47,7 +47,7 @@ func (d *Disk) Set(rules ...Rule) {
 	d.mu.rules = slices.Clone(rules)
 }
 
-// hitLocked counts an operation for every matching rule and returns the first rule that hits it, or nil.
+// hitLocked counts op in every matching rule, and returns the first rule that fires, or nil.
 func (d *Disk) hitLocked(op Op) *Rule {
 	var hit *Rule
 	for i := range d.mu.rules {
@@ -66,7 +66,7 @@ func (d *Disk) hitLocked(op Op) *Rule {
 // injectedErrorLocked returns the injected error of an operation that changes nothing, or nil.
 func (d *Disk) injectedErrorLocked(op Op, what string) error { return d.doLocked(op, what, func() {}) }
 
-// doLocked executes an operation unless a rule prevents it.
+// doLocked runs do unless a rule prevents it, and returns the injected error, if any.
 func (d *Disk) doLocked(op Op, what string, do func()) error {
 	rule := d.hitLocked(op)
 	if rule == nil || rule.Err == nil || rule.TakesEffect {
@@ -78,7 +78,7 @@ func (d *Disk) doLocked(op Op, what string, do func()) error {
 	return fmt.Errorf("%s: %w", what, rule.Err)
 }
 
-// blockRows is about how many rows one corruption damages at most.
+// blockRows is the maximum number of rows that one call to Corrupt damages.
 const blockRows = 8
 
 // Corrupt damages some adjacent durable rows of the current generation. It returns false if there are none. Reads of a
@@ -107,16 +107,16 @@ func (d *Disk) Corrupt(rng *rand.Rand) bool {
 	return true
 }
 
-// CorruptName damages the name of the current generation: the store cannot be opened any more.
+// CorruptName corrupts the record of which generation is current, so that the store cannot be opened any more.
 func (d *Disk) CorruptName() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.nameCorrupt = true
 }
 
-// Alter changes the value of one row in all states of the current generation, without the knowledge of the open store.
-// Later reads return the new value without an error. The row is drawn from the durable ones. change returns its new
-// value, or nil to leave it. ok is false if no row was changed.
+// Alter simulates silent corruption: it changes the value of a random durable row in all states of the current
+// generation. Later reads return the new value without an error. change returns the new value, or nil to leave the row
+// alone. ok is false if no row was changed.
 func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte) []byte) (key []byte, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// formatState formats a state, or the error that prevents reading it.
+// formatState returns the rows in [lo, hi) as text, or the message of the read error.
 func formatState(t *testing.T, newIter func(lo, hi []byte) (engine.Iterator, error), lo, hi []byte) string {
 	t.Helper()
 	it, err := newIter(lo, hi)
@@ -86,8 +86,8 @@ func commit(t *testing.T, rng *rand.Rand, b engine.DB, model map[string]string) 
 	return errors.Join(rows.Commit(), rows.Close())
 }
 
-// TestAgainstAMap compares all readable states with a plain map: the newest, every snapshot and the durable one. A loss
-// of power must go back to the durable state or a later one after a complete batch.
+// The newest state, snapshots and the durable state all match a plain map. A power loss reverts to the durable state,
+// or to a later state after a complete batch.
 func TestAgainstAMap(t *testing.T) {
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -176,8 +176,7 @@ func readMap(t *testing.T, b engine.DB) map[string]string {
 	return m
 }
 
-// TestStatesAreBounded: without flushes the number of states kept for a loss of power is limited, and the newest is
-// among them.
+// Without flushes, the number of states that are kept for a power loss is limited, and the newest state is among them.
 func TestStatesAreBounded(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	d := New()
@@ -201,8 +200,8 @@ func TestStatesAreBounded(t *testing.T) {
 	}
 }
 
-// TestRules: a rule affects only the selected operations, in the given order and with its error. With TakesEffect the
-// operation takes effect anyway.
+// A fault rule fails only the selected operations, with its error, and the first matching rule wins. With TakesEffect,
+// the operation is performed despite the error.
 func TestRules(t *testing.T) {
 	full, broken := errors.New("no space"), errors.New("input or output error")
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -246,7 +245,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// TestCorrupt: reads of damaged rows return an error in every state. All other rows stay readable, and so does a row
+// After Corrupt, reading a damaged row fails in every state. All other rows stay readable, and so does a damaged row
 // that is written again.
 func TestCorrupt(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 4))
@@ -371,8 +370,9 @@ func TestGenerations(t *testing.T) {
 	}
 }
 
-// TestAlter: an altered row is read without an error in every state that contained it, and after a loss of power.
-// Earlier snapshots and other rows stay the same. The alteration is gone once the row is overwritten in every state.
+// After Alter, the changed value is returned without an error in every state that contained the row, and after a power
+// loss. Earlier snapshots and other rows stay the same. Altered reports false once the row is overwritten in every
+// state.
 func TestAlter(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 6))
 	d := New()

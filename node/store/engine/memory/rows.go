@@ -8,7 +8,7 @@ import (
 // row is one key and its value. It is immutable and shared by all states that contain it.
 type row struct{ key, value []byte }
 
-// rows is one state: its rows in the order of their keys. It is immutable.
+// rows is an immutable state of a database: a list of rows sorted by key.
 type rows []*row
 
 // find returns the position of the first row at or after key, and whether it has that key.
@@ -40,7 +40,7 @@ func (rs rows) apply(batch []*row) rows {
 	return next
 }
 
-// Hash is FNV-1a: a hash that is the same in every process, for the tables of simulated stores.
+// Hash computes FNV-1a. Simulated stores use it for their hash tables, because it is the same in every process.
 func Hash(key []byte) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for _, b := range key {
