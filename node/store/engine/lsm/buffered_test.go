@@ -38,8 +38,11 @@ func TestBufferedTables(t *testing.T) {
 				}
 			}
 
-			if err := end(f); !errors.Is(err, failure) || writes != 1 {
-				t.Errorf("%s returns %v after %d writes, want %v after one", name, err, writes, failure)
+			if err := end(f); !errors.Is(err, failure) {
+				t.Errorf("%s: error = %v, want %v", name, err, failure)
+			}
+			if writes != 1 {
+				t.Errorf("%s: %d writes reached the file, want 1", name, writes)
 			}
 		}
 	}

@@ -28,16 +28,19 @@ func TestCacheSurvivesHeavyWrites(t *testing.T) {
 			}
 
 			_, closer, err := d.Get(key)
-			if err != nil || closer.Close() != nil {
-				t.Fatalf("the get fails: %v", err)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := closer.Close(); err != nil {
+				t.Fatal(err)
 			}
 			if d.cache.Size() == 0 {
-				t.Error("nothing is cached after a flush")
+				t.Error("cache size after a flush and a read = 0, want the block to be cached")
 			}
 
 			<-time.After(2 * busyTime)
 			if size := d.cache.Size(); size != 0 {
-				t.Errorf("the cache of a quiet database exceeds its size by %d bytes", size)
+				t.Errorf("cache size of the idle database = %d, want 0", size)
 			}
 		}
 	})

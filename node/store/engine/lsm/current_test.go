@@ -13,7 +13,7 @@ import (
 func TestGoldenCurrent(t *testing.T) {
 	const want = "67656e2d303030303030303030303030303130322037386237626164630a"
 	if got := hex.EncodeToString(encodeCurrent(258)); got != want {
-		t.Errorf("the format has changed (version 1 is frozen): %s, want %s", got, want)
+		t.Errorf("encodeCurrent(258) = %s, want %s (the format must not change)", got, want)
 	}
 }
 
@@ -24,7 +24,7 @@ func FuzzDecodeCurrent(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, err := decodeCurrent(b)
 		if err == nil && !bytes.Equal(encodeCurrent(n), b) {
-			t.Fatalf("%q names generation %d", b, n)
+			t.Fatalf("decodeCurrent(%q) = %d, want an error because that number is encoded differently", b, n)
 		}
 		if err != nil && !errors.Is(err, engine.ErrCorrupt) {
 			t.Fatalf("decode %q: got %v, want ErrCorrupt", b, err)

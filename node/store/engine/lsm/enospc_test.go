@@ -18,12 +18,12 @@ func TestRetriesKeepTheFirstError(t *testing.T) {
 
 	_, first := files.Create("missing/1.sst", compacting)
 	if !errors.Is(first, fs.ErrNotExist) {
-		t.Fatalf("a table in a missing directory: %v", first)
+		t.Fatalf("Create in a missing directory: error = %v, want ErrNotExist", first)
 	}
 
 	for retry := range 3 {
 		if _, err := files.Create("2.sst", compacting); fmt.Sprint(err) != "stopped: "+first.Error() {
-			t.Errorf("retry %d: %v", retry, err)
+			t.Errorf("retry %d: error = %v, want stopped: %v", retry, err, first)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestOpenReplacesTheManifest(t *testing.T) {
 	for start, flushes := range []int{0, 1, 3, 0, 0} {
 		d := openOn(t, disk)
 		if durableManifest() == previous {
-			t.Errorf("start %d still depends on %s", start, previous)
+			t.Errorf("start %d: the durable manifest is still %s, want a new one", start, previous)
 		}
 
 		for range flushes {

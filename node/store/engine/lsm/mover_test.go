@@ -39,15 +39,18 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 		for i := range flushes {
 			flushValue(i)
 		}
-		if m := d.Metrics(); m.Levels[0].TablesCount > 0 || m.Total().TableBytesCompacted > 0 {
-			t.Errorf("tables stay in level 0, or were written again:\n%v", m)
+		if m := d.Metrics(); m.Levels[0].TablesCount > 0 {
+			t.Errorf("level 0 has %d tables, want 0:\n%v", m.Levels[0].TablesCount, m)
+		}
+		if m := d.Metrics(); m.Total().TableBytesCompacted > 0 {
+			t.Errorf("%d bytes were rewritten, want 0:\n%v", m.Total().TableBytesCompacted, m)
 		}
 
 		deleteValue(0)
 		deleteValue(flushes / 3)
 		flushValue(flushes)
 		if m := d.Metrics(); m.Total().TableBytesCompacted > 0 {
-			t.Errorf("values were written again for two deletions:\n%v", m)
+			t.Errorf("%d bytes were rewritten after two deletions, want 0:\n%v", m.Total().TableBytesCompacted, m)
 		}
 
 		for i := range flushes + 1 {
@@ -55,7 +58,7 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 		}
 		flushValue(flushes + 1)
 		if m := d.Metrics(); m.Total().TablesSize > 2*minMovedBytes {
-			t.Errorf("deleted values keep their space:\n%v", m)
+			t.Errorf("size after deleting all = %d, want at most %d:\n%v", m.Total().TablesSize, 2*minMovedBytes, m)
 		}
 	})
 }

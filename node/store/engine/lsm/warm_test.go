@@ -12,7 +12,7 @@ import (
 
 // Warm reads as many tables as fit in its limit, starting with the key table ("k") and the newest value table ("v3").
 // The test has four tables of 1 MiB, and a limit of 2.5 MiB.
-func TestWarming(t *testing.T) {
+func TestWarmReadsKeysAndNewestValues(t *testing.T) {
 	const mebibyte = 1 << 20
 
 	disk := &sequentialReads{FS: vfs.NewMem(), bytes: map[string]int{}}
@@ -46,9 +46,13 @@ func TestWarming(t *testing.T) {
 		}
 	}
 
+	if len(want) != 2 {
+		t.Fatalf("found %d tables that start at k or v3, want 2", len(want))
+	}
+
 	d.Warm(t.Context(), 2.5*mebibyte)
-	if len(want) != 2 || !maps.Equal(disk.bytes, want) {
-		t.Errorf("bytes read: %v, want %v", disk.bytes, want)
+	if !maps.Equal(disk.bytes, want) {
+		t.Errorf("bytes read per table = %v, want %v", disk.bytes, want)
 	}
 }
 

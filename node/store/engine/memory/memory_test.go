@@ -120,7 +120,7 @@ func TestAgainstAMap(t *testing.T) {
 			check("the snapshot", formatState(t, snap.NewIter, nil, nil), states[before])
 			value, closer, err := b.Get(lo)
 			if want, ok := model[string(lo)]; err != nil || ok != (closer != nil) || string(value) != want {
-				t.Fatalf("seed %d: %x is %x, %v, %v; want %x, %v", seed, lo, value, closer, err, want, ok)
+				t.Fatalf("seed %d: Get(%x) = %x, %v, %v; want %x, found: %v", seed, lo, value, closer, err, want, ok)
 			}
 
 			switch rng.IntN(20) {
@@ -129,12 +129,12 @@ func TestAgainstAMap(t *testing.T) {
 					t.Fatal(err)
 				}
 				durable = len(states) - 1
-				check("what is durable", formatState(t, b.NewDurableIter, nil, nil), states[durable])
+				check("the durable state", formatState(t, b.NewDurableIter, nil, nil), states[durable])
 			case 1:
 				d.FlushSome(rng)
 				now := formatState(t, b.NewDurableIter, nil, nil)
 				if !slices.Contains(states[durable:], now) {
-					t.Fatalf("seed %d: %q is durable, which never was the state", seed, now)
+					t.Fatalf("seed %d: durable state = %q, want one of the states since the last flush", seed, now)
 				}
 			case 2:
 				atLeast := formatState(t, b.NewDurableIter, nil, nil)
@@ -142,9 +142,9 @@ func TestAgainstAMap(t *testing.T) {
 				b = open(t, d, 1, true)
 				found := formatState(t, b.NewIter, nil, nil)
 				if at := lastIndex(states, found); at < durable || at < slices.Index(states, atLeast) {
-					t.Fatalf("seed %d: found state %d %q, %d was durable", seed, at, found, durable)
+					t.Fatalf("seed %d: state after a crash = %q (batch %d), want %q or later", seed, found, at, atLeast)
 				}
-				check("what is durable", formatState(t, b.NewDurableIter, nil, nil), found)
+				check("the durable state", formatState(t, b.NewDurableIter, nil, nil), found)
 				durable = lastIndex(states, found)
 				states = states[:durable+1]
 				model = readMap(t, b)
@@ -188,7 +188,7 @@ func TestStatesAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := len(d.mu.generations[1].unflushed); n > maxStates {
-			t.Fatalf("%d states are kept after %d batches", n, i+1)
+			t.Fatalf("%d states are kept after %d batches, want at most %d", n, i+1, maxStates)
 		}
 	}
 
@@ -196,7 +196,7 @@ func TestStatesAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, want := formatState(t, b.NewDurableIter, nil, nil), formatMap(model, nil, nil); got != want {
-		t.Fatalf("durable is %q, want %q", got, want)
+		t.Fatalf("durable state = %q, want %q", got, want)
 	}
 }
 
@@ -235,13 +235,19 @@ func TestRules(t *testing.T) {
 	}
 
 	d.Set(Rule{Ops: OpSwitch, Err: broken}, Rule{Ops: OpSwitch, Err: full})
-	if err := d.SetCurrent(1); !errors.Is(err, broken) || d.mu.current != 0 {
-		t.Fatalf("switched to %d: %v", d.mu.current, err)
+	if err := d.SetCurrent(1); !errors.Is(err, broken) {
+		t.Fatalf("SetCurrent with two rules: error = %v, want %v", err, broken)
+	}
+	if d.mu.current != 0 {
+		t.Fatalf("current generation after a failed SetCurrent = %d, want 0", d.mu.current)
 	}
 
 	d.Set(Rule{Ops: OpSwitch, Err: broken, TakesEffect: true})
-	if err := d.SetCurrent(1); !errors.Is(err, broken) || d.mu.current != 1 {
-		t.Fatalf("switched to %d: %v", d.mu.current, err)
+	if err := d.SetCurrent(1); !errors.Is(err, broken) {
+		t.Fatalf("SetCurrent with TakesEffect: error = %v, want %v", err, broken)
+	}
+	if d.mu.current != 1 {
+		t.Fatalf("current generation with TakesEffect = %d, want 1", d.mu.current)
 	}
 }
 
@@ -251,7 +257,7 @@ func TestCorrupt(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 4))
 	d := New()
 	if d.Corrupt(rng) {
-		t.Fatal("an empty disk has rotted")
+		t.Fatal("Corrupt on an empty disk = true, want false")
 	}
 
 	var reported error
@@ -271,9 +277,9 @@ func TestCorrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	snap, sound := b.NewSnapshot(), d.Clone()
+	snap, intact := b.NewSnapshot(), d.Clone()
 	if !d.Corrupt(rng) {
-		t.Fatal("nothing has rotted")
+		t.Fatal("Corrupt = false, want true")
 	}
 
 	var bad []byte
@@ -282,14 +288,17 @@ func TestCorrupt(t *testing.T) {
 		if err == nil && bytes.Equal(value, []byte{i}) {
 			continue
 		}
-		if !errors.Is(err, engine.ErrCorrupt) || reported == nil || reported.Error() != err.Error() {
-			t.Fatalf("row %d: %x, %v; Damaged received %v", i, value, err, reported)
+		if !errors.Is(err, engine.ErrCorrupt) {
+			t.Fatalf("Get(%d) = %x, %v; want the written value or ErrCorrupt", i, value, err)
+		}
+		if reported == nil || reported.Error() != err.Error() {
+			t.Fatalf("Get(%d): onCorruption received %v, want %v", i, reported, err)
 		}
 		bad = append(bad, i)
 	}
 
 	if len(bad) == 0 || len(bad) > blockRows || int(bad[len(bad)-1]-bad[0]) != len(bad)-1 {
-		t.Fatalf("rotten: %v", bad)
+		t.Fatalf("damaged rows = %v, want 1 to %d adjacent rows", bad, blockRows)
 	}
 
 	for name, newIter := range map[string]func(lo, hi []byte) (engine.Iterator, error){
@@ -302,12 +311,12 @@ func TestCorrupt(t *testing.T) {
 			t.Errorf("%s: read %s, want ErrCorrupt", name, got)
 		}
 		if got := formatState(t, newIter, nil, bad[:1]); strings.Count(got, "=") != int(bad[0]) {
-			t.Errorf("%s before the damage: %s", name, got)
+			t.Errorf("%s: rows before the damage = %s, want %d rows", name, got, bad[0])
 		}
 	}
 
-	if got := formatState(t, open(t, sound, 1, true).NewIter, nil, nil); strings.Count(got, "=") != 100 {
-		t.Errorf("the older copy: %s", got)
+	if got := formatState(t, open(t, intact, 1, true).NewIter, nil, nil); strings.Count(got, "=") != 100 {
+		t.Errorf("rows of a clone from before Corrupt = %s, want 100 rows", got)
 	}
 
 	again := b.NewBatch(0)
@@ -315,12 +324,12 @@ func TestCorrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if value, _, err := b.Get(bad[:1]); err != nil || string(value) != "new" {
-		t.Errorf("written again: %q, %v", value, err)
+		t.Errorf("Get of a rewritten row = %q, %v; want \"new\", nil", value, err)
 	}
 
 	d.CorruptName()
 	if _, _, err := d.Crash(rng).Current(); !errors.Is(err, engine.ErrCorrupt) {
-		t.Errorf("the damaged name of the generation: %v", err)
+		t.Errorf("Current after CorruptName: error = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -329,44 +338,50 @@ func TestGenerations(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 5))
 	d := New()
 	if _, ok, err := d.Current(); ok || err != nil {
-		t.Fatalf("a new disk: %v, %v", ok, err)
+		t.Fatalf("Current on a new disk: ok = %v, error = %v; want false, nil", ok, err)
 	}
 	if _, err := d.Open(1, true, nil); !errors.Is(err, engine.ErrCorrupt) {
-		t.Fatalf("what is not there: %v", err)
+		t.Fatalf("Open of a missing generation: error = %v, want ErrCorrupt", err)
 	}
 
 	b := open(t, d, 1, false)
 	if _, err := d.Open(1, true, nil); err == nil || errors.Is(err, engine.ErrCorrupt) {
-		t.Fatalf("opened twice: %v", err)
+		t.Fatalf("Open of an open generation: error = %v, want an error other than ErrCorrupt", err)
 	}
 	if err := d.Remove(1); err == nil {
-		t.Fatal("removed what is open")
+		t.Fatal("Remove of an open generation succeeded, want an error")
 	}
 
 	begun := d.Crash(rng) // an interrupted first start
-	if _, ok, err := begun.Current(); ok || err != nil || len(begun.Generations()) != 0 {
-		t.Fatalf("a start that was cut off: %v, %v, %v", ok, err, begun.Generations())
+	if _, ok, err := begun.Current(); ok || err != nil {
+		t.Fatalf("Current after an interrupted first start: ok = %v, error = %v; want false, nil", ok, err)
+	}
+	if got := begun.Generations(); len(got) != 0 {
+		t.Fatalf("generations after an interrupted first start = %v, want none", got)
 	}
 	if err := errors.Join(commit(t, rng, b, map[string]string{}), b.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := d.Crash(rng).Current(); !errors.Is(err, engine.ErrCorrupt) {
-		t.Fatalf("data without a current generation: %v", err)
+		t.Fatalf("Current with data but no current generation: error = %v, want ErrCorrupt", err)
 	}
 
 	second := open(t, d, 2, false)
 	if err := errors.Join(d.SetCurrent(2), b.Close(), d.RemoveOthers(2)); err != nil {
 		t.Fatal(err)
 	}
-	if n, ok, err := d.Current(); n != 2 || !ok || err != nil || !slices.Equal(d.Generations(), []uint64{2}) {
-		t.Fatalf("in force: %d, %v, %v of %v", n, ok, err, d.Generations())
+	if n, ok, err := d.Current(); n != 2 || !ok || err != nil {
+		t.Fatalf("Current = %d, %v, %v; want 2, true, nil", n, ok, err)
+	}
+	if got := d.Generations(); !slices.Equal(got, []uint64{2}) {
+		t.Fatalf("generations after RemoveOthers = %v, want [2]", got)
 	}
 	if err := errors.Join(second.Close(), d.Remove(2)); err != nil {
 		t.Fatal(err)
 	}
 
 	if _, _, err := d.Current(); !errors.Is(err, engine.ErrCorrupt) {
-		t.Fatalf("the one in force was lost: %v", err)
+		t.Fatalf("Current after the current generation was removed: error = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -394,19 +409,19 @@ func TestAlter(t *testing.T) {
 
 	before, snap := formatMap(model, nil, nil), b.NewSnapshot()
 	if _, ok := d.Alter(rng, func(_, _ []byte) []byte { return nil }); ok || d.Altered() {
-		t.Fatal("altered into nothing")
+		t.Fatal("Alter changed a row although the callback returned nil")
 	}
 
 	key, ok := d.Alter(rng, change)
 	if !ok || !d.Altered() {
-		t.Fatalf("not altered: %v, %v", ok, d.Altered())
+		t.Fatalf("Alter = %v and Altered = %v, want both true", ok, d.Altered())
 	}
 
 	was := model[string(key)]
 	model[string(key)] += "!"
 	after := formatMap(model, nil, nil)
 	if after == before {
-		t.Fatal("nothing differs")
+		t.Fatal("the expected state is the same before and after Alter")
 	}
 
 	for name, newIter := range map[string]func(lo, hi []byte) (engine.Iterator, error){
@@ -428,9 +443,12 @@ func TestAlter(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !d.Altered() {
-		t.Error("what is durable is still altered, and Altered does not say so")
+		t.Error("Altered = false while the durable state has the altered row, want true")
 	}
-	if err := b.Flush(); err != nil || d.Altered() {
-		t.Errorf("overwritten everywhere, and still altered: %v", err)
+	if err := b.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if d.Altered() {
+		t.Error("Altered = true after the row was overwritten in every state, want false")
 	}
 }
