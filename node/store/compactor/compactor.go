@@ -17,15 +17,15 @@ import (
 
 // Retention defines how much history is kept. The zero value keeps all of it.
 type Retention struct {
-	// Period keeps every revision for at least this long, and at most a tenth longer. At least 1 s.
+	// Period keeps every revision for at least this long, and at most 10% longer. If set, it must be at least 1 s.
 	Period time.Duration
 	// Revisions keeps this number of the newest revisions. It is enforced every five minutes, as in etcd.
 	Revisions int64
 }
 
-// ParseRetention parses the values of etcd's flags --auto-compaction-mode and --auto-compaction-retention: periodic
-// with a duration, or a number of hours, or revision with a number of revisions. A retention of "" or "0" keeps all
-// history. The error for any other value names the flag and its valid forms.
+// ParseRetention parses the values of etcd's flags --auto-compaction-mode and --auto-compaction-retention. In mode
+// "periodic", retention is a duration or a number of hours. In mode "revision", it is a number of revisions. A
+// retention of "" or "0" keeps all history. For any other value, the error includes the flag and its valid forms.
 func ParseRetention(mode, retention string) (Retention, error) {
 	if mode != "periodic" && mode != "revision" {
 		return Retention{}, fmt.Errorf("--auto-compaction-mode is %q: it must be periodic or revision", mode)
@@ -66,19 +66,19 @@ func (r Retention) interval() time.Duration {
 	return 0
 }
 
-// revisionHistory contains the revisions that a member has recorded, whether it leads or not.
+// revisionHistory records which revision the store had at which time. Followers keep it too.
 type revisionHistory struct {
 	retention Retention
-	samples   []sample // oldest first, for one period and one interval
+	samples   []sample // oldest first; they cover one period plus one interval
 }
 
-// sample is the revision at a time of a monotonic clock.
+// sample is the store's revision at a reading of the monotonic clock.
 type sample struct {
 	at       time.Duration
 	revision kv.Revision
 }
 
-// next records the revision and returns the one to compact at, or 0 for none.
+// next records the current revision, and returns the revision to compact at, or 0 if none is due.
 func (h *revisionHistory) next(now time.Duration, revision kv.Revision) kv.Revision {
 	if h.retention.Period == 0 {
 		return max(0, revision-kv.Revision(h.retention.Revisions))
@@ -110,7 +110,8 @@ type Log interface {
 	Propose(ctx context.Context, c command.Command) (kv.Result, error)
 }
 
-// Run compacts the history at the interval given by keep while this member leads, until ctx ends.
+// Run periodically compacts the history according to retention whenever this member is the leader, until ctx is done.
+// It returns at once if retention keeps all history.
 func Run(ctx context.Context, retention Retention, store Store, replicated Log, log logr.Logger) {
 	interval := retention.interval()
 	if interval == 0 {

@@ -58,7 +58,7 @@ func TestHistoryByTime(t *testing.T) {
 	}
 }
 
-// enablingLeader enables authentication just before it applies the first proposal.
+// enablingLeader is a fake store and log. It enables authentication just before it applies a proposal.
 type enablingLeader struct {
 	state     *auth.State
 	compacted kv.Revision
@@ -83,7 +83,7 @@ func (l *enablingLeader) Propose(_ context.Context, c command.Command) (res kv.R
 	return res, nil
 }
 
-// TestCompactsAsRoot: the first compaction succeeds although authentication is enabled while it is in flight.
+// The first compaction succeeds even if authentication is enabled while the proposal is in flight.
 func TestCompactsAsRoot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -96,7 +96,7 @@ func TestCompactsAsRoot(t *testing.T) {
 	})
 }
 
-// TestFrozenStoreIsNotCompacted: each proposal would be rejected, and logged as a failure.
+// No compaction is proposed while an alarm forbids it, because each proposal would be rejected and logged as a failure.
 func TestFrozenStoreIsNotCompacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -1,3 +1,4 @@
-// Package compactor compacts old revisions of the store while this member leads, like etcd's automatic compaction.
-// Every member records its revisions, so that a new leader continues where the old one stopped.
+// Package compactor periodically compacts old revisions of the store, like etcd's automatic compaction. Only the leader
+// proposes compactions, but every member samples the revision over time, so that a new leader can continue where the
+// old leader stopped.
 package compactor

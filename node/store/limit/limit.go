@@ -1,9 +1,9 @@
-// Package limit has the limits of the state machine, and their errors. They bound what every member must do and
-// keep for a log entry. Packages kv and auth check them when the entry is applied, by counting, so all members reject
-// the same commands. A rejected command changes nothing.
+// Package limit defines the limits of the state machine, and their errors. The limits bound the work and memory that a
+// log entry can cost each member. Packages kv and auth check them when the entry is applied. The checks count
+// operations and bytes rather than time, so all members reject the same commands. A rejected command changes nothing.
 //
-// The constants are frozen like the format of commands: they decide what a log means. The limits that are settings
-// travel in the command (command.Limits).
+// Like the command format, the constants must never change, because they determine the result of replaying a log.
+// Configurable limits are carried in each command (command.Limits).
 package limit
 
 import "fmt"
@@ -12,51 +12,53 @@ import "fmt"
 const (
 	// KeyBytes is the maximum length of a stored key. The storage engine keeps keys in its indexes and its manifest.
 	KeyBytes = 8 << 10
-	// BoundBytes is the maximum length of any other key: one that is read, compared or deleted, or a bound of a range
-	// or a permission. The next page of a list begins at the last key and a zero byte.
+	// BoundBytes is the maximum length of a key that is only read, compared or deleted, and of a bound of a range or
+	// permission. It is one more than KeyBytes, because the next page of a list starts at the last key plus a zero
+	// byte.
 	BoundBytes = KeyBytes + 1
 	// Operations is the maximum number of compares and operations in a transaction, in both branches and at all depths.
 	Operations = 1 << 16
-	// DefaultWork is the default for the work of a write, in keys that it visits. Package kv defines what counts.
+	// DefaultWork is the default limit for the work of a write, in visited keys. Package kv defines what counts.
 	DefaultWork = 1_000_000
-	// KeptBytes is the maximum size of the values that a transaction keeps with IgnoreValue, besides the first one.
+	// KeptBytes is the maximum total size of the values that a transaction's puts keep with IgnoreValue, not counting
+	// the first such value.
 	KeptBytes = 8 << 20
 )
 
 // Limits of leases.
 const (
-	// DefaultLeases is the default for the number of leases. A member holds each in about 250 bytes of memory.
+	// DefaultLeases is the default limit for the number of leases. Each lease takes about 250 bytes of memory.
 	DefaultLeases = 200_000
-	// MaxLeases is the highest setting for the number of leases. It bounds the memory to read a backup.
+	// MaxLeases is the highest configurable lease limit. It bounds the memory needed to read a backup.
 	MaxLeases = 2_000_000
-	// RootLeasePart says that only users with the role root may grant the last twentieth of the leases.
+	// RootLeasePart reserves the last 1/RootLeasePart of the lease limit for users with the root role.
 	RootLeasePart = 20
 )
 
 // Limits of users and roles.
 const (
-	// AuthBytes is the maximum encoded size of all users and roles, and so bounds their number. A member holds them in
-	// memory, and writes them again at each change.
+	// AuthBytes is the maximum encoded size of all users and roles, and thus bounds their number. A member holds them
+	// in memory, and rewrites all of them on each change.
 	AuthBytes = 2 << 20
 	// NameBytes is the maximum length of the name of a user or a role, and of a password hash.
 	NameBytes = 1 << 10
-	// UserRoles is the maximum number of roles of one user. The check of a permission may search all of them.
+	// UserRoles is the maximum number of roles per user. A permission check may have to search all of them.
 	UserRoles = 1000
 )
 
-// Alarms is the maximum number of alarms that clients have activated. A member writes them with every batch.
+// Alarms is the maximum number of alarms that clients can activate. A member writes all alarms with every batch.
 const Alarms = 64
 
-// Error is the type of this package's errors. Each names a limit and says what to do.
+// Error is the type of this package's errors. Each message states the exceeded limit and a remedy.
 type Error struct {
-	format string // of the message, with one verb for the limit
+	format string // the message, with one verb for the limit
 	limit  int
 }
 
 // Error returns the message.
 func (e Error) Error() string { return fmt.Sprintf(e.format, e.limit) }
 
-// At returns the error for another value of the limit. It matches e.
+// At returns a copy of e that reports the given value of the limit. errors.Is still matches it with e.
 func (e Error) At(limit int) Error { return Error{e.format, limit} }
 
 // Is reports whether target is the error for the same limit, at any value.
@@ -65,7 +67,7 @@ func (e Error) Is(target error) bool {
 	return ok && other.format == e.format
 }
 
-// The errors for the limits of the same names. ErrKeyBytes is also that for BoundBytes.
+// Each error belongs to the limit of the same name. ErrKeyBytes is also used for BoundBytes.
 var (
 	ErrKeyBytes = Error{"a key or the end of a range is longer than the limit of %d bytes: " +
 		"use shorter keys, and keep large data in values", KeyBytes}

@@ -1,9 +1,9 @@
-// Package prefixes finds the prefixes of keys that take the most space, in bounded memory.
+// Package prefixes finds the key prefixes that take the most space, using bounded memory.
 //
 // A store may have more prefixes than fit into memory, and its history is not sorted by key. The first pass therefore
-// keeps only candidates, by lossy counting (Manku and Motwani, 2002): when the table is full, the lighter half is
-// dropped. A prefix with more than 0.2 % of all bytes always remains. If the pass has dropped any, a second one counts
-// the candidates exactly.
+// keeps only a table of candidates, using lossy counting (Manku and Motwani, 2002): when the table is full, the smaller
+// half of the candidates is dropped. A prefix with more than 0.2% of all bytes always remains. If any candidates were
+// dropped, a second pass counts the remaining candidates exactly.
 package prefixes
 
 import (
@@ -18,14 +18,15 @@ import (
 const (
 	// maxCandidates is the size of the table.
 	maxCandidates = 8192
-	// MaxBytes is about the most memory that Tree uses, including its result.
+	// MaxBytes is the approximate maximum memory that Tree uses, including its result.
 	MaxBytes = maxCandidates * 4 * usage.MaxPrefixBytes
 )
 
 // Scan calls add for every version of the keys with the request's prefix. It must yield the same versions every time.
 type Scan func(add func(key []byte, size usage.Size)) error
 
-// Tree returns the largest prefixes for a valid request. It calls scan once or twice, and returns its error.
+// Tree returns the largest prefixes as a tree. request must be valid. Tree calls scan once or twice, and returns any
+// error from it.
 func Tree(request usage.Request, scan Scan) (usage.Node, error) {
 	t := &table{request: request, candidates: map[string]*candidate{}}
 	if err := scan(t.add); err != nil {
@@ -46,7 +47,7 @@ type table struct {
 	request    usage.Request
 	total      usage.Size
 	candidates map[string]*candidate
-	// dropped is the most bytes that a prefix outside the table can have.
+	// dropped is an upper bound for the size of any prefix that is not in the table.
 	dropped int64
 	// recounting is set in the second pass, which adds no candidates.
 	recounting bool
@@ -56,7 +57,7 @@ type candidate struct {
 	usage.Size
 	// parentBytes is the length of the prefix one level up.
 	parentBytes int
-	// missed is the most bytes that the prefix can have had before it entered the table.
+	// missed is an upper bound for the bytes of this prefix that were seen before it entered the table.
 	missed int64
 }
 
@@ -120,7 +121,8 @@ func (t *table) beginRecount() {
 func (t *table) tree() usage.Node {
 	children := map[string][]string{}
 	for prefix, c := range t.candidates {
-		// After a second pass, a prefix below the bound is a random one among many that are as large.
+		// Omit prefixes that are not larger than dropped. Many dropped prefixes may be just as large, so listing these
+		// would be arbitrary.
 		if c.Total() > t.dropped {
 			parent := prefix[:c.parentBytes]
 			children[parent] = append(children[parent], prefix)

@@ -29,6 +29,7 @@ func treeOf(t *testing.T, request usage.Request, versions []version) (_ usage.No
 	return root, passes
 }
 
+// describe formats a tree as "prefix=size[children]".
 func describe(n usage.Node) string {
 	var children []string
 	for _, child := range n.Children {
@@ -67,8 +68,8 @@ func TestLevels(t *testing.T) {
 	}
 }
 
-// TestManyPrefixes hides a prefix of small versions among far more prefixes than the table holds, each larger than one
-// of these versions. The prefix must be found, and every size must equal a plain sum.
+// A prefix that consists of many tiny versions is found among far more prefixes than the table holds, although each of
+// those is larger than a single tiny version. All reported sizes are exact.
 func TestManyPrefixes(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var versions []version
