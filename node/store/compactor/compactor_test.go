@@ -49,11 +49,15 @@ func TestHistoryByTime(t *testing.T) {
 		if at := h.next(now, revision); at != 0 {
 			compacted = at
 		}
-		if age := revision - compacted; (compacted > 0 && age < 100) || (now > 110*time.Second && age > 110) {
-			t.Fatalf("after %v the oldest revision is %d of %d", now, compacted, revision)
+		age := revision - compacted // in seconds
+		if compacted > 0 && age < 100 {
+			t.Fatalf("after %v: %d s of history are kept, want at least 100", now, age)
+		}
+		if now > 110*time.Second && age > 110 {
+			t.Fatalf("after %v: %d s of history are kept, want at most 110", now, age)
 		}
 		if len(h.samples) > 11 {
-			t.Fatalf("%d notes are kept", len(h.samples))
+			t.Fatalf("%d samples are kept, want at most 11", len(h.samples))
 		}
 	}
 }
@@ -90,8 +94,11 @@ func TestCompactsAsRoot(t *testing.T) {
 		defer cancel()
 		l := &enablingLeader{state: auth.New()}
 		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
-		if l.compacted != 9 || !slices.Equal(l.callers, []auth.Caller{{Name: auth.Root}}) {
-			t.Fatalf("compacted at %d by %+v", l.compacted, l.callers)
+		if l.compacted != 9 {
+			t.Errorf("compacted at %d, want 9", l.compacted)
+		}
+		if want := []auth.Caller{{Name: auth.Root}}; !slices.Equal(l.callers, want) {
+			t.Errorf("callers of the proposals = %+v, want %+v", l.callers, want)
 		}
 	})
 }
@@ -105,7 +112,7 @@ func TestFrozenStoreIsNotCompacted(t *testing.T) {
 		l := &enablingLeader{state: auth.New(), frozen: true}
 		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
 		if len(l.callers) > 0 {
-			t.Errorf("%d compactions were proposed", len(l.callers))
+			t.Errorf("%d compactions were proposed, want 0", len(l.callers))
 		}
 	})
 }

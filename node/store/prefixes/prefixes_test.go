@@ -38,7 +38,7 @@ func describe(n usage.Node) string {
 	return strings.TrimSuffix(fmt.Sprintf("%s=%d%v", n.Prefix, n.Total(), children), "[]")
 }
 
-func TestLevels(t *testing.T) {
+func TestTreeSplitsKeysIntoLevels(t *testing.T) {
 	long := strings.Repeat("x", usage.MaxPrefixBytes)
 	tests := []struct {
 		prefix string
@@ -62,8 +62,11 @@ func TestLevels(t *testing.T) {
 
 		request := usage.Request{Prefix: []byte(test.prefix), Separator: "/", Depth: test.depth, Top: 2}
 		root, passes := treeOf(t, request, versions)
-		if got := describe(root); got != test.want || passes != 1 {
-			t.Errorf("%q: %s in %d passes, want %s in one", test.keys, got, passes, test.want)
+		if got := describe(root); got != test.want {
+			t.Errorf("tree of %q = %s, want %s", test.keys, got, test.want)
+		}
+		if passes != 1 {
+			t.Errorf("tree of %q took %d passes, want 1", test.keys, passes)
 		}
 	}
 }
@@ -84,11 +87,14 @@ func TestManyPrefixes(t *testing.T) {
 	}
 
 	root, passes := treeOf(t, usage.Request{Separator: "/", Depth: 2, Top: 5}, versions)
-	if passes != 2 || len(root.Children) != 3 {
-		t.Fatalf("%s in %d passes, want three directories in two", describe(root), passes)
+	if passes != 2 {
+		t.Errorf("Tree took %d passes, want 2", passes)
+	}
+	if len(root.Children) != 3 {
+		t.Fatalf("tree = %s, want three top-level prefixes", describe(root))
 	}
 	if first := root.Children[0]; len(first.Children) == 0 || first.Children[0].Prefix != "d1/hot" {
-		t.Errorf("d1/hot is not the largest: %s", describe(root))
+		t.Errorf("tree = %s, want d1/hot as the first prefix of the first directory", describe(root))
 	}
 	checkSizes(t, root, versions)
 }
@@ -117,7 +123,7 @@ func TestTableIsBounded(t *testing.T) {
 	for i := range 3 * maxCandidates {
 		table.add(fmt.Appendf(nil, "%d/b/c", i), usage.Size{Bytes: 1})
 		if len(table.candidates) > maxCandidates {
-			t.Fatalf("%d candidates after %d keys", len(table.candidates), i)
+			t.Fatalf("%d candidates after %d keys, want at most %d", len(table.candidates), i, maxCandidates)
 		}
 	}
 }
