@@ -112,9 +112,9 @@ func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error
 	return s, nil
 }
 
-func openRemains(dir string, opts Options) (*lsm.Remains, error) {
+func openRemains(dir string, opts Options) (*lsm.SalvageReader, error) {
 	opts.setDefaults()
-	return lsm.OpenRemains(dir, lsm.Options{
+	return lsm.OpenForSalvage(dir, lsm.Options{
 		FS:            opts.FS,
 		MemTableBytes: opts.MemTableBytes,
 		Logger:        opts.Logger,
@@ -149,11 +149,11 @@ func SalvagePosition(dir string, opts Options) (at Applied) {
 // Close closes the new store.
 func (s *Salvager) Close() error { return s.store.Close() }
 
-func (s *Salvager) copyState(from *lsm.Remains) error {
+func (s *Salvager) copyState(from *lsm.SalvageReader) error {
 	s.rows = engine.Writer{Batch: s.store.gen.db.NewBatch(0)}
 	defer func() { s.rows.Close() }()
 
-	steps := []func(*lsm.Remains) error{s.readVersion, s.readMeta, s.copyKeys, s.copyOtherRows, s.attachKeys}
+	steps := []func(*lsm.SalvageReader) error{s.readVersion, s.readMeta, s.copyKeys, s.copyOtherRows, s.attachKeys}
 	for _, step := range steps {
 		if err := errors.Join(step(from), s.commit()); err != nil {
 			return err
@@ -192,14 +192,14 @@ func (s *Salvager) lose(text string) {
 }
 
 // readVersion reads the cluster version from row V, in case the applied row is lost.
-func (s *Salvager) readVersion(from *lsm.Remains) error {
+func (s *Salvager) readVersion(from *lsm.SalvageReader) error {
 	return from.Rows(rowVersion()[0], func(_, value []byte) (err error) {
 		s.meta.version, err = decodeVersion(new(codec.NewDecoder(value)), s.store.opts.Versions)
 		return err
 	}, func([]byte) {})
 }
 
-func (s *Salvager) readMeta(from *lsm.Remains) error {
+func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	s.knowsPosition = true
 	found := false
 	err := from.Rows(prefixMeta, func(key, value []byte) (err error) {
@@ -231,7 +231,7 @@ func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err
 //	rows:    a@9  a@4  b@8  c@7  c@3  d@5
 //	damaged:           ########
 //	result:  a@9, d@5, and unknown keys after a and before d
-func (s *Salvager) copyKeys(from *lsm.Remains) error {
+func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 	var gaps []Loss
 	var open *Loss     // the gap that the scan is in
 	var resumed []byte // where the scan has last continued
@@ -280,7 +280,7 @@ func (s *Salvager) copyKeys(from *lsm.Remains) error {
 // fillGaps takes the keys in the gaps from the history. An event is the newest of its key only if all later events are
 // readable, so it uses only the events after the history's own last gap. It reports the gaps, unless the history is
 // complete and so has all their keys.
-func (s *Salvager) fillGaps(from *lsm.Remains, gaps []Loss) error {
+func (s *Salvager) fillGaps(from *lsm.SalvageReader, gaps []Loss) error {
 	var intactFrom []byte
 	noteGap := func(resume []byte) { intactFrom = bytes.Clone(resume) }
 	if err := from.Rows(mvcc.KindHistory, func(_, _ []byte) error { return nil }, noteGap); err != nil {
@@ -321,7 +321,7 @@ func (l Loss) encloses(key []byte) bool {
 }
 
 // copyOtherRows copies values, leases, users and deduplication windows.
-func (s *Salvager) copyOtherRows(from *lsm.Remains) error {
+func (s *Salvager) copyOtherRows(from *lsm.SalvageReader) error {
 	var usersLost bool
 	err := errors.Join(
 		from.Rows(mvcc.KindValue, s.set, func([]byte) {}), // Finish reports those that are needed
@@ -342,7 +342,7 @@ func (s *Salvager) copyOtherRows(from *lsm.Remains) error {
 const salvagedTTL = 3600
 
 // attachKeys derives the rows a from the keys, and replaces the leases that are lost.
-func (s *Salvager) attachKeys(*lsm.Remains) error {
+func (s *Salvager) attachKeys(*lsm.SalvageReader) error {
 	db := s.store.gen.db
 	leases, err := readLeases(db)
 	if err != nil {

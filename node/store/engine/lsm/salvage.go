@@ -20,21 +20,21 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Remains reads the intact rows of a corrupt database, and skips the key ranges that are unreadable.
+// SalvageReader reads the intact rows of a corrupt database, and skips the key ranges that are unreadable.
 //
 // It reads through Pebble, which fails if any level that may hold a key is unreadable at that key. A row that a corrupt
 // table has replaced or deleted therefore never reappears from an older table.
-type Remains struct {
+type SalvageReader struct {
 	e     *Engine
 	db    *pebble.DB
 	edges map[string][][]byte // cached boundaries of corrupt tables, by path; see edgeAfter
 }
 
-// OpenRemains opens the store in dir read-only. No other process may have the store open. It tolerates missing tables,
+// OpenForSalvage opens the store in dir read-only. No other process may have the store open. It tolerates missing tables,
 // a missing file "current", and a missing manifest marker file. The error matches engine.ErrCorrupt if none of the
 // generation's manifests is readable.
-func OpenRemains(dir string, opts Options) (*Remains, error) {
-	files := &remainsFS{FS: opts.FS}
+func OpenForSalvage(dir string, opts Options) (*SalvageReader, error) {
+	files := &salvageFS{FS: opts.FS}
 	opts.FS = files
 	opts.ReadOnly = true
 	e := New(dir, opts)
@@ -63,7 +63,7 @@ func OpenRemains(dir string, opts Options) (*Remains, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the store's database in %s: %w", e.path(name), openError(err))
 	}
-	return &Remains{e: e, db: db, edges: map[string][][]byte{}}, nil
+	return &SalvageReader{e: e, db: db, edges: map[string][][]byte{}}, nil
 }
 
 // likelyGeneration returns the directory name of the current generation. If that is unknown, it returns the oldest
@@ -85,7 +85,7 @@ func (e *Engine) likelyGeneration() (string, error) {
 }
 
 // Close closes the database.
-func (r *Remains) Close() error { return r.db.Close() }
+func (r *SalvageReader) Close() error { return r.db.Close() }
 
 // Rows calls row, in order, for each readable row whose key starts with the byte kind. It calls gap wherever rows may
 // be missing, namely between the previous row and the key resume. Neither callback may retain its arguments. Rows
@@ -98,7 +98,7 @@ func (r *Remains) Close() error { return r.db.Close() }
 //	level 0:        [c  d] [f  g] [i  k]      edges: c, after d, after g, after k
 //	level 6:    a  b      e      h      m
 //	result:     a  b c  d  -gap-  h i  k m    e is left out too: the damaged block may delete it
-func (r *Remains) Rows(kind byte, row func(key, value []byte) error, gap func(resume []byte)) error {
+func (r *SalvageReader) Rows(kind byte, row func(key, value []byte) error, gap func(resume []byte)) error {
 	from, end := []byte{kind}, []byte{kind + 1}
 	for limit := end; bytes.Compare(from, end) < 0; {
 		next, damage, err := r.read(from, limit, row)
@@ -121,7 +121,7 @@ func (r *Remains) Rows(kind byte, row func(key, value []byte) error, gap func(re
 
 // read calls row for the rows in [from, limit) until it hits corruption, which it returns as damage. next is the key at
 // which reading should continue.
-func (r *Remains) read(from, limit []byte, row func(key, value []byte) error) (next []byte, damage, err error) {
+func (r *SalvageReader) read(from, limit []byte, row func(key, value []byte) error) (next []byte, damage, err error) {
 	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: limit})
 	if err != nil {
 		return nil, nil, err
@@ -144,7 +144,7 @@ func (r *Remains) read(from, limit []byte, row func(key, value []byte) error) (n
 
 // edgeAfter returns the first edge after key in the table that the error damage refers to, or nil if there is none. The
 // edges of a table are its first key, and the key just after each of its blocks.
-func (r *Remains) edgeAfter(key []byte, damage error) []byte {
+func (r *SalvageReader) edgeAfter(key []byte, damage error) []byte {
 	info := pebble.ExtractDataCorruptionInfo(damage)
 	if info == nil {
 		return nil
@@ -169,7 +169,7 @@ func (r *Remains) edgeAfter(key []byte, damage error) []byte {
 
 // separators returns an upper bound for the keys of each block in the table at path. It returns nil if the table's
 // index is unreadable, in which case the whole table is unreadable.
-func (r *Remains) separators(path string) (keys [][]byte) {
+func (r *SalvageReader) separators(path string) (keys [][]byte) {
 	file, err := r.e.opts.FS.Open(path)
 	if err != nil {
 		return nil
@@ -199,10 +199,10 @@ func (r *Remains) separators(path string) (keys [][]byte) {
 	return keys
 }
 
-// remainsFS is the file system for reading a corrupt database. It takes no file lock, because the directory may be
+// salvageFS is the file system for reading a corrupt database. It takes no file lock, because the directory may be
 // read-only. It returns zeros for sectors that the disk cannot read, so that Pebble reports them as corruption of their
 // table.
-type remainsFS struct {
+type salvageFS struct {
 	vfs.FS
 	// manifest, if set, is used instead of the manifest that Pebble's marker file points to.
 	manifest string
@@ -216,14 +216,14 @@ const (
 )
 
 // manifests returns the names of the manifests in a directory, the newest first.
-func (f remainsFS) manifests(dir string) []string {
+func (f salvageFS) manifests(dir string) []string {
 	names, _ := f.FS.List(dir) // Pebble reports the error
 	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, manifestPrefix) })
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(b, a)) })
 	return names
 }
 
-func (f remainsFS) List(dir string) ([]string, error) {
+func (f salvageFS) List(dir string) ([]string, error) {
 	names, err := f.FS.List(dir)
 	if err != nil || f.manifest == "" {
 		return names, err
@@ -233,9 +233,9 @@ func (f remainsFS) List(dir string) ([]string, error) {
 	return append(names, markerPrefix+"000001."+f.manifest), nil
 }
 
-func (remainsFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
+func (salvageFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
-func (f remainsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
+func (f salvageFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.Open(name)
 	if err != nil {
 		return nil, err
@@ -243,7 +243,7 @@ func (f remainsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	if strings.HasPrefix(f.PathBase(name), manifestPrefix) {
 		return correctedManifest{file}, nil
 	}
-	return remainsFile{file}, nil
+	return salvageFile{file}, nil
 }
 
 // Pebble reads each table block with a single call, including a trailer that ends with the block's checksum. Any read
@@ -256,11 +256,11 @@ const (
 // errDamagedBlock is the error for a large block that fails verification.
 var errDamagedBlock = errors.New("a block has a wrong checksum")
 
-type remainsFile struct{ vfs.File }
+type salvageFile struct{ vfs.File }
 
 // ReadAt verifies a large block before Pebble does. To improve its error message, Pebble would search for a flipped bit
 // by computing the checksum up to 327,680 more times, which takes half a minute for a value of 1.4 MB.
-func (f remainsFile) ReadAt(b []byte, offset int64) (int, error) {
+func (f salvageFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
 	if errors.Is(err, syscall.EIO) {
 		clear(b[n:])

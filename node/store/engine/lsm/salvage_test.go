@@ -31,23 +31,23 @@ func TestDamagedLargeValue(t *testing.T) {
 	}
 	damageValue(t, "cccccccc")
 
-	remains, err := OpenRemains("store", Options{FS: vfs.Default, MemTableBytes: 1 << 20, Logger: pebble.DefaultLogger})
+	reader, err := OpenForSalvage("store", Options{FS: vfs.Default, MemTableBytes: 1 << 20, Logger: pebble.DefaultLogger})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer remains.Close()
+	defer reader.Close()
 
 	var got []string
 	row := func(_, value []byte) error {
 		got = append(got, string(value[:1]))
 		return nil
 	}
-	err = remains.Rows('v', row, func([]byte) { got = append(got, "gap") })
+	err = reader.Rows('v', row, func([]byte) { got = append(got, "gap") })
 	if want := []string{"a", "b", "gap", "d", "e"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("the rows are %v with the error %v, want %v", got, err, want)
 	}
 
-	if _, damage, _ := remains.read([]byte("v"), []byte("w"), row); !errors.Is(damage, errDamagedBlock) {
+	if _, damage, _ := reader.read([]byte("v"), []byte("w"), row); !errors.Is(damage, errDamagedBlock) {
 		t.Errorf("the damage is %v, want %v", damage, errDamagedBlock)
 	}
 }
