@@ -8,14 +8,16 @@ import (
 // never is later than any other time.
 const never = time.Duration(math.MaxInt64)
 
-// clock holds the caller's time, and the latest pause of the process.
+// clock tracks the caller's time, and detects pauses of the process. Clients cannot renew leases during a pause, so
+// leases are extended to make up for the latest pause.
 type clock struct {
 	now     time.Duration // newest reading
 	resumed time.Duration // end of the pause
 	paused  time.Duration // length of the pause
 }
 
-// read returns the newest of all readings. A gap of more than Options.Pause between two readings is a pause.
+// read advances the clock to now, unless it is already later, and returns the clock's time. A gap of more than
+// Options.Pause since the previous reading is recorded as a pause.
 func (le *Lessor) read(now time.Duration) time.Duration {
 	c := &le.clock
 	if gap := now - c.now; gap > le.opt.Pause {
@@ -27,8 +29,8 @@ func (le *Lessor) read(now time.Duration) time.Duration {
 	return c.now
 }
 
-// SetFrozen says whether the store is frozen, until the leadership term ends. No lease expires during a freeze, and
-// afterwards each lease gets back the time that the freeze has taken from it.
+// SetFrozen tells the lessor whether the store is frozen by a CORRUPT alarm. The setting lasts until the end of the
+// leadership term. No lease expires during a freeze, and afterwards each lease is extended by the time that it lost.
 func (le *Lessor) SetFrozen(frozen bool, now time.Duration) {
 	if le.term == 0 || frozen == le.frozen {
 		return
@@ -41,20 +43,21 @@ func (le *Lessor) SetFrozen(frozen bool, now time.Duration) {
 		return
 	}
 
-	// The positions in the queue become too early, as after a renewal. Work corrects them.
+	// The leases' queue entries are now too early, as after a renewal. Work corrects them lazily.
 	for _, l := range le.leases {
 		ifRenewed := addSaturating(t, seconds(l.TTL))
 		l.expiry = max(l.expiry, min(addSaturating(l.expiry, t-le.frozenAt), ifRenewed))
 	}
 }
 
-// deadline returns the time at which a lease expires, with its extension for the latest pause.
+// deadline returns the time at which l expires, including its extension for the latest pause.
 func (le *Lessor) deadline(l *lease) time.Duration {
 	if l.is(extended) {
 		return l.expiry
 	}
 
-	// A pause gives no more than a renewal at its end, and so nothing to a lease that was renewed after it.
+	// The extension is capped at a full TTL from the end of the pause, so it adds nothing to a lease that was renewed
+	// after the pause.
 	ifRenewed := addSaturating(le.clock.resumed, seconds(l.TTL))
 	return max(l.expiry, min(addSaturating(l.expiry, le.clock.paused+le.opt.Pause), ifRenewed))
 }

@@ -1,62 +1,72 @@
-// Package lease is the leader's lessor: it decides which leases have expired, which need a checkpoint, and whether a
-// keep-alive may be confirmed. It is deterministic: time is an argument, and the caller proposes the resulting
-// commands. On every member it receives the lease changes that the store has applied, so that it can start to count as
-// soon as the member leads.
+// Package lease implements lease expiry on the leader. The Lessor decides which leases have expired, which need a
+// checkpoint (a log entry that saves the remaining TTL for the next leader), and whether a keep-alive may be confirmed.
+// It is deterministic: the time is an argument, and the caller proposes the resulting commands. On every member, the
+// Lessor receives the lease changes that the store has applied, so that it can start the timers as soon as the member
+// becomes leader. The Manager connects the Lessor to the log, the store and the clock.
 //
 // # No early expiry
 //
-// The guarantee depends on four conditions, which the caller ensures:
+// The guarantee below depends on four conditions, which the Lessor's caller must ensure:
 //
-//  1. now comes from a monotonic clock of this process that is not faster than real time. It is read for the call,
-//     after the event that the call reports: the arrival of a keep-alive or the application of an entry.
-//  2. Renew is called for a request only after a ReadIndex round that began after its arrival has confirmed this
-//     member's leadership. Its answer counts only if the store has applied everything that was committed then, or if
-//     the lease exists and no entry that waits for the store revokes it. So a lagging applier delays no usual renewal.
-//  3. BeginTerm is called after the no-op of the term is applied and ApplyChanges has received all changes before it.
-//  4. Only this member proposes the result of Work; it is never forwarded. The command has no effect unless its entry
-//     has the term in which it was decided, and no effect on leases that were granted by entries which this member had
-//     not applied when it called Work. The second rule protects a lease that reuses the ID of a revoked one while a
-//     decision about the old lease waits to be appended.
+//  1. The argument now comes from a monotonic clock of this process that is not faster than real time. It is read after
+//     the event that the call reports, such as the arrival of a keep-alive or the application of an entry.
+//  2. Renew is called for a request only after a ReadIndex round, started after the request arrived, has confirmed this
+//     member's leadership. The result of Renew counts only if the store has applied everything that was committed at
+//     that time, or if the lease exists and no unapplied entry revokes it. The second case means that a lagging store
+//     does not delay normal renewals.
+//  3. BeginTerm is called after the term's no-op entry is applied, and ApplyChanges has received all earlier changes.
+//  4. The result of Work is proposed only by this member, and never forwarded. The command has no effect unless its
+//     entry has the term in which it was decided. It also has no effect on leases granted by entries that this member
+//     had not applied when it called Work. This last rule protects a new lease that reuses the ID of a revoked lease
+//     while a decision about the old lease is still waiting to be appended.
 //
-// Guarantee: if a lease was confirmed with its whole TTL for a request that arrived at real time q, or was granted by
-// an entry committed at q, no decision taken before q+TTL expires it.
+// Guarantee: if a keep-alive that arrived at real time q was confirmed with the full TTL, or the lease was granted by
+// an entry committed at q, then no decision made before q+TTL expires the lease.
 //
-// Within one leadership term, the lease expires no sooner than TTL after its renewal. A renewal that is confirmed after
-// the expiry was handed out would break the guarantee. Such a lease returns ErrExpiring until the result is known.
+// Within one leadership term, a lease expires no sooner than TTL after its renewal. Confirming a renewal after Work has
+// returned the lease as expired would break the guarantee, so Renew returns ErrExpiring until the outcome of the
+// revocation is known.
 //
-// Across terms, let the next leader start to count at s. By condition 2 the old leader still had a quorum after q, so
-// s > q. If RemainingTTL is 0 in the log before the new no-op, the lease lives until s+TTL. Otherwise RemainingTTL is
-// some r, from a checkpoint that was decided at some d < s, when at most r was left (r is rounded up). So d+r ≥ q+TTL
-// for every renewal confirmed before d, and s+r is later. Renewals confirmed after d remain. Renew therefore confirms
-// nothing while the store holds a RemainingTTL, or while a checkpoint that sets one is in flight. The lease returns
-// ErrPending, and Work hands out a checkpoint of 0. Once that is applied, no entry of this or an older term can restore
-// the smaller value. A deposed leader that does not know of its successor confirms only requests from before s
-// (condition 2), and its checkpoints and expiries have no effect (condition 4).
+// Across terms, let s be the time at which the next leader starts its timers. By condition 2, the old leader still had
+// a quorum after q, so s > q. There are two cases:
 //
-// The guarantee also holds for a request that was confirmed in one term and renewed in a later term of the same member:
-// the later term began after q.
+//   - If the lease's RemainingTTL is 0 in the log before the new no-op, the lease lives until s+TTL.
+//   - Otherwise RemainingTTL is some r, from a checkpoint that was decided at some time d < s when at most r was left
+//     (r is rounded up). Then d+r ≥ q+TTL for every renewal confirmed before d, and s+r is even later.
+//
+// That leaves renewals confirmed after d, which must not exist. Renew therefore confirms nothing while the store holds
+// a RemainingTTL for the lease, or while a checkpoint that sets one is in flight. It returns ErrPending instead, and
+// Work returns a checkpoint of 0, which resets the saved value. Once the reset is applied, no entry of this or an older
+// term can restore the smaller value. A deposed leader that does not know of its successor confirms only requests from
+// before s (condition 2), and its checkpoints and expiries have no effect (condition 4).
+//
+// The guarantee also holds if leadership was confirmed for a request in one term, and the same member renews the lease
+// in a later term, because the later term began after q.
 //
 // # Pauses
 //
-// If two calls are more than Options.Pause apart, the process was suspended or far too slow, and unread keep-alives
-// wait in its sockets. So a lease that runs out is extended by the latest pause since its renewal, and by one Pause in
-// which the keep-alives are read. It is extended only once, or repeated pauses would keep a dead client's lock forever.
-// For a lease of 10 s that was renewed at 0, with a Pause of 1 s:
+// If two calls are more than Options.Pause apart, the process was suspended or badly starved, and unread keep-alives
+// may be waiting in its sockets. A lease that runs out is therefore extended by the length of the latest pause since
+// its renewal, plus one Options.Pause in which to read the keep-alives. It is extended only once, because otherwise
+// repeated pauses would keep a dead client's lock forever. For example, with a Pause of 1 s, for a lease of 10 s that
+// was renewed at time 0:
 //
 //	paused from 3 to 60               expires at 68: the 7 s that were left, and 1 s
 //	paused for 1.2 s in every 2.2 s   expires at 12.2, or when the process next runs
 //
 // # Freezes
 //
-// A frozen store (kv.Store.Frozen) rejects expiries, so the lessor hands out none. Manager.Renew rejects renewals once
-// the leader has applied the alarm, so the time of a freeze does not count. A freeze does not restart the TTL either,
-// or a cut-over that fails repeatedly would keep a dead client's lock forever. A lease of 10 s that was renewed at 0,
-// and frozen from 3 to 60, expires at 67.
+// While the CORRUPT alarm is active, the store is frozen (kv.Store.Frozen) and rejects expiries, so the Lessor proposes
+// none. Manager.Renew rejects renewals once the leader has applied the alarm, so the duration of a freeze must not
+// count against a lease. A freeze does not restart the TTL either, because a cut-over to a new cluster that fails
+// repeatedly would then keep a dead client's lock forever. A lease of 10 s that was renewed at 0, and frozen from 3 to
+// 60, expires at 67.
 //
-// # Delay of expiry
+// # Maximum delay of expiry
 //
-// If the leader calls Work in time, a lease is handed out once it has expired and its Granularity is over, unless
-// Options.InFlight expiries are in flight or Options.BatchInterval limits the rate. A change of leader adds at most
-// one Pause, as in etcd, and the TTL or Options.CheckpointInterval with the time to commit the checkpoint. A lease that
-// is renewed more often than Options.CheckpointInterval causes no checkpoints, unless they are delayed.
+// If the leader calls Work on time, Work returns a lease as soon as its expiry time, rounded up to Options.Granularity,
+// has passed, unless Options.InFlight or Options.BatchInterval limits the rate. A leader change delays the expiry by at
+// most one Pause, as in etcd, plus either the TTL or Options.CheckpointInterval and the time to commit a checkpoint. A
+// lease that is renewed more often than Options.CheckpointInterval causes no checkpoints, unless its renewals are
+// delayed.
 package lease

@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// The CORRUPT alarm freezes the store: it rejects writes and lease expiries until the alarm is cleared. These tests
+// check how leases behave across such a freeze.
+
 // storeLeader is a leader whose manager receives the changes of a real store.
 type storeLeader struct {
 	laggingLeader
@@ -47,7 +50,7 @@ func (l *storeLeader) must(err error) {
 	}
 }
 
-// apply applies a command, and returns why the store has rejected it.
+// apply applies c, and returns the error with which the store rejected it, if any.
 func (l *storeLeader) apply(c command.Command) error {
 	l.t.Helper()
 	index := l.store.Applied().Index + 1
@@ -64,7 +67,8 @@ func (l *storeLeader) setAlarm(kind command.AlarmType, active bool) {
 	l.must(l.apply(command.Command{Alarm: &command.AlarmChange{Alarm: command.Alarm{Type: kind}, Active: active}}))
 }
 
-// idleUntil advances the time as Run does. The manager must decide nothing, and must not spin.
+// idleUntil advances the time to end, calling the manager as Run does. It fails the test if the manager makes a
+// decision or asks to be called again without a delay.
 func (l *storeLeader) idleUntil(end time.Duration) {
 	l.t.Helper()
 	for l.now < end {
@@ -76,7 +80,7 @@ func (l *storeLeader) idleUntil(end time.Duration) {
 	}
 }
 
-// decisionAt returns the next decision, which must be taken at exactly that time.
+// decisionAt returns the manager's next decision, which must be made at exactly the time at.
 func (l *storeLeader) decisionAt(at time.Duration) Decision {
 	l.t.Helper()
 	l.idleUntil(at)
@@ -87,7 +91,8 @@ func (l *storeLeader) decisionAt(at time.Duration) Decision {
 	return decided[0]
 }
 
-// TestFreezeDoesNotCount runs the example of the package doc, also with a renewal that was already under way.
+// A lease of 10 s that is frozen from 3 s to 60 s expires at 67 s. If a renewal that was already under way arrives
+// during the freeze, the lease expires at 70 s.
 func TestFreezeDoesNotCount(t *testing.T) {
 	for renews, expiry := range map[bool]time.Duration{false: 67 * time.Second, true: 70 * time.Second} {
 		l := newStoreLeader(t)
@@ -128,7 +133,8 @@ func TestFreezeOvertakesExpiry(t *testing.T) {
 	l.must(l.apply(l.decisionAt(61 * time.Second).Command))
 }
 
-// A renewal from before the freeze may wait for the reset of the lease's checkpoint, so a frozen store applies that.
+// A renewal from before the freeze may be waiting for the lease's checkpoint to be reset, so a frozen store must still
+// apply that reset.
 func TestCheckpointIsResetDuringFreeze(t *testing.T) {
 	l := newStoreLeader(t)
 	l.must(l.apply(command.Command{Checkpoint: &command.Checkpoint{

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// queue is a heap of leases (container/heap), ordered by the time at which each must be examined, then by ID, so that
-// the order does not depend on the insertions. Each lease knows its index.
+// queue is a min-heap of leases for container/heap, ordered by the time at which each lease must next be examined. Ties
+// are broken by ID, so that the order does not depend on the insertion order. Each lease stores its index in the heap.
 type queue []queueEntry
 
 type queueEntry struct {
@@ -28,14 +28,14 @@ func (q queue) Swap(i, j int) {
 	q[i].l.queueIndex, q[j].l.queueIndex = int32(i), int32(j)
 }
 
-// Push and Pop are for package heap.
+// Push implements heap.Interface.
 func (q *queue) Push(x any) {
 	p := x.(queueEntry)
 	p.l.queueIndex = int32(len(*q))
 	*q = append(*q, p)
 }
 
-// Pop removes the last element.
+// Pop implements heap.Interface.
 func (q *queue) Pop() any {
 	last := len(*q) - 1
 	p := (*q)[last]
@@ -47,7 +47,7 @@ func (q *queue) Pop() any {
 
 func (q *queue) push(l *lease, wake time.Duration) { heap.Push(q, queueEntry{wake, l}) }
 
-// postpone changes the time of the first lease.
+// postpone changes the wake time of the lease at the head of the queue.
 func (q *queue) postpone(wake time.Duration) {
 	(*q)[0].wake = wake
 	heap.Fix(q, 0)

@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// tightLog has no disk space to revoke lease 3. It records the leases that it revokes.
+// tightLog is a fake log that lacks the disk space to revoke lease 3. It records the leases that it revokes.
 type tightLog struct {
 	Log
 	revoked []int64
@@ -28,7 +28,7 @@ func (l *tightLog) Propose(_ context.Context, c command.Command) (kv.Result, err
 	return kv.Result{}, nil
 }
 
-// A lease whose deletion does not fit on the disk does not keep the leases alive that expire together with it.
+// If there is no disk space to delete the keys of one lease, the other leases in the same batch still expire.
 func TestLargeLeaseDoesNotBlockExpiry(t *testing.T) {
 	store, err := kv.Open(t.TempDir(), kv.Options{})
 	if err != nil {

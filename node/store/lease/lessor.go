@@ -9,66 +9,65 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Errors of Renew, besides outcome.ErrNotLeader and kv.ErrLeaseNotFound.
+// Errors that Renew returns in addition to outcome.ErrNotLeader and kv.ErrLeaseNotFound. After either of them, the
+// caller should retry following each ApplyChanges, Failed and change of leadership.
 var (
-	// ErrExpiring means that the lease has expired and its revocation is in flight. Retry after each ApplyChanges,
-	// Failed and change of leadership: the result will differ.
+	// ErrExpiring means that the lease has expired and its revocation is in flight.
 	ErrExpiring = errors.New("lease: expired, revocation in progress")
-	// ErrPending means that the lease is renewed, but that the renewal must not be confirmed before a checkpoint is
-	// reset. The next Work hands out that reset. Retry after each ApplyChanges, Failed and change of leadership.
+	// ErrPending means that the lease was renewed, but the renewal must not be confirmed until the lease's checkpoint
+	// has been reset in the log. The next call to Work returns that reset.
 	ErrPending = errors.New("lease: renewal waits for a checkpoint")
 )
 
-// Options tune speed and delays. They never influence data.
+// Options configures a Lessor. The options affect only timing, never the stored data.
 type Options struct {
-	// Pause is the gap between two calls beyond which the process counts as paused. It is also the time before
-	// rejected work is handed out again. Use the election timeout: TTLs are at least 1.5 times as long.
+	// Pause is the gap between two calls beyond which the process counts as paused. It is also the delay before Work
+	// returns rejected work again. Use the election timeout, because TTLs are at least 1.5 times as long.
 	Pause time.Duration
-	// CheckpointInterval is the interval at which the remaining TTL of a lease is saved, if it is longer than
-	// CheckpointInterval.
+	// CheckpointInterval is how often the remaining TTL of a lease is saved in the log (a checkpoint), as long as it
+	// exceeds CheckpointInterval.
 	CheckpointInterval time.Duration
-	// Batch is the maximum number of expiries, and of checkpoints, that one Work returns.
+	// Batch is the maximum number of expiries, and separately of checkpoints, that one call to Work returns.
 	Batch int
-	// InFlight is the maximum number of expiries, and of checkpoints, whose result is unknown. Once it is reached, Work
-	// returns no more of them. At least Batch.
+	// InFlight is the maximum number of expiries, and separately of checkpoints, whose outcome is unknown. At this
+	// limit, Work returns no more of them. It must be at least Batch.
 	InFlight int
-	// BatchInterval is the time between two batches of expiries, in the caller's time. If many leases expire at once,
-	// they are revoked at an even rate of at most one Batch per BatchInterval, which leaves capacity of the log to
-	// other commands. Up to 8 batches may follow immediately to make up for earlier intervals without one. 0 is no
-	// limit; at most Pause.
+	// BatchInterval is the time between two batches of expiries. If many leases expire at once, they are revoked at a
+	// steady rate of at most one Batch per BatchInterval, which leaves log capacity for other commands. After an idle
+	// period, a burst of up to 8 extra batches is allowed. 0 means no limit. It must not exceed Pause.
 	BatchInterval time.Duration
-	// Granularity is the unit to which expiry times are rounded up: leases that expire within one Granularity are
-	// handed out in order of their IDs. That is the order of the store's rows, in which revoking
-	// them is cheaper. 0 is no rounding; at most Pause.
+	// Granularity is the unit to which expiry times are rounded up. Leases that expire within the same unit are revoked
+	// in ID order, which is cheaper because the store's rows have that order. 0 means no rounding. It must not exceed
+	// Pause.
 	Granularity time.Duration
 }
 
-// Lessor is the lessor of one member: it holds all leases of the store and counts them while the member leads. It must
-// be used by one goroutine at a time.
+// Lessor holds all leases of a member's store and, while the member is the leader, tracks when they expire. It is not
+// safe for concurrent use.
 type Lessor struct {
 	opt    Options
 	leases map[int64]*lease
 
-	// State of the current leadership term; zero without one.
+	// State of the current leadership term. All fields are zero while the member is not the leader.
 	term                uint64 // 0 if this member does not lead
 	clock               clock
-	queue               queue         // all leases except the expiring ones
-	resets              []*lease      // leases that need a checkpoint of 0
-	dueCheckpoints      []*lease      // leases whose remaining TTL must be saved
-	expiriesInFlight    int           // expiries in flight
-	checkpointsInFlight int           // checkpoints in flight
+	queue               queue    // all leases except the expiring ones
+	resets              []*lease // leases whose checkpoint must be reset to 0 for a renewal
+	dueCheckpoints      []*lease // leases whose remaining TTL must be saved
+	expiriesInFlight    int
+	checkpointsInFlight int
 	nextBatch           time.Duration // earliest time of the next batch of expiries
 	checkpointRetry     time.Duration // earliest time of the next checkpoints, after a rejected reset
 	frozen              bool          // see SetFrozen
 	frozenAt            time.Duration // beginning of the freeze
 }
 
-// lease is one lease. Only the first field is valid while the member does not lead.
+// lease is a lease with its timers. While the member is not the leader, only the embedded kv.Lease is valid.
 type lease struct {
 	kv.Lease
 	expiry         time.Duration
 	nextCheckpoint time.Duration // time of the next checkpoint; never if none is needed
-	queueIndex     int32         // index in the queue, where its time is not later than wake
+	queueIndex     int32         // index in the queue, whose entry is never later than Lessor.wake
 	state          state
 }
 
@@ -86,7 +85,7 @@ const (
 
 func (l *lease) is(s state) bool { return l.state&s != 0 }
 
-// begin restarts the lease at t with the given time left.
+// begin restarts the lease's timer at t, with left as the remaining time. interval is Options.CheckpointInterval.
 func (l *lease) begin(t, left, interval time.Duration) {
 	l.expiry = addSaturating(t, left)
 	l.scheduleCheckpoint(t, interval)
@@ -100,7 +99,7 @@ func (l *lease) scheduleCheckpoint(t, interval time.Duration) {
 	}
 }
 
-// wake returns the time at which the lease must be examined.
+// wake returns the time at which l must next be examined, for its expiry or a checkpoint.
 func (le *Lessor) wake(l *lease) time.Duration { return le.roundUp(min(l.expiry, l.nextCheckpoint)) }
 
 // roundUp rounds a time up to a multiple of Granularity.
@@ -114,13 +113,13 @@ func (le *Lessor) roundUp(t time.Duration) time.Duration {
 // storedTTL returns the TTL with which a new leader would start.
 func (l *lease) storedTTL() int64 { return cmp.Or(l.RemainingTTL, l.TTL) }
 
-// New returns a lessor without leases whose member does not lead.
+// New returns a lessor with no leases, for a member that is not the leader.
 func New(opt Options) *Lessor {
 	return &Lessor{opt: opt, leases: map[int64]*lease{}}
 }
 
-// Reset replaces all leases by the store's leases, after the store was opened or has switched to a snapshot. It ends
-// the leadership term.
+// Reset replaces all leases, and ends the leadership term. Call it after the store was opened or has installed a
+// snapshot.
 func (le *Lessor) Reset(leases []kv.Lease) {
 	le.EndTerm()
 	le.leases = map[int64]*lease{}
@@ -129,8 +128,8 @@ func (le *Lessor) Reset(leases []kv.Lease) {
 	}
 }
 
-// ApplyChanges applies the lease changes of the store. Every member must call it, in order, whether it leads or not.
-// now is only used while leading: a lease that is granted then starts at now.
+// ApplyChanges updates the lessor with the lease changes that the store has applied. Every member must call it for all
+// changes in order, whether or not it is the leader. On the leader, the TTL of a newly granted lease starts at now.
 func (le *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
 	t := le.read(now)
 	for i := range changes {
@@ -183,7 +182,7 @@ func (le *Lessor) checkpointDone(l *lease) {
 	}
 }
 
-// queueReset queues the reset of a checkpoint that blocks a renewal, if there is still one.
+// queueReset schedules a reset of the checkpoint that blocks l's renewal, unless there is no such checkpoint any more.
 func (le *Lessor) queueReset(l *lease) {
 	switch {
 	case l.RemainingTTL <= 0 && !l.is(checkpointing):
@@ -194,15 +193,15 @@ func (le *Lessor) queueReset(l *lease) {
 	}
 }
 
-// BeginTerm starts the leadership term: from now on all leases are counted, each with the remaining TTL from the store.
-// term must not be 0. The store must have applied the no-op of the term, and ApplyChanges must have received all
-// changes before it. It takes time proportional to the number of leases.
+// BeginTerm starts a leadership term, and starts the timer of every lease with the remaining TTL from the store. term
+// must not be 0. The store must have applied the term's no-op entry, and ApplyChanges must have received all earlier
+// changes. The cost is linear in the number of leases.
 func (le *Lessor) BeginTerm(term uint64, now time.Duration) {
 	le.EndTerm()
 	le.term = term
-	le.clock = clock{now: now, resumed: addSaturating(now, le.opt.Pause)} // clients must first find this leader
+	le.clock = clock{now: now, resumed: addSaturating(now, le.opt.Pause)} // a Pause for clients to find the leader
 	le.queue = make(queue, 0, len(le.leases))
-	for _, l := range le.leases { // in any order: the queue's order does not depend on it
+	for _, l := range le.leases { // the heap's order does not depend on the map's order
 		l.begin(now, seconds(l.storedTTL()), le.opt.CheckpointInterval)
 		l.state, l.queueIndex = 0, int32(len(le.queue))
 		le.queue = append(le.queue, queueEntry{le.wake(l), l})

@@ -25,7 +25,7 @@ func revoke(ids ...int64) []kv.LeaseChange {
 	return cs
 }
 
-// options returns options without a limit of the rate and without rounding.
+// options returns lessor options without rate limiting and without rounding.
 func options() Options {
 	return Options{Pause: time.Second, CheckpointInterval: 5 * time.Minute, Batch: 1000, InFlight: 8000}
 }
@@ -33,7 +33,7 @@ func options() Options {
 // Empty reports whether there is nothing to propose.
 func (w *Work) Empty() bool { return len(w.Expired) == 0 && len(w.Checkpoints) == 0 }
 
-// leadingLessor returns a keeper with n leases of one TTL, whose member leads from time 0.
+// leadingLessor returns a lessor with n leases of the given TTL, whose member becomes the leader at time 0.
 func leadingLessor(n int, ttl int64) *Lessor {
 	k := New(options())
 	all := make([]kv.Lease, n)
@@ -45,8 +45,8 @@ func leadingLessor(n int, ttl int64) *Lessor {
 	return k
 }
 
-// TestMassExpiry: 100,000 leases that expire at once are handed out in limited batches, each lease once. If the log
-// takes 100 ms per batch, all are revoked within 10 s.
+// If 100,000 leases expire at once, Work returns them in limited batches, each lease once. If the log takes 100 ms per
+// round of batches, all leases are revoked within 10 s.
 func TestMassExpiry(t *testing.T) {
 	const n = 100_000
 	k := leadingLessor(n, 10)
@@ -91,9 +91,8 @@ func TestMassExpiry(t *testing.T) {
 	t.Logf("gone after %v", now-11*time.Second)
 }
 
-// TestEvenRate: if many leases expire at once, one batch per BatchInterval is handed out after the initial catch-up,
-// regardless of the frequency of Work and the speed of the log. The same applies to leases that were delayed by a slow
-// log.
+// If many leases expire at once, Work returns one batch per BatchInterval after the initial burst, regardless of how
+// often it is called and how fast the log is. This also holds after a slow log has delayed some batches.
 func TestEvenRate(t *testing.T) {
 	k := leadingLessor(395, 1)
 	k.opt.Batch = 10
@@ -110,7 +109,7 @@ func TestEvenRate(t *testing.T) {
 			flying = append(flying, w)
 		}
 
-		slow := len(handed) >= 20 && len(handed) < 30 // until the limit of expiries in flight is reached
+		slow := len(handed) >= 20 && len(handed) < 30 // the log stalls until InFlight is reached
 		if k.expiriesInFlight == k.opt.InFlight || !slow {
 			if slow {
 				now += 3 * k.opt.BatchInterval
@@ -146,7 +145,7 @@ func TestEvenRate(t *testing.T) {
 	}
 }
 
-// TestWaitingCheckpointsDoNotSpin: while checkpoints wait for those in flight, Work does not ask to be called at once.
+// While due checkpoints wait because too many are in flight, Work does not ask to be called again immediately.
 func TestWaitingCheckpointsDoNotSpin(t *testing.T) {
 	k := leadingLessor(3, 3600)
 	k.opt.InFlight = 2
@@ -159,8 +158,8 @@ func TestWaitingCheckpointsDoNotSpin(t *testing.T) {
 	}
 }
 
-// TestRenewAfterPause: a lease that would have expired during a pause of the process can still be renewed
-// afterwards. Without a renewal it expires after its extension.
+// A lease that would have expired during a pause of the process can still be renewed afterwards. Without a renewal, it
+// expires when its extension ends.
 func TestRenewAfterPause(t *testing.T) {
 	for _, alive := range []bool{true, false} {
 		k := leadingLessor(0, 0)
@@ -190,8 +189,8 @@ func TestRenewAfterPause(t *testing.T) {
 	}
 }
 
-// TestRemainingTTLAfterLeaderChange: a new leader counts from the newest checkpoint, plus one Pause. A renewal is
-// confirmed only after the checkpoint was reset.
+// A new leader starts a lease from its newest checkpoint, plus one Pause. A renewal is confirmed only after the
+// checkpoint has been reset.
 func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	opt := options()
 	opt.CheckpointInterval = 10 * time.Second
@@ -214,12 +213,14 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 		t.Fatalf("%+v before the checkpoint has landed", w)
 	}
 
+	// Once the checkpoint is applied, the waiting renewal causes its reset.
 	written := kv.LeaseChange{Lease: kv.Lease{ID: 1, TTL: 60, RemainingTTL: 50}}
 	k.ApplyChanges([]kv.LeaseChange{written}, now)
 	if w, _ = k.Work(now); !slices.Equal(w.Checkpoints, []kv.Lease{{ID: 1}}) {
 		t.Fatalf("%+v, want a checkpoint of 0", w)
 	}
 
+	// Another member that becomes the leader now starts from the checkpoint.
 	other := New(options())
 	other.ApplyChanges([]kv.LeaseChange{grant(1, 60), written}, 0)
 	other.BeginTerm(2, time.Hour)
@@ -227,13 +228,14 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 		t.Fatalf("%d of %d left at the next leader: %v", left, granted, err)
 	}
 
+	// Apply the reset.
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, now)
 	if ttl, err := k.Renew(1, now); ttl != 60 || err != nil {
 		t.Fatalf("renewed for %d: %v", ttl, err)
 	}
 }
 
-// TestOnlyLeaderCountsLeases: leases are counted only while the member leads, and Reset ends the leadership term.
+// The lessor renews and expires leases only while the member is the leader, and Reset ends the leadership term.
 func TestOnlyLeaderCountsLeases(t *testing.T) {
 	k := New(options())
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 1)}, 0)
@@ -266,7 +268,7 @@ func TestOnlyLeaderCountsLeases(t *testing.T) {
 	silent()
 }
 
-// TestTheLongestLease: the longest TTL that etcd grants does not overflow, regardless of the uptime.
+// The longest TTL that etcd grants does not overflow, even after 20 years of uptime.
 func TestTheLongestLease(t *testing.T) {
 	k := New(options())
 	now := 20 * 365 * 24 * time.Hour
@@ -340,7 +342,7 @@ func BenchmarkWorkOfABatch(b *testing.B) {
 	}
 }
 
-// TestNewLeaderWaitsForClients: they get one Pause more than their TTL to find it.
+// After an election, clients get one Pause in addition to their TTL to find the new leader.
 func TestNewLeaderWaitsForClients(t *testing.T) {
 	k := leadingLessor(1, 2)
 	end := 2*time.Second + k.opt.Pause

@@ -18,33 +18,37 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Log is the replicated log as leases use it.
+// Log is the part of the replicated log that the Manager uses.
 type Log interface {
 	// Propose replicates a command and returns its result once this member has applied it.
 	Propose(ctx context.Context, c command.Command) (kv.Result, error)
-	// ConfirmLeader confirms that this member led after it was called, or that it knows the leader that did.
+	// ConfirmLeader runs a ReadIndex round. It confirms that this member, or the leader that it knows, was the leader
+	// at some point after the call started.
 	ConfirmLeader(ctx context.Context) error
-	// Barrier is ConfirmLeader, and also waits until the store has applied everything that was committed then.
+	// Barrier is like ConfirmLeader, but also waits until the store has applied everything that was committed at that
+	// point.
 	Barrier(ctx context.Context) error
-	// MayRevoke reports whether an entry of this leader's term that is not applied yet may revoke a lease.
+	// MayRevoke reports whether an unapplied entry of this leader's term may revoke the lease id.
 	MayRevoke(id int64) bool
-	// LeaderTerm is the term in which this member leads, 0 while it does not.
+	// LeaderTerm returns the current term if this member is the leader, and 0 otherwise.
 	LeaderTerm() uint64
 }
 
-// Clock is the time that a Manager uses.
+// Clock is the Manager's time source.
 type Clock struct {
-	// Now is the time since any fixed moment. It never goes back.
+	// Now returns the time since an arbitrary fixed moment. It never decreases.
 	Now func() time.Duration
-	// After delivers once after that time. A timer that is not needed any more is collected as garbage.
+	// After is like time.After. The Manager never stops its timers, and relies on their garbage collection.
 	After func(time.Duration) <-chan time.Time
 }
 
-// The rate at which the leader revokes expired leases. One log entry can revoke expiryBatch of them without delaying
-// what follows it by more than some milliseconds, and with expiryInFlight of them in flight client writes get
-// between. At the even rate that follows, at most 11,400 a second, 100,000 leases that expire together are revoked in
-// 9 s, where the log keeps up. Leases that expire within one expiryGrain are revoked in order of their IDs,
-// which costs the store less. etcd looks for expired leases every 500 ms.
+// These constants set the rate at which the leader revokes expired leases.
+//
+// One log entry can revoke expiryBatch leases without delaying later entries by more than a few milliseconds, and with
+// at most expiryInFlight leases in flight, client writes are still interleaved. The resulting rate is at most 11,400
+// leases per second, so 100,000 leases that expire together are revoked in 9 s if the log keeps up. Leases that expire
+// within the same expiryGrain are revoked in ID order, which is cheaper for the store. For comparison, etcd checks for
+// expired leases every 500 ms.
 const (
 	expiryBatch    = 64
 	expiryInFlight = 8 * expiryBatch
@@ -61,28 +65,28 @@ type Timeouts struct {
 	Request  time.Duration // how long a request waits for an expiry or a checkpoint in flight
 }
 
-// Manager keeps a member's leases: what its store has applied of them and, while the member leads, the time that is
-// left of each. It is safe for concurrent use.
+// Manager serves lease requests on one member, and expires leases while the member is the leader. It wraps a Lessor,
+// feeds it the changes that the store applies, and proposes its decisions. It is safe for concurrent use.
 type Manager struct {
 	timeouts Timeouts
 	clock    Clock
 	log      Log
 	store    *kv.Store
 	logger   logr.Logger
-	wake     chan struct{} // Run has something to do
+	wake     chan struct{} // wakes Run
 
 	mu struct {
 		sync.Mutex
 		lessor *Lessor
-		// appliedIndex and appliedTerm are of the newest entry that the lessor knows of.
+		// appliedIndex and appliedTerm identify the newest entry whose changes the lessor has received.
 		appliedIndex, appliedTerm uint64
-		changed                   chan struct{} // closed when a retry may have another result
+		changed                   chan struct{} // closed when a retried request may get a different result
 		nextWarning               time.Duration // earliest time at which a rejected expiry is logged
 	}
 }
 
-// NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies.
-// An error means that the store cannot be read.
+// NewManager creates a manager with the leases that store currently holds. From then on, the caller must pass all of
+// the store's changes to Applied. An error means that the store cannot be read.
 func NewManager(log Log, store *kv.Store, timeouts Timeouts, clock Clock, logger logr.Logger) (*Manager, error) {
 	m := &Manager{
 		timeouts: timeouts,
@@ -107,7 +111,8 @@ func NewManager(log Log, store *kv.Store, timeouts Timeouts, clock Clock, logger
 	return m, m.Applied(kv.Changes{Index: at.Index, Term: at.Term, Switched: true})
 }
 
-// Applied receives what the store has applied, in order. An error means that the store cannot be read.
+// Applied updates the manager with a batch that the store has applied. Batches must arrive in order. An error means
+// that the store cannot be read.
 func (m *Manager) Applied(c kv.Changes) error {
 	var all []kv.Lease
 	if c.Switched {
@@ -130,7 +135,8 @@ func (m *Manager) Applied(c kv.Changes) error {
 	case c.Switched:
 		m.mu.lessor.Reset(all)
 	case len(c.Leases) > 0 || len(c.RejectedExpiries) > 0:
-		// The result of the proposal cannot replace this report: after a timeout it never arrives.
+		// Rejected expiries are taken from the applied changes rather than from the proposal's result, because that
+		// result never arrives after a timeout.
 		m.mu.lessor.Failed(Work{Term: c.Term, Expired: c.RejectedExpiries}, m.clock.Now())
 		m.mu.lessor.ApplyChanges(c.Leases, m.clock.Now())
 	case !newTerm:
@@ -155,8 +161,8 @@ func (m *Manager) signal() {
 	}
 }
 
-// Run revokes expired leases, and replicates the time that is left of others, while this member leads. It returns
-// when ctx ends and its last proposals have been answered.
+// Run proposes the revocation of expired leases and checkpoints of remaining TTLs while this member is the leader. It
+// returns when ctx is done and its last proposals have finished.
 func (m *Manager) Run(ctx context.Context) {
 	var proposals sync.WaitGroup
 	for ctx.Err() == nil {
@@ -177,8 +183,9 @@ func (m *Manager) Run(ctx context.Context) {
 	proposals.Wait()
 }
 
-// propose proposes a decision and reports its outcome. If the disk has no space to delete the keys of all expired
-// leases, it proposes each half on its own, so that one large lease does not keep the others alive.
+// propose proposes d and passes the outcome to Proposed. If there is not enough disk space to delete the keys of all
+// expired leases, it splits them in half and proposes each half separately, so that one large lease does not keep the
+// others alive.
 func (m *Manager) propose(ctx context.Context, d Decision) {
 	_, err := m.log.Propose(ctx, d.Command)
 	expired := d.Work.Expired
@@ -198,15 +205,15 @@ func (m *Manager) propose(ctx context.Context, d Decision) {
 	}
 }
 
-// Decision is a command that the leader proposes about leases, and the work that it does.
+// Decision is a lease command that the leader must propose, together with the Work that it carries out.
 type Decision struct {
 	Work    Work
 	Command command.Command
 }
 
-// Decisions returns what this member must propose now, as the leader, and after which time it must be called again at
-// the latest. The member itself must propose each decision, once. The leader begins to count time once an entry of its
-// term has been applied: nothing of an earlier term can follow then.
+// Decisions returns the commands that this member must propose now if it is the leader, and the maximum delay before
+// the next call. Each decision must be proposed exactly once, by this member. A new leader starts its lease timers only
+// after an entry of its own term has been applied, because no entry of an earlier term can follow that entry.
 func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	leaderTerm := m.log.LeaderTerm()
 	m.mu.Lock()
@@ -228,16 +235,16 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()
 
-	// The lessor takes a gap of more than an election timeout between two calls for a pause of the process, and extends
-	// leases. Calls at half that interval keep an idle leader from appearing paused.
+	// The lessor treats a gap of more than an election timeout between two calls as a pause of the process, and extends
+	// leases. Calling it at half that interval keeps an idle leader from appearing paused.
 	return decisions(work, applied), min(max(at-now, 0), m.timeouts.Election/2)
 }
 
-// Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
+// Proposed reports the outcome of proposing d. If d definitely had no effect, the lessor will decide again.
 //
-// A decision that has timed out is not proposed again. The leader has appended it to its own log, so it is applied
-// unless the term ends, and then the next leader decides. If a timeout counted as a failure, the lease could be renewed
-// again, and the entry would then revoke a lease whose holder was just promised a whole TTL.
+// A decision that timed out is not proposed again. The leader has appended it to its own log, so it will be applied
+// unless the term ends, in which case the next leader decides. If a timeout counted as a failure, the lease could be
+// renewed again, and the entry would then revoke a lease whose holder was just promised a full TTL.
 func (m *Manager) Proposed(d Decision, err error) {
 	stopping := errors.Is(err, outcome.ErrStopped) || errors.Is(err, context.Canceled)
 	timedOut := errors.Is(err, outcome.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
@@ -262,7 +269,7 @@ func (m *Manager) Proposed(d Decision, err error) {
 	}
 }
 
-// decisions splits work into commands. seen is the newest entry that the work is based on.
+// decisions converts w into commands. seen is the index of the newest applied entry that w is based on.
 func decisions(w Work, seen uint64) (all []Decision) {
 	if len(w.Expired) > 0 {
 		all = append(all, Decision{
@@ -283,12 +290,13 @@ func decisions(w Work, seen uint64) (all []Decision) {
 	return all
 }
 
-// MinTTL is the shortest time that a lease is granted for, in seconds: one and a half election timeouts, as in etcd.
+// MinTTL returns the minimum TTL of a lease in seconds, which is 1.5 election timeouts, as in etcd.
 func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.timeouts.Election.Seconds())) }
 
-// Renew restarts the time of leases, with one read round for all. It returns for how many seconds each was granted, 0
-// if it does not exist or is non-renewable. With an error it returns the results of the first leases. Errors:
-// outcome.ErrNotLeader, kv.ErrCorruptAlarm, outcome.ErrUnknown after a timeout, Barrier's errors, or the context's.
+// Renew renews the given leases, with a single ReadIndex round for all of them. It returns the TTL of each lease in
+// seconds, or 0 if the lease does not exist or is non-renewable. On error, it returns the results for a prefix of ids.
+// The error is outcome.ErrNotLeader, kv.ErrCorruptAlarm, outcome.ErrUnknown after a timeout, or an error from
+// Log.Barrier or ctx.
 func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err error) {
 	if m.log.LeaderTerm() == 0 {
 		return nil, outcome.ErrNotLeader
@@ -301,14 +309,15 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return nil, err
 	}
 
-	// After a move, the lease runs out in the new cluster, which then gives its lock to the next client. If the source
-	// went on confirming renewals, a client that is still connected to it would believe that it holds the lock too.
+	// A frozen cluster may have been migrated to a new cluster, where the lease expires and its lock goes to the next
+	// client. If the old cluster kept confirming renewals, a client that is still connected to it would believe that it
+	// holds the lock too.
 	if m.store.Frozen() {
 		return nil, kv.ErrCorruptAlarm
 	}
 
-	// Every lease is extended before any of them waits for the store. Time runs on while the applier is busy, so a
-	// large deletion could otherwise cost a lease that was renewed in time.
+	// Extend all leases before waiting for the store on behalf of any of them. The timers keep running while the store
+	// is busy, so a large deletion could otherwise expire a lease that was renewed in time.
 	ttls = make([]int64, len(ids))
 	for i, id := range ids {
 		ttls[i] = m.RenewAhead(id)
@@ -338,8 +347,9 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 	return ttls, nil
 }
 
-// RenewAhead renews a lease ahead of the store, for a request that arrived before Log.ConfirmLeader. It returns the TTL
-// in seconds, or 0 if the answer depends on entries that are not applied yet: see RenewConfirmed.
+// RenewAhead renews a lease without waiting for the store to catch up. The request must have arrived before a
+// successful Log.ConfirmLeader. It returns the TTL in seconds, or 0 if the result depends on unapplied entries, in
+// which case the caller must use RenewConfirmed.
 func (m *Manager) RenewAhead(id int64) int64 {
 	// In the other order, a revocation could be applied between the two steps, and neither would see it.
 	revoking := m.log.MayRevoke(id)
@@ -350,8 +360,8 @@ func (m *Manager) RenewAhead(id int64) int64 {
 	return ttl
 }
 
-// RenewConfirmed renews a lease for a request that arrived before Log.Barrier.
-// It fails like Lessor.Renew; changed is closed when a retry may have another result.
+// RenewConfirmed renews a lease for a request that arrived before a successful Log.Barrier. It returns the errors of
+// Lessor.Renew. changed is closed when a retry may get a different result.
 func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, err error) {
 	changed, err = m.query(func(le *Lessor, now time.Duration) (err error) {
 		ttl, err = le.Renew(id, now)
@@ -360,8 +370,8 @@ func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, 
 	return ttl, changed, err
 }
 
-// TimeLeft returns for how many seconds a lease was granted and how many are left. Errors:
-// kv.ErrLeaseNotFound, and the errors of Renew except kv.ErrCorruptAlarm.
+// TimeLeft returns a lease's granted and remaining TTL in seconds. It returns kv.ErrLeaseNotFound, or the errors of
+// Renew other than kv.ErrCorruptAlarm.
 func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, err error) {
 	err = m.asLeader(ctx, func() (<-chan struct{}, error) {
 		return m.query(func(le *Lessor, now time.Duration) (err error) {
@@ -372,7 +382,8 @@ func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, 
 	return granted, left, err
 }
 
-// HasShorterTTL reports whether one of the leases exists, and was granted for less than a time. Any member can answer.
+// HasShorterTTL reports whether any of the leases exists and has a granted TTL shorter than the given duration. It
+// works on any member.
 func (m *Manager) HasShorterTTL(ids []int64, than time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -385,8 +396,8 @@ func (m *Manager) HasShorterTTL(ids []int64, than time.Duration) bool {
 	return false
 }
 
-// SortByExpiry sorts leases by the second in which they expire. Only the leader knows that: elsewhere the order stays
-// as it is.
+// SortByExpiry sorts ids by expiry time, in whole seconds. Only the leader knows these times, so on other members it
+// leaves the order unchanged.
 func (m *Manager) SortByExpiry(ids []int64) {
 	left := make(map[int64]int64, len(ids))
 	_, err := m.query(func(le *Lessor, now time.Duration) error {
@@ -400,7 +411,7 @@ func (m *Manager) SortByExpiry(ids []int64) {
 	}
 }
 
-// asLeader queries the lessor once a read round has confirmed this member's leadership.
+// asLeader runs query after a ReadIndex round has confirmed this member's leadership and the store has caught up.
 func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	if m.log.LeaderTerm() == 0 {
 		return outcome.ErrNotLeader
@@ -412,7 +423,7 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 	return m.awaitAnswer(ctx, query)
 }
 
-// awaitAnswer repeats a query of the lessor until the answer no longer depends on an entry in flight.
+// awaitAnswer retries query until its result no longer depends on an entry in flight, or the request times out.
 func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	timeout := m.clock.After(m.timeouts.Request)
 	for {
@@ -434,8 +445,8 @@ func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan 
 	}
 }
 
-// query queries the lessor, if it counts time in the term in which this member leads. changed is closed when a retry
-// may have another result.
+// query calls the function query with the lessor, if this member is the leader and the lessor has begun the current
+// term. Otherwise it returns outcome.ErrNotLeader. changed is closed when a retry may get a different result.
 func (m *Manager) query(query func(*Lessor, time.Duration) error) (changed <-chan struct{}, err error) {
 	term := m.log.LeaderTerm()
 	m.mu.Lock()

@@ -17,8 +17,8 @@ import (
 
 var errApplierLags = errors.New("the applier lags")
 
-// laggingLeader is the log and the time of a leader whose store applies nothing more. One of the waiting entries
-// revokes lease 2.
+// laggingLeader is a fake log and clock for a leader whose store has stopped applying entries. One of the unapplied
+// entries revokes lease 2.
 type laggingLeader struct {
 	Log
 	term       uint64
@@ -31,7 +31,8 @@ func (l *laggingLeader) ConfirmLeader(context.Context) error { return l.confirmE
 func (l *laggingLeader) Barrier(context.Context) error       { return errApplierLags }
 func (l *laggingLeader) MayRevoke(id int64) bool             { return id == 2 }
 
-// newLeadingManager returns a manager that counts two leases in term 1: lease 1 has 10 s, and lease 2 has 20 s.
+// newLeadingManager returns a manager that leads in term 1, with two leases: lease 1 has a TTL of 10 s, and lease 2 has
+// 20 s.
 func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
 	store, err := kv.Open(t.TempDir(), kv.Options{})
 	if err != nil {
@@ -54,7 +55,8 @@ func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
 	return m, l
 }
 
-// A lease is renewed while the applier lags. Only a lease that may be revoked, or not granted yet, waits for it.
+// A lease can be renewed while the store lags behind the log. A renewal waits for the store only if an unapplied entry
+// may revoke the lease (lease 2) or grant it (lease 3).
 func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
 	m, _ := newLeadingManager(t)
 
@@ -71,7 +73,8 @@ func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
 	}
 }
 
-// Followers and clients retry after outcome.ErrUnknown, but take context.DeadlineExceeded for their own deadline.
+// The manager's own timeout must be reported as outcome.ErrUnknown, which followers and clients retry. They would
+// mistake context.DeadlineExceeded for their own deadline.
 func TestWaitForCheckpointTimesOut(t *testing.T) {
 	for deadline, want := range map[time.Duration]error{
 		time.Minute: outcome.ErrUnknown,
@@ -90,7 +93,8 @@ func TestWaitForCheckpointTimesOut(t *testing.T) {
 	}
 }
 
-// A leader that is cut off still takes itself for the leader. Its successor would not know of the renewal.
+// A partitioned leader still believes that it leads. It must not confirm a renewal, which its successor would not know
+// of.
 func TestRenewalNeedsAQuorum(t *testing.T) {
 	m, l := newLeadingManager(t)
 	l.confirmErr = outcome.ErrLeaderChanged
@@ -124,7 +128,7 @@ func TestRenewalsWaitForEarlierTerms(t *testing.T) {
 	expect("after an entry of the term is applied", 10)
 }
 
-// An expiry that has timed out may still be committed, so only a rejected one lets the lease be renewed.
+// An expiry that timed out may still be committed, so the lease can be renewed only after a definite rejection.
 func TestRenewalAfterFailedExpiry(t *testing.T) {
 	for failure, want := range map[error]error{outcome.ErrBusy: nil, outcome.ErrUnknown: ErrExpiring} {
 		m, l := newLeadingManager(t)
@@ -154,7 +158,8 @@ func TestRenewalAfterFailedExpiry(t *testing.T) {
 	}
 }
 
-// rejectFor calls the manager as Run does, and fails all its proposals. It returns their number.
+// rejectFor calls the manager as Run does for the duration d, and fails all its proposals. It returns the number of
+// proposals.
 func rejectFor(m *Manager, l *laggingLeader, d time.Duration, failure error) (proposals int) {
 	for end := l.now + d; l.now < end; {
 		decided, wait := m.Decisions()
@@ -168,7 +173,7 @@ func rejectFor(m *Manager, l *laggingLeader, d time.Duration, failure error) (pr
 	return proposals
 }
 
-// Whatever keeps an expiry out of the log, it is proposed again once in each election timeout, and logged once.
+// Whatever the reason for a rejected expiry, it is retried once per election timeout, and logged only once.
 func TestRejectedExpiryIsRetriedAndLogged(t *testing.T) {
 	for _, failure := range []error{outcome.ErrNoSpace, outcome.ErrBusy, &outcome.DeletionError{}, kv.ErrCorrupt} {
 		m, l := newLeadingManager(t)

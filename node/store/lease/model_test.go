@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// model is the reference model of the keeper, without optimizations: it scans all leases.
+// model is a reference implementation of Lessor. It has no queue, and simply scans all leases. The package doc
+// describes the rules for pauses and checkpoints that it follows.
 type model struct {
 	opt       Options
 	leases    map[int64]*modelLease
@@ -20,8 +21,8 @@ type model struct {
 	now       time.Duration
 	pauseFrom time.Duration
 	pauseTo   time.Duration
-	retry     time.Duration // no checkpoint is handed out before this time
-	nextBatch time.Duration // no lease is handed out for expiry before this time
+	retry     time.Duration // Work returns no checkpoint before this time
+	nextBatch time.Duration // Work returns no expiry before this time
 }
 
 type modelLease struct {
@@ -30,7 +31,7 @@ type modelLease struct {
 	expiring                  bool
 	extended                  bool
 	checkpointing, needsReset bool
-	checkpointDue             bool // a checkpoint was due; it may be handed out even after a renewal
+	checkpointDue             bool // a checkpoint was due, so Work may return it even after a renewal
 }
 
 func (w *model) read(now time.Duration) {
@@ -43,12 +44,13 @@ func (w *model) read(now time.Duration) {
 	w.now = now
 }
 
+// count restarts l's timer with the given number of seconds.
 func (w *model) count(l *modelLease, secs int64) {
 	l.expiry, l.counted = w.now+time.Duration(secs)*time.Second, w.now
 	l.extended = false
 }
 
-// deadline counts the time that was left before the latest pause from the end of that pause.
+// deadline returns l's expiry time. The time that was left before the latest pause restarts at the end of that pause.
 func (w *model) deadline(l *modelLease) time.Duration {
 	if l.extended || l.counted >= w.pauseTo {
 		return l.expiry
@@ -63,7 +65,7 @@ func (w *model) extend(l *modelLease, until time.Duration) {
 	l.extended = true
 }
 
-// expire returns up to limit leases to hand out, and extends those that it passes on the way.
+// expire returns up to limit expired leases. It extends overdue leases that are entitled to an extension for a pause.
 func (w *model) expire(limit int) (ids []int64) {
 	for _, id := range w.overdue() {
 		l := w.leases[id]
@@ -158,7 +160,7 @@ func (w *model) inFlight() (expiring, flying int) {
 	return expiring, flying
 }
 
-// modelTest runs a keeper and its reference model with the same calls.
+// modelTest makes the same calls to a Lessor and to the model.
 type modelTest struct {
 	*testing.T
 	rng       *rand.Rand
@@ -166,7 +168,7 @@ type modelTest struct {
 	model     *model
 	now       time.Duration
 	term      uint64
-	handedOut []Work // handed out, result unknown
+	handedOut []Work // returned by Work, with the outcome still unknown
 	next      time.Duration
 }
 
@@ -187,7 +189,7 @@ func newModelTest(t *testing.T, seed uint64) *modelTest {
 	}
 }
 
-// TestLessorAgainstModel: the keeper and its reference model return the same results for random calls.
+// The lessor and the model return the same results for random calls.
 func TestLessorAgainstModel(t *testing.T) {
 	for seed := range uint64(150) {
 		p := newModelTest(t, seed)
@@ -330,6 +332,7 @@ func (p *modelTest) work() {
 	}
 }
 
+// checkpoint checks a checkpoint that Work has returned, and records it in the model.
 func (p *modelTest) checkpoint(c kv.Lease) {
 	l := p.model.leases[c.ID]
 	if l == nil || l.checkpointing || l.expiring || p.now < p.model.retry {
@@ -347,7 +350,7 @@ func (p *modelTest) checkpoint(c kv.Lease) {
 	l.checkpointing, l.checkpointDue = true, false
 }
 
-// resolve applies or rejects the oldest work that was handed out.
+// resolve applies or rejects the oldest work whose outcome is unknown.
 func (p *modelTest) resolve() {
 	if len(p.handedOut) == 0 {
 		return

@@ -7,10 +7,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Renew restarts the lease's whole TTL and returns it, in seconds. The caller must first confirm its leadership with a
-// ReadIndex round that began after the request arrived. kv.ErrLeaseNotFound is final. After outcome.ErrNotLeader the
-// caller forwards the request to the leader; after ErrExpiring and ErrPending it waits and retries. A lease that has
-// expired can be renewed until its expiry is handed out.
+// Renew restarts the lease with its full TTL, and returns that TTL in seconds. The caller must first confirm its
+// leadership with a ReadIndex round that started after the request arrived. A lease whose time has run out can still be
+// renewed until Work returns it as expired.
+//
+// kv.ErrLeaseNotFound is final. After outcome.ErrNotLeader, the caller forwards the request to the leader. After
+// ErrExpiring or ErrPending, it waits and retries.
 func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	t := le.read(now)
 	l, err := le.find(id)
@@ -23,21 +25,21 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	case l.NonRenewable:
 		return 0, kv.ErrLeaseNotFound
 
-	// The revocation of an expiring lease may be in the log already, and would delete the lease whatever is promised
-	// here.
+	// The revocation of an expiring lease may already be in the log, and would delete the lease regardless of what
+	// Renew promises.
 	case l.is(expiring):
 		return 0, ErrExpiring
 	}
 
-	// The lease is extended even if the renewal cannot be confirmed yet: a longer life than promised is allowed, and
-	// the lease must not expire while the renewal waits. Its position in the queue is too early now; Work corrects it
-	// when it reaches the lease.
+	// The lease is extended even if the renewal cannot be confirmed yet. Living longer than promised is allowed, and
+	// the lease must not expire while the renewal waits. The lease's queue entry is now too early, which Work corrects
+	// when it reaches that entry.
 	l.begin(t, seconds(l.TTL), le.opt.CheckpointInterval)
 	l.state &^= extended
 
-	// A checkpoint is what the next leader starts from. Suppose it says that 100 s of 1,000 s are left. If the renewal
-	// were confirmed now and this leader failed, the lease would expire 900 s early. So the checkpoint is reset through
-	// the log first.
+	// A checkpoint is the remaining TTL, saved in the log, that the next leader starts from. Suppose it says that 100 s
+	// of 1,000 s are left. If the renewal were confirmed now and this leader failed, the lease would expire 900 s
+	// early. The checkpoint must therefore be reset through the log first.
 	if l.RemainingTTL > 0 || l.is(checkpointing) {
 		l.state |= renewed
 		le.queueReset(l)
@@ -47,9 +49,9 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	return l.TTL, nil
 }
 
-// TimeLeft returns the granted TTL and the remaining time, in seconds: truncated, as in etcd, and at least 0. It
-// returns kv.ErrLeaseNotFound or outcome.ErrNotLeader. Unlike Renew it changes nothing and is safe without a
-// confirmation of leadership.
+// TimeLeft returns the granted and the remaining TTL in seconds. The remaining TTL is truncated, as in etcd, and is
+// never negative. The error is kv.ErrLeaseNotFound or outcome.ErrNotLeader. Unlike Renew, TimeLeft changes nothing, so
+// it is safe without confirming leadership.
 func (le *Lessor) TimeLeft(id int64, now time.Duration) (granted, left int64, err error) {
 	t := le.read(now)
 	l, err := le.find(id)

@@ -18,18 +18,18 @@ type entry struct {
 	deciderTerm uint64         // term of the leader that decided it; 0 for a client's command
 	asOf        int            // number of entries that this leader had applied
 	decided     time.Duration  // real time of the decision
-	change      kv.LeaseChange // a grant if by is 0 and Revoked is not set
+	change      kv.LeaseChange // a grant if deciderTerm is 0 and Revoked is not set
 	noop        bool
 }
 
-// granted is a lease of the simulated store. It must not expire before promise, in real time.
+// granted is a lease in the simulated store. It must not expire before the real time promise.
 type granted struct {
 	kv.Lease
 	at      int // index of the entry that granted it
 	promise time.Duration
 }
 
-// member is a simulated member with a keeper, and a clock that is never faster than real time.
+// member is a simulated member with a lessor, and a clock that is never faster than real time.
 type member struct {
 	k           *Lessor
 	now         time.Duration
@@ -135,7 +135,7 @@ func (w *simulation) applyToStore(e entry) []kv.LeaseChange {
 	return []kv.LeaseChange{{Lease: l.Lease}}
 }
 
-// propose appends a command at m. Entries of a deposed leader are lost.
+// propose appends e to the log at member m. If m is a deposed leader, the entry is lost.
 func (w *simulation) propose(m int, e entry) {
 	if e.term = w.members[m].term; e.term == w.term {
 		w.log = append(w.log, e)
@@ -184,7 +184,7 @@ func (w *simulation) renew(m int) {
 	c.waiting = keep
 }
 
-// work collects the work that m hands out, or rejects it.
+// work calls Work on member m, and either keeps the result for proposeDecided or reports it as failed.
 func (w *simulation) work(m int) {
 	c := w.members[m]
 	work, _ := c.k.Work(c.now)
@@ -322,9 +322,9 @@ const (
 	renewedLease   = 2
 )
 
-// TestNoLeaseExpiresLate generates rhythms of pauses and changes of leader. An abandoned lease expires before leaders
-// have run for twice its TTL, plus one TTL and one Pause for each change. A lease that is renewed in each third of its
-// TTL is kept.
+// TestNoLeaseExpiresLate runs random patterns of process pauses and leader changes. An abandoned lease must expire
+// within twice its TTL of running time, plus one TTL and one Pause for each leader change. A lease that is renewed
+// every third of its TTL must never expire.
 func TestNoLeaseExpiresLate(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(seeds.Count(10_000)) {
@@ -334,7 +334,7 @@ func TestNoLeaseExpiresLate(t *testing.T) {
 	}
 }
 
-// runWithPauses runs one rhythm until the abandoned lease expires.
+// runWithPauses runs one random pattern until the abandoned lease expires.
 func runWithPauses(rng *rand.Rand) error {
 	opt := options()
 	opt.Pause = 100 * time.Millisecond << rng.IntN(8)

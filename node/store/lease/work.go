@@ -7,29 +7,31 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Work contains the changes that the leader of Term must propose. They are valid only in entries of that term.
+// Work holds the lease changes that the leader of Term must propose: revocations of expired leases, and checkpoints,
+// which save a lease's remaining TTL for the next leader. The changes are valid only in entries of that term.
 type Work struct {
 	Term uint64
 	// Expired contains the leases to revoke, ordered by expiry, and by ID within one Granularity.
 	Expired []int64
-	// Checkpoints contains the IDs of leases and the remaining TTLs to save, rounded up; 0 is the whole TTL. They
-	// differ from the values in the store at the time of Work.
+	// Checkpoints holds lease IDs with the remaining TTLs to save, rounded up. A RemainingTTL of 0 is a reset, and
+	// stands for the full TTL. Each value differs from the value that the store held when Work was called.
 	Checkpoints []kv.Lease
 }
 
-// examinedPerBatch limits the leases that one call of Work examines, as a multiple of Batch. It examines more than it
-// hands out because it also corrects the queue positions of renewed leases.
+// examinedPerBatch limits the number of leases that one call to Work examines, as a multiple of Options.Batch. Work
+// examines more leases than it returns, because it also moves renewed leases to their new place in the queue.
 const examinedPerBatch = 8
 
-// maxCatchUpBatches is the maximum number of delayed batches that are handed out without a pause.
+// maxCatchUpBatches is the burst size: the number of extra expiry batches that may follow each other without waiting
+// for Options.BatchInterval.
 const maxCatchUpBatches = 8
 
-// Work returns the changes to propose now, at most one batch of each kind. A change is handed out once, until Failed
-// returns it or another leadership term begins.
+// Work returns the changes to propose now, at most one batch of each kind. Each change is returned only once, unless it
+// is passed to Failed or a new leadership term begins.
 //
-// The caller must call Work again at next (in the caller's time) at the latest, which may be now, or never. It must
-// call it earlier after ApplyChanges if there was a backlog, and after a Renew that returned ErrPending. While leading,
-// next is at most half a Pause away, because a longer gap between calls counts as a pause of the process.
+// The caller must call Work again no later than the time next, which may be now or never. It must call Work earlier
+// after ApplyChanges if there was a backlog, and after Renew has returned ErrPending. On the leader, next is at most
+// half of Options.Pause away, because a longer gap between calls counts as a pause of the process.
 func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	if le.term == 0 {
 		return Work{}, never
@@ -62,14 +64,15 @@ func (le *Lessor) nextDue() time.Duration {
 	}
 	head := le.queue[0]
 	at := max(head.wake, le.clock.now)
-	// Not for checkpoints, whose rate is not limited.
+	// The rate limit applies only if the head is due for expiry, not for a checkpoint.
 	if l := head.l; le.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
 		at = max(at, le.nextBatch)
 	}
 	return at
 }
 
-// expire hands out expired leases and queues due checkpoints. again is set if there is more to do now.
+// expire adds the leases that have expired by t to w, and queues checkpoints that are due. again is true if more work
+// is due immediately.
 func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 	for range examinedPerBatch * le.opt.Batch {
 		if le.frozen || len(le.queue) == 0 || le.queue[0].wake > t {
@@ -103,13 +106,15 @@ func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 	return true
 }
 
-// extend gives a lease that has run out at t more time. No pause adds to that until the lease is renewed.
+// extend gives l, which has run out at t, the additional time left. Until l is renewed, process pauses do not extend it
+// further.
 func (le *Lessor) extend(l *lease, t, left time.Duration) {
 	l.begin(t, left, le.opt.CheckpointInterval)
 	l.state |= extended
 }
 
-// checkpoint hands out queued checkpoints, those that block a renewal first.
+// checkpoint adds queued checkpoints to w, starting with the resets that block a renewal. again is true if more
+// checkpoints can be proposed immediately.
 func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 	if t < le.checkpointRetry {
 		return false
@@ -136,9 +141,9 @@ func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 	return len(le.resets)+len(le.dueCheckpoints) > 0 && le.checkpointsInFlight < le.opt.InFlight
 }
 
-// checkpointTTL returns the value that a checkpoint at t would save. ok is false if it would change nothing or is too
-// late. A queued lease has no checkpoint in flight: there is at most one per lease, because the order of two in the log
-// would be unknown.
+// checkpointTTL returns the remaining TTL that a checkpoint at t would save. ok is false if the checkpoint would change
+// nothing or the lease has already expired. The caller must ensure that l has no checkpoint in flight, because the
+// order of two checkpoints in the log would be unknown.
 func (l *lease) checkpointTTL(t, deadline time.Duration) (left int64, ok bool) {
 	switch {
 	case l.is(removed | expiring):
@@ -150,12 +155,12 @@ func (l *lease) checkpointTTL(t, deadline time.Duration) (left int64, ok bool) {
 	return left, deadline > t && left < l.storedTTL()
 }
 
-// Failed returns work that certainly has no effect: it was rejected before it was appended, or by a frozen store. Other
-// work that may be in the log must not be returned: either ApplyChanges reports its effect, or the leadership term
-// ends. Work of any other term is ignored.
+// Failed reports that w definitely had no effect, because it was rejected before it was appended to the log, or by a
+// frozen store. It must not be called for other work that may be in the log: for such work, either ApplyChanges reports
+// the effect or the leadership term ends. Work from another term is ignored.
 //
-// Expiries and resets of checkpoints are handed out again after one Pause. Other checkpoints are dropped: no request
-// waits for them, and the next checkpoint of the lease replaces them.
+// Work returns failed expiries and checkpoint resets again after Options.Pause. Other checkpoints are dropped, because
+// no request waits for them and the lease's next checkpoint replaces them.
 func (le *Lessor) Failed(w Work, now time.Duration) {
 	if w.Term != le.term || le.term == 0 {
 		return
