@@ -74,7 +74,7 @@ func (l *storeLeader) idleUntil(end time.Duration) {
 	for l.now < end {
 		decided, wait := l.manager.Decisions()
 		if len(decided) > 0 || wait == 0 {
-			l.t.Fatalf("at %v: decided %v, and waits %v; want nothing until %v", l.now, decided, wait, end)
+			l.t.Fatalf("at %v: Decisions() = %v, %v; want none and a delay until %v", l.now, decided, wait, end)
 		}
 		l.now = min(l.now+wait, end)
 	}
@@ -101,7 +101,7 @@ func TestFreezeDoesNotCount(t *testing.T) {
 
 		l.idleUntil(30 * time.Second)
 		if renews && l.manager.RenewAhead(1) != 10 {
-			t.Error("the lease cannot be renewed during the freeze")
+			t.Error("RenewAhead during the freeze failed, want a TTL of 10 s")
 		}
 
 		l.idleUntil(60 * time.Second)
@@ -125,7 +125,7 @@ func TestFreezeOvertakesExpiry(t *testing.T) {
 
 	l.setAlarm(command.AlarmCorrupt, true)
 	if err := l.apply(expiry.Command); !errors.Is(err, kv.ErrCorruptAlarm) {
-		t.Fatalf("an expiry in a frozen store: %v", err)
+		t.Fatalf("applying an expiry to a frozen store: error = %v, want ErrCorruptAlarm", err)
 	}
 
 	l.idleUntil(60 * time.Second)
@@ -145,10 +145,10 @@ func TestCheckpointIsResetDuringFreeze(t *testing.T) {
 	l.setAlarm(command.AlarmCorrupt, true)
 
 	if _, _, err := l.manager.RenewConfirmed(1); !errors.Is(err, ErrPending) {
-		t.Fatalf("a renewal after a checkpoint: %v", err)
+		t.Fatalf("RenewConfirmed after a checkpoint: error = %v, want ErrPending", err)
 	}
 	l.must(l.apply(l.decisionAt(0).Command))
 	if ttl := l.manager.RenewAhead(1); ttl != 10 {
-		t.Errorf("renewed for %d s after the reset", ttl)
+		t.Errorf("RenewAhead after the reset = %d s, want 10 s", ttl)
 	}
 }

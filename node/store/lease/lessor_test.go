@@ -55,7 +55,7 @@ func TestMassExpiry(t *testing.T) {
 
 	for at := time.Duration(0); at < now; at += k.opt.Pause / 2 {
 		if w, _ := k.Work(at); !w.Empty() {
-			t.Fatalf("%d expired at %v", len(w.Expired), at)
+			t.Fatalf("%d leases expired at %v, want none before %v", len(w.Expired), at, now)
 		}
 	}
 
@@ -65,18 +65,18 @@ func TestMassExpiry(t *testing.T) {
 		for next := now; next == now; {
 			var w Work
 			if w, next = k.Work(now); len(w.Expired) > k.opt.Batch {
-				t.Fatalf("%d in a batch", len(w.Expired))
+				t.Fatalf("%d leases in one batch, want at most %d", len(w.Expired), k.opt.Batch)
 			}
 			round = append(round, w.Expired...)
 		}
 
 		if len(round) > k.opt.InFlight {
-			t.Fatalf("%d in flight", len(round))
+			t.Fatalf("%d expiries in flight, want at most %d", len(round), k.opt.InFlight)
 		}
 
 		for _, id := range round {
 			if seen[id] {
-				t.Fatalf("lease %d again", id)
+				t.Fatalf("Work returned lease %d twice", id)
 			}
 			seen[id] = true
 		}
@@ -84,11 +84,14 @@ func TestMassExpiry(t *testing.T) {
 		k.ApplyChanges(revoke(round...), now)
 	}
 
-	if len(seen) != n || len(k.leases) != 0 || len(k.queue) != 0 {
-		t.Fatalf("%d handed out, %d left, %d queued, at %v", len(seen), len(k.leases), len(k.queue), now)
+	if len(seen) != n {
+		t.Errorf("%d leases expired by %v, want %d", len(seen), now, n)
+	}
+	if len(k.leases) != 0 || len(k.queue) != 0 {
+		t.Errorf("%d leases and %d queue entries are left at %v, want none", len(k.leases), len(k.queue), now)
 	}
 
-	t.Logf("gone after %v", now-11*time.Second)
+	t.Logf("all leases were revoked after %v", now-11*time.Second)
 }
 
 // If many leases expire at once, Work returns one batch per BatchInterval after the initial burst, regardless of how
@@ -98,15 +101,15 @@ func TestEvenRate(t *testing.T) {
 	k.opt.Batch = 10
 	k.opt.InFlight = 200
 	k.opt.BatchInterval = 5 * time.Millisecond
-	var handed []time.Duration
-	var flying []Work
+	var handed []time.Duration // the time of each batch
+	var inFlight []Work
 	now := time.Duration(0)
 
 	for len(k.leases) > 0 && now < 3*time.Second {
 		w, next := k.Work(now)
 		if len(w.Expired) > 0 {
 			handed = append(handed, now)
-			flying = append(flying, w)
+			inFlight = append(inFlight, w)
 		}
 
 		slow := len(handed) >= 20 && len(handed) < 30 // the log stalls until InFlight is reached
@@ -114,10 +117,10 @@ func TestEvenRate(t *testing.T) {
 			if slow {
 				now += 3 * k.opt.BatchInterval
 			}
-			for _, w := range flying {
+			for _, w := range inFlight {
 				k.ApplyChanges(revoke(w.Expired...), now)
 			}
-			flying = nil
+			inFlight = nil
 		}
 
 		now = max(now, min(next, now+time.Millisecond))
@@ -133,7 +136,7 @@ func TestEvenRate(t *testing.T) {
 	for i := range handed {
 		for j := range handed[:i] {
 			if most := int((handed[i]-handed[j])/k.opt.BatchInterval) + 1 + maxCatchUpBatches; i-j+1 > most {
-				t.Fatalf("batches %d to %d within %v, at most %d are allowed: %v",
+				t.Fatalf("batches %d to %d came within %v, want at most %d in that time; all times: %v",
 					j, i, handed[i]-handed[j], most, handed)
 			}
 		}
@@ -141,7 +144,7 @@ func TestEvenRate(t *testing.T) {
 
 	took, even := handed[39]-handed[0], time.Duration(39-maxCatchUpBatches)*k.opt.BatchInterval
 	if took < even || took > even+k.opt.BatchInterval {
-		t.Fatalf("took %v, want %v: %v", took, even, handed)
+		t.Fatalf("the batches took %v, want %v; all times: %v", took, even, handed)
 	}
 }
 
@@ -171,7 +174,7 @@ func TestRenewAfterPause(t *testing.T) {
 		now := time.Hour
 		w, next := k.Work(now)
 		if !w.Empty() || next > now+k.opt.Pause/2 {
-			t.Fatalf("%+v right after the pause, next %v", w, next)
+			t.Fatalf("Work right after the pause = %+v, %v; want no work, and a call within half a Pause", w, next)
 		}
 		if alive {
 			if _, err := k.Renew(1, now+900*time.Millisecond); err != nil {
@@ -181,10 +184,10 @@ func TestRenewAfterPause(t *testing.T) {
 
 		k.Work(now + 600*time.Millisecond)
 		if w, _ = k.Work(now + 1300*time.Millisecond); (len(w.Expired) == 0) != alive {
-			t.Fatalf("alive %v, and expired %v", alive, w.Expired)
+			t.Fatalf("renewed: %v; expired = %v, want an expiry only without a renewal", alive, w.Expired)
 		}
 		if w, _ = k.Work(now + 2200*time.Millisecond); !w.Empty() {
-			t.Fatalf("%+v within the TTL after the renewal", w)
+			t.Fatalf("Work within the TTL after the renewal = %+v, want none", w)
 		}
 	}
 }
@@ -204,20 +207,20 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	}
 
 	if want := []kv.Lease{{ID: 1, RemainingTTL: 51}}; !slices.Equal(w.Checkpoints, want) {
-		t.Fatalf("%+v, want %v", w, want)
+		t.Fatalf("first work = %+v, want the checkpoints %v", w, want)
 	}
 	if _, err := k.Renew(1, now); !errors.Is(err, ErrPending) {
-		t.Fatalf("renewed while a checkpoint is in flight: %v", err)
+		t.Fatalf("Renew with a checkpoint in flight: error = %v, want ErrPending", err)
 	}
 	if w, _ := k.Work(now); !w.Empty() {
-		t.Fatalf("%+v before the checkpoint has landed", w)
+		t.Fatalf("Work before the checkpoint is applied = %+v, want none", w)
 	}
 
 	// Once the checkpoint is applied, the waiting renewal causes its reset.
 	written := kv.LeaseChange{Lease: kv.Lease{ID: 1, TTL: 60, RemainingTTL: 50}}
 	k.ApplyChanges([]kv.LeaseChange{written}, now)
 	if w, _ = k.Work(now); !slices.Equal(w.Checkpoints, []kv.Lease{{ID: 1}}) {
-		t.Fatalf("%+v, want a checkpoint of 0", w)
+		t.Fatalf("Work after the checkpoint is applied = %+v, want a checkpoint of 0", w)
 	}
 
 	// Another member that becomes the leader now starts from the checkpoint.
@@ -225,13 +228,13 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	other.ApplyChanges([]kv.LeaseChange{grant(1, 60), written}, 0)
 	other.BeginTerm(2, time.Hour)
 	if granted, left, err := other.TimeLeft(1, time.Hour); granted != 60 || left != 51 || err != nil {
-		t.Fatalf("%d of %d left at the next leader: %v", left, granted, err)
+		t.Fatalf("TimeLeft on the next leader = %d, %d, %v; want 60, 51, nil", granted, left, err)
 	}
 
 	// Apply the reset.
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, now)
 	if ttl, err := k.Renew(1, now); ttl != 60 || err != nil {
-		t.Fatalf("renewed for %d: %v", ttl, err)
+		t.Fatalf("Renew after the reset = %d, %v; want 60, nil", ttl, err)
 	}
 }
 
@@ -240,42 +243,43 @@ func TestOnlyLeaderCountsLeases(t *testing.T) {
 	k := New(options())
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 1)}, 0)
 
-	silent := func() {
+	wantNotLeader := func() {
 		t.Helper()
-		_, err := k.Renew(1, time.Hour)
-		_, _, err2 := k.TimeLeft(1, time.Hour)
-		w, next := k.Work(time.Hour)
-		if !errors.Is(err, outcome.ErrNotLeader) || !errors.Is(err2, outcome.ErrNotLeader) || !w.Empty() ||
-			next != never {
-			t.Fatalf("Renew: %v, TimeLeft: %v, work %+v at %v; want ErrNotLeader twice, and no work ever",
-				err, err2, w, next)
+		if _, err := k.Renew(1, time.Hour); !errors.Is(err, outcome.ErrNotLeader) {
+			t.Fatalf("Renew: error = %v, want ErrNotLeader", err)
+		}
+		if _, _, err := k.TimeLeft(1, time.Hour); !errors.Is(err, outcome.ErrNotLeader) {
+			t.Fatalf("TimeLeft: error = %v, want ErrNotLeader", err)
+		}
+		if w, next := k.Work(time.Hour); !w.Empty() || next != never {
+			t.Fatalf("Work = %+v, %v; want no work, and never", w, next)
 		}
 	}
 
-	silent()
+	wantNotLeader()
 	k.BeginTerm(7, time.Hour)
 	if _, err := k.Renew(1, time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := k.Renew(2, time.Hour); !errors.Is(err, kv.ErrLeaseNotFound) {
-		t.Fatal(err)
+		t.Fatalf("Renew of a missing lease: error = %v, want ErrLeaseNotFound", err)
 	}
 
 	k.EndTerm()
-	silent()
+	wantNotLeader()
 	k.BeginTerm(8, time.Hour)
 	k.Reset([]kv.Lease{{ID: 1, TTL: 5}})
-	silent()
+	wantNotLeader()
 }
 
 // The longest TTL that etcd grants does not overflow, even after 20 years of uptime.
-func TestTheLongestLease(t *testing.T) {
+func TestLongestTTLDoesNotOverflow(t *testing.T) {
 	k := New(options())
 	now := 20 * 365 * 24 * time.Hour
 	k.BeginTerm(1, now)
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 9_000_000_000)}, now)
 	if w, next := k.Work(now + time.Second/2); !w.Empty() || next < now {
-		t.Fatalf("%+v, next %v", w, next)
+		t.Fatalf("Work = %+v, %v; want no work, and a time after %v", w, next, now)
 	}
 	if _, left, err := k.TimeLeft(1, now+time.Second); left < 8_000_000_000 || err != nil {
 		t.Fatalf("%d seconds are left (error %v), want at least 8 billion", left, err)
@@ -348,7 +352,7 @@ func TestNewLeaderWaitsForClients(t *testing.T) {
 	end := 2*time.Second + k.opt.Pause
 	for at := time.Duration(0); at <= end; at += 100 * time.Millisecond {
 		if w, _ := k.Work(at); w.Empty() != (at < end) {
-			t.Fatalf("at %v: %+v", at, w)
+			t.Fatalf("Work at %v = %+v, want an expiry exactly at %v", at, w, end)
 		}
 	}
 }

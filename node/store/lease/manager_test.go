@@ -68,7 +68,7 @@ func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
 
 		ttls, err := m.Renew(t.Context(), []int64{1, second})
 		if !errors.Is(err, want) || !slices.Equal(ttls, answered) {
-			t.Errorf("leases 1 and %d: %v, %v; want %v, %v", second, ttls, err, answered, want)
+			t.Errorf("Renew(1, %d) = %v, %v; want %v, %v", second, ttls, err, answered, want)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestRenewalNeedsAQuorum(t *testing.T) {
 	l.confirmErr = outcome.ErrLeaderChanged
 
 	if ttls, err := m.Renew(t.Context(), []int64{1}); len(ttls) > 0 || !errors.Is(err, l.confirmErr) {
-		t.Errorf("got %v, %v; want %v", ttls, err, l.confirmErr)
+		t.Errorf("Renew = %v, %v; want no TTLs and %v", ttls, err, l.confirmErr)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestRenewalAfterFailedExpiry(t *testing.T) {
 		}
 
 		if _, _, err := m.RenewConfirmed(1); !errors.Is(err, want) {
-			t.Errorf("after %q: %v, want %v", failure, err, want)
+			t.Errorf("RenewConfirmed after %q: error = %v, want %v", failure, err, want)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func TestRejectedCheckpoints(t *testing.T) {
 	}
 
 	if _, _, err := m.RenewConfirmed(3); !errors.Is(err, ErrPending) {
-		t.Fatalf("a renewal after a checkpoint: %v", err)
+		t.Fatalf("RenewConfirmed after a checkpoint: error = %v, want ErrPending", err)
 	}
 	if n := rejectFor(m, l, 5*time.Second, outcome.ErrBusy); n != 5 {
 		t.Errorf("%d resets in 5 s, want 5", n)

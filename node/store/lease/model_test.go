@@ -197,7 +197,7 @@ func TestLessorAgainstModel(t *testing.T) {
 			p.step()
 			p.check()
 			if t.Failed() {
-				t.Fatalf("seed %d, step %d", seed, step)
+				t.Fatalf("the failure above occurred with seed %d, step %d", seed, step)
 			}
 		}
 	}
@@ -257,7 +257,7 @@ func (p *modelTest) renew(id int64) {
 	p.model.read(p.now)
 	ttl, err := p.k.Renew(id, p.now)
 	if want := p.model.renew(id); !errors.Is(err, want) || (err == nil && ttl != p.model.leases[id].TTL) {
-		p.Errorf("lease %d: renewed for %d: %v, want %v", id, ttl, err, want)
+		p.Errorf("Renew(%d) = %d, %v; want the full TTL, or the error %v", id, ttl, err, want)
 	}
 	p.next = 0
 }
@@ -269,11 +269,11 @@ func (p *modelTest) left(id int64) {
 	switch {
 	case p.model.term == 0:
 		if !errors.Is(err, outcome.ErrNotLeader) {
-			p.Errorf("lease %d, not leading: %v", id, err)
+			p.Errorf("TimeLeft(%d) on a follower: error = %v, want ErrNotLeader", id, err)
 		}
 	case l == nil:
 		if !errors.Is(err, kv.ErrLeaseNotFound) {
-			p.Errorf("lease %d, missing: %v", id, err)
+			p.Errorf("TimeLeft(%d) of a missing lease: error = %v, want ErrLeaseNotFound", id, err)
 		}
 	case err != nil || granted != l.TTL || left != min(max(0, int64((p.model.deadline(l)-p.now).Seconds())), l.TTL):
 		p.Errorf("lease %d: %d of %d left: %v, want %v of %d",
@@ -293,7 +293,7 @@ func (p *modelTest) work() {
 	p.next = next
 	if p.model.term == 0 {
 		if !w.Empty() || next != never {
-			p.Errorf("not leading, but %+v, next %v", w, next)
+			p.Errorf("Work on a follower = %+v, %v; want no work, and never", w, next)
 		}
 		return
 	}
@@ -302,10 +302,10 @@ func (p *modelTest) work() {
 		p.Errorf("expired %v, want %v", w.Expired, want)
 	}
 	if nothingDue && !w.Empty() {
-		p.Errorf("%+v is handed out before it was announced", w)
+		p.Errorf("Work returned %+v before the time that the previous call announced", w)
 	}
 	if next < p.now || next > p.now+p.model.opt.Pause/2 {
-		p.Errorf("next is %v at %v", next, p.now)
+		p.Errorf("Work at %v: next = %v, want it within half a Pause", p.now, next)
 	}
 
 	for _, id := range w.Expired {
@@ -323,7 +323,7 @@ func (p *modelTest) work() {
 	for id, l := range p.model.leases {
 		waits := l.needsReset && !l.checkpointing && !l.expiring
 		if waits && p.now >= p.model.retry && len(w.Checkpoints) < min(5, 7-checkpoints) {
-			p.Errorf("lease %d waits for its checkpoint to be undone", id)
+			p.Errorf("Work did not return the checkpoint reset that lease %d waits for", id)
 		}
 	}
 
@@ -336,7 +336,7 @@ func (p *modelTest) work() {
 func (p *modelTest) checkpoint(c kv.Lease) {
 	l := p.model.leases[c.ID]
 	if l == nil || l.checkpointing || l.expiring || p.now < p.model.retry {
-		p.Fatalf("checkpoint %+v of %+v", c, l)
+		p.Fatalf("checkpoint %+v for lease %+v, want none in this state", c, l)
 	}
 
 	left := int64((p.model.deadline(l) - p.now + time.Second - 1) / time.Second)
@@ -344,7 +344,7 @@ func (p *modelTest) checkpoint(c kv.Lease) {
 	case l.needsReset && c.RemainingTTL == 0 && l.RemainingTTL > 0:
 	case !l.needsReset && c.RemainingTTL == left && left > 0 && left < cmp.Or(l.RemainingTTL, l.TTL) && l.checkpointDue:
 	default:
-		p.Errorf("checkpoint %+v of %+v with %d left", c, l, left)
+		p.Errorf("checkpoint %+v for lease %+v, want a needed reset, or a due checkpoint of %d s", c, l, left)
 	}
 
 	l.checkpointing, l.checkpointDue = true, false
@@ -412,19 +412,30 @@ func (p *modelTest) reset() {
 // check verifies the invariants that hold between any two calls.
 func (p *modelTest) check() {
 	expiring, checkpoints := p.model.inFlight()
-	if p.model.term != 0 && (p.k.expiriesInFlight != expiring || p.k.checkpointsInFlight != checkpoints ||
-		expiring > 7 || checkpoints > 7) {
-		p.Errorf("in flight: %d expiries and %d checkpoints, want %d and %d",
-			p.k.expiriesInFlight, p.k.checkpointsInFlight, expiring, checkpoints)
-	}
-	if p.model.term != 0 && len(p.k.queue) != len(p.k.leases)-expiring {
-		p.Errorf("%d of %d leases are in the queue, %d are expiring", len(p.k.queue), len(p.k.leases), expiring)
+	if p.model.term != 0 {
+		if p.k.expiriesInFlight != expiring || expiring > 7 {
+			p.Errorf("%d expiries in flight, want %d and at most 7", p.k.expiriesInFlight, expiring)
+		}
+		if p.k.checkpointsInFlight != checkpoints || checkpoints > 7 {
+			p.Errorf("%d checkpoints in flight, want %d and at most 7", p.k.checkpointsInFlight, checkpoints)
+		}
+		if want := len(p.k.leases) - expiring; len(p.k.queue) != want {
+			p.Errorf("queue length = %d, want %d", len(p.k.queue), want)
+		}
 	}
 
 	for i, e := range p.k.queue {
-		if e.l.queueIndex != int32(i) || p.k.leases[e.l.ID] != e.l || e.wake > p.k.wake(e.l) ||
-			(i > 0 && p.k.queue.Less(i, (i-1)/2)) {
-			p.Errorf("place %d of the queue: %v, %+v", i, e.wake, e.l)
+		if e.l.queueIndex != int32(i) {
+			p.Errorf("queue entry %d: queueIndex = %d, want %d", i, e.l.queueIndex, i)
+		}
+		if p.k.leases[e.l.ID] != e.l {
+			p.Errorf("queue entry %d holds %+v, which is not a current lease", i, e.l)
+		}
+		if e.wake > p.k.wake(e.l) {
+			p.Errorf("queue entry %d: wake = %v, want at most %v", i, e.wake, p.k.wake(e.l))
+		}
+		if i > 0 && p.k.queue.Less(i, (i-1)/2) {
+			p.Errorf("queue entry %d sorts before its parent in the heap", i)
 		}
 	}
 }

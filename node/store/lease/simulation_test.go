@@ -122,7 +122,7 @@ func (w *simulation) applyToStore(e entry) []kv.LeaseChange {
 		if e.deciderTerm != 0 {
 			w.stats["expired"]++
 			if e.decided < l.promise {
-				w.t.Errorf("lease %d, promised until %v, was expired at %v by the leader of term %d",
+				w.t.Errorf("lease %d, promised until %v, was expired early, at %v, by the leader of term %d",
 					l.ID, l.promise, e.decided, e.deciderTerm)
 			}
 		}
@@ -293,12 +293,12 @@ func TestNoLeaseExpiresEarly(t *testing.T) {
 		for step := range 2000 {
 			w.step()
 			if t.Failed() {
-				t.Fatalf("seed %d, step %d", seed, step)
+				t.Fatalf("the failure above occurred with seed %d, step %d", seed, step)
 			}
 		}
 
 		if n := w.expireAll(); n > 0 || t.Failed() {
-			t.Fatalf("seed %d, calm: %d leases never expired", seed, n)
+			t.Fatalf("seed %d, with a stable leader: %d leases never expired, want 0 and no early expiry", seed, n)
 		}
 
 		for what, n := range w.stats {
@@ -311,7 +311,7 @@ func TestNoLeaseExpiresEarly(t *testing.T) {
 		"fenced", "expired", "checkpoints", "renewed", "refused", ErrExpiring.Error(), ErrPending.Error(),
 	} {
 		if total[what] < 100 {
-			t.Errorf("%s: only %d times", what, total[what])
+			t.Errorf("coverage: %q occurred %d times, want at least 100", what, total[what])
 		}
 	}
 }
