@@ -13,13 +13,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// tightLog is a fake log that lacks the disk space to revoke lease 3. It records the leases that it revokes.
-type tightLog struct {
+// fullDiskLog is a fake log that lacks the disk space to revoke lease 3. It records the leases that it revokes.
+type fullDiskLog struct {
 	Log
 	revoked []int64
 }
 
-func (l *tightLog) Propose(_ context.Context, c command.Command) (kv.Result, error) {
+func (l *fullDiskLog) Propose(_ context.Context, c command.Command) (kv.Result, error) {
 	if slices.Contains(c.Revoke.Leases, 3) {
 		return kv.Result{}, &outcome.DeletionError{}
 	}
@@ -36,7 +36,7 @@ func TestLargeLeaseDoesNotBlockExpiry(t *testing.T) {
 	}
 	defer store.Close()
 
-	log := &tightLog{}
+	log := &fullDiskLog{}
 	clock := Clock{Now: func() time.Duration { return 0 }, After: time.After}
 	m, err := NewManager(log, store, Timeouts{Election: time.Millisecond}, clock, logr.Discard())
 	if err != nil {

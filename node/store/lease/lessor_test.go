@@ -35,43 +35,43 @@ func (w *Work) Empty() bool { return len(w.Expired) == 0 && len(w.Checkpoints) =
 
 // leadingLessor returns a lessor with n leases of the given TTL, whose member becomes the leader at time 0.
 func leadingLessor(n int, ttl int64) *Lessor {
-	k := New(options())
+	le := New(options())
 	all := make([]kv.Lease, n)
 	for i := range all {
 		all[i] = kv.Lease{ID: int64(i)*0x9e3779b97f4a7c1 + 1, TTL: ttl}
 	}
-	k.Reset(all)
-	k.BeginTerm(1, 0)
-	return k
+	le.Reset(all)
+	le.BeginTerm(1, 0)
+	return le
 }
 
 // If 100,000 leases expire at once, Work returns them in limited batches, each lease once. If the log takes 100 ms per
 // round of batches, all leases are revoked within 10 s.
 func TestMassExpiry(t *testing.T) {
 	const n = 100_000
-	k := leadingLessor(n, 10)
+	le := leadingLessor(n, 10)
 	seen := map[int64]bool{}
 	now := 11 * time.Second // TTL and the initial grace period
 
-	for at := time.Duration(0); at < now; at += k.opt.Pause / 2 {
-		if w, _ := k.Work(at); !w.Empty() {
+	for at := time.Duration(0); at < now; at += le.opt.Pause / 2 {
+		if w, _ := le.Work(at); !w.Empty() {
 			t.Fatalf("%d leases expired at %v, want none before %v", len(w.Expired), at, now)
 		}
 	}
 
 	end := now + 10*time.Second
-	for ; len(k.leases) > 0 && now < end; now += 100 * time.Millisecond {
+	for ; len(le.leases) > 0 && now < end; now += 100 * time.Millisecond {
 		var round []int64
 		for next := now; next == now; {
 			var w Work
-			if w, next = k.Work(now); len(w.Expired) > k.opt.Batch {
-				t.Fatalf("%d leases in one batch, want at most %d", len(w.Expired), k.opt.Batch)
+			if w, next = le.Work(now); len(w.Expired) > le.opt.Batch {
+				t.Fatalf("%d leases in one batch, want at most %d", len(w.Expired), le.opt.Batch)
 			}
 			round = append(round, w.Expired...)
 		}
 
-		if len(round) > k.opt.InFlight {
-			t.Fatalf("%d expiries in flight, want at most %d", len(round), k.opt.InFlight)
+		if len(round) > le.opt.InFlight {
+			t.Fatalf("%d expiries in flight, want at most %d", len(round), le.opt.InFlight)
 		}
 
 		for _, id := range round {
@@ -81,14 +81,14 @@ func TestMassExpiry(t *testing.T) {
 			seen[id] = true
 		}
 
-		k.ApplyChanges(revoke(round...), now)
+		le.ApplyChanges(revoke(round...), now)
 	}
 
 	if len(seen) != n {
 		t.Errorf("%d leases expired by %v, want %d", len(seen), now, n)
 	}
-	if len(k.leases) != 0 || len(k.queue) != 0 {
-		t.Errorf("%d leases and %d queue entries are left at %v, want none", len(k.leases), len(k.queue), now)
+	if len(le.leases) != 0 || len(le.queue) != 0 {
+		t.Errorf("%d leases and %d queue entries are left at %v, want none", len(le.leases), len(le.queue), now)
 	}
 
 	t.Logf("all leases were revoked after %v", now-11*time.Second)
@@ -97,28 +97,28 @@ func TestMassExpiry(t *testing.T) {
 // If many leases expire at once, Work returns one batch per BatchInterval after the initial burst, regardless of how
 // often it is called and how fast the log is. This also holds after a slow log has delayed some batches.
 func TestEvenRate(t *testing.T) {
-	k := leadingLessor(395, 1)
-	k.opt.Batch = 10
-	k.opt.InFlight = 200
-	k.opt.BatchInterval = 5 * time.Millisecond
+	le := leadingLessor(395, 1)
+	le.opt.Batch = 10
+	le.opt.InFlight = 200
+	le.opt.BatchInterval = 5 * time.Millisecond
 	var handed []time.Duration // the time of each batch
 	var inFlight []Work
 	now := time.Duration(0)
 
-	for len(k.leases) > 0 && now < 3*time.Second {
-		w, next := k.Work(now)
+	for len(le.leases) > 0 && now < 3*time.Second {
+		w, next := le.Work(now)
 		if len(w.Expired) > 0 {
 			handed = append(handed, now)
 			inFlight = append(inFlight, w)
 		}
 
 		slow := len(handed) >= 20 && len(handed) < 30 // the log stalls until InFlight is reached
-		if k.expiriesInFlight == k.opt.InFlight || !slow {
+		if le.expiriesInFlight == le.opt.InFlight || !slow {
 			if slow {
-				now += 3 * k.opt.BatchInterval
+				now += 3 * le.opt.BatchInterval
 			}
 			for _, w := range inFlight {
-				k.ApplyChanges(revoke(w.Expired...), now)
+				le.ApplyChanges(revoke(w.Expired...), now)
 			}
 			inFlight = nil
 		}
@@ -129,31 +129,31 @@ func TestEvenRate(t *testing.T) {
 		}
 	}
 
-	if len(handed) != 40 || len(k.leases) != 0 {
-		t.Fatalf("%d batches, %d leases left; want 40 and 0", len(handed), len(k.leases))
+	if len(handed) != 40 || len(le.leases) != 0 {
+		t.Fatalf("%d batches, %d leases left; want 40 and 0", len(handed), len(le.leases))
 	}
 
 	for i := range handed {
 		for j := range handed[:i] {
-			if most := int((handed[i]-handed[j])/k.opt.BatchInterval) + 1 + maxCatchUpBatches; i-j+1 > most {
+			if most := int((handed[i]-handed[j])/le.opt.BatchInterval) + 1 + maxCatchUpBatches; i-j+1 > most {
 				t.Fatalf("batches %d to %d came within %v, want at most %d in that time; all times: %v",
 					j, i, handed[i]-handed[j], most, handed)
 			}
 		}
 	}
 
-	took, even := handed[39]-handed[0], time.Duration(39-maxCatchUpBatches)*k.opt.BatchInterval
-	if took < even || took > even+k.opt.BatchInterval {
+	took, even := handed[39]-handed[0], time.Duration(39-maxCatchUpBatches)*le.opt.BatchInterval
+	if took < even || took > even+le.opt.BatchInterval {
 		t.Fatalf("the batches took %v, want %v; all times: %v", took, even, handed)
 	}
 }
 
 // While due checkpoints wait because too many are in flight, Work does not ask to be called again immediately.
 func TestWaitingCheckpointsDoNotSpin(t *testing.T) {
-	k := leadingLessor(3, 3600)
-	k.opt.InFlight = 2
-	for now := time.Duration(0); now < 2*k.opt.CheckpointInterval; {
-		w, next := k.Work(now)
+	le := leadingLessor(3, 3600)
+	le.opt.InFlight = 2
+	for now := time.Duration(0); now < 2*le.opt.CheckpointInterval; {
+		w, next := le.Work(now)
 		if w.Empty() && next <= now {
 			t.Fatalf("at %v: no work, but the next call is due at %v", now, next)
 		}
@@ -165,28 +165,28 @@ func TestWaitingCheckpointsDoNotSpin(t *testing.T) {
 // expires when its extension ends.
 func TestRenewAfterPause(t *testing.T) {
 	for _, alive := range []bool{true, false} {
-		k := leadingLessor(0, 0)
-		k.ApplyChanges([]kv.LeaseChange{grant(1, 2)}, 0)
+		le := leadingLessor(0, 0)
+		le.ApplyChanges([]kv.LeaseChange{grant(1, 2)}, 0)
 		for at := time.Duration(0); at < 1900*time.Millisecond; at += 100 * time.Millisecond {
-			k.Work(at)
+			le.Work(at)
 		}
 
 		now := time.Hour
-		w, next := k.Work(now)
-		if !w.Empty() || next > now+k.opt.Pause/2 {
+		w, next := le.Work(now)
+		if !w.Empty() || next > now+le.opt.Pause/2 {
 			t.Fatalf("Work right after the pause = %+v, %v; want no work, and a call within half a Pause", w, next)
 		}
 		if alive {
-			if _, err := k.Renew(1, now+900*time.Millisecond); err != nil {
+			if _, err := le.Renew(1, now+900*time.Millisecond); err != nil {
 				t.Fatal(err)
 			}
 		}
 
-		k.Work(now + 600*time.Millisecond)
-		if w, _ = k.Work(now + 1300*time.Millisecond); (len(w.Expired) == 0) != alive {
+		le.Work(now + 600*time.Millisecond)
+		if w, _ = le.Work(now + 1300*time.Millisecond); (len(w.Expired) == 0) != alive {
 			t.Fatalf("renewed: %v; expired = %v, want an expiry only without a renewal", alive, w.Expired)
 		}
-		if w, _ = k.Work(now + 2200*time.Millisecond); !w.Empty() {
+		if w, _ = le.Work(now + 2200*time.Millisecond); !w.Empty() {
 			t.Fatalf("Work within the TTL after the renewal = %+v, want none", w)
 		}
 	}
@@ -197,29 +197,29 @@ func TestRenewAfterPause(t *testing.T) {
 func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	opt := options()
 	opt.CheckpointInterval = 10 * time.Second
-	k := New(opt)
-	k.BeginTerm(1, 0)
-	k.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, 0)
+	le := New(opt)
+	le.BeginTerm(1, 0)
+	le.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, 0)
 	var w Work
 	now := time.Duration(0)
 	for ; w.Empty(); now += 500 * time.Millisecond {
-		w, _ = k.Work(now)
+		w, _ = le.Work(now)
 	}
 
 	if want := []kv.Lease{{ID: 1, RemainingTTL: 51}}; !slices.Equal(w.Checkpoints, want) {
 		t.Fatalf("first work = %+v, want the checkpoints %v", w, want)
 	}
-	if _, err := k.Renew(1, now); !errors.Is(err, ErrPending) {
+	if _, err := le.Renew(1, now); !errors.Is(err, ErrPending) {
 		t.Fatalf("Renew with a checkpoint in flight: error = %v, want ErrPending", err)
 	}
-	if w, _ := k.Work(now); !w.Empty() {
+	if w, _ := le.Work(now); !w.Empty() {
 		t.Fatalf("Work before the checkpoint is applied = %+v, want none", w)
 	}
 
 	// Once the checkpoint is applied, the waiting renewal causes its reset.
 	written := kv.LeaseChange{Lease: kv.Lease{ID: 1, TTL: 60, RemainingTTL: 50}}
-	k.ApplyChanges([]kv.LeaseChange{written}, now)
-	if w, _ = k.Work(now); !slices.Equal(w.Checkpoints, []kv.Lease{{ID: 1}}) {
+	le.ApplyChanges([]kv.LeaseChange{written}, now)
+	if w, _ = le.Work(now); !slices.Equal(w.Checkpoints, []kv.Lease{{ID: 1}}) {
 		t.Fatalf("Work after the checkpoint is applied = %+v, want a checkpoint of 0", w)
 	}
 
@@ -232,56 +232,56 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	}
 
 	// Apply the reset.
-	k.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, now)
-	if ttl, err := k.Renew(1, now); ttl != 60 || err != nil {
+	le.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, now)
+	if ttl, err := le.Renew(1, now); ttl != 60 || err != nil {
 		t.Fatalf("Renew after the reset = %d, %v; want 60, nil", ttl, err)
 	}
 }
 
 // The lessor renews and expires leases only while the member is the leader, and Reset ends the leadership term.
 func TestOnlyLeaderCountsLeases(t *testing.T) {
-	k := New(options())
-	k.ApplyChanges([]kv.LeaseChange{grant(1, 1)}, 0)
+	le := New(options())
+	le.ApplyChanges([]kv.LeaseChange{grant(1, 1)}, 0)
 
 	wantNotLeader := func() {
 		t.Helper()
-		if _, err := k.Renew(1, time.Hour); !errors.Is(err, outcome.ErrNotLeader) {
+		if _, err := le.Renew(1, time.Hour); !errors.Is(err, outcome.ErrNotLeader) {
 			t.Fatalf("Renew: error = %v, want ErrNotLeader", err)
 		}
-		if _, _, err := k.TimeLeft(1, time.Hour); !errors.Is(err, outcome.ErrNotLeader) {
+		if _, _, err := le.TimeLeft(1, time.Hour); !errors.Is(err, outcome.ErrNotLeader) {
 			t.Fatalf("TimeLeft: error = %v, want ErrNotLeader", err)
 		}
-		if w, next := k.Work(time.Hour); !w.Empty() || next != never {
+		if w, next := le.Work(time.Hour); !w.Empty() || next != never {
 			t.Fatalf("Work = %+v, %v; want no work, and never", w, next)
 		}
 	}
 
 	wantNotLeader()
-	k.BeginTerm(7, time.Hour)
-	if _, err := k.Renew(1, time.Hour); err != nil {
+	le.BeginTerm(7, time.Hour)
+	if _, err := le.Renew(1, time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.Renew(2, time.Hour); !errors.Is(err, kv.ErrLeaseNotFound) {
+	if _, err := le.Renew(2, time.Hour); !errors.Is(err, kv.ErrLeaseNotFound) {
 		t.Fatalf("Renew of a missing lease: error = %v, want ErrLeaseNotFound", err)
 	}
 
-	k.EndTerm()
+	le.EndTerm()
 	wantNotLeader()
-	k.BeginTerm(8, time.Hour)
-	k.Reset([]kv.Lease{{ID: 1, TTL: 5}})
+	le.BeginTerm(8, time.Hour)
+	le.Reset([]kv.Lease{{ID: 1, TTL: 5}})
 	wantNotLeader()
 }
 
 // The longest TTL that etcd grants does not overflow, even after 20 years of uptime.
 func TestLongestTTLDoesNotOverflow(t *testing.T) {
-	k := New(options())
+	le := New(options())
 	now := 20 * 365 * 24 * time.Hour
-	k.BeginTerm(1, now)
-	k.ApplyChanges([]kv.LeaseChange{grant(1, 9_000_000_000)}, now)
-	if w, next := k.Work(now + time.Second/2); !w.Empty() || next < now {
+	le.BeginTerm(1, now)
+	le.ApplyChanges([]kv.LeaseChange{grant(1, 9_000_000_000)}, now)
+	if w, next := le.Work(now + time.Second/2); !w.Empty() || next < now {
 		t.Fatalf("Work = %+v, %v; want no work, and a time after %v", w, next, now)
 	}
-	if _, left, err := k.TimeLeft(1, now+time.Second); left < 8_000_000_000 || err != nil {
+	if _, left, err := le.TimeLeft(1, now+time.Second); left < 8_000_000_000 || err != nil {
 		t.Fatalf("%d seconds are left (error %v), want at least 8 billion", left, err)
 	}
 }
@@ -297,61 +297,61 @@ func TestBytesPerLease(t *testing.T) {
 	}
 
 	before := heap()
-	k := leadingLessor(n, 60)
+	le := leadingLessor(n, 60)
 	per := float64(heap()-before) / n
 	t.Logf("%.0f bytes for each lease", per)
 	if per > 160 {
 		t.Errorf("%.0f bytes for each lease, want at most 160", per)
 	}
 
-	runtime.KeepAlive(k)
+	runtime.KeepAlive(le)
 }
 
 func BenchmarkRenew(b *testing.B) {
-	k := leadingLessor(1_000_000, 60)
-	ids := slices.Collect(maps.Keys(k.leases))
+	le := leadingLessor(1_000_000, 60)
+	ids := slices.Collect(maps.Keys(le.leases))
 	rng := rand.New(rand.NewPCG(1, 1))
 	rng.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
 	now := time.Duration(0)
 
 	for i := 0; b.Loop(); i++ {
 		now += 10 * time.Microsecond // 100,000 renewals per second
-		if _, err := k.Renew(ids[i%len(ids)], now); err != nil {
+		if _, err := le.Renew(ids[i%len(ids)], now); err != nil {
 			b.Fatal(err)
 		}
 		if i%10_000 == 0 {
-			k.Work(now)
+			le.Work(now)
 		}
 	}
 }
 
 func BenchmarkBeginTerm(b *testing.B) {
-	k := leadingLessor(1_000_000, 60)
+	le := leadingLessor(1_000_000, 60)
 	for i := uint64(0); b.Loop(); i++ {
-		k.BeginTerm(i+2, time.Duration(i))
+		le.BeginTerm(i+2, time.Duration(i))
 	}
 }
 
 func BenchmarkWorkOfABatch(b *testing.B) {
-	k := leadingLessor(1_000_000, 1)
-	k.Work(time.Second)
+	le := leadingLessor(1_000_000, 1)
+	le.Work(time.Second)
 	now := 2 * time.Second
-	for at := time.Second; at <= now; at += k.opt.Pause / 2 {
-		k.read(at)
+	for at := time.Second; at <= now; at += le.opt.Pause / 2 {
+		le.read(at)
 	}
 	for b.Loop() {
-		w, _ := k.Work(now)
-		k.Failed(w, now)
+		w, _ := le.Work(now)
+		le.Failed(w, now)
 		now += time.Millisecond // all leases are due once in each Pause
 	}
 }
 
 // After an election, clients get one Pause in addition to their TTL to find the new leader.
 func TestNewLeaderWaitsForClients(t *testing.T) {
-	k := leadingLessor(1, 2)
-	end := 2*time.Second + k.opt.Pause
+	le := leadingLessor(1, 2)
+	end := 2*time.Second + le.opt.Pause
 	for at := time.Duration(0); at <= end; at += 100 * time.Millisecond {
-		if w, _ := k.Work(at); w.Empty() != (at < end) {
+		if w, _ := le.Work(at); w.Empty() != (at < end) {
 			t.Fatalf("Work at %v = %+v, want an expiry exactly at %v", at, w, end)
 		}
 	}

@@ -148,23 +148,23 @@ func (w *model) roundUp(t time.Duration) time.Duration {
 	return t
 }
 
-func (w *model) inFlight() (expiring, flying int) {
+func (w *model) inFlight() (expiring, checkpointing int) {
 	for _, l := range w.leases {
 		if l.expiring {
 			expiring++
 		}
 		if l.checkpointing {
-			flying++
+			checkpointing++
 		}
 	}
-	return expiring, flying
+	return expiring, checkpointing
 }
 
 // modelTest makes the same calls to a Lessor and to the model.
 type modelTest struct {
 	*testing.T
 	rng       *rand.Rand
-	k         *Lessor
+	le        *Lessor
 	model     *model
 	now       time.Duration
 	term      uint64
@@ -184,7 +184,7 @@ func newModelTest(t *testing.T, seed uint64) *modelTest {
 	return &modelTest{
 		T:     t,
 		rng:   rand.New(rand.NewPCG(seed, 1)),
-		k:     New(opt),
+		le:    New(opt),
 		model: &model{opt: opt, leases: map[int64]*modelLease{}},
 	}
 }
@@ -230,11 +230,11 @@ func (p *modelTest) step() {
 	case dice < 97:
 		p.term++
 		p.handedOut = nil
-		p.k.BeginTerm(p.term, p.now)
+		p.le.BeginTerm(p.term, p.now)
 		p.model.beginTerm(p.term, p.now)
 	case r == 97:
 		p.handedOut, p.model.term = nil, 0
-		p.k.EndTerm()
+		p.le.EndTerm()
 	case r == 98:
 		p.reset()
 	}
@@ -242,7 +242,7 @@ func (p *modelTest) step() {
 
 func (p *modelTest) apply(c kv.LeaseChange) {
 	p.model.read(p.now)
-	p.k.ApplyChanges([]kv.LeaseChange{c}, p.now)
+	p.le.ApplyChanges([]kv.LeaseChange{c}, p.now)
 	p.model.changed(c)
 	p.next = 0
 }
@@ -255,7 +255,7 @@ func (p *modelTest) grant(id int64) {
 
 func (p *modelTest) renew(id int64) {
 	p.model.read(p.now)
-	ttl, err := p.k.Renew(id, p.now)
+	ttl, err := p.le.Renew(id, p.now)
 	if want := p.model.renew(id); !errors.Is(err, want) || (err == nil && ttl != p.model.leases[id].TTL) {
 		p.Errorf("Renew(%d) = %d, %v; want the full TTL, or the error %v", id, ttl, err, want)
 	}
@@ -264,7 +264,7 @@ func (p *modelTest) renew(id int64) {
 
 func (p *modelTest) left(id int64) {
 	p.model.read(p.now)
-	granted, left, err := p.k.TimeLeft(id, p.now)
+	granted, left, err := p.le.TimeLeft(id, p.now)
 	l := p.model.leases[id]
 	switch {
 	case p.model.term == 0:
@@ -288,7 +288,7 @@ func (p *modelTest) work() {
 	}
 
 	expiring, checkpoints := p.model.inFlight()
-	w, next := p.k.Work(p.now)
+	w, next := p.le.Work(p.now)
 	nothingDue := p.now < p.next
 	p.next = next
 	if p.model.term == 0 {
@@ -359,7 +359,7 @@ func (p *modelTest) resolve() {
 	w := p.handedOut[0]
 	p.handedOut = p.handedOut[1:]
 	if p.rng.IntN(3) == 0 {
-		p.k.Failed(w, p.now)
+		p.le.Failed(w, p.now)
 		p.model.read(p.now)
 		p.model.failed(w)
 		p.next = 0
@@ -406,35 +406,35 @@ func (p *modelTest) reset() {
 		l := kv.Lease{ID: id, TTL: 5, RemainingTTL: int64(p.rng.IntN(5))}
 		ls, p.model.leases[id] = append(ls, l), &modelLease{Lease: l}
 	}
-	p.k.Reset(ls)
+	p.le.Reset(ls)
 }
 
 // check verifies the invariants that hold between any two calls.
 func (p *modelTest) check() {
 	expiring, checkpoints := p.model.inFlight()
 	if p.model.term != 0 {
-		if p.k.expiriesInFlight != expiring || expiring > 7 {
-			p.Errorf("%d expiries in flight, want %d and at most 7", p.k.expiriesInFlight, expiring)
+		if p.le.expiriesInFlight != expiring || expiring > 7 {
+			p.Errorf("%d expiries in flight, want %d and at most 7", p.le.expiriesInFlight, expiring)
 		}
-		if p.k.checkpointsInFlight != checkpoints || checkpoints > 7 {
-			p.Errorf("%d checkpoints in flight, want %d and at most 7", p.k.checkpointsInFlight, checkpoints)
+		if p.le.checkpointsInFlight != checkpoints || checkpoints > 7 {
+			p.Errorf("%d checkpoints in flight, want %d and at most 7", p.le.checkpointsInFlight, checkpoints)
 		}
-		if want := len(p.k.leases) - expiring; len(p.k.queue) != want {
-			p.Errorf("queue length = %d, want %d", len(p.k.queue), want)
+		if want := len(p.le.leases) - expiring; len(p.le.queue) != want {
+			p.Errorf("queue length = %d, want %d", len(p.le.queue), want)
 		}
 	}
 
-	for i, e := range p.k.queue {
+	for i, e := range p.le.queue {
 		if e.l.queueIndex != int32(i) {
 			p.Errorf("queue entry %d: queueIndex = %d, want %d", i, e.l.queueIndex, i)
 		}
-		if p.k.leases[e.l.ID] != e.l {
+		if p.le.leases[e.l.ID] != e.l {
 			p.Errorf("queue entry %d holds %+v, which is not a current lease", i, e.l)
 		}
-		if e.wake > p.k.wake(e.l) {
-			p.Errorf("queue entry %d: wake = %v, want at most %v", i, e.wake, p.k.wake(e.l))
+		if e.wake > p.le.wake(e.l) {
+			p.Errorf("queue entry %d: wake = %v, want at most %v", i, e.wake, p.le.wake(e.l))
 		}
-		if i > 0 && p.k.queue.Less(i, (i-1)/2) {
+		if i > 0 && p.le.queue.Less(i, (i-1)/2) {
 			p.Errorf("queue entry %d sorts before its parent in the heap", i)
 		}
 	}

@@ -31,7 +31,7 @@ type granted struct {
 
 // member is a simulated member with a lessor, and a clock that is never faster than real time.
 type member struct {
-	k           *Lessor
+	le          *Lessor
 	now         time.Duration
 	rate        time.Duration // speed of the clock, in percent of real time
 	pausedUntil time.Duration // end of a pause of the process, in real time; the clock continues
@@ -70,9 +70,9 @@ type simulation struct {
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	w := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 2)), store: map[int64]*granted{}, stats: map[string]int{}}
 	for range 3 {
-		k := New(Options{Pause: 500 * time.Millisecond, CheckpointInterval: 2 * time.Second, Batch: 3, InFlight: 6})
+		le := New(Options{Pause: 500 * time.Millisecond, CheckpointInterval: 2 * time.Second, Batch: 3, InFlight: 6})
 		w.members = append(w.members, &member{
-			k:    k,
+			le:   le,
 			now:  time.Duration(w.rng.IntN(1e9)),
 			rate: time.Duration(80 + w.rng.IntN(21)),
 		})
@@ -90,7 +90,7 @@ func (w *simulation) elect(m int) {
 	c := w.members[m]
 	c.term, c.noop = w.term, len(w.log)
 	if c.leads {
-		c.k.EndTerm()
+		c.le.EndTerm()
 		c.leads = false
 	}
 }
@@ -146,11 +146,11 @@ func (w *simulation) propose(m int, e entry) {
 func (w *simulation) apply(m, n int) {
 	c := w.members[m]
 	for ; n > 0 && c.applied < w.commit; n-- {
-		c.k.ApplyChanges(w.changes[c.applied], c.now)
+		c.le.ApplyChanges(w.changes[c.applied], c.now)
 		c.applied++
 	}
 	if c.term == w.term && !c.leads && c.applied >= c.noop {
-		c.k.BeginTerm(c.term, c.now)
+		c.le.BeginTerm(c.term, c.now)
 		c.leads = true
 	}
 }
@@ -169,7 +169,7 @@ func (w *simulation) renew(m int) {
 	c := w.members[m]
 	keep := c.waiting[:0]
 	for _, r := range c.waiting {
-		_, err := c.k.Renew(r.id, c.now)
+		_, err := c.le.Renew(r.id, c.now)
 		l := w.store[r.id]
 		switch {
 		case errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending):
@@ -187,10 +187,10 @@ func (w *simulation) renew(m int) {
 // work calls Work on member m, and either keeps the result for proposeDecided or reports it as failed.
 func (w *simulation) work(m int) {
 	c := w.members[m]
-	work, _ := c.k.Work(c.now)
+	work, _ := c.le.Work(c.now)
 	if w.rng.IntN(8) == 0 {
 		w.stats["refused"]++
-		c.k.Failed(work, c.now)
+		c.le.Failed(work, c.now)
 		return
 	}
 
@@ -200,8 +200,8 @@ func (w *simulation) work(m int) {
 		c.decided = append(c.decided, e)
 	}
 
-	for _, k := range work.Checkpoints {
-		e.change = kv.LeaseChange{Lease: kv.Lease{ID: k.ID, RemainingTTL: k.RemainingTTL}}
+	for _, checkpoint := range work.Checkpoints {
+		e.change = kv.LeaseChange{Lease: kv.Lease{ID: checkpoint.ID, RemainingTTL: checkpoint.RemainingTTL}}
 		c.decided = append(c.decided, e)
 	}
 }
@@ -234,7 +234,7 @@ func (w *simulation) step() {
 	case r == 1:
 		c.pausedUntil = w.real + time.Duration(w.rng.IntN(3000))*time.Millisecond
 	case r == 2 && c.term < w.term && c.leads:
-		c.k.EndTerm() // it has learned that it was deposed
+		c.le.EndTerm() // it has learned that it was deposed
 		c.leads = false
 	case r == 3:
 		c.rate = time.Duration(80 + w.rng.IntN(21))
@@ -344,28 +344,28 @@ func runWithPauses(rng *rand.Rand) error {
 	stepsPerRun := 2 + rng.IntN(10<<rng.IntN(5))
 	stepsPerTerm := 2 + rng.IntN(int(3*seconds(ttl)/step))
 
-	k := New(opt)
-	k.BeginTerm(1, 0)
-	k.ApplyChanges([]kv.LeaseChange{grant(abandonedLease, ttl), grant(renewedLease, ttl)}, 0)
+	le := New(opt)
+	le.BeginTerm(1, 0)
+	le.ApplyChanges([]kv.LeaseChange{grant(abandonedLease, ttl), grant(renewedLease, ttl)}, 0)
 
 	var now, nextRenewal time.Duration
 	bound := 2 * seconds(ttl)
 	for i := 1; now <= bound; i++ {
 		now += step
 		if now >= nextRenewal {
-			if _, err := k.Renew(renewedLease, now); err != nil {
+			if _, err := le.Renew(renewedLease, now); err != nil {
 				return err
 			}
 			nextRenewal = now + seconds(ttl)/3
 		}
 
 		if i%stepsPerRun == 0 {
-			k.read(now)
+			le.read(now)
 			now += pause
 			bound += pause
 		}
 
-		w, _ := k.Work(now) // after a pause, before any keep-alive is read
+		w, _ := le.Work(now) // after a pause, before any keep-alive is read
 		if slices.Contains(w.Expired, renewedLease) {
 			return fmt.Errorf("the renewed lease of %d s has expired at %v", ttl, now)
 		}
@@ -373,11 +373,11 @@ func runWithPauses(rng *rand.Rand) error {
 			return nil
 		}
 
-		if i%stepsPerTerm == 0 && k.term < 10 {
-			k.BeginTerm(k.term+1, now)
+		if i%stepsPerTerm == 0 && le.term < 10 {
+			le.BeginTerm(le.term+1, now)
 			bound += seconds(ttl) + opt.Pause
 		}
 	}
 	return fmt.Errorf("the abandoned lease of %d s is alive at %v in term %d, with a pause of %v after each %v",
-		ttl, now, k.term, pause, step*time.Duration(stepsPerRun))
+		ttl, now, le.term, pause, step*time.Duration(stepsPerRun))
 }
