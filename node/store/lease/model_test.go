@@ -232,10 +232,10 @@ func (p *modelTest) step() {
 		p.handedOut = nil
 		p.le.BeginTerm(p.term, p.now)
 		p.model.beginTerm(p.term, p.now)
-	case r == 97:
+	case dice == 97:
 		p.handedOut, p.model.term = nil, 0
 		p.le.EndTerm()
-	case r == 98:
+	case dice == 98:
 		p.reset()
 	}
 }
