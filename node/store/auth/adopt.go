@@ -8,11 +8,12 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// Adopt is Restore for the users and roles of etcd, whose versions have accepted more than this package does. It leaves
-// out what a state cannot hold, and returns a sentence about each such thing. That never permits more than etcd has,
-// because permissions only allow, and a caller without a user may do nothing.
+// Adopt is like Restore, but for users and roles imported from etcd, which has accepted inputs that this package
+// rejects. It omits whatever a State cannot hold, and returns one note for each omission. The result never permits more
+// than etcd did, because permissions can only allow access, and a caller without a user is denied everything.
 //
-// It modifies users and roles. The error is limit.ErrAuthBytes, or says that two have the same name.
+// Adopt modifies its arguments users and roles. It fails with limit.ErrAuthBytes, or if two users or two roles have the
+// same name.
 func Adopt(revision uint64, tokenKey string, users []User, roles []Role) (_ *State, notes []string, _ error) {
 	var a adoption
 	var keptRoles []Role
@@ -29,13 +30,14 @@ func Adopt(revision uint64, tokenKey string, users []User, roles []Role) (_ *Sta
 		}
 	}
 
-	// With the revision 0 the result would pass for the state of a new cluster, which a store does not write.
+	// With revision 0, the result would look like the state of a new cluster, which the store does not persist.
 	s, err := Restore(max(revision, 1), tokenKey, keptUsers, keptRoles)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	// Adding root would admit every certificate with that name, and disabling authentication would admit everyone.
+	// A missing root user is not repaired. Adding root would admit every certificate with that name, and disabling
+	// authentication would admit everyone.
 	if root := s.User(Root); s.enabled && (root == nil || !root.HasRole(Root)) {
 		a.note("authentication stays enabled, although there is no user root with the role root")
 	}
@@ -49,8 +51,8 @@ func (a *adoption) note(format string, args ...any) {
 	a.notes = append(a.notes, fmt.Sprintf(format, args...))
 }
 
-// usableName reports whether requests and responses can contain a name. Their strings must be UTF-8, which etcd before
-// 3.7 has not checked.
+// usableName reports whether name can appear in requests and responses. Their strings must be valid UTF-8, which etcd
+// did not check before 3.7.
 func usableName(name string) bool {
 	return name != "" && len(name) <= limit.NameBytes && strings.ToValidUTF8(name, "") == name
 }
@@ -62,22 +64,23 @@ func (a *adoption) acceptsName(kind, name string) bool {
 	return usableName(name)
 }
 
-// permissions returns those permissions of a role that a state can hold.
+// permissions returns the permissions of r that a State can hold.
 func (a *adoption) permissions(r Role) (kept []Permission) {
-	positions := map[Permission]int{} // in kept, by the keys without the access
+	positions := map[Permission]int{} // index in kept, by key range (Access is zero)
 	for _, p := range r.Permissions {
 		keys := Permission{Key: p.Key, End: p.End}
 		i, repeated := positions[keys]
 
 		switch {
 		case p.invalid():
-			// That includes the empty key: etcd sorts it after all others, so the range from it is not "everything".
+			// This includes an empty start key. etcd sorts the empty key after all others, so such a range does not
+			// mean "all keys".
 			a.note("the permission of role %.64q from %.64q to %.64q is left out: it allows nothing, in etcd too",
 				r.Name, p.Key, p.End)
 		case max(len(p.Key), len(p.End)) > limit.BoundBytes:
 			a.note("the permission of role %.64q from %.64q to %.64q is left out: a bound has more than %d bytes",
 				r.Name, p.Key, p.End, limit.BoundBytes)
-		case repeated: // etcd can list the same keys twice, and a revocation would remove only one of the two here
+		case repeated: // etcd can list a range twice; merge them, or a revocation would remove only one
 			kept[i].Access |= p.Access
 		default:
 			positions[keys] = len(kept)
@@ -87,7 +90,7 @@ func (a *adoption) permissions(r Role) (kept []Permission) {
 	return kept
 }
 
-// user returns a user without the password and the roles that a state cannot hold.
+// user returns u without any password hash or roles that a State cannot hold.
 func (a *adoption) user(u User, roles []Role) User {
 	if len(u.Hash) > limit.NameBytes {
 		a.note("the password of user %.64q is left out: its hash has more than %d bytes", u.Name, limit.NameBytes)
@@ -100,7 +103,7 @@ func (a *adoption) user(u User, roles []Role) User {
 		return u
 	}
 
-	// Keep the roles that allow most: root, and then those with permissions.
+	// There are too many roles. Prefer root, and then the roles that have permissions.
 	rank := map[string]int{}
 	for _, r := range roles {
 		rank[r.Name] = min(len(r.Permissions), 1)

@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// apply applies a change and checks that the original state stays as it is, and that the new one can be stored.
+// apply applies c to s. It checks that s is not modified, and that the new state survives encoding and decoding.
 func apply(t testing.TB, s *State, c Change) (*State, error) {
 	t.Helper()
 	before := s.AppendTo(nil)
@@ -47,7 +47,7 @@ func grant(role string, access Access, key, end string) Change {
 	return Change{Op: GrantPermission, Role: role, Permission: Permission{access, key, end}}
 }
 
-// example is enabled, and has the users root and u. u has the role r.
+// example returns a state with authentication enabled and the users root and u. The user u has the role r.
 func example(t testing.TB) *State {
 	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true},
 		Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable, TokenKey: "k"},
@@ -58,6 +58,7 @@ func example(t testing.TB) *State {
 		})
 }
 
+// managed returns a change that sets the operator's managed roles, with the prefix "s:", to the given names.
 func managed(enabled bool, names ...string) Change {
 	m := Managed{Prefix: "s:", Enabled: enabled}
 	for _, name := range names {
@@ -66,6 +67,7 @@ func managed(enabled bool, names ...string) Change {
 	return Change{Op: SetManaged, Managed: m}
 }
 
+// TestErrorsAndRevisions applies a sequence of changes, and checks the error and the auth revision after each.
 func TestErrorsAndRevisions(t *testing.T) {
 	s := New()
 	for i, step := range []struct {
@@ -119,7 +121,7 @@ func TestErrorsAndRevisions(t *testing.T) {
 	}
 }
 
-// TestRestoreChecksLimits: users and roles of another cluster have the same limits as those that are added here.
+// Restored users and roles are subject to the same limits as users and roles that are added normally.
 func TestRestoreChecksLimits(t *testing.T) {
 	var names []string
 	for i := range limit.UserRoles + 1 {
@@ -136,7 +138,7 @@ func TestRestoreChecksLimits(t *testing.T) {
 	}
 }
 
-// TestRangesAgainstSingleKeys compares the check of a range with a search for a permission for each of its keys.
+// Rights.Check permits a range exactly if each individual key in the range is permitted.
 func TestRangesAgainstSingleKeys(t *testing.T) {
 	// All bounds, and the key after each.
 	keys := []string{"a", "a\x00", "a\x00\x00", "b", "b\x00", "c", "c\x00", "d", "d\x00"}
@@ -179,7 +181,8 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 	}
 }
 
-// TestWhatInvalidatesAToken: a certificate stays valid through all these changes.
+// A token is invalidated only by changes to its own user's identity or by disabling authentication. A certificate stays
+// valid through all these changes.
 func TestWhatInvalidatesAToken(t *testing.T) {
 	before := example(t)
 	token := Caller{Name: "u", Number: before.User("u").Number}
@@ -237,7 +240,7 @@ func TestFormatIsFrozen(t *testing.T) {
 	}
 }
 
-// FuzzApply: every state and change that can be decoded can be applied, and the result can be decoded.
+// Any decodable change can be applied to any decodable state without a panic, and the result can be decoded.
 func FuzzApply(f *testing.F) {
 	for op := Enable; op <= SetManaged; op++ {
 		c := Change{

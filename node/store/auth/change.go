@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// Errors of a change. The state stays as it is.
+// Errors that State.Apply returns for an invalid change.
 var (
 	ErrUserExists           = errors.New("user exists")
 	ErrUserNotFound         = errors.New("user not found")
@@ -24,7 +24,7 @@ var (
 	ErrInvalidChange        = errors.New("invalid change of users or roles")
 )
 
-// Op is the kind of a change. Frozen: it is part of the format.
+// Op is the kind of a change. The values are part of the log format, and must not change.
 type Op uint64
 
 // The operations, with the fields of Change that they use.
@@ -40,10 +40,10 @@ const (
 	DeleteRole                     // Role
 	GrantPermission                // Role, Permission
 	RevokePermission               // Role, Permission without Access
-	SetManaged                     // Managed, TokenKey; only the admin port proposes it, so it needs no caller
+	SetManaged                     // Managed, TokenKey; needs no user, as only the admin port proposes it
 )
 
-// Change is one change of the state.
+// Change is one modification of the users, roles or permissions.
 type Change struct {
 	Op         Op
 	User, Role string
@@ -51,13 +51,13 @@ type Change struct {
 	NoPassword bool
 	Permission Permission
 	Managed    Managed
-	// TokenKey becomes State.TokenKey if the change enables authentication. The proposer draws it with
+	// TokenKey becomes State.TokenKey if the change enables authentication. The proposer generates it with
 	// crypto/rand.Text.
 	TokenKey string
 }
 
-// Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the
-// change. It returns the errors of a change, from ErrUserExists to ErrInvalidChange, and of the limits.
+// Apply returns the state after c, or s itself if c has no effect. It does not check the caller's permissions. It fails
+// with one of the errors from ErrUserExists to ErrInvalidChange, or with an error from package limit.
 func (s *State) Apply(c *Change) (*State, error) {
 	if s.includes(c) {
 		return s, nil
@@ -85,7 +85,7 @@ func (s *State) Apply(c *Change) (*State, error) {
 	return next, nil
 }
 
-// checkLimits returns the error of a fixed limit that the state exceeds, with the name of the user or role.
+// checkLimits returns an error, which includes the name of the user or role, if the state exceeds a fixed limit.
 func (s *State) checkLimits() error {
 	for _, u := range s.users {
 		switch {
@@ -112,7 +112,7 @@ func (s *State) checkLimits() error {
 	return nil
 }
 
-// includes reports whether a change succeeds without a new revision.
+// includes reports whether the state already reflects c, so that c succeeds without a new revision.
 func (s *State) includes(c *Change) bool {
 	switch c.Op {
 	case Enable, Disable:
@@ -127,7 +127,7 @@ func (s *State) includes(c *Change) bool {
 	return false
 }
 
-// removesRoot reports whether the change takes away the user root, the role root, or that role from that user.
+// removesRoot reports whether the change deletes the root user or the root role, or revokes that role from that user.
 func (c *Change) removesRoot() bool {
 	switch c.Op {
 	case DeleteUser:
@@ -140,7 +140,8 @@ func (c *Change) removesRoot() bool {
 	return false
 }
 
-// change modifies a copy that Apply has made. The slices within its users and roles are still shared with the original.
+// change applies c in place to the copy that Apply has made. The slices inside the users and roles are still shared
+// with the original, so they must be cloned before they are modified.
 func (s *State) change(c *Change) error {
 	if s.enabled && c.removesRoot() {
 		return ErrInvalidChange
@@ -151,7 +152,7 @@ func (s *State) change(c *Change) error {
 
 	switch c.Op {
 	case Enable:
-		s.revision-- // as in etcd
+		s.revision-- // as in etcd, enabling does not count as a revision
 		return s.enable(c.TokenKey)
 	case Disable:
 		s.disable()
@@ -277,7 +278,7 @@ func (s *State) changeRole(c *Change) error {
 	return nil
 }
 
-// grant adds a permission, or replaces the one for the same keys.
+// grant adds p, or replaces the existing permission for the same key range.
 func (r *Role) grant(p Permission) {
 	all := slices.Clone(r.Permissions)
 	if i := slices.IndexFunc(all, p.sameKeys); i >= 0 {
@@ -289,7 +290,7 @@ func (r *Role) grant(p Permission) {
 	*r = newRole(r.Name, all)
 }
 
-// revoke removes the permission for the same keys as p.
+// revoke removes the permission with the same key range as p.
 func (r *Role) revoke(p Permission) error {
 	i := slices.IndexFunc(r.Permissions, p.sameKeys)
 	if i < 0 {

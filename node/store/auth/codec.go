@@ -170,7 +170,7 @@ func appendList[T any](b []byte, all []T, appendOne func([]byte, T) []byte) []by
 	return b
 }
 
-// decodeList reads a list whose length only the input limits.
+// decodeList decodes a list. Its length is limited only by the size of the input.
 func decodeList[T any](d *codec.Decoder, decodeOne func(*codec.Decoder) T) []T {
 	var all []T
 	for n := d.Count(d.Len()); n > 0 && !d.Failed(); n-- {

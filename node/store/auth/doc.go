@@ -1,18 +1,20 @@
-// Package auth holds etcd's users, roles and permissions as an immutable value, and decides what a caller may do. It
-// uses no clock and no random numbers: package kv applies its changes as commands of the replicated log. Passwords and
-// tokens are in package login.
+// Package auth holds etcd's users, roles and permissions as an immutable value, and decides what a caller may do. It is
+// deterministic, without a clock or random numbers, because package kv applies its changes as commands from the
+// replicated log. Password checks and tokens are in package login.
 //
 // # User numbers
 //
-// A user's number is the revision at which its tokens last became invalid: when the user was added, when its password
-// changed, or when authentication was disabled. A caller with a token carries this number. So a token, and a request in
-// flight, never gets the permissions of a later user with the same name, and no other change affects it. A certificate
-// names whichever user has that name, and its caller carries no number.
+// Each user has a number, which is the auth revision at which the user's tokens were last invalidated: when the user
+// was added, when its password changed, or when authentication was disabled. A token carries this number, and is valid
+// only while the number matches. As a result, neither a token nor a request in flight ever gets the permissions of a
+// later user with the same name, and unrelated changes do not invalidate it. A client certificate carries no number,
+// and identifies whichever user currently has its name.
 //
-// # Format (frozen)
+// # Encoding
 //
-// Numbers are unsigned varints; booleans are 0 or 1. Strings are length-prefixed. A list is its length and its
-// elements. The version and the checksum belong to the row or command that contains the value (see package kv).
+// The encoding must never change. Numbers are unsigned varints, and booleans are 0 or 1. Strings are length-prefixed. A
+// list is its length followed by its elements. The format version and the checksum belong to the row or command that
+// contains the value (see package kv).
 //
 //	state       revision, enabled, token key, list of users, list of roles; both lists are sorted by name
 //	user        name, number, no password, password hash, sorted list of role names

@@ -5,21 +5,22 @@ import (
 	"strings"
 )
 
-// Managed is the part of the state that the operator manages. One change replaces all of it, so that a permission that
-// stays is never missing in between.
+// Managed is the set of users and roles that the Kubernetes operator manages. A single change replaces the whole set,
+// so a permission that is in both the old and the new set is never missing in between.
 type Managed struct {
-	// Prefix begins the names of the managed users and roles, and of no others.
+	// Prefix is the name prefix that identifies the users and roles in Roles. No other user or role may have it.
 	Prefix string
-	// Enabled enables or disables authentication. Enabling adds the user root if it is missing, and grants it the role
-	// root.
+	// Enabled enables or disables authentication. Enabling adds the root user if it is missing, and grants it the root
+	// role.
 	Enabled bool
-	// Roles are sorted by name. For each there is a user of the same name, with only this role and without a password.
+	// Roles is sorted by name. Each role has a user of the same name, which has only that role and no password.
 	Roles []Role
-	// Named are the managed users with other names, sorted by name.
+	// Named holds the managed users whose names do not have the prefix, sorted by name.
 	Named []NamedUser
 }
 
-// Managed returns the managed part of the state. intact is false if its users do not correspond to its roles.
+// Managed returns the managed users and roles for the given prefix. intact is false if the users no longer match the
+// roles, for example after a manual edit.
 func (s *State) Managed(prefix string) (m Managed, intact bool) {
 	m = Managed{Prefix: prefix, Enabled: s.enabled}
 	m.Roles = slices.DeleteFunc(slices.Clone(s.roles), func(r Role) bool { return !m.owns(r.Name) })
@@ -48,8 +49,8 @@ func (m Managed) ownsUser(u User) bool { return m.owns(u.Name) }
 
 func (m Managed) ownsRole(r Role) bool { return m.owns(r.Name) }
 
-// valid reports whether roles and users are well-formed, and whether the prefix covers all roles, but neither root nor
-// a named user or its role.
+// valid reports whether m is well-formed. All of m.Roles must have the prefix, whereas root, the named users and their
+// roles must not.
 func (m Managed) valid() bool {
 	for _, r := range m.Roles {
 		if !m.ownsRole(r) {
@@ -84,7 +85,8 @@ func (s *State) setManaged(m Managed, tokenKey string) error {
 	return nil
 }
 
-// replaceManaged replaces the managed users and roles. A user that stays keeps its number.
+// replaceManaged replaces the users and roles that have m.Prefix. An unchanged user keeps its User.Number, so its
+// tokens stay valid.
 func (s *State) replaceManaged(m Managed) {
 	wanted := State{roles: m.Roles}
 	s.deleteRoles(func(name string) bool { return m.owns(name) && wanted.Role(name) == nil })
@@ -100,7 +102,7 @@ func (s *State) replaceManaged(m Managed) {
 		roles = append(roles, newRole(r.Name, r.Permissions))
 	}
 
-	// Names with the same prefix are adjacent, so the new ones take the place of the old ones.
+	// Names with the same prefix are adjacent in the sorted lists, so the new entries go where the old entries were.
 	firstUser, _ := s.findUser(m.Prefix)
 	s.users = slices.DeleteFunc(s.users, m.ownsUser)
 	s.users = slices.Insert(s.users, firstUser, users...)

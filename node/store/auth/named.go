@@ -5,11 +5,12 @@ import (
 	"strings"
 )
 
-// NamedRolePrefix and the name of a NamedUser form the name of that user's role. The role also marks the user as
-// managed: etcd's snapshot format has no other place for such a mark.
+// NamedRolePrefix, followed by the user's name, is the name of a NamedUser's role. This role is also what identifies
+// the user as managed, because etcd's snapshot format has no other place for such a flag.
 const NamedRolePrefix = "raftsman:user:"
 
-// NamedUser is a managed user whose name has no common prefix. It replaces an existing user of that name.
+// NamedUser is a user that the Kubernetes operator manages under a freely chosen name, rather than under
+// Managed.Prefix. It replaces any existing user with that name.
 type NamedUser struct {
 	Name string
 	// Hash is the bcrypt hash of the password; "" if the user has none.
@@ -23,7 +24,8 @@ func (n NamedUser) equal(other NamedUser) bool {
 	return n.Name == other.Name && n.Hash == other.Hash && slices.Equal(n.Permissions, other.Permissions)
 }
 
-// user returns the user with a number. It has only its own role; root also has the role root.
+// user returns n as a User with the given User.Number. The user has only its own role, except that root also has the
+// root role.
 func (n NamedUser) user(number uint64) User {
 	u := User{
 		Name:       n.Name,
@@ -38,7 +40,7 @@ func (n NamedUser) user(number uint64) User {
 	return u
 }
 
-// describes reports whether an existing user, which may be nil, has the password and the roles of n.
+// describes reports whether u, which may be nil, has the password and the roles that n specifies.
 func (n NamedUser) describes(u *User) bool {
 	want := n.user(0)
 	return u != nil && u.Hash == want.Hash && u.NoPassword == want.NoPassword && slices.Equal(u.Roles, want.Roles)
@@ -65,11 +67,11 @@ func (s *State) namedUsers() (all []NamedUser, intact bool) {
 	return all, intact
 }
 
-// replaceNamed replaces the named users and their roles. A user whose password and roles stay keeps its number, and so
-// its tokens. root cannot be deleted: it loses its password instead.
+// replaceNamed replaces the named users and their roles with wanted. A user whose password and roles are unchanged
+// keeps its User.Number, so its tokens stay valid. The root user cannot be deleted, and loses its password instead.
 func (s *State) replaceNamed(wanted []NamedUser) {
 	before, _ := s.namedUsers()
-	removed := map[string]bool{} // by the name of the role
+	removed := map[string]bool{} // keyed by role name
 	for _, n := range before {
 		removed[n.role()] = true
 	}

@@ -8,14 +8,17 @@ import (
 	"testing"
 )
 
+// named returns a change that sets the operator's named users, which are managed users with freely chosen names.
 func named(users ...NamedUser) Change {
 	return Change{Op: SetManaged, TokenKey: "k", Managed: Managed{Prefix: "s:", Enabled: true, Named: users}}
 }
 
+// shop returns a named user with the given password hash, which may read the keys with the given prefix.
 func shop(hash, prefix string) NamedUser {
 	return NamedUser{Name: "shop", Hash: hash, Permissions: []Permission{OnPrefix(Read, prefix)}}
 }
 
+// A named user's token stays valid unless the user's password changes or the user is removed.
 func TestTokensOfNamedUsers(t *testing.T) {
 	s := must(t, example(t), named(shop("h1", "a")))
 	token := Caller{Name: "shop", Number: s.User("shop").Number}
@@ -43,6 +46,7 @@ func TestTokensOfNamedUsers(t *testing.T) {
 	}
 }
 
+// A manual edit of a named user is detected, and the next SetManaged change reverts it.
 func TestNamedUsersAreRepaired(t *testing.T) {
 	want := named(shop("h", "a"))
 	s := must(t, example(t), want)

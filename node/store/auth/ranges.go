@@ -6,7 +6,7 @@ import (
 	"sort"
 )
 
-// Range is the keys [Lo, Hi), or the key Lo alone if Single is set. A nil Hi is no upper bound.
+// Range is the key range [Lo, Hi), or only the key Lo if Single is set. A nil Hi means no upper bound.
 type Range struct {
 	Lo, Hi []byte
 	Single bool
@@ -24,7 +24,7 @@ func RangeOf(key, end []byte) Range {
 	return Range{Lo: key, Hi: end}
 }
 
-// Access is Read, Write, or both. Frozen: it is part of the format.
+// Access is Read, Write, or both. The values are part of the stored format, and must not change.
 type Access uint64
 
 // The kinds of access.
@@ -39,7 +39,7 @@ type Permission struct {
 	Key, End string
 }
 
-// OnPrefix returns the permission for all keys with a prefix. The empty prefix stands for all keys.
+// OnPrefix returns a permission for all keys with the given prefix. The empty prefix stands for all keys.
 func OnPrefix(access Access, prefix string) Permission {
 	for end := []byte(prefix); len(end) > 0; end = end[:len(end)-1] {
 		if last := &end[len(end)-1]; *last < 0xff {
@@ -60,10 +60,10 @@ func (p Permission) invalid() bool {
 
 func (p Permission) sameKeys(q Permission) bool { return p.Key == q.Key && p.End == q.End }
 
-// spans are sorted ranges with gaps between them. None is Single.
+// spans is a sorted list of ranges that neither overlap nor touch. None of them has Single set.
 type spans []Range
 
-// spansOf returns the union of the permissions that allow an access.
+// spansOf returns the union of the key ranges of all permissions that allow access.
 func spansOf(all []Permission, access Access) (union spans) {
 	var ranges []Range
 	for _, p := range all {
@@ -93,7 +93,7 @@ func reaches(hi, target []byte) bool {
 	return hi == nil || (target != nil && bytes.Compare(hi, target) >= 0)
 }
 
-// endOf returns the upper bound of the span that contains a key.
+// endOf returns the upper bound of the span that contains key, if there is one.
 func (s spans) endOf(key []byte) (hi []byte, found bool) {
 	i := sort.Search(len(s), func(i int) bool { return s[i].Hi == nil || bytes.Compare(key, s[i].Hi) < 0 })
 	if i == len(s) || bytes.Compare(key, s[i].Lo) < 0 {

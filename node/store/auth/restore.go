@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// Restore returns the state of another cluster at a revision of at least 1. If tokenKey is not empty, authentication is
-// enabled, and tokenKey becomes State.TokenKey. Every user gets the number revision+1, so that no token of the other
-// cluster is valid. The state's revision is that number too. The errors come from the changes that would create the
-// state, except that the user root may be missing.
+// Restore builds a state from the users and roles of another cluster, whose auth revision must be at least 1. If
+// tokenKey is not empty, authentication is enabled and tokenKey becomes State.TokenKey. The new state's revision and
+// every User.Number are revision+1, so that no token from the other cluster is valid. Restore returns the errors that
+// adding the users and roles one by one would return, except that the root user may be missing.
 func Restore(revision uint64, tokenKey string, users []User, roles []Role) (*State, error) {
 	if revision <= 1 && len(users)+len(roles) == 0 && tokenKey == "" {
 		return New(), nil

@@ -3,14 +3,14 @@ package auth
 // Caller is the sender of a request. The zero value is a caller without a token and without a certificate.
 type Caller struct {
 	Name string
-	// Number is the user's number if the caller has a token, and 0 if it has a certificate.
+	// Number is the User.Number in the caller's token, or 0 if the caller has a certificate.
 	Number uint64
 }
 
 // InvalidCaller returns the caller of a request with an invalid token. It matches no user.
 func InvalidCaller() Caller { return Caller{Number: 1} }
 
-// Rights are what one caller may do in one state. The zero value permits nothing.
+// Rights describes what one caller may do in one State. The zero value permits nothing.
 type Rights struct {
 	// User is the caller's user; empty while authentication is disabled.
 	User User
@@ -19,8 +19,8 @@ type Rights struct {
 	unrestricted bool
 }
 
-// RightsOf returns the rights of a caller. While authentication is enabled, it refuses a caller that is not a user. The
-// errors are ErrInvalidToken, ErrNoUser and ErrDenied.
+// RightsOf returns the rights of c. While authentication is enabled, it rejects a caller that is not a valid user, with
+// ErrInvalidToken, ErrNoUser or ErrDenied.
 func (s *State) RightsOf(c Caller) (Rights, error) {
 	if !s.enabled {
 		return Rights{unrestricted: true}, nil
@@ -59,7 +59,7 @@ func (r Rights) CheckRoot() error {
 	return nil
 }
 
-// Check returns ErrDenied unless the permissions of all the caller's roles together allow an access to a whole range.
+// Check returns ErrDenied unless the caller's roles, taken together, allow access to every key in the range.
 func (r Rights) Check(access Access, keys Range) error {
 	if r.unrestricted {
 		return nil
@@ -73,8 +73,8 @@ func (r Rights) Check(access Access, keys Range) error {
 	return nil
 }
 
-// PermittedUntil reports whether an access to a key is permitted. If so, it is also permitted to all further keys
-// before end; a nil end is no upper bound.
+// PermittedUntil reports whether access to key is permitted. If so, access is also permitted to all following keys
+// below end. A nil end means no upper bound.
 func (r Rights) PermittedUntil(access Access, key []byte) (end []byte, permitted bool) {
 	if r.unrestricted {
 		return nil, true
@@ -95,8 +95,9 @@ func (r Rights) PermittedUntil(access Access, key []byte) (end []byte, permitted
 	return end, true
 }
 
-// covers follows adjacent spans from the start of the range until one reaches its end. The spans of several roles are
-// not merged in advance, because that would take memory for each pair of a user and a permission.
+// covers reports whether the caller's roles allow access to all of keys. It hops from one permitted range to the next
+// until it reaches the end of keys or a gap. The ranges of several roles are not merged in advance, because that would
+// take memory for each combination of a user and a permission.
 func (r Rights) covers(access Access, keys Range) bool {
 	for at := keys.Lo; ; {
 		hi, found := r.endOf(access, at)
@@ -107,7 +108,7 @@ func (r Rights) covers(access Access, keys Range) bool {
 	}
 }
 
-// endOf returns the upper bound of a span that contains a key, in any of the caller's roles.
+// endOf returns the upper bound of a range that contains key and allows access, from any of the caller's roles.
 func (r Rights) endOf(access Access, key []byte) (hi []byte, found bool) {
 	for _, name := range r.User.Roles {
 		role := r.state.Role(name)

@@ -10,14 +10,14 @@ import (
 // enabled.
 const Root = "root"
 
-// Errors for a caller that may not make a request. The request has changed nothing.
+// Errors for a caller that is not authorized to make a request. The request has changed nothing.
 var (
 	ErrNoUser       = errors.New("user name is empty")
 	ErrInvalidToken = errors.New("invalid token")
 	ErrDenied       = errors.New("permission denied")
 )
 
-// IsRefusal reports whether err is one of the errors for a caller that may not make a request.
+// IsRefusal reports whether err matches ErrNoUser, ErrInvalidToken or ErrDenied.
 func IsRefusal(err error) bool {
 	return errors.Is(err, ErrNoUser) || errors.Is(err, ErrInvalidToken) || errors.Is(err, ErrDenied)
 }
@@ -34,9 +34,10 @@ type State struct {
 // User is one user.
 type User struct {
 	Name string
-	// Number is explained in the package documentation.
+	// Number is the auth revision at which the user's tokens were last invalidated. A token is valid only if it carries
+	// the current number.
 	Number uint64
-	// NoPassword says that the user can never have a password.
+	// NoPassword is set if the user can never have a password.
 	NoPassword bool
 	// Hash is the bcrypt hash of the password; "" if the user cannot log in.
 	Hash  string
@@ -67,8 +68,8 @@ func New() *State { return &State{revision: 1} }
 // IsNew reports whether the state has never changed.
 func (s *State) IsNew() bool { return s.revision == 1 }
 
-// MemoryBytes estimates the memory of the state's lists, which a change copies. Names, hashes and keys do not count,
-// because successive states share them.
+// MemoryBytes estimates the memory of the state's lists, which each change copies. Names, hashes and keys are not
+// counted, because successive states share them.
 func (s *State) MemoryBytes() int {
 	const (
 		entryBytes      = 96  // a User or a Role
@@ -89,7 +90,7 @@ func (s *State) MemoryBytes() int {
 // Revision is 1 plus the number of changes. As in etcd, Enable does not count.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Version grows with every change, including Enable.
+// Version returns a number that increases with every change. Unlike Revision, it also reflects Enable.
 func (s *State) Version() uint64 {
 	if s.enabled {
 		return 2*s.revision + 1
@@ -110,7 +111,7 @@ func (s *State) Users() []User { return s.users }
 // Roles returns all roles, sorted by name.
 func (s *State) Roles() []Role { return s.roles }
 
-// User returns the user with a name, or nil.
+// User returns the user with the given name, or nil.
 func (s *State) User(name string) *User {
 	if i, found := s.findUser(name); found {
 		return &s.users[i]
@@ -118,7 +119,7 @@ func (s *State) User(name string) *User {
 	return nil
 }
 
-// Role returns the role with a name, or nil.
+// Role returns the role with the given name, or nil.
 func (s *State) Role(name string) *Role {
 	if i, found := s.findRole(name); found {
 		return &s.roles[i]
