@@ -25,7 +25,7 @@ func apply(t testing.TB, s *State, c Change) (*State, error) {
 	}
 	if err == nil {
 		if again, ok := DecodeState(next.AppendTo(nil)); !ok || fmt.Sprint(again) != fmt.Sprint(next) {
-			t.Fatalf("after %+v: %v is decoded as %v", c, next, again)
+			t.Fatalf("after %+v: decoded state = %v (ok: %v), want %v", c, again, ok, next)
 		}
 	}
 
@@ -49,13 +49,14 @@ func grant(role string, access Access, key, end string) Change {
 
 // example returns a state with authentication enabled and the users root and u. The user u has the role r.
 func example(t testing.TB) *State {
-	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true},
-		Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable, TokenKey: "k"},
-		Change{Op: AddUser, User: "u", Hash: "h"}, Change{Op: AddRole, Role: "r"}, Change{
-			Op:   GrantRole,
-			User: "u",
-			Role: "r",
-		})
+	return must(t, New(),
+		Change{Op: AddUser, User: Root, NoPassword: true},
+		Change{Op: GrantRole, User: Root, Role: Root},
+		Change{Op: Enable, TokenKey: "k"},
+		Change{Op: AddUser, User: "u", Hash: "h"},
+		Change{Op: AddRole, Role: "r"},
+		Change{Op: GrantRole, User: "u", Role: "r"},
+	)
 }
 
 // managed returns a change that sets the operator's managed roles, with the prefix "s:", to the given names.
@@ -115,8 +116,11 @@ func TestErrorsAndRevisions(t *testing.T) {
 		if err == nil {
 			s = next
 		}
-		if !errors.Is(err, step.err) || s.Revision() != step.revision {
-			t.Fatalf("step %d: %v at revision %d, want %v at %d", i, err, s.Revision(), step.err, step.revision)
+		if !errors.Is(err, step.err) {
+			t.Fatalf("step %d: error = %v, want %v", i, err, step.err)
+		}
+		if s.Revision() != step.revision {
+			t.Fatalf("step %d: Revision = %d, want %d", i, s.Revision(), step.revision)
 		}
 	}
 }
@@ -128,13 +132,13 @@ func TestRestoreChecksLimits(t *testing.T) {
 		names = append(names, strconv.Itoa(i))
 	}
 	if _, err := Restore(2, "", []User{{Name: "u", Roles: names}}, nil); !errors.Is(err, limit.ErrUserRoles) {
-		t.Errorf("too many roles of a user: %v", err)
+		t.Errorf("Restore of a user with too many roles: error = %v, want ErrUserRoles", err)
 	}
 
 	long := Permission{Access: Read, Key: strings.Repeat("k", limit.KeyBytes)}
 	large := Role{Name: "r", Permissions: slices.Repeat([]Permission{long}, limit.AuthBytes/limit.KeyBytes)}
 	if _, err := Restore(2, "", nil, []Role{large}); !errors.Is(err, limit.ErrAuthBytes) {
-		t.Errorf("too many bytes: %v", err)
+		t.Errorf("Restore of too many permissions: error = %v, want ErrAuthBytes", err)
 	}
 }
 
@@ -175,7 +179,7 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 				return has(request, k) && missing != 0
 			})
 			if err := rights.Check(request.Access, request.keys()); (err != nil) != denied {
-				t.Fatalf("%#v with %#v: %v", request, granted, err)
+				t.Fatalf("Check(%#v) with the permissions %#v = %v, want denied: %v", request, granted, err, denied)
 			}
 		}
 	}
@@ -200,8 +204,11 @@ func TestWhatInvalidatesAToken(t *testing.T) {
 		after := must(t, before, test.changes...)
 		_, tokenErr := after.RightsOf(token)
 		_, certificateErr := after.RightsOf(Caller{Name: "u"})
-		if !errors.Is(tokenErr, test.want) || certificateErr != nil {
-			t.Errorf("%s: %v for the token, want %v; %v for a certificate", name, tokenErr, test.want, certificateErr)
+		if !errors.Is(tokenErr, test.want) {
+			t.Errorf("%s: error for the token = %v, want %v", name, tokenErr, test.want)
+		}
+		if certificateErr != nil {
+			t.Errorf("%s: error for the certificate = %v, want nil", name, certificateErr)
 		}
 	}
 }
@@ -213,8 +220,11 @@ func TestSetManagedKeepsOtherUsers(t *testing.T) {
 	want := managed(true, "s:a", "s:c")
 	s = must(t, s, want)
 	got, intact := s.Managed("s:")
-	if !intact || !got.equal(want.Managed) || !slices.Equal(s.User("u").Roles, []string{"r", "s:a"}) {
-		t.Fatalf("the state is %+v, want the managed users %+v, and u with its roles", s, want.Managed)
+	if !intact || !got.equal(want.Managed) {
+		t.Errorf("Managed = %+v, %v; want %+v, true", got, intact, want.Managed)
+	}
+	if got, want := s.User("u").Roles, []string{"r", "s:a"}; !slices.Equal(got, want) {
+		t.Errorf("roles of the unmanaged user = %v, want %v", got, want)
 	}
 }
 
@@ -235,7 +245,7 @@ func TestFormatIsFrozen(t *testing.T) {
 		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162 016b": change.AppendTo(nil),
 	} {
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
-			t.Errorf("%x, want %s", got, want)
+			t.Errorf("encoding = %x, want %s", got, want)
 		}
 	}
 }
@@ -260,7 +270,7 @@ func FuzzApply(f *testing.F) {
 			return
 		}
 		if again, ok := DecodeChange(c.AppendTo(nil)); !ok || !reflect.DeepEqual(c, again) {
-			t.Fatalf("%+v is decoded as %+v", c, again)
+			t.Fatalf("decoded change = %+v (ok: %v), want %+v", again, ok, c)
 		}
 		_, _ = apply(t, s, *c)
 	})

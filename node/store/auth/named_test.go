@@ -35,13 +35,13 @@ func TestTokensOfNamedUsers(t *testing.T) {
 	} {
 		next := must(t, s, c.change)
 		if _, err := next.RightsOf(token); !errors.Is(err, c.want) {
-			t.Errorf("%s: %v, want %v", name, err, c.want)
+			t.Errorf("%s: error for the token = %v, want %v", name, err, c.want)
 		}
 		if got, intact := next.Managed("s:"); !intact || !got.equal(c.change.Managed) {
-			t.Errorf("%s: the managed users are %+v", name, got)
+			t.Errorf("%s: Managed = %+v, %v; want %+v, true", name, got, intact, c.change.Managed)
 		}
 		if !reflect.DeepEqual(next.User("u"), s.User("u")) {
-			t.Errorf("%s: an unmanaged user has become %+v", name, next.User("u"))
+			t.Errorf("%s: unmanaged user = %+v, want it unchanged: %+v", name, next.User("u"), s.User("u"))
 		}
 	}
 }
@@ -61,10 +61,10 @@ func TestNamedUsersAreRepaired(t *testing.T) {
 	} {
 		edited := must(t, s, edit)
 		if edited.includes(&want) {
-			t.Errorf("%+v is not noticed", edit)
+			t.Errorf("the edit %+v was not detected", edit)
 		}
 		if !must(t, edited, want).includes(&want) {
-			t.Errorf("%+v is not reverted", edit)
+			t.Errorf("SetManaged did not revert the edit %+v", edit)
 		}
 	}
 }
@@ -72,12 +72,12 @@ func TestNamedUsersAreRepaired(t *testing.T) {
 func TestRootKeepsItsRoleAndLosesItsPassword(t *testing.T) {
 	s := must(t, example(t), named(NamedUser{Name: Root, Hash: "h"}))
 	if root := s.User(Root); root.Hash != "h" || root.NoPassword || !root.HasRole(Root) {
-		t.Errorf("with an entry: %+v", root)
+		t.Errorf("root as a named user = %+v, want the hash \"h\" and the root role", root)
 	}
 
 	s = must(t, s, Change{Op: Disable}, managed(false))
 	if root := s.User(Root); root.Hash != "" || !root.HasRole(Root) {
-		t.Errorf("after the removal of the entry: %+v", root)
+		t.Errorf("root after its removal from the named users = %+v, want no hash, and the root role", root)
 	}
 }
 
@@ -99,9 +99,9 @@ func TestFormatOfNamedUsersIsFrozen(t *testing.T) {
 
 	encoded := change.AppendTo(nil)
 	if hex.EncodeToString(encoded) != strings.ReplaceAll(want, " ", "") {
-		t.Errorf("%x, want %s", encoded, want)
+		t.Errorf("encoding = %x, want %s", encoded, want)
 	}
 	if got, ok := DecodeChange(encoded); !ok || !reflect.DeepEqual(*got, change) {
-		t.Errorf("decoded as %+v", got)
+		t.Errorf("decoded change = %+v (ok: %v), want %+v", got, ok, change)
 	}
 }
