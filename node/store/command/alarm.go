@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// AlarmType says which commands an alarm forbids. Frozen: the numbers are etcd's, and part of the command format.
+// AlarmType determines which commands an alarm forbids. The values are etcd's and part of the log format, so they must
+// not change.
 type AlarmType uint8
 
 const (
@@ -17,7 +18,7 @@ const (
 	AlarmCorrupt AlarmType = 2
 )
 
-// String returns etcd's name of the type.
+// String returns etcd's name for the type.
 func (t AlarmType) String() string {
 	if t == AlarmNoSpace {
 		return "NOSPACE"
@@ -34,8 +35,8 @@ type Alarm struct {
 	Type   AlarmType
 }
 
-// AlarmChange activates or deactivates an alarm. Result.Succeeded says whether it has changed the alarms. It fails with
-// limit.ErrAlarms.
+// AlarmChange is a command that activates or deactivates an alarm. kv.Result.Succeeded reports whether it changed the
+// set of alarms. It fails with limit.ErrAlarms if too many alarms are active.
 type AlarmChange struct {
 	Alarm
 	Active bool
@@ -65,6 +66,6 @@ func DecodeAlarms(d *codec.Decoder) (alarms []Alarm) {
 	for n := d.Count(limit.Alarms); n > 0 && !d.Failed(); n-- {
 		alarms = append(alarms, decodeAlarm(d))
 	}
-	d.Require(len(alarms) > 0) // the row has a list only if it is not empty
+	d.Require(len(alarms) > 0) // the store omits an empty list instead of encoding it
 	return alarms
 }

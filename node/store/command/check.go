@@ -13,7 +13,7 @@ import (
 var (
 	// ErrMalformed matches errors about input that cannot be decoded.
 	ErrMalformed = errors.New("malformed")
-	// ErrDuplicateKey is the error of Txn.CheckWrites.
+	// ErrDuplicateKey is returned by Txn.CheckWrites.
 	ErrDuplicateKey = errors.New("key is written twice in one transaction")
 )
 
@@ -57,30 +57,30 @@ func checkLeaseCount(n int) error {
 	return nil
 }
 
-// countTrue returns how many of at most eight conditions hold.
+// countTrue returns the number of true conditions. It accepts at most eight.
 func countTrue(conditions ...bool) int { return bits.OnesCount8(codec.Flags(conditions...)) }
 
-// Check returns an error if the transaction is invalid on every state. It matches ErrMalformed, limit.ErrOperations or
-// limit.ErrKeyBytes.
+// Check returns an error if the transaction is invalid regardless of the store's state. The error matches ErrMalformed,
+// limit.ErrOperations or limit.ErrKeyBytes.
 func (t *Txn) Check() error {
 	_, err := t.shape()
 	return err
 }
 
-// shape describes a transaction with both branches, at all depths.
+// shape holds the operation counts of a transaction, including both branches and all nested transactions.
 type shape struct {
-	operations int // and compares
-	unbounded  int // operations and compares whose work depends on the state
+	operations int // number of operations and compares
+	unbounded  int // number of those whose cost depends on the store's contents
 }
 
-// shape is Check, and returns the shape of a valid transaction.
+// shape validates the transaction like Check, and returns its operation counts.
 func (t *Txn) shape() (s shape, err error) {
 	err = t.check(0, &s)
 	return s, err
 }
 
-// check is Check for a transaction at a depth, which it adds to a shape. The limit of operations also keeps every list
-// within maxListed.
+// check validates a transaction at the given nesting depth, and adds its counts to s. The limit on operations also
+// keeps every list within maxListed.
 func (t *Txn) check(depth int, s *shape) error {
 	if depth > maxNesting {
 		return fmt.Errorf("transactions are nested more than %d deep: %w", maxNesting, ErrMalformed)
@@ -137,7 +137,7 @@ func (c *Compare) known() bool { return c.Target <= CompareLease && c.Result <= 
 
 func (r *RangeRequest) known() bool { return r.Order <= SortDescend && r.Target <= SortByValue }
 
-// CheckKeys returns limit.ErrKeyBytes unless the key and the end of a range are short enough.
+// CheckKeys returns limit.ErrKeyBytes if a range's key or end is too long.
 func CheckKeys(key, end []byte) error {
 	if max(len(key), len(end)) > limit.BoundBytes {
 		return limit.ErrKeyBytes
@@ -145,7 +145,7 @@ func CheckKeys(key, end []byte) error {
 	return nil
 }
 
-// CheckStoredKey returns an error that matches limit.ErrKeyBytes unless a key may be stored.
+// CheckStoredKey returns an error that matches limit.ErrKeyBytes if key is too long to be stored.
 func CheckStoredKey(key []byte) error {
 	if len(key) > limit.KeyBytes {
 		return fmt.Errorf("the key that begins with %q has %d bytes: %w", key[:64], len(key), limit.ErrKeyBytes)

@@ -10,16 +10,19 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Limits and constants of the encoded command (see the package doc). Frozen.
+// This file encodes and decodes commands in the format that the package doc describes. The constants below are part of
+// that format, and must not change.
+
+// Limits of the encoding.
 const (
 	maxNesting = 256
 	maxListed  = 1 << 16
-	// maxExpansion is how many times as large as in the log a value may be. The queues of the log are limited by the
-	// size of their entries, which must therefore bound the memory and the work of applying them.
+	// maxExpansion is the maximum compression ratio of a value in the log. The log's queues are limited by entry size,
+	// so an entry's size must bound the memory and work needed to apply it.
 	maxExpansion = 16
 )
 
-// The kinds of commands. Frozen.
+// The kinds of commands.
 const (
 	KindTxn        = 0
 	KindOpen       = 1
@@ -32,7 +35,7 @@ const (
 	KindVersions   = 8
 )
 
-// The kinds of operations in a transaction. Frozen.
+// The kinds of operations in a transaction.
 const (
 	opRange  = 1
 	opPut    = 2
@@ -40,7 +43,7 @@ const (
 	opTxn    = 4
 )
 
-// The flags of a put and a delete, and the flags of a range. Frozen.
+// The flags of a put or delete, followed by the flags of a range.
 const (
 	flagPrevKV      = 1
 	flagIgnoreValue = 2
@@ -51,7 +54,7 @@ const (
 	flagCountOnly = 2
 )
 
-// encodedValue returns the value as it is in the log.
+// encodedValue returns the value as it appears in the log, which may be compressed.
 func (p *PutRequest) encodedValue() []byte {
 	if p.compressed != nil {
 		return p.compressed
@@ -141,7 +144,7 @@ func appendCheckpoint(b []byte, c *Checkpoint) []byte {
 	return b
 }
 
-// Kind returns KindTxn or another of the kinds of commands.
+// Kind returns the command's kind, such as KindTxn.
 func (c *Command) Kind() byte {
 	switch {
 	case c.Open:
@@ -252,7 +255,7 @@ func LeasesRevokedBy(b []byte) []int64 {
 	decodeID(&d)
 	d.Uvarint() // the floor
 	d.Bytes()   // the caller's name
-	d.Uvarint() // and number
+	d.Uvarint() // the caller's number
 	decodeLimits(&d)
 	if d.Byte() != KindRevoke {
 		return nil
@@ -278,11 +281,11 @@ func Decode(b []byte) (Command, error) {
 	})
 }
 
-// Checker validates encoded commands. It decompresses all their values into one buffer. The zero value is ready
-// for use.
+// Checker validates encoded commands. Unlike Decode, it reuses one buffer for all decompressed values. The zero value
+// is ready for use.
 type Checker struct{ value []byte }
 
-// Check returns the ID of a command, or the error of CheckVersion or Decode.
+// Check returns the ID of the encoded command b, or the error that CheckVersion or Decode would return.
 func (k *Checker) Check(b []byte, supported version.Range) (ID, error) {
 	if err := CheckVersion(b, supported); err != nil {
 		return ID{}, err
@@ -295,7 +298,8 @@ func (k *Checker) Check(b []byte, supported version.Range) (ID, error) {
 	return c.ID, err
 }
 
-// decodeCommand calls expand for each put with a compressed value. expand reports whether the value is valid.
+// decodeCommand decodes b, and calls expand for each put with a compressed value. expand reports whether the value is
+// valid.
 func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 	d := codec.NewDecoder(b)
 	c := Command{

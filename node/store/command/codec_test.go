@@ -63,7 +63,7 @@ func TestEveryFieldIsDecoded(t *testing.T) {
 	}
 }
 
-// TestGoldenForms pins the encoding, which is frozen.
+// TestGoldenForms pins the encoding, which must not change.
 func TestGoldenForms(t *testing.T) {
 	put := Command{
 		ID:    ID{Origin: 1 << 63, Incarnation: 1, Seq: 1},
@@ -118,8 +118,7 @@ func TestGoldenForms(t *testing.T) {
 	}
 }
 
-// TestTruncatedCommandIsMalformed: no prefix of a command is a valid command, and neither is a command with trailing
-// bytes.
+// Decode rejects every proper prefix of a command, and a command with trailing bytes.
 func TestTruncatedCommandIsMalformed(t *testing.T) {
 	c := sample()
 	b := c.AppendTo(nil)
@@ -137,7 +136,7 @@ func TestTruncatedCommandIsMalformed(t *testing.T) {
 	}
 }
 
-// nested returns a transaction inside depth others.
+// nested returns a put that is wrapped in depth levels of nested transactions.
 func nested(depth int) Txn {
 	t := Txn{Success: []Op{{Put: &PutRequest{Key: []byte("deep")}}}}
 	for range depth {
@@ -147,7 +146,7 @@ func nested(depth int) Txn {
 	return t
 }
 
-// TestCheckAgreesWithDecoder: commands that pass Check can be decoded, and all others cannot.
+// Commands that pass Check can be decoded, and commands that fail it cannot.
 func TestCheckAgreesWithDecoder(t *testing.T) {
 	for name, ok := range map[string]Txn{
 		"the deepest":      nested(maxNesting),
@@ -214,7 +213,7 @@ func slicesOf(n int) []Op {
 	return ops
 }
 
-// TestInvalidCompressedValues: a command does not decode if a value does not, or if it would take too much memory.
+// A command is malformed if one of its compressed values is invalid, or would take too much memory.
 func TestInvalidCompressedValues(t *testing.T) {
 	valid := compress(bytes.Repeat([]byte("0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"), 10))
 	for name, block := range map[string][]byte{
@@ -232,7 +231,8 @@ func TestInvalidCompressedValues(t *testing.T) {
 	}
 }
 
-// TestLaterVersionIsNotMalformed: the rest of such a command may have any format.
+// A command from a later cluster version is reported as unsupported rather than malformed, because its format is
+// unknown.
 func TestLaterVersionIsNotMalformed(t *testing.T) {
 	_, err := new(Checker).Check(AppendVersion(nil, version.Highest+1), version.Supported())
 	if !version.IsUnsupported(err) || errors.Is(err, ErrMalformed) {

@@ -9,19 +9,20 @@ import (
 // writes.
 type Revision int64
 
-// ID identifies a command uniquely: the member that proposed it, that member's incarnation, and the sequence within the
-// incarnation.
+// ID uniquely identifies a command. It consists of the proposing member's ID, that member's incarnation (a number that
+// increases with each restart), and a sequence number within the incarnation.
 type ID struct {
 	Origin      uint64
 	Incarnation uint64
 	Seq         uint64
 }
 
-// Command is one command in the replicated log. Floor is the lowest sequence of the origin's incarnation that is still
-// unanswered: commands below the highest floor seen are rejected as duplicates, all others are applied at most once.
+// Command is one command in the replicated log. A command may appear in the log several times, but is applied at most
+// once, which ID and Floor ensure. Floor is the lowest sequence number for which the proposer is still waiting for a
+// result. Commands below the highest Floor seen are rejected as duplicates.
 type Command struct {
-	// Version selects the encoding. It is the cluster version that the proposing member had applied; 0 stands for
-	// version.First. The rules are those of the cluster version at the command's entry, which may be later.
+	// Version selects the encoding. It is the cluster version that the proposing member had applied, and 0 stands for
+	// version.First. The command is executed under the cluster version at its log position, which may be later.
 	Version version.Version
 	ID      ID
 	Floor   uint64
@@ -41,18 +42,20 @@ type Command struct {
 	Txn Txn
 }
 
-// Limits bound what a command may cost. They are part of the command, so all members reject the same commands, whatever
-// their own settings are. A rejected command changes nothing, and may be proposed again with higher limits.
+// Limits bounds the cost of a command. The limits are part of the command, so all members reject the same commands
+// regardless of their own configuration. A rejected command changes nothing, and may be proposed again with higher
+// limits.
 type Limits struct {
-	// Work is how many keys the ranges of a transaction may visit; beyond it the error is limit.ErrWork. 0 stands for
+	// Work is the number of keys that a transaction's ranges may visit before it fails with limit.ErrWork. 0 stands for
 	// limit.DefaultWork with FreePass.
 	Work int
-	// FreePass exempts from Work the keys in deleted ranges, and the first two passes of compares and reads over any
-	// key. Set it in the last attempt, with the highest Work. Then a prefix of any size can be deleted, and a lock can
-	// be taken after any number of earlier locks. Such a command may take as long as three scans of the store.
+	// FreePass exempts two things from Work: the keys in deleted ranges, and the first two scans of any key by compares
+	// and reads. Set it on the last attempt, together with the highest Work. This allows deleting a prefix of any size,
+	// and acquiring a lock after any number of earlier locks. Such a command may take as long as three scans of the
+	// store.
 	FreePass bool
-	// ResponseBytes bounds the memory of the keys and values that a transaction returns; beyond it the error is
-	// limit.ErrResponseBytes. 0 is no limit.
+	// ResponseBytes limits the memory of the keys and values that a transaction returns. A larger response fails with
+	// limit.ErrResponseBytes. 0 means no limit.
 	ResponseBytes int
 	// Leases is the number of leases at which a grant fails with limit.ErrLeases. 0 stands for limit.DefaultLeases.
 	Leases int
@@ -65,12 +68,12 @@ type Compaction struct {
 }
 
 // Revocation revokes leases and deletes their attached keys. The leases are processed in order, and each lease's keys
-// are deleted at one revision. It fails with ErrLeaseNotFound if its only lease does not exist; of several leases,
-// missing ones are skipped.
+// are deleted in one revision. If there is only one lease and it does not exist, the command fails with
+// ErrLeaseNotFound. If there are several, missing leases are skipped.
 //
-// Term is 0 for a client's request. If the leader revokes expired leases, Term is its term, and AppliedIndex is the
-// index up to which it had applied the log when it decided. In an entry of any other term the command does nothing and
-// returns ErrFenced. A lease that was granted after AppliedIndex is a new lease with a reused ID and is skipped.
+// Term is 0 for a client's request. When the leader revokes expired leases, Term is the leader's term, and AppliedIndex
+// is its applied index at the time of the decision. In a log entry of any other term, the command does nothing and
+// returns ErrFenced. A lease that was granted after AppliedIndex is a new lease with a reused ID, and is skipped.
 type Revocation struct {
 	Term, AppliedIndex uint64
 	Leases             []int64
@@ -88,7 +91,7 @@ type Lease struct {
 	ID int64
 	// TTL is the granted time to live, in seconds.
 	TTL int64
-	// RemainingTTL is the remaining TTL by the newest checkpoint, in seconds; 0 means the whole TTL.
+	// RemainingTTL is the remaining TTL according to the newest checkpoint, in seconds. 0 means the full TTL.
 	RemainingTTL int64
 	// Granted is the index of the entry that granted the lease. It distinguishes leases that reuse an ID after a
 	// revocation.
@@ -101,7 +104,8 @@ type Lease struct {
 	NonRenewable bool
 }
 
-// IsInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.
+// IsInternal reports whether the command was issued by the cluster itself or by the operator, and thus needs no
+// authenticated user.
 func (c *Command) IsInternal() bool {
 	switch c.Kind() {
 	case KindOpen, KindCheckpoint, KindVersions:

@@ -6,8 +6,8 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Compress compresses the large values of the command, which AppendTo then encodes in that form. All members store them
-// as they are, so each value is compressed only once. The values must not change afterwards.
+// Compress compresses the command's large values, which AppendTo then encodes in compressed form. All members store
+// them in that form, so each value is compressed only once. The values must not be modified afterwards.
 func (c *Command) Compress() {
 	c.Txn.All(func(op *Op) bool {
 		if op.Put == nil {
@@ -20,13 +20,13 @@ func (c *Command) Compress() {
 	})
 }
 
-// Compressed returns the value as a block of S2, or nil if the command does not contain it in that form.
+// Compressed returns the value as an S2 block, or nil if the command holds it uncompressed.
 func (p *PutRequest) Compressed() []byte { return p.compressed }
 
 // minCompressedBytes is the size of the smallest value that is worth compressing.
 const minCompressedBytes = 512
 
-// compress returns a value as a block of S2, or nil if that saves less than an eighth.
+// compress returns value as an S2 block, or nil if the value is small or compression saves less than an eighth.
 func compress(value []byte) []byte {
 	if len(value) < minCompressedBytes {
 		return nil
@@ -37,14 +37,15 @@ func compress(value []byte) []byte {
 	return nil
 }
 
-// CompressValue returns a value as a block of S2 for the store, or nil if that saves little. The block is at most 16
-// times smaller than the value: the size of the volume must bound the work of a scan, and the size of a backup.
+// CompressValue returns value as an S2 block for the store, or nil if compression saves little. The compression ratio
+// is capped at 16, because the volume size must bound the work of a scan and the size of a backup.
 func CompressValue(value []byte) []byte {
 	block := compress(value)
 	if block == nil || len(value) <= maxExpansion*len(block) {
 		return block
 	}
 
+	// The value compresses too well. Leave its last sixteenth uncompressed to stay within the ratio.
 	head := len(value) - len(value)/maxExpansion
 	block, err := s2.ConcatBlocks(nil, s2.Encode(nil, value[:head]), literalBlock(value[head:]))
 	if err != nil {
@@ -53,7 +54,7 @@ func CompressValue(value []byte) []byte {
 	return block
 }
 
-// literalBlock returns a block of S2 that contains data uncompressed. data must not be empty.
+// literalBlock returns an S2 block that contains data uncompressed. data must not be empty.
 func literalBlock(data []byte) []byte {
 	const literalTag = 63 << 2 // followed by the length minus 1 in four bytes
 	block := append(binary.AppendUvarint(nil, uint64(len(data))), literalTag)
@@ -61,8 +62,8 @@ func literalBlock(data []byte) []byte {
 	return append(block, data...)
 }
 
-// DecompressValue returns the value in a block of S2, in buf if it fits. ok is false if the block is invalid or if the
-// value has more than maxBytes.
+// DecompressValue decompresses the S2 block, using buf if it is large enough. ok is false if the block is invalid or
+// the value is larger than maxBytes.
 func DecompressValue(buf, block []byte, maxBytes int) (value []byte, ok bool) {
 	if size, err := s2.DecodedLen(block); err != nil || size > maxBytes {
 		return nil, false

@@ -1,17 +1,18 @@
 package command
 
 const (
-	// operationBytes is about the size of a command, a compare or an operation in the log, without keys and values.
+	// operationBytes is the approximate size of a command, compare or operation in the log, without keys and values.
 	operationBytes = 64
-	// deletedKeyCopies is how often a deletion writes its key: in three rows, and again when GC removes it.
+	// deletedKeyCopies is the number of times that a deletion writes its key to disk: in three rows, and again when
+	// garbage collection removes it.
 	deletedKeyCopies = 4
 )
 
 // DeletionBytes estimates how many bytes the store writes to delete one key of a range or a lease.
 func DeletionBytes(key []byte) int64 { return int64(operationBytes + deletedKeyCopies*len(key)) }
 
-// Grows reports whether the command may increase the size of the data, as in etcd: a branch of its transaction puts a
-// key, or it grants a lease.
+// Grows reports whether the command may increase the size of the data. As in etcd, that is the case if it grants a
+// lease, or if any branch of its transaction contains a put.
 func (c *Command) Grows() bool {
 	if c.Grant != nil {
 		return true
@@ -20,8 +21,8 @@ func (c *Command) Grows() bool {
 	return c.Kind() == KindTxn && !c.Txn.All(isNoPut)
 }
 
-// DiskBytes estimates how many bytes the command writes to log and store. If deletesMany is set, it deletes ranges or
-// revokes leases, and writes DeletionBytes for each of those keys in addition.
+// DiskBytes estimates how many bytes the command writes to the log and the store. deletesMany is true if the command
+// deletes ranges or revokes leases. It then writes an additional DeletionBytes for each deleted key.
 func (c *Command) DiskBytes() (size int64, deletesMany bool) {
 	if c.Kind() != KindTxn {
 		return operationBytes, c.Kind() == KindRevoke

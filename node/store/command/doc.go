@@ -1,22 +1,23 @@
-// Package command defines what is in the replicated log: the commands that change the store, their encoding, the checks
-// that need no state, and the units in which their work is counted. Package kv applies them.
+// Package command defines the contents of the replicated log: the commands that change the store, their encoding, the
+// checks that need no state, and the units in which their work is counted. Package kv applies the commands.
 //
 //	command.go, txn.go, alarm.go  the types
 //	version.go                    the command that raises the cluster version
-//	codec.go                      the encoding below
-//	check.go                      what makes a command invalid on every state
+//	codec.go                      the encoding described below
+//	check.go                      validation that does not depend on the store's state
 //	duplicate_writes.go           etcd's rule against writing a key twice in one transaction
 //	compress.go                   compression of large values, once, by the member that receives them
 //	work.go                       the units of Limits.Work
-//	disk_space.go                 estimates for the reservation of disk space
+//	disk_space.go                 estimates for disk space reservations
 //
-// All members must read a log in the same way. So any change here, except to the estimates, needs a new cluster version
-// (package version).
+// All members must interpret the log identically. Any change here, except to the disk space estimates, therefore
+// requires a new cluster version (see package version).
 //
 // # Encoding (cluster version 0.2)
 //
-// The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
-// length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
+// Numbers are unsigned varints, except that (s) denotes a signed varint and (1) a single byte. Byte strings are
+// length-prefixed. A list is its length, at most 65536, followed by its elements. Transactions are nested at most 256
+// deep.
 //
 //	command       version, origin, incarnation, sequence, floor, the caller's name and number, limits, kind (1), then
 //	0 txn         a transaction
@@ -45,15 +46,16 @@
 //
 // Trailing bytes and unknown flags, kinds, targets or orders make a command malformed.
 //
-// A command without a caller has an empty name and the number 0. While authentication is enabled, a
-// command fails unless the caller's permissions at that position in the log allow it. The commands of the
-// cluster itself need no caller: open, versions, checkpoint, revoke with a term, and the operator's change of users.
-// Automatic compaction names the user root. The caller of a grant becomes the owner of the lease.
+// A command without a caller has an empty name and the number 0. While authentication is enabled, a command fails
+// unless the caller's permissions at that position in the log allow it. The cluster's internal commands need no caller:
+// open, versions, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction runs as the
+// root user. The caller of a grant becomes the owner of the lease.
 //
-// A command is applied at most once. It is a duplicate if its incarnation is older than the newest one of its origin, or if
-// its sequence is below the floor, 65536 or more above it, or marked in the window. A newer incarnation starts an empty
-// window. The floor is the highest that any command of that incarnation carried, where a command's floor counts as its own
-// sequence at most.
+// A command is applied at most once. For each origin (proposing member), the store tracks the newest incarnation, a
+// floor, and a window of the sequence numbers that were applied above the floor. The floor is the highest floor that
+// any command of that incarnation has carried, where a command's floor is capped at its own sequence number. A command
+// is a duplicate if its incarnation is older than the newest, or if its sequence number is below the floor, 65536 or
+// more above the floor, or already in the window. A newer incarnation starts with an empty window.
 //
-// A range in a transaction reads what the transaction has written, unless it names a revision.
+// A range in a transaction sees the transaction's earlier writes, unless it specifies a revision.
 package command

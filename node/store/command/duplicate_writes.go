@@ -7,18 +7,19 @@ import (
 	"slices"
 )
 
-// CheckWrites returns ErrDuplicateKey for a transaction that may write a key twice in one revision. The rules are
-// etcd's: a put conflicts with every other put of its key and with every delete that covers it, except that
-//   - the two branches of one transaction exclude each other, and
-//   - a nested transaction may delete a key that an earlier nested transaction in the same list has put.
+// CheckWrites returns ErrDuplicateKey if the transaction may write a key twice in one revision. It follows etcd's
+// rules: a put conflicts with every other put of its key and with every delete that covers the key, with two
+// exceptions.
+//   - The success and failure branches of a transaction never conflict with each other.
+//   - A nested transaction may delete a key that an earlier nested transaction in the same list has put.
 //
-// It takes O(n log n) time for n writes. It stops with an error when ctx ends.
+// It takes O(n log n) time for n writes. It stops with an error when ctx is done.
 func (t *Txn) CheckWrites(ctx context.Context) error {
 	_, err := t.CheckDuplicateWrites(ctx)
 	return err
 }
 
-// CheckDuplicateWrites is CheckWrites. deletesPuts reports whether the transaction may delete a key that it has put.
+// CheckDuplicateWrites is like CheckWrites, and also reports whether the transaction may delete a key that it has put.
 func (t *Txn) CheckDuplicateWrites(ctx context.Context) (deletesPuts bool, err error) {
 	if t.singleWrites() {
 		return false, nil
@@ -48,10 +49,14 @@ func (t *Txn) singleWrites() bool {
 	return true
 }
 
-// writeCheck visits the writes of a transaction in the order in which they are compared: in each list first its own
-// deletes, then its nested transactions, then its own puts. Each write is compared with all earlier writes that can be
-// executed together with it: the writes of the other branch are removed while a branch is visited. The larger branch is
-// visited last, so that a write is removed and added again at most log n times.
+// writeCheck finds conflicting writes without comparing all pairs. It numbers the keys that are put, and counts in two
+// Fenwick trees how many puts and deletes have touched each key so far. A put conflicts if either count for its key is
+// not zero.
+//
+// Within each operation list, it visits the deletes first, then the nested transactions, and then the puts. The two
+// branches of a transaction exclude each other, so the first branch's writes are subtracted while the second branch is
+// visited, and added back afterwards. The smaller branch goes first, so each write is subtracted and added back at most
+// log n times.
 type writeCheck struct {
 	ctx         context.Context
 	writes      map[*Txn][2]int // number of writes in each branch
@@ -149,7 +154,7 @@ func (c *writeCheck) list(ops []Op) error {
 	return nil
 }
 
-// remove adds a delete. Earlier puts of its keys can only belong to nested transactions, which is allowed.
+// remove records the delete d. Earlier puts of its keys can only belong to nested transactions, which is allowed.
 func (c *writeCheck) remove(d *DeleteRequest) {
 	lo, hi, one := Bounds(d.Key, d.End)
 	from, present := slices.BinarySearchFunc(c.keys, lo, bytes.Compare)

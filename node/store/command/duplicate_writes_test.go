@@ -23,14 +23,14 @@ func cpuTime(t *testing.T) int64 {
 
 func inner(then, otherwise []Op) Op { return Op{Txn: &Txn{Success: then, Failure: otherwise}} }
 
-// TestDuplicateWriteRules checks etcd's rules one by one.
+// TestDuplicateWriteRules checks each of etcd's rules against writing a key twice in one transaction.
 func TestDuplicateWriteRules(t *testing.T) {
 	p, q := putOf([]byte("k")), putOf([]byte("q"))
 	d := deleteOf([]byte("k"))
 	all := Op{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}
 	for name, x := range map[string]struct {
 		ops      []Op
-		ok, both bool // both: the key is put and then deleted
+		ok, both bool // ok: the transaction is accepted; both: it puts a key and then deletes it
 	}{
 		"two puts":                  {ops: []Op{p, p}},
 		"a put, its delete":         {ops: []Op{p, d}},
@@ -79,7 +79,7 @@ func wide(n int) Txn {
 	return Txn{Success: []Op{{Txn: &Txn{Success: t.Success}}, {Txn: &Txn{Success: t.Failure}}}}
 }
 
-// TestCheckWritesCanceled: the check stops when the client's request is canceled.
+// The check stops when the client's request is canceled.
 func TestCheckWritesCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -89,7 +89,7 @@ func TestCheckWritesCanceled(t *testing.T) {
 	}
 }
 
-// TestCheckWritesIsNotQuadratic: ten times as many writes take far less than a hundred times as long.
+// Checking ten times as many writes takes far less than a hundred times as long.
 func TestCheckWritesIsNotQuadratic(t *testing.T) {
 	took := func(n int) time.Duration {
 		x, best := wide(n), time.Hour

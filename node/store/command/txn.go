@@ -15,8 +15,8 @@ func (t Txn) ReadOnly() bool {
 	return t.All(func(op *Op) bool { return op.Put == nil && op.Delete == nil })
 }
 
-// IsSmall reports whether the transaction is valid and concerns only a few single keys. It is about as cheap as its
-// request and its response, and counts no work.
+// IsSmall reports whether the transaction is valid and touches only a few individual keys. The cost of such a
+// transaction is about proportional to its request and response, and does not count towards Limits.Work.
 func (t *Txn) IsSmall() bool {
 	const fewOperations = 4 // Kubernetes sends three, with the compare
 	s, err := t.shape()
@@ -42,8 +42,8 @@ func (t *Txn) ReturnsKeys() bool {
 	})
 }
 
-// All reports whether f returns true for the operations of both branches, also in nested transactions. It
-// stops at the first one for which f returns false.
+// All reports whether f returns true for every operation in both branches, including nested transactions. It stops at
+// the first operation for which f returns false.
 func (t *Txn) All(f func(*Op) bool) bool {
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
@@ -71,7 +71,7 @@ type Op struct {
 	Txn    *Txn
 }
 
-// CompareTarget is the field that a compare checks. Frozen: it is part of the command format.
+// CompareTarget is the field that a compare checks. The values are part of the log format, and must not change.
 type CompareTarget uint8
 
 const (
@@ -82,7 +82,7 @@ const (
 	CompareLease
 )
 
-// CompareResult is the relation that must hold. Frozen: it is part of the command format.
+// CompareResult is the relation that must hold. The values are part of the log format, and must not change.
 type CompareResult uint8
 
 const (
@@ -92,8 +92,8 @@ const (
 	CompareNotEqual
 )
 
-// Compare must hold for every key in [Key, End), or for Key alone if End is empty. A missing key compares as 0, but a
-// compare of its value fails, as in etcd.
+// Compare is a condition that must hold for every key in [Key, End), or for Key alone if End is empty. As in etcd, the
+// numbers of a missing key compare as 0, but a comparison of its value is false.
 type Compare struct {
 	Key, End []byte
 	Target   CompareTarget
@@ -102,7 +102,8 @@ type Compare struct {
 	Value    []byte // for CompareValue
 }
 
-// SortOrder and SortTarget sort the result of a range, as in etcd. Frozen: they are part of the command format.
+// SortOrder and SortTarget specify how the result of a range is sorted, as in etcd. The values are part of the log
+// format, and must not change.
 type (
 	SortOrder  uint8
 	SortTarget uint8
@@ -142,7 +143,7 @@ type PutRequest struct {
 	PrevKV                   bool
 	IgnoreValue, IgnoreLease bool
 
-	compressed []byte // Value as a block of S2, or nil; see Command.Compress
+	compressed []byte // Value as an S2 block, or nil; see Command.Compress
 }
 
 // DeleteRequest deletes the keys in [Key, End), as in RangeRequest.
@@ -151,12 +152,12 @@ type DeleteRequest struct {
 	PrevKV   bool
 }
 
-// IsPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does
-// not count, because the revision may be an older one by the time it is read.
+// IsPointRead reports whether r reads a single key at the newest revision. A request with an explicit revision never
+// counts, because that revision may be outdated by the time it is read.
 func (r *RangeRequest) IsPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
 
-// Bounds converts etcd's key and range_end to the keys [lo, hi). A nil hi is no upper bound. If one is set, the range
-// is the key lo alone.
+// Bounds converts etcd's key and range_end to the range [lo, hi). A nil hi means no upper bound. If the result one is
+// true, the range consists of the key lo alone.
 func Bounds(key, end []byte) (lo, hi []byte, one bool) {
 	r := auth.RangeOf(key, end)
 	return r.Lo, r.Hi, r.Single

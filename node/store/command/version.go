@@ -9,25 +9,26 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// MemberVersions is the cluster versions that the program of a member supports.
+// MemberVersions is the range of cluster versions that a member's binary supports.
 type MemberVersions struct {
 	Member    uint64
 	Supported version.Range
 }
 
-// VersionChange replaces the record of the versions that the members support. With Raise it also raises the cluster
-// version to the command's own Version, unless it is that high already. It then fails with kv.ErrMemberTooOld if one of
-// Members does not support that version.
+// VersionChange is a command that records which cluster versions each member supports. With Raise, it also raises the
+// cluster version to the command's own Version, unless it is already that high. A raise fails with kv.ErrMemberTooOld
+// if any of Members does not support the new version.
 //
-// Because the command has the new version, a member of an earlier release does not accept it into its log. So it is
-// committed only by a quorum that can go on, even if members have been rolled back since it was proposed.
+// Because the command is encoded with the new version, a member that runs an earlier release does not accept it into
+// its log. The command can therefore be committed only by a quorum that supports the new version, even if members have
+// been rolled back since it was proposed.
 type VersionChange struct {
 	Members []MemberVersions
 	Raise   bool
 }
 
-// CheckVersion returns a version.UnsupportedError unless an encoded command has one of the given versions. Call it
-// before Decode, which may misread a later encoding. A command without a version is left to Decode.
+// CheckVersion returns a version.UnsupportedError if the encoded command's version is not in supported. Call it before
+// Decode, which may misread a later encoding. If b has no valid version, it returns nil and leaves the error to Decode.
 func CheckVersion(b []byte, supported version.Range) error {
 	d := codec.NewDecoder(b)
 	v := DecodeVersion(&d)
