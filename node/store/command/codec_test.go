@@ -59,7 +59,7 @@ func commandOf(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
 func TestEveryFieldIsDecoded(t *testing.T) {
 	all := sample()
 	if got, err := Decode(all.AppendTo(nil)); err != nil || !reflect.DeepEqual(got, all) {
-		t.Fatalf("decoded as %+v from %+v: %v", got, all, err)
+		t.Fatalf("Decode = %+v, %v; want %+v", got, err, all)
 	}
 }
 
@@ -106,14 +106,14 @@ func TestGoldenForms(t *testing.T) {
 			"02ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
-		"compact command": {rest[0].AppendTo(nil), "020102030400000000000002d804"},
-		"grant command":   {rest[1].AppendTo(nil), "0201020304000000000000030378"},
-		"revoke command":  {rest[2].AppendTo(nil), "0201020304000000000000040708020a0b"},
-		"left command":    {rest[3].AppendTo(nil), "0201020304000000000000050708010a3c"},
-		"compressed put":  {compressed.AppendTo(nil), "02000000000000000000000000010208016b030100760000"},
+		"compact command":    {rest[0].AppendTo(nil), "020102030400000000000002d804"},
+		"grant command":      {rest[1].AppendTo(nil), "0201020304000000000000030378"},
+		"revoke command":     {rest[2].AppendTo(nil), "0201020304000000000000040708020a0b"},
+		"checkpoint command": {rest[3].AppendTo(nil), "0201020304000000000000050708010a3c"},
+		"compressed put":     {compressed.AppendTo(nil), "02000000000000000000000000010208016b030100760000"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
-			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
+			t.Errorf("%s is encoded as %s, want %s (the format must not change)", name, got, form.want)
 		}
 	}
 }
@@ -124,15 +124,20 @@ func TestTruncatedCommandIsMalformed(t *testing.T) {
 	b := c.AppendTo(nil)
 	for n := range b {
 		if _, err := Decode(b[:n]); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("the first %d of %d bytes: %v", n, len(b), err)
+			t.Fatalf("Decode of the first %d of %d bytes: error = %v, want ErrMalformed", n, len(b), err)
 		}
 	}
 
 	if _, err := Decode(append(b, 0)); !errors.Is(err, ErrMalformed) {
-		t.Fatalf("a byte too many: %v", err)
+		t.Fatalf("Decode with a trailing byte: error = %v, want ErrMalformed", err)
 	}
-	if IDOf(b) != c.ID || IDOf(b[:2]) != (ID{}) || IDOf(nil) != (ID{}) {
-		t.Fatal("an ID is read where there is none")
+	if got := IDOf(b); got != c.ID {
+		t.Errorf("IDOf = %+v, want %+v", got, c.ID)
+	}
+	for _, truncated := range [][]byte{b[:2], nil} {
+		if got := IDOf(truncated); got != (ID{}) {
+			t.Errorf("IDOf(%x) = %+v, want the zero ID", truncated, got)
+		}
 	}
 }
 
@@ -157,10 +162,10 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 	} {
 		c := Command{Txn: ok}
 		if err := c.Check(); err != nil {
-			t.Errorf("%s fails the check: %v", name, err)
+			t.Errorf("%s: Check error = %v, want nil", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); err != nil {
-			t.Errorf("%s cannot be decoded: %v", name, err)
+			t.Errorf("%s: Decode error = %v, want nil", name, err)
 		}
 	}
 
@@ -179,13 +184,13 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrMalformed or ErrOperations", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s was decoded: %v", name, err)
+			t.Errorf("%s: Decode error = %v, want ErrMalformed", name, err)
 		}
 	}
 
 	two := Command{Txn: Txn{Success: []Op{{Put: &PutRequest{}, Range: &RangeRequest{}}}}}
 	if err := two.Check(); !errors.Is(err, ErrMalformed) {
-		t.Errorf("an operation of two kinds: %v", err)
+		t.Errorf("Check of an operation with two kinds: error = %v, want ErrMalformed", err)
 	}
 }
 
@@ -199,7 +204,7 @@ func TestReadOnly(t *testing.T) {
 	} {
 		for _, x := range txns {
 			if x.ReadOnly() != want {
-				t.Errorf("%+v: read-only %v", x, !want)
+				t.Errorf("ReadOnly of %+v = %v, want %v", x, !want, want)
 			}
 		}
 	}
@@ -223,7 +228,7 @@ func TestInvalidCompressedValues(t *testing.T) {
 	} {
 		c := commandOf(Op{Put: &PutRequest{Key: []byte("a"), compressed: block}})
 		if _, err := new(Checker).Check(c.AppendTo(nil), version.Supported()); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s passes the check: %v", name, err)
+			t.Errorf("%s: Check error = %v, want ErrMalformed", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("decode %s: got %v, want ErrMalformed", name, err)
@@ -236,6 +241,6 @@ func TestInvalidCompressedValues(t *testing.T) {
 func TestLaterVersionIsNotMalformed(t *testing.T) {
 	_, err := new(Checker).Check(AppendVersion(nil, version.Highest+1), version.Supported())
 	if !version.IsUnsupported(err) || errors.Is(err, ErrMalformed) {
-		t.Error(err)
+		t.Errorf("Check: error = %v, want an unsupported version and not ErrMalformed", err)
 	}
 }

@@ -54,8 +54,13 @@ func TestDuplicateWriteRules(t *testing.T) {
 		},
 	} {
 		both, err := (&Txn{Success: x.ops}).CheckDuplicateWrites(t.Context())
-		if (err == nil) != x.ok || (err != nil && !errors.Is(err, ErrDuplicateKey)) || (err == nil && both != x.both) {
-			t.Errorf("%s: got both: %v, error %v; want both: %v, accepted: %v", name, both, err, x.both, x.ok)
+		switch {
+		case !x.ok && !errors.Is(err, ErrDuplicateKey):
+			t.Errorf("%s: error = %v, want ErrDuplicateKey", name, err)
+		case x.ok && err != nil:
+			t.Errorf("%s: error = %v, want nil", name, err)
+		case x.ok && both != x.both:
+			t.Errorf("%s: deletesPuts = %v, want %v", name, both, x.both)
 		}
 	}
 }
@@ -85,7 +90,7 @@ func TestCheckWritesCanceled(t *testing.T) {
 	cancel()
 	x := wide(1000)
 	if err := x.CheckWrites(ctx); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("CheckWrites: error = %v, want context.Canceled", err)
 	}
 }
 
@@ -103,7 +108,7 @@ func TestCheckWritesIsNotQuadratic(t *testing.T) {
 		return best
 	}
 	if small, large := took(8000), took(80_000); large > 40*max(small, time.Millisecond) {
-		t.Errorf("%v for 8,000 writes, %v for 80,000", small, large)
+		t.Errorf("8,000 writes took %v and 80,000 took %v, want at most 40 times as long", small, large)
 	}
 }
 
