@@ -155,7 +155,7 @@ func nested(depth int) Txn {
 func TestCheckAgreesWithDecoder(t *testing.T) {
 	for name, ok := range map[string]Txn{
 		"the deepest":      nested(maxNesting),
-		"the longest":      {Failure: slicesOf(maxListed)},
+		"the longest":      {Failure: emptyPuts(maxListed)},
 		"an empty one":     {},
 		"an empty put":     {Success: []Op{{Put: &PutRequest{}}}},
 		"a negative limit": {Success: []Op{{Range: &RangeRequest{Limit: -1}}}},
@@ -171,7 +171,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 
 	for name, bad := range map[string]Txn{
 		"too deep":           nested(maxNesting + 1),
-		"too long":           {Success: slicesOf(maxListed + 1)},
+		"too long":           {Success: emptyPuts(maxListed + 1)},
 		"too many compares":  {Compares: make([]Compare, maxListed+1)},
 		"an empty operation": {Success: []Op{{}}},
 		"an unknown target":  {Compares: []Compare{{Target: 5}}},
@@ -210,7 +210,7 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-func slicesOf(n int) []Op {
+func emptyPuts(n int) []Op {
 	ops := make([]Op, n)
 	for i := range ops {
 		ops[i].Put = &PutRequest{}

@@ -127,7 +127,7 @@ func (c *writeCheck) list(ops []Op) error {
 
 	for i := range ops {
 		if d := ops[i].Delete; d != nil {
-			c.remove(d)
+			c.addDelete(d)
 		}
 	}
 
@@ -148,14 +148,14 @@ func (c *writeCheck) list(ops []Op) error {
 		if c.put.upTo(at+1) > c.put.upTo(at) || c.deleted.upTo(at+1) > 0 {
 			return fmt.Errorf("key %q: %w", p.Key, ErrDuplicateKey)
 		}
-		c.do(writeSpan{lo: int32(at)})
+		c.record(writeSpan{lo: int32(at)})
 	}
 
 	return nil
 }
 
-// remove records the delete d. Earlier puts of its keys can only belong to nested transactions, which is allowed.
-func (c *writeCheck) remove(d *DeleteRequest) {
+// addDelete records the delete d. Earlier puts of its keys can only belong to nested transactions, which is allowed.
+func (c *writeCheck) addDelete(d *DeleteRequest) {
 	lo, hi, one := Bounds(d.Key, d.End)
 	from, present := slices.BinarySearchFunc(c.keys, lo, bytes.Compare)
 	to := len(c.keys)
@@ -170,11 +170,11 @@ func (c *writeCheck) remove(d *DeleteRequest) {
 
 	if from < to {
 		c.deletesPuts = c.deletesPuts || c.put.upTo(to) > c.put.upTo(from)
-		c.do(writeSpan{int32(from), int32(to), true})
+		c.record(writeSpan{int32(from), int32(to), true})
 	}
 }
 
-func (c *writeCheck) do(s writeSpan) {
+func (c *writeCheck) record(s writeSpan) {
 	c.done = append(c.done, s)
 	c.add(s, 1)
 }
