@@ -32,7 +32,7 @@ func apply(t testing.TB, s *State, c Change) (*State, error) {
 	return next, err
 }
 
-func must(t testing.TB, s *State, changes ...Change) *State {
+func mustApply(t testing.TB, s *State, changes ...Change) *State {
 	t.Helper()
 	for _, c := range changes {
 		var err error
@@ -47,9 +47,9 @@ func grant(role string, access Access, key, end string) Change {
 	return Change{Op: GrantPermission, Role: role, Permission: Permission{access, key, end}}
 }
 
-// example returns a state with authentication enabled and the users root and u. The user u has the role r.
-func example(t testing.TB) *State {
-	return must(t, New(),
+// exampleState returns a state with authentication enabled and the users root and u. The user u has the role r.
+func exampleState(t testing.TB) *State {
+	return mustApply(t, New(),
 		Change{Op: AddUser, User: Root, NoPassword: true},
 		Change{Op: GrantRole, User: Root, Role: Root},
 		Change{Op: Enable, TokenKey: "k"},
@@ -158,12 +158,12 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 	}
 
 	has := func(p Permission, k string) bool { return k == p.Key || (k > p.Key && (p.End == "\x00" || k < p.End)) }
-	base := must(t, example(t), Change{Op: AddRole, Role: "s"}, Change{Op: GrantRole, User: "u", Role: "s"})
+	base := mustApply(t, exampleState(t), Change{Op: AddRole, Role: "s"}, Change{Op: GrantRole, User: "u", Role: "s"})
 	for range 500 {
 		s, granted := base, map[[3]string]Permission{}
 		for range rng.IntN(9) {
 			role, p := []string{"r", "s"}[rng.IntN(2)], random()
-			s, granted[[3]string{role, p.Key, p.End}] = must(t, s, grant(role, p.Access, p.Key, p.End)), p
+			s, granted[[3]string{role, p.Key, p.End}] = mustApply(t, s, grant(role, p.Access, p.Key, p.End)), p
 		}
 
 		rights, _ := s.RightsOf(Caller{Name: "u"})
@@ -188,7 +188,7 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 // A token is invalidated only by changes to its own user's identity or by disabling authentication. A certificate stays
 // valid through all these changes.
 func TestWhatInvalidatesAToken(t *testing.T) {
-	before := example(t)
+	before := exampleState(t)
 	token := Caller{Name: "u", Number: before.User("u").Number}
 
 	for name, test := range map[string]struct {
@@ -201,7 +201,7 @@ func TestWhatInvalidatesAToken(t *testing.T) {
 		"other password":   {[]Change{{Op: ChangePassword, User: Root, Hash: "other"}}, nil},
 		"role revoked":     {[]Change{{Op: RevokeRole, User: "u", Role: "r"}}, nil},
 	} {
-		after := must(t, before, test.changes...)
+		after := mustApply(t, before, test.changes...)
 		_, tokenErr := after.RightsOf(token)
 		_, certificateErr := after.RightsOf(Caller{Name: "u"})
 		if !errors.Is(tokenErr, test.want) {
@@ -214,11 +214,11 @@ func TestWhatInvalidatesAToken(t *testing.T) {
 }
 
 func TestSetManagedKeepsOtherUsers(t *testing.T) {
-	s := must(t, example(t), managed(true, "s:a", "s:b"),
+	s := mustApply(t, exampleState(t), managed(true, "s:a", "s:b"),
 		Change{Op: GrantRole, User: "u", Role: "s:a"}, Change{Op: GrantRole, User: "u", Role: "s:b"},
 		Change{Op: GrantRole, User: "s:a", Role: Root}, Change{Op: AddUser, User: "s:x"})
 	want := managed(true, "s:a", "s:c")
-	s = must(t, s, want)
+	s = mustApply(t, s, want)
 	got, intact := s.Managed("s:")
 	if !intact || !got.equal(want.Managed) {
 		t.Errorf("Managed = %+v, %v; want %+v, true", got, intact, want.Managed)
@@ -240,8 +240,8 @@ func TestFormatIsFrozen(t *testing.T) {
 		Managed:    managed(true, "s:a").Managed,
 	}
 	for want, got := range map[string][]byte{
-		"07 01 016b 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": must(t,
-			example(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
+		"07 01 016b 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": mustApply(t,
+			exampleState(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
 		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162 016b": change.AppendTo(nil),
 	} {
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
@@ -261,7 +261,7 @@ func FuzzApply(f *testing.F) {
 			Managed:    managed(true, "s:a").Managed,
 		}
 		c.Managed.Named = []NamedUser{shop("h", "a")}
-		f.Add(example(f).AppendTo(nil), c.AppendTo(nil))
+		f.Add(exampleState(f).AppendTo(nil), c.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, state, change []byte) {
 		s, stateOK := DecodeState(state)

@@ -51,8 +51,8 @@ func (n NamedUser) describes(u *User) bool {
 func (s *State) namedUsers() (all []NamedUser, intact bool) {
 	intact = true
 	for _, r := range s.roles {
-		name, marks := strings.CutPrefix(r.Name, NamedRolePrefix)
-		if !marks {
+		name, isNamed := strings.CutPrefix(r.Name, NamedRolePrefix)
+		if !isNamed {
 			continue
 		}
 

@@ -20,7 +20,7 @@ func shop(hash, prefix string) NamedUser {
 
 // A named user's token stays valid unless the user's password changes or the user is removed.
 func TestTokensOfNamedUsers(t *testing.T) {
-	s := must(t, example(t), named(shop("h1", "a")))
+	s := mustApply(t, exampleState(t), named(shop("h1", "a")))
 	token := Caller{Name: "shop", Number: s.User("shop").Number}
 
 	for name, c := range map[string]struct {
@@ -33,7 +33,7 @@ func TestTokensOfNamedUsers(t *testing.T) {
 		"no password":       {named(shop("", "a")), ErrInvalidToken},
 		"removed":           {named(), ErrInvalidToken},
 	} {
-		next := must(t, s, c.change)
+		next := mustApply(t, s, c.change)
 		if _, err := next.RightsOf(token); !errors.Is(err, c.want) {
 			t.Errorf("%s: error for the token = %v, want %v", name, err, c.want)
 		}
@@ -49,7 +49,7 @@ func TestTokensOfNamedUsers(t *testing.T) {
 // A manual edit of a named user is detected, and the next SetManaged change reverts it.
 func TestNamedUsersAreRepaired(t *testing.T) {
 	want := named(shop("h", "a"))
-	s := must(t, example(t), want)
+	s := mustApply(t, exampleState(t), want)
 
 	for _, edit := range []Change{
 		{Op: ChangePassword, User: "shop", Hash: "other"},
@@ -59,23 +59,23 @@ func TestNamedUsersAreRepaired(t *testing.T) {
 		{Op: AddRole, Role: NamedRolePrefix},
 		grant(NamedRolePrefix+"shop", Write, "z", ""),
 	} {
-		edited := must(t, s, edit)
+		edited := mustApply(t, s, edit)
 		if edited.includes(&want) {
 			t.Errorf("the edit %+v was not detected", edit)
 		}
-		if !must(t, edited, want).includes(&want) {
+		if !mustApply(t, edited, want).includes(&want) {
 			t.Errorf("SetManaged did not revert the edit %+v", edit)
 		}
 	}
 }
 
 func TestRootKeepsItsRoleAndLosesItsPassword(t *testing.T) {
-	s := must(t, example(t), named(NamedUser{Name: Root, Hash: "h"}))
+	s := mustApply(t, exampleState(t), named(NamedUser{Name: Root, Hash: "h"}))
 	if root := s.User(Root); root.Hash != "h" || root.NoPassword || !root.HasRole(Root) {
 		t.Errorf("root as a named user = %+v, want the hash \"h\" and the root role", root)
 	}
 
-	s = must(t, s, Change{Op: Disable}, managed(false))
+	s = mustApply(t, s, Change{Op: Disable}, managed(false))
 	if root := s.User(Root); root.Hash != "" || !root.HasRole(Root) {
 		t.Errorf("root after its removal from the named users = %+v, want no hash, and the root role", root)
 	}
