@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// Errors of commands that an alarm forbids. The command has changed nothing.
+// Errors for commands that an active alarm forbids. The command has changed nothing.
 var (
 	ErrNoSpaceAlarm = errors.New("the alarm NOSPACE is active")
 	ErrCorruptAlarm = errors.New("the alarm CORRUPT is active")
@@ -17,10 +17,11 @@ var (
 // Alarms returns the active alarms, the oldest first. The caller must not change them.
 func (s *Store) Alarms() []command.Alarm { return s.published.Load().meta.alarms }
 
-// Frozen reports whether the alarm CORRUPT is active. Keys and history cannot change then, and no lease begins or ends.
+// Frozen reports whether the CORRUPT alarm is active. While it is, keys and history cannot change, and no lease is
+// granted or revoked.
 func (s *Store) Frozen() bool { return s.published.Load().meta.hasAlarm(command.AlarmCorrupt) }
 
-// changeAlarm replaces the list of alarms, because readers share the previous one.
+// changeAlarm activates or deactivates an alarm. It copies the list of alarms, because readers share the old list.
 func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {
 	alarms := b.meta.alarms
 	i := slices.Index(alarms, c.Alarm)
@@ -39,7 +40,7 @@ func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {
 	return true, nil
 }
 
-// checkAlarms returns an error if an alarm forbids a command.
+// checkAlarms returns an error if an active alarm forbids c.
 func (b *batch) checkAlarms(c *command.Command) error {
 	switch {
 	case b.meta.hasAlarm(command.AlarmCorrupt) && !passesFreeze(c):
@@ -57,19 +58,21 @@ func (m *meta) hasAlarm(t command.AlarmType) bool {
 	return slices.ContainsFunc(m.alarms, func(a command.Alarm) bool { return a.Type == t })
 }
 
-// passesFreeze reports whether a frozen store applies a command. A migration freezes its source, and the new cluster
-// continues with the next revision. A later change of the source would be lost, and might use that revision, too:
+// passesFreeze reports whether c is applied even while the CORRUPT alarm freezes the store. A migration freezes its
+// source cluster, and the new cluster continues with the next revision. A later change to the source would be lost, and
+// might use the same revision as a write in the new cluster:
 //
 //	source        put@7  frozen  expiry@8     a watcher receives 8 here,
 //	new cluster   put@7          put@8        resumes here at 9, and never receives the put
 //
-// So only commands pass whose effect the new cluster does not need. Renewals wait for checkpoints. The operator's users
-// follow from its spec, and it must be able to revoke access, or to give root a new password for disarming the alarm.
+// A command is therefore allowed only if the new cluster does not need its effect. Lease checkpoints are allowed
+// because renewals wait for them. The operator's user changes are allowed because they follow from its spec, and
+// because the operator must be able to revoke access, or to give root a new password for disarming the alarm.
 func passesFreeze(c *command.Command) bool {
 	return c.Kind() == command.KindAlarm || (c.IsInternal() && !c.IsExpiry())
 }
 
-// noteRejectedExpiry records the leases that an expiry would have revoked, for Changes.RejectedExpiries.
+// noteRejectedExpiry records the leases that the rejected expiry r would have revoked, for Changes.RejectedExpiries.
 func (b *batch) noteRejectedExpiry(r *command.Revocation) {
 	if r.Term != b.meta.Term {
 		return

@@ -10,13 +10,15 @@ import (
 )
 
 // Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
-// is the index of the last membership change among the entries and membership its content; with config 0 they stay as
-// they are.
+// is the index of the last membership change among the entries, and membership is its content. If config is 0, the
+// stored membership is left unchanged.
 //
-// There is one result for each applied entry. Once the writes and responses of a batch take about 4 MiB, it ends
-// early, but after the first entry and after that membership change at the earliest. The caller then passes the
-// remaining entries again, with the same config. A large deletion ends the batch in the same way. An error
-// concerns the store itself; then no entry was applied, and within a large deletion the store must be opened again.
+// Apply returns one result for each applied entry. The batch ends early once its writes and responses take about 4 MiB,
+// or after a very large deletion, but it always includes the first entry and the entry at config. The caller then
+// passes the remaining entries again, with the same config.
+//
+// An error is a failure of the store itself, and means that no entry was applied. If it occurs during a large deletion,
+// the store must be reopened.
 func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Result, error) {
 	if err := s.checkWritable(); err != nil {
 		return nil, err
@@ -36,8 +38,8 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 			return nil, fmt.Errorf("apply entry %d after entry %d: %w", e.Index, b.meta.Index, ErrMalformed)
 		}
 
-		// The position is saved atomically with the keys, and a restart replays the log from there. If it were saved on
-		// its own, a crash between the two writes would leave the position ahead of the keys or behind them.
+		// The position is saved atomically with the keys, and a restart replays the log from there. If it were saved
+		// separately, a crash between the two writes would leave the position ahead of or behind the keys.
 		b.meta.Index, b.meta.Term = e.Index, e.Term
 		var res Result
 		if e.Command != nil {
@@ -71,7 +73,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	return results, nil
 }
 
-// command applies one command, unless it is a duplicate.
+// command applies the command in e, unless it is a duplicate.
 func (b *batch) command(e *Entry) (res Result, err error) {
 	if err := command.CheckVersion(e.Command, b.s.opts.Versions); err != nil {
 		return Result{}, err
@@ -81,7 +83,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		return Result{}, err
 	}
 
-	// A command can be in the log twice, because a member that gets no result may send it again (thesis §6.3):
+	// A command can be in the log twice, because a member that gets no result may resend it (Raft thesis §6.3):
 	//
 	//	entry 7: put x=1 (ID a)    entry 8: put x=2 (ID b)    entry 9: put x=1 (ID a)
 	//
@@ -134,8 +136,8 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 	return res, err
 }
 
-// admit reports whether a command is not a duplicate, and records it in the window of its origin: the recently applied
-// sequence numbers of the member that proposed it.
+// admit reports whether c is not a duplicate, and records it in the deduplication window of the member that proposed
+// it.
 func (b *batch) admit(c *command.Command) bool {
 	w, changed := b.windows[c.ID.Origin]
 	if !changed {
@@ -147,10 +149,11 @@ func (b *batch) admit(c *command.Command) bool {
 	return admitted
 }
 
-// txn plans a transaction, then executes it at one new revision if it writes.
+// txn plans a transaction (see plan.go), and then executes its writes, if any, at one new revision.
 //
-// The batch also holds the writes of earlier entries, and cannot take back a part of them. So the plan finds every
-// reason for a rejection before the first write. "put a, put b with an unknown lease" must not leave a behind.
+// The batch also holds the writes of earlier entries, and cannot roll back a part of them. The plan therefore finds
+// every reason for a rejection before the first write. For example, "put a, put b with an unknown lease" must not leave
+// a behind.
 func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 	p := &b.planner
 	p.begin(b, c.Limits, e.NoAnswer)
@@ -173,17 +176,18 @@ func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 	return res, err
 }
 
-// txnExecution writes one revision. Its first write advances the store's revision.
+// txnExecution performs the writes of one revision. Its first write advances the store's revision.
 type txnExecution struct {
 	*batch
 	nextRevision Revision
 
 	// deletesPuts is set while the transaction puts keys that it may delete again. Such a put has an event but no
-	// version, so its value must not be separated: GC would never remove it.
+	// version row, so its value must be stored inline: garbage collection would never find a separate value row.
 	deletesPuts bool
 }
 
-// run executes the writes of a planned branch, and completes its results. All errors are errors of the store.
+// run executes the writes of a planned branch, and fills in the rest of its results. Any error is a failure of the
+// store, not a rejection.
 func (e *txnExecution) run(b *branch) (Result, error) {
 	for i := range b.ops {
 		var deleted int64
@@ -229,7 +233,7 @@ func (e *txnExecution) put(p *command.PutRequest) error {
 	return nil
 }
 
-// versionOf returns the version that a put writes at a revision, and the version that it replaces.
+// versionOf returns the version that p writes at the given revision, and the version that it replaces.
 func (b *batch) versionOf(p *command.PutRequest, at Revision) (next KeyValue, before mvcc.Meta, err error) {
 	next = KeyValue{
 		Key:            p.Key,
@@ -261,7 +265,7 @@ func (b *batch) versionOf(p *command.PutRequest, at Revision) (next KeyValue, be
 	return next, before, err
 }
 
-// write adds a write of the transaction to the batch. compressed is its value as a block of S2, or nil.
+// write adds kv to the batch and to the state hash. compressed is its value as an S2 block, or nil.
 func (e *txnExecution) write(kv KeyValue, compressed []byte, previous mvcc.Meta) {
 	if !e.deletesPuts {
 		e.keys.Separate(&kv, compressed)

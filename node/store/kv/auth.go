@@ -12,9 +12,9 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Auth returns the users and roles. They are published before the batch that changes them, so they are at least as new
-// as all data that was read before the call. A reader that checks its permission after the read therefore returns
-// nothing that was written after the permission was revoked.
+// Auth returns the current users and roles. They are published before the keys of the batch that changes them, so they
+// are at least as new as any data that was read before the call. A reader that checks its permission after the read
+// therefore never returns data that was written after the permission was revoked.
 func (s *Store) Auth() *auth.State { return s.auth.Load() }
 
 func readAuth(r engine.Reader) (*auth.State, error) {
@@ -34,7 +34,7 @@ func decodeAuth(key, value []byte) (*auth.State, error) {
 	return state, nil
 }
 
-// changeAuth applies a change of users or roles. All its errors come from the command.
+// changeAuth applies a change of users or roles. Any error is a rejection of the command, not a failure of the store.
 func (b *batch) changeAuth(c *auth.Change) error {
 	next, err := b.auth.Apply(c)
 	if err != nil {
@@ -48,7 +48,7 @@ func (b *batch) changeAuth(c *auth.Change) error {
 	return nil
 }
 
-// authorize checks a command against the permissions at its position in the log.
+// authorize checks c against the permissions at its position in the log.
 func (b *batch) authorize(c *command.Command) error {
 	if !b.auth.Enabled() || c.IsInternal() {
 		return nil
@@ -60,11 +60,11 @@ func (b *batch) authorize(c *command.Command) error {
 	return authorizeCommand(c, rights, b)
 }
 
-// Authorize returns auth.ErrDenied unless the rights permit a command, or a read-only transaction, on the current
-// state.
+// Authorize returns auth.ErrDenied unless r permits c in the store's current state. c may also be a read-only
+// transaction.
 func (s *Store) Authorize(r auth.Rights, c command.Command) error { return authorizeCommand(&c, r, s) }
 
-// leaseState is a state of the leases against which commands are authorized: the store, or a batch.
+// leaseState provides the leases against which a command is authorized. It is implemented by Store and by batch.
 type leaseState interface {
 	// leaseOwner returns the owner of a lease, or "" if it has none or does not exist.
 	leaseOwner(id int64) (string, error)
@@ -88,7 +88,7 @@ func (s *Store) leaseOwner(id int64) (string, error) {
 }
 
 func (b *batch) leaseOwner(id int64) (string, error) {
-	l, _ := b.lease(id) // the change that revokes a lease has no owner
+	l, _ := b.lease(id) // a revoked lease has no owner
 	return l.Owner, nil
 }
 
@@ -131,8 +131,9 @@ func authorizeCommand(c *command.Command, r auth.Rights, state leaseState) error
 	return nil
 }
 
-// isForeign reports whether a lease is protected from the caller: its owner has a role that the caller lacks. So the
-// users of one application share their leases, and only their keys protect a deleted user's leases, as in etcd.
+// isForeign reports whether a lease with the given owner is protected from the caller r, which is the case if the owner
+// has a role that the caller lacks. As a result, users with the same roles, such as those of one application, share
+// their leases. A deleted user's leases are protected only by the permissions on their keys, as in etcd.
 func isForeign(r auth.Rights, owner string) bool {
 	if owner == "" || owner == r.User.Name {
 		return false
@@ -140,7 +141,7 @@ func isForeign(r auth.Rights, owner string) bool {
 	return slices.ContainsFunc(r.Of(owner).User.Roles, func(role string) bool { return !r.User.HasRole(role) })
 }
 
-// authorizeRevoke denies the revocation of another user's lease.
+// authorizeRevoke denies the revocation of any lease that is protected from the caller; see isForeign.
 func authorizeRevoke(r auth.Rights, state leaseState, leases []int64) error {
 	for _, id := range leases {
 		owner, err := state.leaseOwner(id)
@@ -154,8 +155,8 @@ func authorizeRevoke(r auth.Rights, state leaseState, leases []int64) error {
 	return nil
 }
 
-// authorizeAttach permits a key on another user's lease only if that user may write it, too. With any other key the
-// owner could no longer renew or use its own lease.
+// authorizeAttach permits attaching a key to another user's lease only if that user may write the key too. Otherwise
+// the owner could no longer renew or use its own lease.
 func authorizeAttach(r auth.Rights, state leaseState, p *command.PutRequest) error {
 	owner, err := state.leaseOwner(p.Lease)
 	if err != nil || !isForeign(r, owner) {
@@ -164,7 +165,8 @@ func authorizeAttach(r auth.Rights, state leaseState, p *command.PutRequest) err
 	return r.Of(owner).Check(auth.Write, auth.RangeOf(p.Key, nil))
 }
 
-// authorizeTxn checks the compares and both branches, at every depth. It collects the puts that name a lease.
+// authorizeTxn checks the compares and both branches of t, including nested transactions. It appends the puts that
+// specify a lease to attaching.
 func authorizeTxn(t *command.Txn, r auth.Rights, attaching *[]*command.PutRequest) error {
 	for i := range t.Compares {
 		if err := r.Check(auth.Read, auth.RangeOf(t.Compares[i].Key, t.Compares[i].End)); err != nil {
@@ -205,8 +207,8 @@ func writeAccess(prevKV bool) auth.Access {
 	return auth.Write
 }
 
-// AuthorizeLease returns auth.ErrDenied unless the rights permit an access to every key that is attached to a lease.
-// Other errors come from a View.
+// AuthorizeLease returns auth.ErrDenied unless r permits access to every key that is attached to the lease id. Other
+// errors are read errors, as for a View.
 func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	if r.Unrestricted() {
 		return nil
@@ -217,7 +219,7 @@ func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 	return v.AuthorizeLease(r, access, id)
 }
 
-// AuthorizeLease is Store.AuthorizeLease on the view's state.
+// AuthorizeLease is like Store.AuthorizeLease, but checks the view's state.
 func (v *View) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	if r.Unrestricted() {
 		return nil
@@ -228,7 +230,7 @@ func (v *View) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
 	return eachDenied(keys, id, r, access, deny)
 }
 
-// AuthorizeLeases is AuthorizeLease for all leases.
+// AuthorizeLeases is like AuthorizeLease, but checks all leases.
 func (v *View) AuthorizeLeases(r auth.Rights, access auth.Access) error {
 	if r.Unrestricted() {
 		return nil
@@ -247,8 +249,8 @@ func (v *View) AuthorizeLeases(r auth.Rights, access auth.Access) error {
 
 func deny([]byte) error { return auth.ErrDenied }
 
-// AuthorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch
-// began.
+// AuthorizeLease is like Store.AuthorizeLease, but includes the batch's own writes. The result must not depend on where
+// the batch began, because members split the log into different batches.
 func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	denyIfAttached := func(key []byte) error { // the batch may have detached the key
 		now, err := b.keys.Newest(key)
@@ -273,8 +275,8 @@ func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 // Auth returns the users and roles of the view's state.
 func (v *View) Auth() (*auth.State, error) { return readAuth(v.Rows()) }
 
-// eachDenied calls f for the keys of a lease to which the rights deny an access. It skips a permitted range with one
-// seek, so its cost depends on the number of permissions, not on the number of permitted keys.
+// eachDenied calls f for each key of the lease id to which r denies access. It skips a permitted range with one seek,
+// so its cost depends on the number of permissions, not on the number of permitted keys.
 func eachDenied(a *mvcc.AttachedIter, id int64, r auth.Rights, access auth.Access, f func(key []byte) error) error {
 	key, err := a.First(id, nil)
 	for key != nil {

@@ -10,17 +10,18 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// batch collects the changes of the entries that are applied together. The store reuses one batch.
+// batch collects the changes of consecutive log entries, which are committed atomically. The store has a single batch,
+// which it reuses.
 type batch struct {
 	s           *Store
 	meta        meta
 	keys        *mvcc.Batch
-	windows     map[uint64]window // the deduplication windows that it has changed, by origin
+	windows     map[uint64]window // the changed deduplication windows, by proposing member
 	leases      leaseChanges
-	leaseCounts leaseCounts // its changes to the store's
+	leaseCounts leaseCounts // deltas to Store.leaseCounts
 	auth        *auth.State
 	origin      *Origin // set if the batch begins a new cluster
-	answerBytes int     // bytes of the responses to its entries
+	answerBytes int     // total size of the entries' responses
 	planner     planner // of the current transaction
 	row, buf    []byte  // scratch
 }
@@ -43,18 +44,18 @@ func (b *batch) end() {
 	b.origin = nil
 }
 
-// maxBatchBytes is about how many bytes the writes and responses of a batch may take before it ends after the current
-// entry. A command can write and return far more than the size of its entry: its values may be compressed, and it may
-// keep a value, delete a range, and read.
+// maxBatchBytes is the approximate size of writes and responses at which a batch ends after the current entry. A
+// command can write and return far more than the size of its entry: its values may be compressed, and it may reuse an
+// existing value, delete a range, or read.
 const maxBatchBytes = 4 << 20
 
-// full reports whether the batch must end. A deletion that is too large for memory is written in partial batches. That
-// also ends the batch, because readers see no change until it commits.
+// full reports whether the batch must end. It also ends once a deletion has been too large for memory and was partly
+// written to the database, because readers see no change until the batch commits.
 func (b *batch) full() bool {
 	return b.keys.Bytes()+b.answerBytes >= maxBatchBytes || b.s.keys.HasPartialBatches()
 }
 
-// fill converts everything but the keys to rows.
+// fill adds the rows for everything except the keys, which package mvcc writes.
 func (b *batch) fill(rows *engine.Writer) {
 	if b.auth != b.s.Auth() {
 		rows.Set(rowAuth(), b.auth.AppendTo(nil))
@@ -78,7 +79,7 @@ func (b *batch) fill(rows *engine.Writer) {
 	rows.Set(b.buf[:len(key)], b.buf[len(key):])
 }
 
-// sortedKeys returns the keys of a map in order, in the empty slice buf if they fit.
+// sortedKeys returns the keys of m in order. It uses the capacity of buf, which must be empty.
 func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 	for key := range m {
 		buf = append(buf, key)
@@ -87,9 +88,9 @@ func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 	return buf
 }
 
-// commitBatch writes the rows of the batch, and publishes its state.
+// commitBatch writes the batch's rows, and publishes the new state to readers and watchers.
 //
-// It does not sync. The entries are durable in the log, which keeps them until the store has flushed.
+// It does not sync. The entries are durable in the Raft log, which keeps them until the store has flushed.
 func (s *Store) commitBatch(b *batch) error {
 	hasAllEvents := !s.keys.HasPartialBatches()
 	snapshot, err := b.keys.Commit(b.fill)

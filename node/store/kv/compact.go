@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// compact makes all revisions before the given one unreadable. That only changes one number: GC removes the data later.
+// compact makes all revisions before c.Revision unreadable. It only changes a number, and GC removes the data later.
 func (b *batch) compact(c *command.Compaction) error {
 	switch {
 	case c.Revision <= b.meta.Compacted:
@@ -28,8 +28,8 @@ func (b *batch) compact(c *command.Compaction) error {
 // call it.
 func (s *Store) AddedEvents() int { return s.addedEvents }
 
-// RetainAfter lets GC purge compacted history only up to a revision. Later events stay available to
-// View.RetainedEvents, although clients cannot read them.
+// RetainAfter tells GC (garbage collection) to keep all events after the given revision, even if they are compacted.
+// Clients cannot read such events, but View.RetainedEvents can, for the continuous backup.
 func (s *Store) RetainAfter(revision Revision) { s.retainedAfter.Store(int64(revision)) }
 
 // purgeable returns the newest revision whose events GC may purge. Events at the compacted revision stay, because a
@@ -38,8 +38,8 @@ func (s *Store) purgeable(m meta) Revision {
 	return max(min(m.Compacted-1, Revision(s.retainedAfter.Load())), m.Purged)
 }
 
-// Purged reports whether all history that compactions made unreadable has been purged, unless it is retained or
-// damaged.
+// Purged reports whether GC has nothing left to do: all compacted history is purged, retained, or blocked by
+// corruption.
 func (s *Store) Purged() bool {
 	p := s.published.Load()
 	if p.gen != nil && p.gen.purgeBlocked.Load() {
@@ -49,11 +49,12 @@ func (s *Store) Purged() bool {
 	return p.meta.IsPurged(s.purgeable(p.meta))
 }
 
-// GC purges history that a compaction made unreadable: about the given number of events, and at least one block of
-// them. more is false once everything is purged. Only the applying goroutine may call it, and should do so when it is
-// idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed or an error of the
-// disk. At a damaged block of the history it stops for good, because the versions that this block has replaced are
-// unknown. That costs only space, so the store continues.
+// GC purges compacted history. One call removes about the given number of events, and at least one block of them. more
+// is false once everything is purged. Only the applying goroutine may call GC, and it should do so when idle. GC is
+// invisible to reads, and members may differ in their progress. It returns ErrClosed or an I/O error.
+//
+// At a corrupt history block, GC stops permanently, because the versions that the block's events replaced are unknown.
+// That only wastes space, so the store keeps running.
 func (s *Store) GC(events int) (more bool, err error) {
 	if err := s.checkWritable(); err != nil {
 		return false, err
@@ -73,7 +74,7 @@ func (s *Store) GC(events int) (more bool, err error) {
 	return !s.Purged(), nil
 }
 
-// purgeSome is GC for one step. It returns about how many events it has purged.
+// purgeSome runs one GC step, and returns the approximate number of purged events.
 func (s *Store) purgeSome(events int) (int, error) {
 	s.metrics.purging()
 	m := s.meta

@@ -5,8 +5,8 @@ import (
 	"math"
 )
 
-// Damage returns the first damage that a read, a check or the engine has found in the store's state, or nil. The error
-// matches ErrCorrupt. The rest of the state stays readable. A switch to another state ends the damage.
+// Damage returns the first corruption that a read, Check or the engine has found, or nil. The error matches ErrCorrupt.
+// The rest of the data stays readable. Installing a snapshot clears the error.
 func (s *Store) Damage() error {
 	if gen := s.published.Load().gen; gen != nil {
 		if damage := gen.damage.Load(); damage != nil {
@@ -16,7 +16,7 @@ func (s *Store) Damage() error {
 	return nil
 }
 
-// noteDamage records err if it is the generation's first damage, and reports whether it is damage at all.
+// noteDamage reports whether err is a corruption error, and records it if it is the first in this database.
 func (g *generation) noteDamage(err error) bool {
 	if !errors.Is(err, ErrCorrupt) {
 		return false
@@ -25,11 +25,12 @@ func (g *generation) noteDamage(err error) bool {
 	return true
 }
 
-// Check reads all files that the store has at the time of the call, and verifies their checksums. It calls pace with
-// the bytes of each read; pace may pause the check, or end it with an error. Check returns that error, ErrClosed, one
-// that matches ErrCorrupt, or one of the operating system.
+// Check verifies the checksums of all files that the store has at the time of the call. It calls pace with the size of
+// each read, and pace may pause the check or end it with an error. Check returns that error, ErrClosed, an error that
+// matches ErrCorrupt, or an operating system error.
 func (s *Store) Check(pace func(bytes int) error) error {
-	// The state is pinned for one file at a time: a slow check must not keep a replaced state on the disk.
+	// The database is pinned for only one file at a time, so that a slow check does not keep it on disk after a
+	// snapshot has replaced it.
 	for before := uint64(math.MaxUint64); before > 0; {
 		p, err := s.pin()
 		if err != nil {

@@ -8,20 +8,25 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// MaxInFlight is the maximum number of commands that an origin may have in flight. A command that is further beyond the
-// floor would be rejected as a duplicate.
+// A member that gets no result for a command may propose it again, so a command can be in the log twice. To apply it
+// only once, the store tracks the sequence numbers that it has applied for each origin (proposing member). Each command
+// also carries a floor, the lowest sequence number that its origin still waits for, so only the numbers from the floor
+// upwards need to be tracked.
+
+// MaxInFlight is the maximum number of commands that an origin may have in flight. A command that is further above the
+// floor is rejected as a duplicate.
 const MaxInFlight = 1 << 16
 
-// window is the deduplication window of one origin. It records which commands were applied: all below floor, and those
-// at or above it whose bit is set. It takes at most 8 KiB. The store keeps the window of every member that ever
-// proposed a command, because a copy of a removed member's message may still arrive.
+// window records which commands of one origin were applied: all below floor, and those at or above floor whose bit is
+// set. It takes at most 8 KiB. The store keeps the window of every member that ever proposed a command, because a
+// delayed message from a removed member may still arrive.
 type window struct {
 	incarnation, floor uint64
 	bits               []uint64 // bit i of word w is sequence (floor/64+w)*64+i
 }
 
-// admit reports whether the command must be applied, and marks it as applied. Commands from an older incarnation than the
-// newest one are rejected: the origin no longer waits for them.
+// admit reports whether the command must be applied, and marks it as applied. Commands from an earlier incarnation
+// (run) of the origin are rejected, because the origin no longer waits for them.
 func (w *window) admit(id command.ID, floor uint64) bool {
 	switch {
 	case id.Incarnation < w.incarnation:

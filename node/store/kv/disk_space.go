@@ -10,12 +10,13 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
+// maxAnonymousRepairBytes is the maximum Command.DiskBytes for which Repairs is true while authentication is disabled.
 const maxAnonymousRepairBytes = 4 << 10
 
-// Repairs reports whether a command may use the last disk space: it does not grow, and root, the operator or the leader
-// has issued it. A checkpoint counts only if it resets a lease, because a renewal waits for that. While authentication
-// is disabled every client is root, so only small commands count.
+// Repairs reports whether c may be needed to recover from a full disk, and may therefore use the last free space. Such
+// a command does not grow the data, and was issued by root, the operator or the leader. A lease checkpoint qualifies
+// only if it resets a lease, because a renewal waits for that. While authentication is disabled, every client is root,
+// so only small commands qualify.
 func (s *Store) Repairs(c *command.Command) bool {
 	switch {
 	case c.Grows():
@@ -36,9 +37,9 @@ func (s *Store) Repairs(c *command.Command) bool {
 	return err == nil && rights.Unrestricted()
 }
 
-// DeletionBytes estimates how many bytes a command adds to the store by deleting ranges, in any branch, or by revoking
-// leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed,
-// ErrCorrupt, an error of the disk, the context's, or ErrWork of package limit.
+// DeletionBytes estimates how many bytes c writes to the store by deleting ranges, in any branch, or by revoking
+// leases. It also returns the number of deleted keys. It stops counting once size exceeds limit. The error is
+// ErrClosed, ErrCorrupt, an I/O error, the error of ctx, or limit.ErrWork.
 func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int64) (size int64, keys int, err error) {
 	count := func(key []byte) error {
 		size += command.DeletionBytes(key)
@@ -60,7 +61,7 @@ func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int
 	return size, keys, engine.WithoutStop(err)
 }
 
-// scanBudget keeps the measurement of a transaction within the work that the transaction itself may do.
+// scanBudget limits the scan for DeletionBytes to the work that the transaction itself may do.
 func scanBudget(c *command.Command) Budget {
 	if c.Limits.Work == 0 || c.Limits.FreePass {
 		return Budget{}
@@ -76,7 +77,7 @@ func scanBudget(c *command.Command) Budget {
 	}}
 }
 
-// eachInDeletedRanges calls f with the keys in the ranges that a transaction may delete, until f returns an error.
+// eachInDeletedRanges calls f for each key in the ranges that t may delete, until f returns an error.
 func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (err error) {
 	var deleted mvcc.Coverage
 	t.All(func(op *command.Op) bool {
@@ -98,7 +99,7 @@ func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (er
 	return err
 }
 
-// eachRevoked calls f with the keys of the leases, until f returns an error.
+// eachRevoked calls f for each key of the leases that r revokes, until f returns an error.
 func (v *View) eachRevoked(r *command.Revocation, f func(key []byte) error) error {
 	keys := v.NewAttachedIter()
 	defer keys.Close()
@@ -111,13 +112,13 @@ func (v *View) eachRevoked(r *command.Revocation, f func(key []byte) error) erro
 	return nil
 }
 
-// UsedBytes returns about how many bytes the keys and their history take as rows, with large values compressed. It
-// includes rows that are not flushed yet, and none that GC has removed.
+// UsedBytes returns the approximate size of the keys and their history, with large values compressed. It includes rows
+// that are not flushed yet, and excludes rows that garbage collection (GC) has removed.
 func (s *Store) UsedBytes() int64 { return s.published.Load().meta.UsedBytes }
 
-// DiskBytes returns about how much disk space an import of the view takes. Each of its two measures can only be too
-// high: rows share the prefixes of their keys on disk, and the files also hold rows that were removed. It returns 0 if
-// the store was closed.
+// DiskBytes estimates the disk space that another member needs to import the view. It takes the smaller of two
+// overestimates: the row size, which ignores key prefix compression, and the file size, which includes removed rows. It
+// returns 0 if the store was closed.
 func (v *View) DiskBytes() int64 {
 	if v.gen == nil {
 		return 0

@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Errors of commands and reads. The operation has changed nothing.
+// Errors with which commands and reads are rejected. The operation has changed nothing.
 var (
 	ErrKeyNotFound    = errors.New("key not found")
 	ErrLeaseNotFound  = errors.New("lease not found")
@@ -20,7 +20,7 @@ var (
 	ErrFutureRevision = mvcc.ErrFutureRevision
 	ErrLeaseExists    = errors.New("lease exists")
 	ErrDuplicateKey   = command.ErrDuplicateKey
-	// ErrFenced means that the command was decided by the leader of another term.
+	// ErrFenced means that a lease expiry or checkpoint was decided by the leader of another term.
 	ErrFenced = errors.New("the command was decided by the leader of another term")
 )
 
@@ -33,8 +33,9 @@ var (
 	ErrClosed = errors.New("store is closed")
 )
 
-// rejectionOf returns a number up to 255 for an error that concerns a command, which has changed nothing. It returns 0
-// for nil and for errors of the store. The numbers are part of the state hash, so a new error goes to the end.
+// rejectionOf returns a code from 1 to 255 if err is a rejection: a deterministic failure of a command, which has
+// changed nothing. It returns 0 for nil and for failures of the store. The codes are part of the state hash that
+// members compare, so new errors must be added at the end of the list.
 func rejectionOf(err error) int {
 	if err == nil {
 		return 0

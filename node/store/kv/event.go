@@ -1,6 +1,6 @@
 package kv
 
-// Changes describes one applied batch, or one switch to another state.
+// Changes describes one applied batch of entries, or the installation of a snapshot. It is passed to Options.OnChange.
 type Changes struct {
 	// Index and Term belong to the newest applied entry.
 	Index, Term uint64
@@ -8,14 +8,14 @@ type Changes struct {
 	Revision Revision
 	// Compacted is the oldest revision that can be read after the change, -1 before the first compaction.
 	Compacted Revision
-	// Blocks contain the events in order, encoded: decode them with mvcc.EachEvent. They are never modified, so the
-	// receiver may keep them. An event's revision is its KV.ModRevision. The events of one revision may be spread over
-	// consecutive blocks. Blocks is empty after a large deletion: the receiver then reads the events from a
-	// View.
+	// Blocks holds the encoded events in order; decode them with mvcc.EachEvent. The blocks are never modified, so the
+	// receiver may keep them. An event's revision is its KV.ModRevision, and the events of one revision may span
+	// consecutive blocks. Blocks is empty after a very large deletion, in which case the receiver must read the events
+	// from a View.
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange
-	// RejectedExpiries are the leases that the leader has found expired, but that stay because the store is frozen.
+	// RejectedExpiries holds the IDs of leases whose expiry was rejected because the CORRUPT alarm is active.
 	RejectedExpiries []int64
 	// AuthChanged is set if the batch has changed users or roles.
 	AuthChanged bool

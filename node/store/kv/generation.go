@@ -8,15 +8,16 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// generation is one database of the engine. It is closed once it is not current and no view uses it.
+// generation is one reference-counted database of the engine. A received snapshot is loaded into a new generation,
+// which then replaces the current one. A generation is closed once it is no longer current and no view uses it.
 type generation struct {
 	db          engine.DB
 	number      uint64
 	refs        atomic.Int64
-	removeFiles func() error // deletes the files after the close; nil keeps them
+	removeFiles func() error // called after the database is closed; nil keeps the files
 
-	damage       atomic.Pointer[error] // the first that was found
-	purgeBlocked atomic.Bool           // GC has met damage
+	damage       atomic.Pointer[error] // the first corruption that was found
+	purgeBlocked atomic.Bool           // garbage collection has hit corruption
 }
 
 func (g *generation) release() error {
@@ -45,10 +46,9 @@ func (s *Store) openGeneration(number uint64, exists bool) (*generation, error) 
 	return g, nil
 }
 
-// Switch atomically replaces the store's state by an imported one, which Finish must have made durable. Views of the
-// old state stay valid; its files are removed when the last one is closed. A state that is older than the store's is
-// rejected and the store stays as it is: applied entries are never undone. The other errors are ErrClosed, ErrCorrupt
-// and the errors of the disk.
+// Switch atomically replaces the store's state with the import i, on which Finish must have succeeded. Views of the old
+// state stay valid, and its files are removed when the last view is closed. An import that is older than the store's
+// state is rejected, because applied entries are never undone. Other errors are ErrClosed, ErrCorrupt and I/O errors.
 func (s *Store) Switch(i *Import) error {
 	if s.gen == nil {
 		return ErrClosed

@@ -14,13 +14,14 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// hashSortBytes is the memory in which Hash sorts the references to separated values. Hash writes no scratch file, so
-// it scans the keys again for about every 50,000 such values.
+// hashSortBytes is the memory in which Hash sorts the references to large, separately stored values. Hash writes no
+// scratch file, so it rescans the keys about once for every 50,000 such values.
 const hashSortBytes = 16 << 20
 
-// Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
-// does not depend on the batches in which entries were applied, on purged history, or on separated values. It reads
-// every row, so it finds damage also in those that GC has yet to remove. Errors come from a View or ctx.
+// Hash returns a checksum of the logical state, and the applied index that it belongs to. Members with the same state
+// get the same checksum, regardless of how entries were batched, how far garbage collection (GC) has come, and which
+// values are stored separately. Hash reads every row, so it also finds corruption in rows that GC has yet to remove. It
+// returns a View's read errors, or the error of ctx.
 func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
 	v := s.View().Within(ctx, Budget{})
 	defer v.Close()
@@ -68,12 +69,12 @@ type KeysHash struct {
 	At, Revision, Compacted Revision
 }
 
-// HashKeys is etcd's HashKV. It returns the same sum on members with the same compacted revision and the same data up
-// to revision at; 0 is the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be read, and the
-// errors of ctx and b.
+// HashKeys implements etcd's HashKV. It returns the same sum on members with the same compacted revision and the same
+// data up to the revision at, where 0 means the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be
+// read, and the errors of ctx and b.
 //
-// It reads no separated value, so its time depends on the number of versions and not on their size. Damage to such a
-// value is found by the background check of the store's files, and by every read of the value.
+// It does not read separately stored values, so its duration depends on the number of versions and not on their size.
+// Corruption of such a value is found by the background check of the store's files, and by any read of the value.
 func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, error) {
 	v := s.View().Within(ctx, b)
 	defer v.Close()
@@ -98,8 +99,8 @@ func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, 
 	}, nil
 }
 
-// hashVersions returns a checksum of readableVersions. It covers each value through its XXH64, which a version with a
-// separated value has in its own row.
+// hashVersions returns a checksum of the versions that readableVersions visits. It covers each value through its XXH64,
+// which for a separately stored value is available in the version row.
 func (v *View) hashVersions(at Revision) (uint64, error) {
 	h := crc64.New(crc64.MakeTable(crc64.ECMA))
 	err := v.readableVersions(at, func(kv KeyValue) error {
@@ -109,8 +110,8 @@ func (v *View) hashVersions(at Revision) (uint64, error) {
 	return h.Sum64(), err
 }
 
-// readableVersions calls f for the keys at the compacted revision, and then for all later events up to revision at.
-// Separated values are left out.
+// readableVersions calls f for the keys at the compacted revision, and then for all later events up to the revision at.
+// Separately stored values are omitted.
 func (v *View) readableVersions(at Revision, f func(KeyValue) error) error {
 	base := v.State.Compacted
 	if base > 0 {
@@ -130,12 +131,12 @@ func (v *View) readableVersions(at Revision, f func(KeyValue) error) error {
 	return cmp.Or(err, stopped)
 }
 
-// writeVersion adds a version to a hash. The result does not depend on whether its value is separated.
+// writeVersion adds kv to h. The result does not depend on whether the value is stored separately.
 func writeVersion(h io.Writer, kv *KeyValue) {
 	writeRow(h, kv.Key, binary.LittleEndian.AppendUint64(mvcc.AppendMetadata(nil, kv), kv.ValueSum()))
 }
 
-// writeRow adds a row to a hash, which never fails.
+// writeRow adds a row to the hash h, whose Write never fails.
 func writeRow(h io.Writer, key, value []byte) {
 	_, _ = h.Write(codec.AppendBytes(codec.AppendBytes(nil, key), value))
 }

@@ -11,8 +11,10 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// HistorySums returns the history sums at earlier revisions. It omits those that are in the future, or before
-// RetainedAfter. It reads all events after the lowest of the others, and stops with the error of ctx.
+// HistorySums returns the history sum at each of the given revisions. The history sum is a checksum of all writes up to
+// a revision, by which backups recognize their history (see package mvcc). It is computed backwards, by subtracting
+// later events from the current sum. Revisions in the future or before RetainedAfter are omitted. HistorySums reads all
+// events after the lowest remaining revision, and stops when ctx is done.
 func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revision]uint64, error) {
 	oldest, err := v.RetainedAfter()
 	if err != nil {
@@ -47,18 +49,19 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 	return sums, ctx.Err()
 }
 
-// Origin says how the cluster of a store began.
+// Origin records how the store's cluster was created: empty, or by a restore or a recovery.
 type Origin struct {
 	// Revision is the first revision of the cluster. The store has no complete history before it.
 	Revision Revision
-	// Inherited is the revision that the data had before it was raised to Revision; 0 for a cluster that began empty.
+	// Inherited is the revision that the restored data had before it was raised to Revision. It is 0 for a cluster that
+	// started empty.
 	Inherited Revision
-	// Ancestors are the IDs of the cluster that it was restored or recovered from, of the one that this cluster came
-	// from, and so on.
+	// Ancestors holds the IDs of the clusters that this cluster descends from through restores and recoveries, nearest
+	// first.
 	Ancestors []uint64
 }
 
-// Origin returns how the view's cluster began.
+// Origin returns how the view's cluster was created.
 func (v *View) Origin() (Origin, error) { return readOrigin(v.Rows()) }
 
 func readOrigin(r engine.Reader) (Origin, error) {

@@ -9,9 +9,9 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Import is a snapshot that is being received, in a generation of its own. Its rows arrive in key order and are bulk
-// loaded: on Pebble they become tables that the database ingests, without memtables, flushes or compactions that would
-// take processor time and disk bandwidth from the running store.
+// Import is a snapshot that is being received into a new database (generation). Its rows arrive in key order and are
+// bulk-loaded. With Pebble, they are written directly to tables, which avoids memtables, flushes and compactions that
+// would take CPU time and disk bandwidth from the running store.
 type Import struct {
 	s       *Store
 	gen     *generation
@@ -20,8 +20,8 @@ type Import struct {
 	applied uint64 // set by Finish
 }
 
-// BeginImport starts an import. It is safe to call at any time, also during other imports. Every import must end with
-// Switch or Discard. Errors come from the disk.
+// BeginImport starts an import. It is safe to call at any time, even during other imports. Every import must end with
+// Store.Switch or Discard. It fails only with I/O errors.
 func (s *Store) BeginImport() (*Import, error) {
 	gen, err := s.openGeneration(s.lastGeneration.Add(1), false)
 	if err != nil {
@@ -30,9 +30,9 @@ func (s *Store) BeginImport() (*Import, error) {
 	return &Import{s: s, gen: gen, load: gen.db.NewLoader()}, nil
 }
 
-// Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only
-// be discarded. It matches ErrMalformed or ErrCorrupt if the chunk is invalid, and neither if the state has an
-// unsupported cluster version or the disk fails.
+// Add imports one chunk from View.Export. Chunks must be added in order. After an error, the import can only be
+// discarded. The error matches ErrMalformed or ErrCorrupt if the chunk is invalid, and neither of them if the cluster
+// version is unsupported or the disk fails.
 func (i *Import) Add(chunk []byte) error {
 	d := codec.NewDecoder(chunk)
 	for d.Len() > 0 {
@@ -57,8 +57,8 @@ func (i *Import) Add(chunk []byte) error {
 	return nil
 }
 
-// Finish makes the received state durable and returns its position in the log. It does not switch to it. The error
-// matches ErrMalformed or ErrCorrupt if the state is incomplete.
+// Finish makes the received state durable, and returns its position in the log. It does not switch the store to that
+// state. The error matches ErrMalformed or ErrCorrupt if the state is incomplete.
 func (i *Import) Finish() (Applied, error) {
 	if err := i.load.Finish(); err != nil {
 		return Applied{}, fmt.Errorf("load the received state: %w", err)
@@ -71,7 +71,7 @@ func (i *Import) Finish() (Applied, error) {
 	return m.Applied, err
 }
 
-// Discard removes the received state. Errors come from the disk.
+// Discard deletes the received state. It fails only with I/O errors.
 func (i *Import) Discard() error {
 	i.gen.removeFiles = func() error { return i.s.opts.Engine.Remove(i.gen.number) }
 	return errors.Join(i.load.Close(), i.gen.release())

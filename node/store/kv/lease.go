@@ -34,17 +34,17 @@ func eachLease(r engine.Reader, f func(Lease) bool) error {
 	return engine.WithoutStop(err)
 }
 
-// leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked
-// by the thousand.
+// leaseChanges collects the lease changes of a batch. It avoids allocations, because leases are granted and revoked by
+// the thousand.
 type leaseChanges struct {
 	changes []LeaseChange   // in order
-	latest  map[int64]int32 // by lease: index of its newest change in changes, plus 1
+	latest  map[int64]int32 // by lease ID: the index of the lease's newest entry in changes, plus 1
 
 	rejectedExpiries []int64
 }
 
-// maxReusedLeases is the largest number of entries for which a map of leaseChanges is used again. Maps do not shrink,
-// and clearing a large one for each batch is slow.
+// maxReusedLeases is the largest number of changes after which leaseChanges reuses its map. Maps do not shrink, and
+// clearing a large map for each batch is slow.
 const maxReusedLeases = 1 << 12
 
 // clear removes the changes of leases.
@@ -53,10 +53,11 @@ func (c *leaseChanges) clear() {
 		c.latest = map[int64]int32{}
 	}
 	clear(c.latest)
-	c.changes = nil // the receiver of the changes owns them
+	c.changes = nil // not reused, because Options.OnChange may keep the slice
 	c.rejectedExpiries = nil
 }
 
+// lease returns the lease with the given ID as of the batch's changes, and whether it exists.
 func (b *batch) lease(id int64) (Lease, bool) {
 	if at := b.leases.latest[id]; at > 0 {
 		c := &b.leases.changes[at-1]
@@ -66,6 +67,7 @@ func (b *batch) lease(id int64) (Lease, bool) {
 	return b.meta.markLease(l), ok
 }
 
+// setLease records that l was granted, changed or deleted, and adds the change to the state hash.
 func (b *batch) setLease(l Lease, deleted bool) {
 	if before, existed := b.lease(l.ID); existed {
 		b.leaseCounts.addLeases(before.Owner, -1)
@@ -95,7 +97,7 @@ func (b *batch) grant(l *Lease, caller auth.Caller, limits command.Limits) error
 
 	granted := Lease{ID: l.ID, TTL: l.TTL, Granted: b.meta.Index}
 	if user := b.auth.User(caller.Name); user != nil {
-		granted.Owner = user.Name // one copy for all its leases
+		granted.Owner = user.Name // all of the user's leases share this copy of the name
 	}
 	b.setLease(granted, false)
 	return nil
@@ -113,7 +115,7 @@ func (b *batch) revoke(r *command.Revocation) (deletedKeys int64, err error) {
 			return 0, fmt.Errorf("lease %016x: %w", uint64(id), ErrLeaseNotFound)
 		}
 
-		grantedAgain := r.Term != 0 && l.Granted > r.AppliedIndex // after the leader had found it expired
+		grantedAgain := r.Term != 0 && l.Granted > r.AppliedIndex // the ID was reused after the leader's decision
 		if !exists || grantedAgain {
 			continue
 		}
@@ -155,7 +157,7 @@ func (b *batch) checkpoint(c *command.Checkpoint) error {
 	return nil
 }
 
-// fillLeases converts the changes of leases to rows.
+// fillLeases writes or deletes the rows of the changed leases.
 func (b *batch) fillLeases(rows *engine.Writer) {
 	for _, id := range sortedKeys(nil, b.leases.latest) {
 		l, present := b.lease(id)

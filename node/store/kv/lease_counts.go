@@ -8,11 +8,11 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// leaseCounts are the numbers that the limits of leases apply to. The store has the totals, and a batch its
-// changes to them. The zero value is empty.
+// leaseCounts counts leases, to enforce the limits on their number. The store holds the totals, and a batch holds its
+// deltas. The zero value is empty.
 type leaseCounts struct {
 	all     int
-	byOwner map[string]int // without zeros
+	byOwner map[string]int // has no entries that are 0
 }
 
 func countLeases(leases map[int64]Lease) (c leaseCounts) {
@@ -41,8 +41,8 @@ func (c *leaseCounts) apply(changes *leaseCounts) {
 	}
 }
 
-// checkGrant returns an error unless a caller may have one more lease. A user without the role root may have half of
-// the leases that the others leave, so that no user can take them all.
+// checkGrant returns an error unless caller may be granted one more lease. So that no single user can take all leases,
+// a user without the root role may hold at most half of the leases that other users leave available.
 func (b *batch) checkGrant(caller auth.Caller, limits command.Limits) error {
 	most := cmp.Or(limits.Leases, limit.DefaultLeases)
 	all := b.s.leaseCounts.all + b.leaseCounts.all

@@ -8,17 +8,14 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// The checks of the fixed limits (package limit). The work of a transaction is counted in work.go, and leases in
-// lease_counts.go.
-
-// ImportCheck checks the data of another store against the fixed limits, so that an import can be refused before it
-// begins. The zero value is empty.
+// ImportCheck checks data from another store against the fixed limits in package limit, so that an import can be
+// rejected before it starts. The zero value is ready for use.
 type ImportCheck struct {
 	longKeys  int
 	firstLong error
 }
 
-// AddKey counts a key that the import would write, also one of its history.
+// AddKey checks a key that the import would write, including keys that appear only in the history.
 func (c *ImportCheck) AddKey(key []byte) {
 	err := command.CheckStoredKey(key)
 	if err == nil {
@@ -31,11 +28,11 @@ func (c *ImportCheck) AddKey(key []byte) {
 	}
 }
 
-// ForgetLongKeys undoes AddKey, for an import that leaves out the keys that are too long.
+// ForgetLongKeys discards the violations that AddKey has found, for an import that skips overlong keys.
 func (c *ImportCheck) ForgetLongKeys() { c.longKeys = 0 }
 
-// Check returns nil if the data, with that many leases, is within the limits. Otherwise the error has a line for each
-// limit that is exceeded, and matches its error.
+// Check returns nil if the added keys and the given number of leases are within the limits. Otherwise the error has one
+// line for each exceeded limit, and matches that limit's error.
 func (c *ImportCheck) Check(leases int) error {
 	var all []error
 	if c.longKeys > 0 {

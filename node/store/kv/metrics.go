@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// storeMetrics are documented at RegisterMetrics. They influence nothing that is stored.
+// storeMetrics holds the store's metrics, which RegisterMetrics describes. They never affect the stored data.
 type storeMetrics struct {
 	clock metrics.Clock
 
@@ -17,7 +17,7 @@ type storeMetrics struct {
 	commits *metrics.Histogram
 	purges  *metrics.Histogram
 
-	commands map[string]metrics.Outcomes // by operationOf; the map does not change
+	commands map[string]metrics.Outcomes // by operation name (see operationOf); the map is never modified
 
 	slowApplies  atomic.Uint64
 	puts         atomic.Uint64
@@ -52,15 +52,15 @@ func newStoreMetrics(clock metrics.Clock) *storeMetrics {
 	return m
 }
 
-// appliedCommand records a command of a batch. Each command begins when the previous one ends, so that the applier
-// reads the clock only once for it.
+// appliedCommand records the apply latency of one command. A command's start time is the end time of the previous
+// command, so that the clock is read only once per command.
 func (m *storeMetrics) appliedCommand(c *command.Command, success bool) {
 	now := m.clock.Now()
 	m.commands[operationOf(c)].Observe(now.Sub(m.commandBegan), success)
 	m.commandBegan = now
 }
 
-// executed records a request that reads or writes keys, with the branch that it has chosen.
+// executed counts the transaction t, and the ranges in its chosen branch.
 func (m *storeMetrics) executed(t *command.Txn, chosen *branch) {
 	if singleOp(t) == nil {
 		m.txns.Add(1)
@@ -81,7 +81,8 @@ func countRanges(b *branch) (n uint64) {
 	return n
 }
 
-// applied records a batch whose first entry was begun at began, and whose commit at committing.
+// applied records the apply and commit latency of a batch, and its numbers of writes. began is the start of the batch,
+// and committing is the start of its commit.
 func (m *storeMetrics) applied(began, committing time.Time, writes mvcc.WriteCounts) {
 	now := m.clock.Now()
 	m.applies.Observe(now.Sub(began))
@@ -94,14 +95,14 @@ func (m *storeMetrics) applied(began, committing time.Time, writes mvcc.WriteCou
 	m.deletions.Add(writes.Deletions)
 }
 
-// purging records the beginning of a step of GC.
+// purging records the start of a garbage collection step.
 func (m *storeMetrics) purging() {
 	if m.purgeBegan.IsZero() {
 		m.purgeBegan = m.clock.Now()
 	}
 }
 
-// purged records the end of a step of GC.
+// purged records the end of a garbage collection step.
 func (m *storeMetrics) purged(events int, more bool) {
 	m.purgedEvents.Add(uint64(events))
 	if !more {
@@ -110,10 +111,10 @@ func (m *storeMetrics) purged(events int, more bool) {
 	}
 }
 
-// ApplyTime returns the total duration of the calls of Apply that have ended.
+// ApplyTime returns the total duration of all completed calls to Apply.
 func (s *Store) ApplyTime() time.Duration { return s.metrics.applies.Sum() }
 
-// RegisterMetrics adds the metrics of the store.
+// RegisterMetrics registers the store's metrics with r.
 func (s *Store) RegisterMetrics(r *metrics.Registry) {
 	s.registerContentMetrics(r)
 	s.registerRequestMetrics(r)

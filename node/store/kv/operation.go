@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// The names that etcd's metrics give to commands are in these constants and in the two tables.
+// These constants and the two tables below map commands to the values of the "op" label in etcd's metrics.
 const (
 	operationPut     = "Put"
 	operationDelete  = "DeleteRange"
@@ -47,7 +47,7 @@ func allOperations() []string {
 	return slices.AppendSeq(all, maps.Values(authOperations))
 }
 
-// operationOf returns the name of a command in the metrics.
+// operationOf returns the value of the "op" label for c.
 func operationOf(c *command.Command) string {
 	kind := c.Kind()
 	if kind == command.KindAuth {
@@ -65,8 +65,8 @@ func operationOf(c *command.Command) string {
 	return cmp.Or(operationsByKind[kind], operationUnknown)
 }
 
-// singleOp returns the range, put or delete of which a transaction consists, or nil if the transaction has anything
-// else. Range, Put and DeleteRange requests reach the store in this form.
+// singleOp returns t's only operation if t is a single unconditional range, put or delete, and nil otherwise. Range,
+// Put and DeleteRange requests reach the store in this form.
 func singleOp(t *command.Txn) *command.Op {
 	unconditional := len(t.Compares) == 0 && len(t.Failure) == 0
 	if unconditional && len(t.Success) == 1 && t.Success[0].Txn == nil {

@@ -9,9 +9,10 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// A rejected transaction must change nothing, but it may reach a limit in its last operation. So it runs in two phases.
-// The plan does everything that can fail: the compares, the checks and the reads. It only notes the writes, so that
-// later reads see them. The execution then writes, and cannot be rejected.
+// A rejected transaction must change nothing, but it may hit a limit in its very last operation. A transaction
+// therefore runs in two phases. The plan phase does everything that can fail: the compares, the checks and the reads.
+// It only notes the writes in memory, so that later reads see them. The execution phase then performs the writes, and
+// cannot be rejected.
 //
 //	operation     plan                                              execution
 //	put b         notes b                                           writes b
@@ -19,9 +20,10 @@ import (
 //	delete [d,f)  counts the keys of [e,f), notes [c,f)             deletes [e,f)
 //	get [a,z)     reads the store with b, and without [c,f)         nothing
 //
-// Every member plans, also one that needs no response. It leaves out only the separated values of the response.
+// Every member runs the plan phase, even if none of its clients waits for the response. In that case it only skips
+// reading the response's large values.
 
-// planner plans one transaction. Its methods return the errors of the command, of its limits, and of the store.
+// planner runs the plan phase of one transaction. Its methods return both rejections and failures of the store.
 type planner struct {
 	b        *batch
 	limits   command.Limits
@@ -29,9 +31,9 @@ type planner struct {
 	newest   plannedState
 
 	// The writes so far.
-	unindexed   []*command.Op // puts and deletes of single keys that no read has needed yet
-	written     mvcc.WriteSet // the other ones
-	deleted     mvcc.Coverage // ranges
+	unindexed   []*command.Op // puts and single-key deletes that are not in written yet
+	written     mvcc.WriteSet // puts and single-key deletes, indexed for reads by indexWrites
+	deleted     mvcc.Coverage // deleted ranges
 	deletesPuts bool
 
 	// The costs so far; see work.go.
@@ -61,7 +63,7 @@ func (p *planner) end() {
 
 // plan returns the branch that a transaction executes, with the results of its reads.
 func (p *planner) plan(t *command.Txn) (branch, error) {
-	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
+	if err := t.Check(); err != nil { // a decoded command is well-formed, but may exceed a limit
 		return branch{}, err
 	}
 	chosen, err := choose(&p.newest, t)
@@ -72,7 +74,8 @@ func (p *planner) plan(t *command.Txn) (branch, error) {
 		return branch{}, err
 	}
 
-	// The client API has checked this too, but the history cannot represent a key that is written twice.
+	// The client API has already checked for duplicate writes. They are checked again here because the history cannot
+	// represent a key that is written twice in one revision.
 	if p.deletesPuts, err = t.CheckDuplicateWrites(context.Background()); err != nil {
 		return branch{}, err
 	}
@@ -129,7 +132,7 @@ func (p *planner) isNonRenewable(lease int64) bool {
 	return exists && l.NonRenewable
 }
 
-// readAll reads what the operations of a branch return, and notes their writes.
+// readAll performs the reads of the operations in b, and notes their writes.
 func (p *planner) readAll(b *branch) (err error) {
 	if len(b.ops) > 0 && !p.noAnswer {
 		b.results = make([]OpResult, len(b.ops))
@@ -166,7 +169,7 @@ func (p *planner) newRead(r *command.RangeRequest, src plannedState) *rangeRead 
 	return &rangeRead{RangeRequest: r, src: &src, reserve: p.addResponse, discard: p.noAnswer}
 }
 
-// noteKey notes the write of a single key. If prevKV is set, it returns the version before it, if there is one.
+// noteKey notes op, which writes the single key. If prevKV is set, it returns the key's previous version, if any.
 func (p *planner) noteKey(op *command.Op, key []byte, prevKV bool) (prev []KeyValue, err error) {
 	if prevKV {
 		res, err := p.newRead(&command.RangeRequest{Key: key}, p.newest).read()
@@ -179,7 +182,7 @@ func (p *planner) noteKey(op *command.Op, key []byte, prevKV bool) (prev []KeyVa
 	return prev, nil
 }
 
-// noteDelete is noteKey for the delete at an index of a branch.
+// noteDelete notes the delete b.ops[i], and returns the previous versions if the delete asks for them.
 func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	d := b.ops[i].Delete
 	lo, hi, one := command.Bounds(d.Key, d.End)
@@ -191,7 +194,7 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 		b.deleted = map[int][]mvcc.Span{}
 	}
 	b.deleted[i] = p.deleted.Add(mvcc.Span{Lo: lo, Hi: hi})
-	if p.limits.FreePass && !d.PrevKV { // no key can reach a limit
+	if p.limits.FreePass && !d.PrevKV { // the keys count towards no limit, so skip the scan
 		return nil, p.addWork(command.SeekWork * len(b.deleted[i]))
 	}
 
@@ -208,7 +211,8 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	return res.KVs, nil
 }
 
-// indexWrites makes the noted writes readable. Most transactions read nothing after a write, and never need it.
+// indexWrites makes the noted writes visible to reads. It is called lazily, because most transactions read nothing
+// after a write.
 func (p *planner) indexWrites() (err error) {
 	at := p.b.meta.Revision + 1
 	for _, op := range p.unindexed {
@@ -226,7 +230,7 @@ func (p *planner) indexWrites() (err error) {
 	return nil
 }
 
-// deletesAgain reports whether the planned transaction deletes a key that it puts.
+// deletesAgain reports whether the planned transaction later deletes key, which it puts.
 func (p *planner) deletesAgain(key []byte) bool {
 	return p.deletesPuts && (p.deleted.Contains(key) || p.written.Find(key).Version == 0)
 }

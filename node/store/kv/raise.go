@@ -1,7 +1,8 @@
 package kv
 
-// A restore or a recovery creates a cluster that may lack writes which clients have seen. Raising the revision tells
-// watchers and caches about that. Lease holders watch nothing, so they would not notice that their keys have changed:
+// A restore or a recovery creates a cluster that may lack writes which clients have already seen. Raising (bumping) the
+// revision and compacting there makes watchers and caches notice that. Lease holders, however, watch nothing, so they
+// would not notice that their keys have changed:
 //
 //	restore point   lease 7 holds lock x
 //	later           the client releases x, and acquires y
@@ -15,12 +16,12 @@ package kv
 //     x/7, and believes that it holds x. However, that key belongs to the other ID, and expires while the client's
 //     renewals succeed.
 //
-// The mark is a single log index in the applied row, meta.renewableFrom: a lease is non-renewable if it was granted
-// before that index. So a raise is one small atomic write however many leases exist, and the mark is part of every
-// snapshot and of Store.Hash. A lease that reuses the ID later has a later index, and is renewable.
+// The store records this as a single log index, meta.renewableFrom: a lease is non-renewable if it was granted before
+// that index. A raise is therefore one small atomic write, however many leases exist, and the index is part of every
+// snapshot and of Store.Hash. A later lease that reuses the ID has a later index, and is renewable.
 //
-// Invariant: no put results in a key that has a non-renewable lease (planner.checkPut). Otherwise the holder could
-// acquire more locks with a lease that is about to expire. The Loader relies on this, see Loader.nonRenewable.
+// Invariant: no put results in a key with a non-renewable lease (see planner.checkPut). Otherwise the holder could
+// acquire more locks with a lease that is about to expire. The Loader relies on this; see Loader.nonRenewable.
 
 // beginCluster records the origin of a new cluster. If raiseTo is above the store's revision, it first raises the
 // revision, compacts the store there, and makes all leases non-renewable.
@@ -35,7 +36,8 @@ func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
 	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}
 }
 
-// markLease returns the lease with its field NonRenewable set, which the lease's own row does not contain.
+// markLease returns l with NonRenewable set according to m.renewableFrom. The lease's own row does not store that
+// field.
 func (m *meta) markLease(l Lease) Lease {
 	l.NonRenewable = l.Granted < m.renewableFrom
 	return l

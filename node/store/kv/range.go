@@ -13,23 +13,24 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// answerBytes returns about how many bytes a key takes in a response.
+// answerBytes returns the approximate memory that kv takes in a response.
 func answerBytes(kv *KeyValue) int {
-	const overhead = 256 // its KeyValue in a slice that grows, and the same again as a protocol buffer
+	const overhead = 256 // a KeyValue in a growing slice, and as much again as a protocol buffer
 	return len(kv.Key) + kv.ValueBytes() + overhead
 }
 
-// rangeRead reads one range. It holds no more keys than the limit of the range, and reads only the separated values
-// that it returns or sorts by.
+// rangeRead executes one range request, with its filters, sort order and limit. It never holds more keys than the
+// limit: if the sort order is not the scan order, it keeps the best keys so far in a heap. Large values are stored
+// separately from their keys, and are read only if they are returned or sorted by.
 type rangeRead struct {
 	*command.RangeRequest
 	src state
-	// reserve is Budget.Reserve. What it receives depends only on the logical state.
+	// reserve is Budget.Reserve. Its arguments depend only on the logical state, so they are the same on all members.
 	reserve func(bytes int) error
 	// discard is set if only the size of the result is needed.
 	discard bool
 
-	res      RangeResult // its KVs are a heap once matched exceeds the limit
+	res      RangeResult // res.KVs is a heap once matched exceeds the limit
 	matched  int64       // keys that have passed the filters
 	held     int         // bytes of the result so far
 	reserved int         // the maximum of held
@@ -58,7 +59,7 @@ func (r *rangeRead) readKey(key []byte) error {
 	return r.visit(&kv)
 }
 
-// scan visits the keys of a span that may belong to the result, and counts the others.
+// scan visits the keys in [lo, hi) that may belong to the result, and only counts the others.
 func (r *rangeRead) scan(lo, hi []byte) error {
 	if plan, writes := r.src.(*plannedState); writes {
 		return r.scanPlan(plan, mvcc.Span{Lo: lo, Hi: hi})
@@ -66,8 +67,9 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 	return r.scanView(r.src.(viewState), lo, hi)
 }
 
-// scanPlan is scan in a write. The keys that it visits must not depend on the regions, in which members differ. So it
-// visits either a number of first keys that the request determines, or all keys.
+// scanPlan implements scan for a transaction that is applied from the log. All members must count the same work, so the
+// visited keys must not depend on the region boundaries (see package mvcc), which differ between members. scanPlan
+// therefore visits either all keys, or the first n keys, where n depends only on the request.
 func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
 	visit := func(kv KeyValue) error { return r.visit(&kv) }
 	isPage := r.CountOnly || (r.endsAtLimit() && !r.filtered())
@@ -80,7 +82,8 @@ func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
 	return err
 }
 
-// neededKeys returns how many keys a count or a page needs. One more than the limit shows whether it cuts off any.
+// neededKeys returns the number of keys that a count or a limited range must visit. One key beyond the limit is needed
+// to set More.
 func (r *rangeRead) neededKeys() int64 {
 	if r.CountOnly {
 		return 0
@@ -88,6 +91,7 @@ func (r *rangeRead) neededKeys() int64 {
 	return min(r.Limit, math.MaxInt64-1) + 1
 }
 
+// scanView implements scan for a read outside the log. It counts keys instead of visiting them wherever it can.
 func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
 	skip := func(lo, hi []byte) error {
 		n, err := view.Count(lo, hi)
@@ -129,7 +133,7 @@ func (r *rangeRead) takesLastKeys() bool {
 	return r.selects() && r.Target == command.SortByKey && !r.filtered()
 }
 
-// visit counts the next key, and adds it to the result if it belongs there. It may change kv.
+// visit counts kv, and adds it to the result if it belongs there. It may modify kv.
 func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	r.res.Count++
 	if r.CountOnly || r.isComplete() || !r.matches(kv) {
@@ -159,7 +163,8 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	return nil
 }
 
-// replaceLast puts a key in the place of the one that is sorted last in a full result, if it is sorted before that.
+// replaceLast handles a match when the result is already full. If kv sorts before the result's last key, it replaces
+// that key.
 func (r *rangeRead) replaceLast(kv *KeyValue) error {
 	if !r.selects() {
 		return nil
@@ -180,7 +185,8 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 	return nil
 }
 
-// heldBytes returns the memory of a key during the scan. A large value counts only once it is certain to be read.
+// heldBytes returns the memory that is charged for kv during the scan. A large value is charged in full only once it is
+// certain to be read.
 func (r *rangeRead) heldBytes(kv *KeyValue) int {
 	if r.selects() && r.Target != command.SortByValue {
 		return answerBytes(kv) - max(kv.ValueBytes()-command.LargeValueBytes, 0)
@@ -188,7 +194,8 @@ func (r *rangeRead) heldBytes(kv *KeyValue) int {
 	return answerBytes(kv)
 }
 
-// hold changes the size of the result, and reserves what exceeds its largest size so far.
+// hold adds bytes, which may be negative, to the size of the result. It reserves any amount beyond the previous
+// maximum.
 func (r *rangeRead) hold(bytes int) error {
 	r.held += bytes
 	more := r.held - r.reserved
@@ -224,7 +231,7 @@ func (r *rangeRead) finish() (*RangeResult, error) {
 	return &r.res, nil
 }
 
-// lastOnTop is a full result as a heap, whose size does not change.
+// lastOnTop is a fixed-size heap over a full result, whose top is the key that sorts last.
 type lastOnTop struct{ *rangeRead }
 
 func (h lastOnTop) Len() int           { return len(h.res.KVs) }
@@ -237,11 +244,11 @@ func (r *rangeRead) inKeyOrder() bool {
 	return r.Target == command.SortByKey && r.Order != command.SortDescend
 }
 
-// selects reports whether a later key may take the place of an earlier key.
+// selects reports whether a key that is scanned later may displace an earlier key from the result.
 func (r *rangeRead) selects() bool { return r.Limit > 0 && !r.inKeyOrder() }
 
-// endsAtLimit reports whether the first match beyond the limit completes the result. With neither a sort order nor a
-// filter, etcd sorts only the keys up to that one.
+// endsAtLimit reports whether the scan can stop at the first match beyond the limit. That holds in ascending key order.
+// It also holds for a sort target without an order or a filter, because etcd then sorts only the keys up to that match.
 func (r *rangeRead) endsAtLimit() bool {
 	return r.Limit > 0 && (r.inKeyOrder() || (r.Order == command.SortNone && !r.filtered()))
 }
@@ -253,7 +260,7 @@ func (r *rangeRead) filtered() bool {
 	return r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
 }
 
-// matches reports whether a version passes the filters on revisions.
+// matches reports whether kv passes the revision filters.
 func (r *rangeRead) matches(kv *KeyValue) bool {
 	return between(kv.ModRevision, r.MinMod, r.MaxMod) && between(kv.CreateRevision, r.MinCreate, r.MaxCreate)
 }
@@ -263,7 +270,8 @@ func between(r, lowest, highest Revision) bool {
 	return (lowest == 0 || r >= lowest) && (highest == 0 || r <= highest)
 }
 
-// order compares as etcd sorts: a sort target without an order means ascending. Equal elements stay in key order.
+// order compares two keys in the requested sort order. As in etcd, a sort target without an order means ascending, and
+// ties are in key order.
 func (r *rangeRead) order(a, b *KeyValue) int {
 	n := r.compare(a, b)
 	if r.Order == command.SortDescend {

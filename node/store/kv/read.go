@@ -7,13 +7,20 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
-// ErrCorrupt, and the errors of Txn.Check and ctx.
+// Read executes a read-only transaction on a consistent snapshot of the store. The error is ErrCompacted,
+// ErrFutureRevision, ErrClosed, ErrCorrupt, or an error from Txn.Check or ctx.
 func (s *Store) Read(ctx context.Context, t command.Txn) (Result, error) {
 	return s.ReadWithin(ctx, t, Budget{})
 }
 
-// ReadWithin is Read with a budget, whose errors it also returns.
+// ReadWithin is like Read, but lets the caller limit the read's memory and CPU time through b. If b.Reserve or b.Step
+// returns an error, the read stops and returns that error.
+//
+// Admission control uses this to restart a read. It aborts the attempt if there is no memory for the response yet, or
+// if the read turns out to be long and must queue behind other work (see ResponseMemory.Scan in package admission). It
+// then calls ReadWithin again, so one client request may cause several calls. That is safe because an aborted attempt
+// returns no partial result and keeps no state. Each attempt starts from the beginning on the newest snapshot, which
+// may be at a later revision.
 func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result, error) {
 	if err := ctx.Err(); err != nil {
 		return Result{}, err
@@ -22,8 +29,8 @@ func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result
 		return Result{}, err
 	}
 
-	// Compares and ranges share one view while the applier continues. With two views, "if x=1 then get x" could return
-	// 2.
+	// Compares and ranges share one view, because entries are applied concurrently. With two views, "if x=1 then get x"
+	// could return 2.
 	v := s.View().Within(ctx, b)
 	defer v.Close()
 
@@ -32,7 +39,7 @@ func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result
 		return Result{}, err
 	}
 
-	// A read that fails is not counted, because the caller may repeat it with a larger budget.
+	// A failed read is not counted in the metrics, because admission control may restart it.
 	res, err := v.readTxn(&chosen, b)
 	if err == nil {
 		s.metrics.executed(&t, &chosen)
@@ -48,7 +55,7 @@ func reserver(b Budget) func(bytes int) error {
 	return b.Reserve
 }
 
-// viewState is a revision of a view.
+// viewState adapts a reader of one revision to the state interface.
 type viewState struct{ mvcc.Reader }
 
 func (s viewState) Find(key []byte, _ bool) (KeyValue, bool, error) { return s.Reader.Find(key) }

@@ -8,14 +8,15 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// One command may delete any number of keys, by a range or with a lease. It finds and deletes them in portions, and the
-// batch writes partial batches (package mvcc), so the memory does not depend on the number of keys.
+// One command may delete any number of keys, by deleting a range or revoking a lease. So that its memory does not
+// depend on the number of keys, it finds and deletes them in chunks, and the batch writes them to the database ahead of
+// its commit (see the partial batches of package mvcc).
 
-// portion contains the next keys to be deleted, in order.
+// portion holds the next keys to delete, in order.
 type portion struct {
 	deletions []deletion
 	room      int    // bytes of memory that further deletions may take
-	next      []byte // the first key that found no room; nil if there is none
+	next      []byte // the first key that did not fit; nil if all keys fit
 }
 
 // deletion is a key to be deleted, with its newest version.
@@ -24,7 +25,7 @@ type deletion struct {
 	previous mvcc.Meta
 }
 
-// add adds a copy of a key. It returns errStop instead if the portion is full.
+// add adds a copy of key to the chunk. If the chunk is full, it returns engine.ErrStop instead.
 func (p *portion) add(key []byte, previous mvcc.Meta) error {
 	if p.room <= 0 {
 		p.next = bytes.Clone(key)
@@ -35,8 +36,8 @@ func (p *portion) add(key []byte, previous mvcc.Meta) error {
 	return nil
 }
 
-// removeAll deletes keys in portions, and returns their number. find adds the keys from a key on to a portion, in
-// order, and returns the error of portion.add. The search starts at first.
+// removeAll deletes keys chunk by chunk, starting at first, and returns their number. find must call p.add for each key
+// to delete at or after from, in order, and return the first error of p.add.
 func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion) error) (deleted int64, err error) {
 	for from := first; ; {
 		p := portion{room: e.s.opts.PartialBatchBytes}
@@ -64,7 +65,8 @@ func (e *txnExecution) remove(key []byte, previous mvcc.Meta) {
 	e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, nil, previous)
 }
 
-// delete deletes a single key, or the spans that the plan has found for a range. It returns the number of keys.
+// delete executes d, and returns the number of deleted keys. For a range, it deletes spans: the parts of the range that
+// no earlier delete of the transaction covers.
 func (e *txnExecution) delete(d *command.DeleteRequest, spans []mvcc.Span) (deleted int64, err error) {
 	if key, _, one := command.Bounds(d.Key, d.End); one {
 		previous, err := e.keys.Newest(key)

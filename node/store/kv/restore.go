@@ -19,23 +19,23 @@ type Contents struct {
 	Auth     *auth.State
 	// Leases have distinct IDs. Their field Granted is ignored.
 	Leases []Lease
-	// Versions yields what View.CurrentByRevision does: each key at most once, in the order of modification revisions.
-	// The store owns the versions.
+	// Versions yields the same as View.CurrentByRevision: each key at most once, ordered by modification revision. The
+	// store takes ownership of the versions.
 	Versions iter.Seq2[KeyValue, error]
 }
 
-// Loader fills an empty store with the state and the events of another one, at their exact revisions and without a log.
-// It reads no clock, so no lease expires while it works.
+// Loader fills an empty store from a backup or from etcd. It writes the source's state and then its later events at
+// their original revisions, bypassing the log. It reads no clock, so no lease expires while it works.
 //
-// It writes many batches. After an error, or a crash before Finish has returned, the store is incomplete, and the
-// caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and the errors of
-// package limit if it exceeds one; ImportCheck finds that out beforehand. Only the applying goroutine may use a Loader,
-// and it must call Close.
+// A load consists of many batches. After an error, or a crash before Finish has returned, the store is incomplete and
+// the caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and an error from
+// package limit if the input exceeds a limit, which ImportCheck can detect beforehand. Only the applying goroutine may
+// use a Loader, and it must call Close.
 type Loader struct {
 	b            *batch
 	pending      []KeyValue    // the events of the next revision that are not written yet
 	pendingBytes int           // memory of the deletions among them; see mvcc.RemovalBytes
-	partial      *txnExecution // of the next revision if some of its events are written; nil otherwise
+	partial      *txnExecution // writes the next revision, if that is partly written; otherwise nil
 
 	// nonRenewable has the IDs of the leases that were non-renewable in the loaded Contents, and still are. Events do
 	// not record grants, but a put cannot use a non-renewable lease. So a put proves that the ID has a new lease:
@@ -46,16 +46,16 @@ type Loader struct {
 	nonRenewable map[int64]bool
 }
 
-// loadBatchBytes is the size from which a Loader commits its batch. It is well below the size of a memtable,
-// so that the buffers are reused and the engine keeps no batch as a memtable of its own.
+// loadBatchBytes is the size at which a Loader commits its batch. It is well below the memtable size, so that buffers
+// are reused and Pebble does not turn a batch into a memtable of its own.
 const loadBatchBytes = 1 << 20
 
 // loadPurgeEvents is about how many events a Loader purges in one step.
 const loadPurgeEvents = 1 << 12
 
-// Load writes the versions of c into an empty store, and compacts it at their revision. at becomes the store's position
-// in the log. Users and leases follow in Finish. Load returns the first error of c.Versions, ErrMalformed for an
-// invalid version, ErrClosed, or an error if the store is not empty.
+// Load writes the versions of c into an empty store, and compacts it at c.Revision. at becomes the store's position in
+// the log. Users and leases are written later, by Finish. Load returns the first error of c.Versions, ErrMalformed for
+// an invalid version, ErrClosed, or an error if the store is not empty.
 func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 	if s.gen == nil {
 		return nil, ErrClosed
@@ -73,7 +73,7 @@ func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 
 	l.b.begin()
 	l.b.meta.Applied = at
-	l.b.meta.version = s.opts.Versions.Highest // of a new cluster, which has nothing to go back to
+	l.b.meta.version = s.opts.Versions.Highest // a new cluster needs no rollback to an older release
 	if err := l.writeVersions(c); err != nil {
 		l.Close()
 		return nil, err
@@ -96,12 +96,13 @@ func (l *Loader) writeVersions(c Contents) error {
 	return nil
 }
 
-// Close discards what is not committed.
+// Close discards all uncommitted writes.
 func (l *Loader) Close() { l.b.end() }
 
-// writeVersion writes the only version of a key. It first commits a full batch, but only between revisions, because the
-// history numbers the events of a revision within one batch. A large revision becomes partial batches. So the memory is
-// bounded for any input, including a forged backup whose checksum is known only at its end.
+// writeVersion writes kv as the only version of its key. newest is the revision of the loaded state. A full batch is
+// committed first, but only between revisions, because the events of one revision are numbered within one batch. A
+// large revision is instead written in parts ahead of its commit. Memory is thus bounded for any input, including a
+// forged backup whose checksum can be verified only at the end.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
 	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest
@@ -131,8 +132,9 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b.keys.Separate(&kv, nil)
 	b.meta.hashKey(&b.buf, &kv)
 
-	// A watcher may start at the newest revision, and GC finds a deletion by its event. Nothing reads the other events.
-	// They contain small values, so they would double the size of the store until GC had purged them.
+	// Only two kinds of events are needed: a watcher may start at the newest revision, and garbage collection (GC)
+	// finds deletions through their events. The other events would contain copies of all small values, and double the
+	// store's size until GC had purged them.
 	if kv.ModRevision == newest || kv.Version == 0 {
 		b.keys.Write(kv, mvcc.Meta{})
 	} else {
@@ -141,7 +143,7 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	return nil
 }
 
-// storable reports whether a store can hold the version, or the deletion.
+// storable reports whether kv is a valid version or deletion.
 func storable(kv *KeyValue) bool {
 	if len(kv.Key) == 0 || kv.Version < 0 {
 		return false
@@ -167,7 +169,8 @@ func (l *Loader) commitBatch() error {
 	return l.b.s.commitBatch(l.b)
 }
 
-// Revision returns the newest revision whose events are complete. After Commit that is the newest one.
+// Revision returns the newest revision whose events are completely written. After Commit, that is the last replayed
+// revision.
 func (l *Loader) Revision() Revision {
 	if l.partial != nil {
 		return l.partial.nextRevision - 1
@@ -175,9 +178,9 @@ func (l *Loader) Revision() Revision {
 	return l.b.meta.Revision
 }
 
-// Replay adds an event; a deletion has version 0. Events must come in order and without a gap in their revisions. Those
-// up to Revision are skipped, so histories may overlap if Commit is called between them. The store owns the event. The
-// error matches ErrMalformed if an event is invalid or missing.
+// Replay adds one event, where Version 0 means a deletion. Events must arrive in order, with no gaps in their
+// revisions. Events at or before Revision are skipped, so two histories may overlap if Commit is called between them.
+// The store takes ownership of the event. The error matches ErrMalformed if an event is invalid or missing.
 func (l *Loader) Replay(kv KeyValue) error {
 	if kv.ModRevision != l.Revision()+1 {
 		if err := l.writePending(); err != nil {
@@ -201,7 +204,7 @@ func (l *Loader) Replay(kv KeyValue) error {
 			return err
 		}
 	}
-	if kv.Version == 0 { // the puts of a revision have fit in one request
+	if kv.Version == 0 { // puts need no limit, because a revision's puts came from a single request
 		l.pendingBytes += mvcc.RemovalBytes(kv.Key)
 	}
 
@@ -228,7 +231,7 @@ func (l *Loader) writePending() error {
 	return nil
 }
 
-// writePart writes the pending events of a revision that has further ones.
+// writePart writes the pending events of a revision that is not complete yet.
 func (l *Loader) writePart() error {
 	if l.partial == nil {
 		l.partial = &txnExecution{
@@ -253,8 +256,8 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 	txn.deletesPuts = txn.deletesPuts || len(byKey) < len(events)
 
 	for i, kv := range events {
-		// The history can hold a put and then a deletion. etcd also lets a put follow the deletion of an open-ended
-		// range. Of such changes only the last one is kept.
+		// Our history can hold two events for a key in one revision only as a put followed by a deletion. etcd also
+		// allows a put after the deletion of an open-ended range. For such sequences, only the last event is kept.
 		same := byKey[string(kv.Key)]
 		putThenDeletion := len(same) == 2 && events[same[0]].Version > 0 && events[same[1]].Version == 0
 		keepsAll := len(same) == 1 || putThenDeletion
@@ -269,7 +272,8 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 	return nil
 }
 
-// replay writes an event of another store. If verify is set, the event must follow from the key's previous version.
+// replay writes an event from another store. If verify is set, the event must be consistent with the key's previous
+// version.
 func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 	if kv.Version == 0 {
 		if err := e.keys.BeforeDeletion(kv.Key); err != nil {
@@ -295,7 +299,7 @@ func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 	return nil
 }
 
-// follows reports whether a put or a deletion of the previous version results in this event.
+// follows reports whether kv can result from a put or a deletion of previous.
 func follows(kv *KeyValue, previous mvcc.Meta) bool {
 	switch {
 	case kv.Version == 0:
@@ -306,8 +310,8 @@ func follows(kv *KeyValue, previous mvcc.Meta) bool {
 	return kv.Version == previous.Version+1 && kv.CreateRevision == previous.CreateRevision
 }
 
-// Commit makes all events visible to readers of the store. The last revision must be complete. Errors come from
-// Replay.
+// Commit makes all replayed events visible to readers of the store. The last revision must be complete. It returns the
+// same errors as Replay.
 func (l *Loader) Commit() error {
 	if err := l.writePending(); err != nil {
 		return err
@@ -315,7 +319,8 @@ func (l *Loader) Commit() error {
 	return l.commitBatch()
 }
 
-// Compact commits, and purges the history before a revision. Errors come from Commit, and ErrFutureRevision.
+// Compact commits, and then purges the history before the revision at. It returns the errors of Commit, or
+// ErrFutureRevision.
 func (l *Loader) Compact(at Revision) error {
 	if err := l.writePending(); err != nil {
 		return err
@@ -342,7 +347,7 @@ func (l *Loader) Compact(at Revision) error {
 	}
 }
 
-// AttachedLeases commits, and returns the IDs of the leases that have keys. Errors come from Commit.
+// AttachedLeases commits, and returns the IDs of the leases that have keys. It returns the errors of Commit.
 func (l *Loader) AttachedLeases() (ids []int64, err error) {
 	if err := l.Commit(); err != nil {
 		return nil, err
@@ -356,11 +361,11 @@ func (l *Loader) AttachedLeases() (ids []int64, err error) {
 	return ids, err
 }
 
-// Completion is what a store needs besides its keys.
+// Completion holds everything other than keys that Finish needs to complete a store.
 type Completion struct {
 	Auth *auth.State
-	// Leases have distinct IDs, and include all that have keys. Their fields Granted and NonRenewable are ignored: the
-	// Loader knows from the Contents and the events which leases are non-renewable.
+	// Leases must have distinct IDs, and include every lease that has keys. Their fields Granted and NonRenewable are
+	// ignored, because the Loader derives from the Contents and the events which leases are non-renewable.
 	Leases []Lease
 	// RaiseTo raises the revision, compacts the store there, and makes all leases non-renewable (see raise.go). It has
 	// no effect unless it is above the newest revision.
@@ -371,8 +376,8 @@ type Completion struct {
 	Open bool
 }
 
-// Finish completes the store and makes it durable. Errors come from Commit and ImportCheck.Check, and ErrMalformed if a
-// key is attached to a missing lease.
+// Finish completes the store and makes it durable. It returns the errors of Commit and ImportCheck.Check, or
+// ErrMalformed if a key is attached to a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
 	if err != nil {
@@ -416,8 +421,8 @@ func (l *Loader) Finish(c Completion) error {
 	return s.Flush()
 }
 
-// AddAncestor makes a cluster the nearest ancestor in the store's Origin, durably. It prepares Detach, and has the same
-// caller and errors.
+// AddAncestor durably records cluster as the nearest ancestor in the store's Origin. It is called before Detach, on the
+// same goroutine, and returns the same errors.
 func (s *Store) AddAncestor(cluster uint64) error {
 	return s.changeOrigin(func(b *batch, origin Origin) {
 		origin.Ancestors = slices.Compact(slices.Insert(origin.Ancestors, 0, cluster))
@@ -425,9 +430,9 @@ func (s *Store) AddAncestor(cluster uint64) error {
 	})
 }
 
-// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo
-// works as in a Completion, and requires that the position is not before the current one. Only the applying goroutine
-// may call Detach. It returns ErrClosed, ErrCorrupt or an error of the disk.
+// Detach durably moves the store to the log position at, so that it can continue with the log of a new cluster.
+// at.StateHash is ignored. raiseTo works like Completion.RaiseTo, and requires that at is not before the current
+// position. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an I/O error.
 func (s *Store) Detach(at Applied, raiseTo Revision) error {
 	return s.changeOrigin(func(b *batch, origin Origin) {
 		at.StateHash = b.meta.StateHash
@@ -437,7 +442,7 @@ func (s *Store) Detach(at Applied, raiseTo Revision) error {
 	})
 }
 
-// changeOrigin commits and flushes a batch that change has filled.
+// changeOrigin passes a new batch and the current Origin to change, and then commits and flushes the batch.
 func (s *Store) changeOrigin(change func(*batch, Origin)) error {
 	if err := s.checkWritable(); err != nil {
 		return err

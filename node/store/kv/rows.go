@@ -13,8 +13,9 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// The kinds of rows. All sort before mvcc.KindValue, because a compaction of level 0 also takes the neighbouring tables
-// that overlap nothing below. If the windows, which change with every flush, were rows w:
+// The first key bytes of this package's rows, whose formats the package doc describes. They must all sort before
+// mvcc.KindValue ('v'), because a level 0 compaction also includes adjacent tables that overlap nothing below. For
+// example, if the deduplication windows, which change with every flush, had the prefix 'w':
 //
 //	level 0:               [v7] [v8] [v9] [w]    the compaction of w rewrites the new values v7 to v9
 //	level 6:  [v1 ... v6]                 [w]
@@ -44,7 +45,7 @@ func appendLease(b []byte, l *Lease) []byte {
 func decodeLease(key, b []byte) (Lease, error) {
 	d := codec.NewDecoder(b)
 	l := Lease{TTL: d.Varint(), RemainingTTL: d.Varint(), Granted: d.Uvarint()}
-	l.Owner = unique.Make(string(d.Rest())).Value() // many leases share one copy of a name
+	l.Owner = unique.Make(string(d.Rest())).Value() // many leases share one copy of the owner's name
 	if len(key) != 9 || !d.Done() {
 		return Lease{}, fmt.Errorf("lease row %x: %w", key, ErrCorrupt)
 	}
@@ -64,7 +65,7 @@ func decodeWindowRow(key, value []byte) (uint64, window, error) {
 	return binary.BigEndian.Uint64(key[1:]), w, err
 }
 
-// checkRow rejects a received row that this store would not have written.
+// checkRow validates a row that was received in a snapshot.
 func checkRow(key, value []byte, supported version.Range) error {
 	var err error
 	switch {
@@ -86,7 +87,8 @@ func checkRow(key, value []byte, supported version.Range) error {
 	return err
 }
 
-// meta is the applied row (m a): the store's position in the log and in time.
+// meta is the content of the "applied row", which is written with every commit. It holds the store's position in the
+// log, its revisions, and other small cluster-wide state.
 type meta struct {
 	Applied
 	mvcc.State
@@ -106,8 +108,7 @@ const (
 	flagRenewableFrom = 4
 )
 
-// hashKey adds the result of one operation on a key to the state hash: the key and its version, or zeros if the key
-// was deleted.
+// hashKey adds a put or deletion to the state hash: the key and its new version, or zeros for a deletion.
 func (m *meta) hashKey(scratch *[]byte, kv *KeyValue) {
 	*scratch = codec.AppendBytes((*scratch)[:0], kv.Key)
 	if kv.Version == 0 {
@@ -120,8 +121,7 @@ func (m *meta) hashKey(scratch *[]byte, kv *KeyValue) {
 	m.StateHash = crc32.Update(m.StateHash, table, kv.Value)
 }
 
-// hashRow adds a change of any other row to the state hash: the row's key and value; the value is empty if the
-// row was deleted.
+// hashRow adds a change of any other row to the state hash. value is empty if the row was deleted.
 func (m *meta) hashRow(scratch *[]byte, key, value []byte) {
 	*scratch = codec.AppendBytes((*scratch)[:0], key)
 	*scratch = codec.AppendBytes(*scratch, value)

@@ -13,28 +13,29 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Loss is a part of a state that a Salvager cannot provide, or cannot vouch for.
+// Loss describes data that a Salvager could not recover, or that may be outdated.
 type Loss struct {
 	Kind LossKind
-	// Key and End are the keys of the loss: see its kind.
+	// Key and End identify the affected keys. Their meaning depends on Kind.
 	Key, End []byte
 	// Text describes a loss of kind LostOther or LostEntries. It contains no key.
 	Text string
 }
 
-// LossKind says what a Loss is about.
+// LossKind is the type of a Loss.
 type LossKind int
 
 const (
-	// LostValue: the value of Key is unreadable, so the key is left out.
+	// LostValue means that the value of Key is unreadable, so the key is omitted.
 	LostValue LossKind = iota
-	// LostKeys: any keys after Key and before End may be left out, and their names are unknown. nil is no bound.
+	// LostKeys means that unknown keys between Key and End, both exclusive, may be missing. nil means no bound.
 	LostKeys
-	// LostOther: a part of the state other than keys is unreadable; see Text.
+	// LostOther means that state other than keys is unreadable; see Text.
 	LostOther
-	// LostEntries: entries of the log are unreadable; see Text.
+	// LostEntries means that log entries are unreadable; see Text.
 	LostEntries
-	// UncertainKeys: an entry that was not applied may have written to etcd's range of Key and End.
+	// UncertainKeys means that an entry which could not be applied may have written to the range given by Key and End,
+	// in etcd's notation.
 	UncertainKeys
 )
 
@@ -55,11 +56,11 @@ func (l Loss) String() string {
 	return "lost: " + l.Text
 }
 
-// Salvager builds a new store from what is readable of a damaged one and of its log. The new store has no history and
-// no origin, and serves only to be exported.
+// Salvager builds a new store from the readable parts of a corrupt store and its log. The new store has no history and
+// no Origin, and is meant only to be exported.
 //
-// A command has the outcome that it had in the cluster only if it is applied to the same state. Here entry 8 is
-// unreadable, and a client has made entry 10 depend on the revision that entry 9 received:
+// A command has the same outcome as in the cluster only if it is applied to the same state. In this example, entry 8 is
+// unreadable, and a client has made entry 10 depend on the revision of entry 9:
 //
 //	entry                        in the cluster   if 8 were skipped
 //	8   put a                    a@20
@@ -67,21 +68,21 @@ func (l Loss) String() string {
 //	10  if b is at 21, put c     c@22             the comparison fails
 //	11  put d                    d@23             d@21
 //
-// The cluster never had d without c. Unreadable rows of the store have the same effect, because a command may compare a
-// missing key, or use a missing lease. So the Salvager applies entries only while nothing that they may depend on is
-// missing. Of the remaining entries, it only reports the keys.
+// The cluster never had d without c. Unreadable rows in the store have the same effect, because a command may compare a
+// missing key or use a missing lease. The Salvager therefore applies entries only as long as nothing that they may
+// depend on is missing. For the remaining entries, it only reports the keys that they may write.
 //
 // Invariant: every key in the new store has the version that it had in the cluster at Position. A key that existed then
-// is absent only if a reported Loss covers it. An older version never takes the place of an unreadable one.
+// is absent only if a reported Loss covers it. An older version never takes the place of an unreadable version.
 type Salvager struct {
 	store  *Store
 	report func(Loss)
 
 	meta          meta
-	knowsPosition bool // the applied row is readable
+	knowsPosition bool // the row with the applied index is readable
 	leasesLost    bool
 	// inexact is set once the new store lacks something on which the outcome of any command may depend. A lost value
-	// is not such a case: its version stays until Finish, and only a command that reads the value fails.
+	// does not set it, because its version row stays until Finish, and only a command that reads the value fails.
 	inexact bool
 
 	uncertain      map[[2]string]bool // ranges that were reported recently
@@ -91,9 +92,9 @@ type Salvager struct {
 	rowsBytes int
 }
 
-// Salvage copies the readable state of the store in the directory from to a new store in to, and calls report for each
-// loss. It changes nothing in from. The caller applies the rest of the log, and then calls Finish or Close. The error
-// matches ErrCorrupt if the damaged store cannot be opened at all; other errors come from the disks.
+// Salvage copies the readable state of the store in the directory from to a new store in the directory to, and calls
+// report for each loss. It changes nothing in from. The caller then applies the rest of the log, and calls Finish or
+// Close. The error matches ErrCorrupt if the corrupt store cannot be opened at all. Other errors are I/O errors.
 func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error) {
 	remains, err := openRemains(from, opts)
 	if err != nil {
@@ -121,8 +122,8 @@ func openRemains(dir string, opts Options) (*lsm.SalvageReader, error) {
 	})
 }
 
-// SalvagePosition returns the last entry that a store has applied, even if it is damaged. It changes nothing on disk.
-// The result is zero if there is no store, or if its position is unreadable.
+// SalvagePosition returns the log position of the store in dir, even if the store is corrupt. It changes nothing on
+// disk. The result is zero if there is no store, or if its position is unreadable.
 func SalvagePosition(dir string, opts Options) (at Applied) {
 	opts.setDefaults()
 	remains, err := openRemains(dir, opts)
@@ -168,7 +169,7 @@ func (s *Salvager) copyState(from *lsm.SalvageReader) error {
 	return s.store.adopt(s.store.gen)
 }
 
-// set writes a row of the new store. It is visible after commit at the latest.
+// set writes a row to the new store. The row is visible after the next commit at the latest.
 func (s *Salvager) set(key, value []byte) error {
 	s.rows.Set(key, value)
 	s.rowsBytes += len(key) + len(value)
@@ -185,13 +186,13 @@ func (s *Salvager) commit() error {
 	return err
 }
 
-// lose reports a loss on which later commands may depend.
+// lose reports a loss on which later commands may depend, so no more entries are applied.
 func (s *Salvager) lose(text string) {
 	s.inexact = true
 	s.report(Loss{Kind: LostOther, Text: text})
 }
 
-// readVersion reads the cluster version from row V, in case the applied row is lost.
+// readVersion reads the cluster version from its own row, in case the row with the applied index is lost.
 func (s *Salvager) readVersion(from *lsm.SalvageReader) error {
 	return from.Rows(rowVersion()[0], func(_, value []byte) (err error) {
 		s.meta.version, err = decodeVersion(new(codec.NewDecoder(value)), s.store.opts.Versions)
@@ -216,7 +217,7 @@ func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	return err
 }
 
-// copyVersion writes a row k, unless it belongs to a large deletion that was not committed.
+// copyVersion copies a version row, unless it belongs to a large deletion that was never committed.
 func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err error) {
 	if s.knowsPosition && at > s.meta.Revision {
 		return false, nil
@@ -225,22 +226,23 @@ func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err
 	return true, s.set(row, value)
 }
 
-// copyKeys copies the newest version of each key. The first row after a gap may be an old version, whose successor or
-// deletion is in the gap. So a key counts only if the scan has passed the place of its newest version:
+// copyKeys copies the newest version of each key. The first row after an unreadable gap may be an old version, whose
+// successor or deletion lies in the gap. A key is therefore copied only if the position of its newest version was
+// readable:
 //
 //	rows:    a@9  a@4  b@8  c@7  c@3  d@5
 //	damaged:           ########
 //	result:  a@9, d@5, and unknown keys after a and before d
 func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 	var gaps []Loss
-	var open *Loss     // the gap that the scan is in
-	var resumed []byte // where the scan has last continued
+	var open *Loss     // the gap that the scan is currently in
+	var resumed []byte // the row key at which the scan resumed after the last gap
 	var last []byte    // the last row that was copied
 
 	hasLastKey := func(row []byte) bool { return last != nil && bytes.HasPrefix(row, last[:engine.Split(last)]) }
 	onGap := func(resume []byte) {
 		resumed = bytes.Clone(resume)
-		if open != nil || hasLastKey(resume) { // the latter has only older versions
+		if open != nil || hasLastKey(resume) { // within the last copied key, only older versions are lost
 			return
 		}
 		open = &Loss{Kind: LostKeys}
@@ -277,9 +279,9 @@ func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 	return s.fillGaps(from, gaps)
 }
 
-// fillGaps takes the keys in the gaps from the history. An event is the newest of its key only if all later events are
-// readable, so it uses only the events after the history's own last gap. It reports the gaps, unless the history is
-// complete and so has all their keys.
+// fillGaps recovers the keys in gaps from the history. An event is known to be its key's newest only if all later
+// events are readable, so fillGaps uses only the events after the last gap in the history itself. It reports the gaps
+// as losses, unless the history is complete and thus contains all their keys.
 func (s *Salvager) fillGaps(from *lsm.SalvageReader, gaps []Loss) error {
 	var intactFrom []byte
 	noteGap := func(resume []byte) { intactFrom = bytes.Clone(resume) }
@@ -301,8 +303,8 @@ func (s *Salvager) fillGaps(from *lsm.SalvageReader, gaps []Loss) error {
 		return mvcc.EachEventOf(block, copyEvent)
 	}, noteGap)
 
-	// Purged does not show whether the history is complete. A restored store has no events for the keys of its backup,
-	// even before its first purge. However, it is compacted from the start.
+	// meta.Purged does not show whether the history is complete, because a restored store has no events for the keys
+	// from its backup even before its first purge. meta.Compacted does, because such a store starts out compacted.
 	complete := s.knowsPosition && s.meta.Compacted <= 1 && intactFrom == nil
 	if err != nil || complete {
 		return err
@@ -324,10 +326,11 @@ func (l Loss) encloses(key []byte) bool {
 func (s *Salvager) copyOtherRows(from *lsm.SalvageReader) error {
 	var usersLost bool
 	err := errors.Join(
-		from.Rows(mvcc.KindValue, s.set, func([]byte) {}), // Finish reports those that are needed
+		from.Rows(mvcc.KindValue, s.set, func([]byte) {}), // Finish reports the missing values that keys refer to
 		from.Rows(prefixLease, s.set, func([]byte) { s.leasesLost = true }),
 		from.Rows(prefixAuth, s.set, func([]byte) { usersLost = true }),
-		// A backup has no windows, so it lacks nothing. But a duplicate in the log would be applied a second time.
+		// Lost windows are not reported, because a backup does not contain them. However, a duplicate command in the
+		// log would now be applied twice.
 		from.Rows(prefixWindow, s.set, func([]byte) { s.inexact = true }),
 	)
 
@@ -337,11 +340,11 @@ func (s *Salvager) copyOtherRows(from *lsm.SalvageReader) error {
 	return err
 }
 
-// salvagedTTL is the time to live, in seconds, of a lease whose own is lost. Its keys are unlikely to expire
-// early, and do not stay for ever.
+// salvagedTTL is the TTL, in seconds, for a lease whose row is lost. It is long enough that the keys are unlikely to
+// expire early, but they do not stay forever.
 const salvagedTTL = 3600
 
-// attachKeys derives the rows a from the keys, and replaces the leases that are lost.
+// attachKeys rebuilds the rows that list each lease's keys, and recreates the leases that are lost.
 func (s *Salvager) attachKeys(*lsm.SalvageReader) error {
 	db := s.store.gen.db
 	leases, err := readLeases(db)
@@ -369,13 +372,13 @@ func (s *Salvager) attachKeys(*lsm.SalvageReader) error {
 	return err
 }
 
-// Position returns the last entry that the new store has applied. If the damaged store's position is unreadable, it is
-// zero and not known.
+// Position returns the log position of the new store. If the corrupt store's position was unreadable, at is zero and
+// known is false.
 func (s *Salvager) Position() (at Applied, known bool) { return s.store.meta.Applied, s.knowsPosition }
 
-// Apply applies an entry if it directly follows Position, and if its outcome depends on nothing that is lost. Otherwise
-// it reports the keys that the entry may write. Position then stays where it is, so no later entry is applied either.
-// Errors come from Store.Apply, except for ErrCorrupt.
+// Apply applies e if it directly follows Position, and if its outcome depends on nothing that is lost. Otherwise it
+// reports the keys that e may write. Position then does not advance, so no later entry is applied either. It returns
+// the errors of Store.Apply other than ErrCorrupt.
 func (s *Salvager) Apply(e Entry) error {
 	if s.inexact || e.Index != s.store.meta.Index+1 {
 		return s.reportWrites(e)
@@ -414,8 +417,8 @@ func (s *Salvager) reportWrites(e Entry) error {
 	return nil
 }
 
-// reportLeaseKeys reports the keys that the revocation of some leases deletes. Keys that were attached after Position
-// have been reported with their puts.
+// reportLeaseKeys reports the keys that revoking the given leases would delete. Keys that were attached after Position
+// have already been reported for their puts.
 func (s *Salvager) reportLeaseKeys(leases []int64) error {
 	view := s.store.View()
 	defer view.Close()
@@ -432,8 +435,8 @@ func (s *Salvager) reportLeaseKeys(leases []int64) error {
 	return nil
 }
 
-// A log may write more keys than fit into memory. So a Salvager forgets the ranges that it has reported once they take
-// maxUncertainBytes, and may then report them again. uncertainOverhead is the memory of a range without its keys.
+// A log may write more keys than fit into memory. A Salvager therefore forgets which ranges it has reported once they
+// take maxUncertainBytes, and may then report them again. uncertainOverhead is the memory per range without its keys.
 const (
 	maxUncertainBytes = 8 << 20
 	uncertainOverhead = 64
@@ -456,8 +459,8 @@ func (s *Salvager) reportUncertain(key, end []byte) {
 	s.report(Loss{Kind: UncertainKeys, Key: bytes.Clone(key), End: bytes.Clone(end)})
 }
 
-// Finish removes and reports the keys whose values are lost, and returns the new store. Errors come from the disk;
-// the caller must then call Close.
+// Finish removes and reports the keys whose values are lost, and returns the new store. After an I/O error, the caller
+// must call Close.
 func (s *Salvager) Finish() (*Store, error) {
 	db := s.store.gen.db
 	s.rows = engine.Writer{Batch: db.NewBatch(0)}
@@ -470,11 +473,11 @@ func (s *Salvager) Finish() (*Store, error) {
 
 		s.report(Loss{Kind: LostValue, Key: bytes.Clone(kv.Key)})
 		s.rows.Delete(mvcc.AttachedRow(nil, kv.Lease, kv.Key))
-		// The row becomes a deletion. Without the row, an older version from the history would reappear.
+		// Overwrite the row with a deletion. If it were removed, an older version from the history would reappear.
 		return s.set(mvcc.VersionRow(nil, kv.Key, kv.ModRevision), nil)
 	})
 
-	// The regions have counted the removed keys. Without their rows, the store counts again.
+	// The per-region key counts still include the removed keys. Deleting their rows makes the store recount.
 	dropped := engine.EachRowOfKind(db, "the regions", mvcc.KindRegion, func(row, _ []byte) error {
 		s.rows.Delete(row)
 		return nil

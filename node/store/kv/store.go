@@ -21,16 +21,17 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Options configure a store.
+// Options configures a store. The zero value is valid.
 type Options struct {
-	// Engine stores the rows. The Pebble options below are then unused. nil is Pebble in the store's directory.
+	// Engine is the storage engine. If it is set, the Pebble options below are unused. The default is Pebble in the
+	// store's directory.
 	Engine engine.Engine
 	// Versions are the cluster versions that the store opens, imports and applies. Only tests of mixed versions set
 	// it. Default version.Supported.
 	Versions version.Range
 	// FS is Pebble's file system; nil is the operating system's.
 	FS vfs.FS
-	// MemTableBytes is the size of a memtable, which is what one flush makes durable. Default 16 MiB.
+	// MemTableBytes is the size of a memtable, and thus the amount of data in one flush. Default 16 MiB.
 	MemTableBytes uint64
 	// BlockCacheBytes is the size of the block cache, without the memtables. The range cache of package mvcc takes up
 	// to a quarter as much in addition. Default 64 MiB.
@@ -40,42 +41,42 @@ type Options struct {
 	// CacheSlots is the maximum number of keys whose newest version is cached for puts, without the value, at about 96
 	// bytes each. The cache grows with the number of keys. Default 1048576.
 	CacheSlots int
-	// ExportChunkBytes is the approximate size of a chunk of an exported state. The receiver's may differ. Default 256
-	// KiB.
+	// ExportChunkBytes is the approximate size of a snapshot chunk. It need not match the receiver's setting. Default
+	// 256 KiB.
 	ExportChunkBytes int
 	// RegionKeys is the number of keys in a new region, a part of the key space whose keys are counted together (see
-	// package mvcc). A region takes about 200 bytes and one key of memory. Members may differ in it. Default 256,
-	// for which command.RegionWork is chosen.
+	// package mvcc). A region takes about 200 bytes plus one key in memory. It may differ between members. The default
+	// is 256, on which command.RegionWork is based.
 	RegionKeys int
-	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
-	// differ in it. Default 512.
+	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a separate row. It may differ
+	// between members. Default 512.
 	ValueSeparationThreshold int
-	// PartialBatchBytes is about how much memory the deletions of ranges and revocations take before their rows are
-	// written as a partial batch (see package mvcc). Members may differ in it. Default 4 MiB.
+	// PartialBatchBytes is the approximate memory that range deletions and lease revocations may take before their rows
+	// are written ahead of the commit (see package mvcc). It may differ between members. Default 4 MiB.
 	PartialBatchBytes int
 	// RetainHistory keeps compacted history until Store.RetainAfter releases it.
 	RetainHistory bool
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
 	Logger pebble.Logger
-	// Hash is the hash function of tables in memory. It influences which keys the cache evicts, and nothing that is
-	// stored or returned. nil is a hash with a random seed, so that clients cannot choose colliding keys.
+	// Hash is the hash function for in-memory hash tables. It affects which keys the cache evicts, but nothing that is
+	// stored or returned. The default has a random seed, so that clients cannot choose colliding keys.
 	Hash func(key []byte) uint64
-	// OnCorruption is called, on any goroutine, for every damaged file that a read, a flush or a compaction finds. The
-	// error matches ErrCorrupt and names the file. The failed read returns an error as well. nil is no
-	// notification; see Store.Damage.
+	// OnCorruption, if not nil, is called on any goroutine for every corrupt file that a read, a flush or a compaction
+	// finds. The error matches ErrCorrupt and includes the file name. The failed read also returns an error. See also
+	// Store.Damage.
 	OnCorruption func(error)
-	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as
-	// readers can see the change. It must not block. nil is no notification.
+	// OnChange, if not nil, is called on the applying goroutine after each batch and after a snapshot is installed, as
+	// soon as readers can see the change. It must not block.
 	OnChange func(Changes)
-	// MakeRoom is called on the applying goroutine before a Loader, or a large deletion, writes about that
-	// many bytes. No iterator holds files then, so it may call Flush and Reclaim. Its error fails the write. nil does
-	// nothing.
+	// MakeRoom, if not nil, is called on the applying goroutine before a Loader or a large deletion writes about the
+	// given number of bytes. No iterator pins files at that time, so it may call Flush and Reclaim to free disk space.
+	// An error fails the write.
 	MakeRoom func(bytes int) error
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
 	// BulkLoad tunes Pebble for a Loader; see lsm.Options.
 	BulkLoad bool
-	// Clock measures time for the metrics; nil measures none. It influences nothing that is stored.
+	// Clock measures time for the metrics. If it is nil, no time is measured. It never affects the stored data.
 	Clock metrics.Clock
 }
 
@@ -106,8 +107,8 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Store is the state machine of one member. Apply, Switch and Close must be called from one goroutine. All other
-// methods are safe to call at the same time, unless they say otherwise.
+// Store is the state machine of one member. Apply, Switch and Close must be called from a single goroutine, the
+// applying goroutine. All other methods are safe for concurrent use, unless documented otherwise.
 type Store struct {
 	dir       string // the store's name in messages
 	opts      Options
@@ -117,7 +118,7 @@ type Store struct {
 	work      *atomic.Uint64
 
 	// Owned by the applying goroutine.
-	gen         *generation // nil once the store is closed
+	gen         *generation // the current database; nil once the store is closed
 	meta        meta
 	leaseCounts leaseCounts
 	windows     map[uint64]window
@@ -128,12 +129,12 @@ type Store struct {
 	stateHashes []StateHash // not returned by TakeStateHashes yet
 
 	lastGeneration atomic.Uint64 // highest generation number in use
-	retainedAfter  atomic.Int64  // GC keeps the events after this revision
-	purgeSteps     atomic.Int64  // commits of GC
+	retainedAfter  atomic.Int64  // garbage collection keeps the events after this revision
+	purgeSteps     atomic.Int64  // number of garbage collection commits
 }
 
-// Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
-// the store is damaged, and a version.UnsupportedError that it needs a later release. No error removes any data.
+// Open opens the store in dir, or creates an empty store if there is none. The error matches ErrCorrupt if the store is
+// corrupt, and is a version.UnsupportedError if the store needs a later release. A failed Open never removes data.
 func Open(dir string, opts Options) (*Store, error) {
 	opts.setDefaults()
 	work := new(atomic.Uint64)
@@ -181,7 +182,8 @@ func Open(dir string, opts Options) (*Store, error) {
 	return s, nil
 }
 
-// begin removes all other generations, once the current one has proved readable.
+// begin completes Open after gen has proved readable. It makes gen the current generation (database) on disk unless it
+// is already, and removes all other generations.
 func (s *Store) begin(gen *generation, named bool) error {
 	if !named {
 		if err := s.opts.Engine.SetCurrent(gen.number); err != nil {
@@ -192,7 +194,7 @@ func (s *Store) begin(gen *generation, named bool) error {
 	return s.opts.Engine.RemoveOthers(gen.number)
 }
 
-// adopt reads the state of a generation and makes it the store's current one.
+// adopt loads the state from gen, and makes it the store's current state.
 func (s *Store) adopt(gen *generation) error {
 	m, err := readMeta(gen.db.NewIter, s.opts.Versions)
 	if err != nil {
@@ -245,7 +247,7 @@ func (s *Store) adopt(gen *generation) error {
 	return nil
 }
 
-// readMeta reads the applied row. A database without one is new and empty, at revision 1.
+// readMeta reads the row with the applied index. A database without that row is new and empty, at revision 1.
 func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error), supported version.Range) (meta, error) {
 	m := newMeta()
 	err := engine.EachRow(newIter, "the applied row", rowApplied(), rowOrigin(), func(_, value []byte) (err error) {
@@ -268,8 +270,8 @@ func readWindows(r engine.Reader) (map[uint64]window, error) {
 // Applied returns the store's position in the log.
 func (s *Store) Applied() Applied { return s.published.Load().meta.Applied }
 
-// Work returns a number that grows while a store on Pebble writes rows or tables, or waits for disk space. Reads do not
-// change it.
+// Work returns a progress counter. It increases while a Pebble store writes rows or tables, or waits for disk space.
+// Reads do not change it.
 func (s *Store) Work() uint64 { return s.work.Load() }
 
 // Revision returns the store's revision.
@@ -281,8 +283,8 @@ func (s *Store) Compacted() Revision { return s.published.Load().meta.Compacted 
 // OpenToClients reports whether the cluster is open to clients.
 func (s *Store) OpenToClients() bool { return s.published.Load().meta.openToClients }
 
-// DurableIndex returns the applied index that would survive a loss of power now. It reads it from the flushed data. It
-// returns ErrClosed, ErrCorrupt or an error of the disk.
+// DurableIndex returns the applied index that would survive a power loss now, which it reads from the flushed data. It
+// returns ErrClosed, ErrCorrupt or an I/O error.
 func (s *Store) DurableIndex() (uint64, error) {
 	p, err := s.pin()
 	if err != nil {
@@ -293,7 +295,7 @@ func (s *Store) DurableIndex() (uint64, error) {
 	return m.Index, err
 }
 
-// Flush makes everything applied so far durable. It returns ErrClosed or an error of the disk.
+// Flush makes everything applied so far durable. It returns ErrClosed or an I/O error.
 func (s *Store) Flush() error {
 	p, err := s.pin()
 	if err != nil {
@@ -313,8 +315,8 @@ func (s *Store) Size() int64 {
 	return p.gen.db.Size()
 }
 
-// Warm reads up to that many bytes of the store's files into the page cache, until ctx ends. Errors: ErrClosed, or
-// that of closing a state which a snapshot has replaced meanwhile.
+// Warm reads up to the given number of bytes of the store's files into the page cache, and stops when ctx is done. It
+// returns ErrClosed, or the error from closing the database if a snapshot has replaced it in the meantime.
 func (s *Store) Warm(ctx context.Context, bytes int64) error {
 	p, err := s.pin()
 	if err != nil {
@@ -325,8 +327,8 @@ func (s *Store) Warm(ctx context.Context, bytes int64) error {
 	return p.gen.release()
 }
 
-// Close closes the store; later calls return ErrClosed. Entries that were not flushed are applied again from the log at
-// the next start. The files stay in use until the last view is closed.
+// Close closes the store, after which other methods return ErrClosed. Entries that were not flushed are replayed from
+// the log at the next start. The files stay in use until the last view is closed.
 func (s *Store) Close() error {
 	gen := s.gen
 	if gen == nil {
@@ -347,7 +349,7 @@ func (discardLogger) Fatalf(format string, args ...any) {
 	panic(fmt.Sprintf("store: "+format, args...))
 }
 
-// errUnfinished is the error of all writes after a large deletion has failed halfway.
+// errUnfinished is returned by all writes after a large deletion has failed halfway.
 var errUnfinished = errors.New("an earlier error has interrupted a large deletion: restart the member")
 
 // checkWritable returns ErrClosed or errUnfinished unless a batch may begin.

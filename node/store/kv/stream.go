@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the
-// limit cut off any.
+// Chunk is one part of a streamed range result. Count and More are set only in the last chunk, and have the same
+// meaning as in RangeResult.
 type Chunk struct {
 	KVs   []KeyValue
 	Last  bool
@@ -19,16 +19,15 @@ type Chunk struct {
 	More  bool
 }
 
-// Stream reads a range in chunks, which together are the result of Read. A chunk has at most the given number of bytes
-// of memory, or a single larger key.
+// Stream reads a range in chunks and passes them to f, which owns them. Together the chunks equal the result of Read. A
+// chunk takes at most the given number of bytes in memory, unless it consists of a single larger key.
 //
-// b.Reserve is called with the size of the largest chunk so far, before the first chunk and before each
-// larger one. That much is needed until Stream returns. f owns the chunk that it receives. Both may wait for the
-// client: Stream holds no iterator and no row of the store during these calls. It stops at their first error and
-// returns it.
+// b.Reserve is called with the size of the largest chunk so far: before the first chunk, and before each larger chunk.
+// That much memory is needed until Stream returns. Both b.Reserve and f may block on the client, because Stream holds
+// no iterator and no row during these calls. Stream stops at their first error, and returns it.
 //
-// Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
-// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and the errors of ctx and b.Step.
+// Stream ignores revision filters, and sort orders other than by key, so the caller must reject them. Other errors are
+// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes, and the errors of ctx and b.Step.
 func (v *View) Stream(ctx context.Context, r *command.RangeRequest, bytes int, b Budget, f func(Chunk) error) error {
 	if err := command.CheckKeys(r.Key, r.End); err != nil {
 		return err
@@ -51,8 +50,8 @@ func (v *View) Stream(ctx context.Context, r *command.RangeRequest, bytes int, b
 	return s.run(src, lo, b, f)
 }
 
-// EachKey calls f for the keys in [key, end) in order, with the revisions of their creation. It copies nothing, so f
-// must not keep the key, and must not wait. The errors are ErrCorrupt and the errors of ctx and b.
+// EachKey calls f for each key in [key, end), in order, with its create revision. It copies nothing, so f must not
+// retain the key, and must not block. It returns ErrCorrupt or the errors of ctx and b.
 func (v *View) EachKey(ctx context.Context, key, end []byte, b Budget, f func(key []byte, created Revision)) error {
 	return v.Within(ctx, b).At(mvcc.Latest).Scan(key, end, func(kv KeyValue) error {
 		f(kv.Key, kv.CreateRevision)
@@ -103,7 +102,7 @@ func (s *rangeStream) run(src mvcc.Reader, lo []byte, b Budget, f func(Chunk) er
 	}
 }
 
-// readChunk reads the chunk that begins at lo. With the last one it counts the keys beyond the limit.
+// readChunk reads the chunk that starts at lo. For the last chunk, it also counts the keys beyond the limit.
 func (s *rangeStream) readChunk(src mvcc.Reader, lo []byte) (err error) {
 	if s.r.CountOnly {
 		s.count, err = src.Count(lo, s.hi)

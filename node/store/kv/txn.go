@@ -9,21 +9,23 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// state is a state that compares and ranges read: a revision of a view, or what a write sees while it is planned.
+// state is the data source for compares and ranges: either one revision of a View (viewState), or the state that a
+// writing transaction sees before it is executed (plannedState).
 type state interface {
-	// Find returns a key's version like Scan, valid until the next call. Unless withValue is set, it may lack the value
-	// and its size.
+	// Find returns key's version, which is valid until the next call. Unless withValue is set, the value and its size
+	// may be missing.
 	Find(key []byte, withValue bool) (KeyValue, bool, error)
-	// Scan calls f for every key in [lo, hi) in order, until f returns an error, which it returns. A nil hi is no upper
-	// bound. f must not keep its argument. Separated values may be missing.
+	// Scan calls f for every key in [lo, hi), in order. A nil hi means no upper bound. It stops at the first error from
+	// f, and returns it. f must not retain its argument. Large, separately stored values may be missing.
 	Scan(lo, hi []byte, f func(KeyValue) error) error
-	// Complete returns a copy of a version that Scan has found, with its value. The caller owns the result.
+	// Complete returns a copy of a version from Scan, with its value filled in. The caller owns the result.
 	Complete(kv KeyValue) (KeyValue, error)
-	// FetchAll reads the missing values of versions that Scan has found, and that KeyValue.Clone has copied.
+	// FetchAll fills in the missing values of versions from Scan, which the caller must have copied with
+	// KeyValue.Clone.
 	FetchAll(kvs []KeyValue) error
 }
 
-// holds evaluates a compare for every key of its range.
+// holds reports whether c is true for every key in its range.
 func holds(src state, c *command.Compare) (bool, error) {
 	lo, hi, one := command.Bounds(c.Key, c.End)
 	needsValue := c.Target == command.CompareValue
@@ -88,12 +90,13 @@ type branch struct {
 	ops       []command.Op
 	nested    []branch // by index in ops; nil if there are no nested transactions
 
-	// The plan of a write adds these, by index in ops.
+	// The planner sets these for a writing transaction. Both are indexed like ops.
 	results []OpResult          // nil if no response is needed
 	deleted map[int][]mvcc.Span // the parts of a deleted range that no earlier deletion covers
 }
 
-// choose evaluates all compares, also in nested transactions, on the state before the transaction, as in etcd.
+// choose returns the branch that t executes. As in etcd, all compares, including those of nested transactions, are
+// evaluated on the state before the transaction.
 func choose(src state, t *command.Txn) (branch, error) {
 	b := branch{succeeded: true, ops: t.Success}
 	for i := range t.Compares {

@@ -5,7 +5,7 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Types of the packages below that are part of the store's interface.
+// Aliases for types of lower-level packages that are part of the store's interface.
 type (
 	Revision = command.Revision
 	Lease    = command.Lease
@@ -23,10 +23,14 @@ type RangeResult struct {
 	Revision Revision
 }
 
-// Result is the result of a command. Revision is the command's own revision if it wrote, otherwise the store's. Err is
-// a failure of the command itself (ErrKeyNotFound, ...); then it changed nothing. Duplicate is set if the command was
-// applied before, or is below its origin's floor, and did nothing now. ResponseDamaged is set if the command was
-// applied, but a value that it returns is damaged on this member; then Responses is nil.
+// Result is the result of a command.
+//
+//   - Revision is the command's own revision if it wrote anything, and otherwise the store's revision.
+//   - Err is the reason why the command was rejected, such as ErrKeyNotFound. The command has then changed nothing.
+//   - Duplicate is set if the command did nothing because it was applied before, or because its proposer no longer
+//     waits for it.
+//   - ResponseDamaged is set if the command was applied, but a value that it returns is corrupt on this member.
+//     Responses is then nil.
 type Result struct {
 	ID              command.ID
 	Revision        Revision
@@ -62,14 +66,15 @@ type DeleteResult struct {
 type Entry struct {
 	Index, Term uint64
 	Command     []byte
-	// NoAnswer is set if no client of this member waits for the result: Result.Responses is nil, and its values are not
-	// read. That influences neither what the command writes, nor its error or its revision.
+	// NoAnswer is set if no client of this member waits for the result. Result.Responses is then nil, and the
+	// response's values are not read. This affects neither the command's writes nor its error or revision.
 	NoAnswer bool
 }
 
-// Applied is the store's position in the log. ConfigIndex and Membership are the last ones that were passed to Apply or
-// installed with a snapshot; the store does not interpret them. StateHash is a running checksum of everything that
-// commands have written: if two members differ in it at the same Index, their states have diverged.
+// Applied is the store's position in the log. ConfigIndex and Membership are the latest values that were passed to
+// Apply or installed with a snapshot, and the store does not interpret them. StateHash is a running checksum of
+// everything that commands have written. If two members have different values at the same Index, their states have
+// diverged.
 type Applied struct {
 	Index, Term uint64
 	ConfigIndex uint64

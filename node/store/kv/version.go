@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// ErrMemberTooOld is the error of a command that raises the cluster version beyond what a member supports.
+// ErrMemberTooOld is returned for a command that would raise the cluster version beyond what a member supports.
 var ErrMemberTooOld = errors.New("a member does not support the cluster version")
 
 // Version returns the cluster version at the store's position in the log.
@@ -21,10 +21,11 @@ func (v *View) Version() version.Version { return v.meta.version }
 // SupportedVersions returns Options.Versions.
 func (s *Store) SupportedVersions() version.Range { return s.opts.Versions }
 
-// MemberVersions returns what the last command.VersionChange has recorded. The caller must not change it.
+// MemberVersions returns the members' supported versions, as recorded by the last command.VersionChange. The caller
+// must not modify the result.
 func (s *Store) MemberVersions() []command.MemberVersions { return s.published.Load().meta.members }
 
-// changeVersions applies a command.VersionChange. The next entry already follows the new version, also within this
+// changeVersions applies a command.VersionChange. The new version applies from the next entry on, even within this
 // batch.
 func (b *batch) changeVersions(c *command.Command) error {
 	if c.Versions.Raise && c.Version > b.meta.version {
@@ -42,10 +43,11 @@ func (b *batch) changeVersions(c *command.Command) error {
 	return nil
 }
 
-// versionRow returns the value of row V.
+// versionRow returns the value of the row that holds the cluster version.
 func (m *meta) versionRow() []byte { return command.AppendVersion(nil, m.version) }
 
-// decodeVersion decodes the beginning of row V or of the applied row. Errors: version.UnsupportedError, ErrCorrupt.
+// decodeVersion decodes the cluster version at the start of the version row or the applied row. The error is a
+// version.UnsupportedError or ErrCorrupt.
 func decodeVersion(d *codec.Decoder, supported version.Range) (version.Version, error) {
 	v := command.DecodeVersion(d)
 	if d.Failed() {

@@ -11,10 +11,10 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// View is a consistent, pinned state of the store. It must be closed.
+// View is a consistent snapshot of the store, for reading. It must be closed.
 //
-// Every read of a view may fail with ErrClosed if the store was closed before the view was made, with ErrCorrupt, or
-// with an error of the disk. A method whose callback returns an error stops and returns that error.
+// Every read may fail with ErrCorrupt or an I/O error, or with ErrClosed if the store was closed before the view was
+// created. If a callback returns an error, the method stops and returns that error.
 type View struct {
 	mvcc.View
 	*published
@@ -29,7 +29,7 @@ type published struct {
 	meta     meta
 }
 
-// publish makes a state the one that readers see, and takes over its snapshot.
+// publish makes m and snapshot the state that readers see. It takes ownership of snapshot.
 func (s *Store) publish(m meta, snapshot *mvcc.Snapshot) {
 	s.meta = m
 	if old := s.published.Swap(&published{gen: s.gen, snapshot: snapshot, meta: m}); old != nil {
@@ -37,7 +37,8 @@ func (s *Store) publish(m meta, snapshot *mvcc.Snapshot) {
 	}
 }
 
-// pin returns the published state, whose generation the caller must release. The only error is ErrClosed.
+// pin returns the published state with a reference to its database, which the caller must drop with gen.release. The
+// only error is ErrClosed.
 func (s *Store) pin() (*published, error) {
 	for {
 		now := s.published.Load()
@@ -50,7 +51,7 @@ func (s *Store) pin() (*published, error) {
 	}
 }
 
-// View pins the newest state. It takes no lock and reads nothing.
+// View returns a view of the newest state. It takes no lock and does no I/O.
 func (s *Store) View() *View {
 	for {
 		p, err := s.pin()
@@ -62,13 +63,14 @@ func (s *Store) View() *View {
 			return &View{View: p.snapshot.View(), published: p, s: s}
 		}
 
-		// A later state is published. The release can only fail for a generation that was replaced or closed.
+		// A newer state has been published in the meantime, so try again. The release can fail only for a database that
+		// was replaced or closed.
 		_ = p.gen.release()
 	}
 }
 
-// Within returns the same state for one goroutine of a request; see mvcc.View.Within. Close either v or the result, not
-// both.
+// Within returns a copy of the view whose reads are limited by ctx and b; see mvcc.View.Within. Close either v or the
+// copy, not both.
 func (v *View) Within(ctx context.Context, b Budget) *View {
 	return &View{View: v.View.Within(ctx, b), published: v.published, s: v.s}
 }
@@ -92,8 +94,8 @@ func (v *View) RetainedAfter() (Revision, error) {
 	return max(v.State.Purged, origin.Revision), err
 }
 
-// Uncompact makes this view read as if the last compaction had been at an earlier revision, as far as GC has left the
-// history. Compacted returns the result. It must not be called during another use of the view.
+// Uncompact lowers this view's compacted revision to the revision to, as far as garbage collection has left the history
+// intact. Compacted returns the result. It must not be called concurrently with another use of the view.
 func (v *View) Uncompact(to Revision) {
 	if to >= v.State.Compacted {
 		return
@@ -103,8 +105,8 @@ func (v *View) Uncompact(to Revision) {
 	}
 }
 
-// RetainedEvents is StoredEvents for the events after a revision, including compacted ones that are not purged yet.
-// It returns ErrCompacted if the revision is before RetainedAfter.
+// RetainedEvents calls f, in order, for the events after the given revision, until f returns false. It includes events
+// that are compacted but not purged yet. It returns ErrCompacted if after is before RetainedAfter.
 func (v *View) RetainedEvents(after Revision, f func(Event) bool) error {
 	oldest, err := v.RetainedAfter()
 	if err != nil {
@@ -126,15 +128,15 @@ func (v *View) Leases(f func(Lease) bool) error {
 	return cmp.Or(err, stopped)
 }
 
-// Export passes the whole state to f in chunks, in order. A chunk is a sequence of rows, each as length-prefixed key
-// and value. f must not keep it.
+// Export passes the whole state to f, in order and in chunks. A chunk is a sequence of rows, each encoded as a
+// length-prefixed key and value. f must not retain the chunk.
 func (v *View) Export(f func(chunk []byte) error) error {
 	return v.ExportFrom(nil, func(_, chunk []byte) error { return f(chunk) })
 }
 
-// ExportFrom is Export starting with the chunk whose first row has the key from; nil is the first chunk. f also
-// receives the key of each chunk's first row, and must keep neither argument. The end of a chunk depends only on its
-// beginning and on the state, so an export of the same view that starts later produces the same chunks.
+// ExportFrom is like Export, but resumes at the chunk whose first row has the key from, or at the beginning if from is
+// nil. f also receives the key of each chunk's first row, and must not retain either argument. The end of a chunk
+// depends only on its start and on the state, so a resumed export of the same view produces the same chunks.
 func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error {
 	var first, chunk []byte
 	err := v.rows(from, func(key, value []byte) error {

@@ -11,20 +11,23 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// A small transaction can scan many keys. No other command is applied meanwhile, and the member does the work again
-// when it replays its log. So the plan counts the keys as it passes them, and stops at Limits.Work.
+// A small transaction can scan very many keys. No other command is applied meanwhile, and a member repeats the work
+// when it replays its log. The planner (plan.go) therefore counts the keys that it visits, and rejects the transaction
+// at Limits.Work.
 //
-// Invariant: all members count the same. A scan therefore counts only the keys that it passes on every member:
+// Invariant: all members count the same work. A scan therefore counts only the keys that it visits on every member,
+// regardless of garbage collection (GC) and of how a member divides the key space into regions (see package mvcc):
 //
 //	compacted at 5           a: put@2   b: put@3 delete@4   c: put@3 delete@7
 //	a scan of the present    counts a. It skips c or not, depending on the member's regions
 //	a scan at revision 6     counts a and c. GC may have removed b on one member and not on another
 //
-// The other keys may take time as well. Only the number of passes over them can be bounded. Ranges that do not overlap
-// make up one pass, and each pass after the second counts as command.PassWork.
+// The uncounted deleted keys take time as well, so the number of passes over them is limited instead. Ranges that do
+// not overlap form one pass, and each pass after the second costs command.PassWork.
 //
-// A page needs only its first keys, and takes the number of the others from the regions. Members differ in their
-// regions, so it counts what the worst regions would cost. This is a page with a limit of 1, of 30,000 keys:
+// A page (a range with a limit) visits only its first keys, and gets the number of remaining keys from the regions'
+// counters. Because regions differ between members, it is charged for the worst case. For example, a page with a limit
+// of 1 in a range of 30,000 keys costs:
 //
 //	begin the scan                                                                        100
 //	visit two keys; the second shows that there are more                                    2
@@ -37,7 +40,7 @@ const countedRegions = 2
 // pass is a set of ranges that do not overlap.
 type pass struct {
 	keys mvcc.Coverage
-	work int // counted for its deleted keys, at most command.PassWork
+	work int // the work charged for deleted keys in this pass, at most command.PassWork
 }
 
 func (p *planner) addWork(work int) error {
@@ -48,8 +51,8 @@ func (p *planner) addWork(work int) error {
 	return nil
 }
 
-// addToPass adds a span to the first pass that has none of its keys, and reports whether that is a plain pass.
-// deletedWork is what the deleted keys of the span may cost.
+// addToPass adds s to the first pass that it does not overlap. plain reports whether that is one of the first
+// command.PlainPasses passes, which are not charged for deleted keys. Any other pass is charged up to deletedWork.
 func (p *planner) addToPass(s mvcc.Span, deletedWork int) (plain bool, err error) {
 	i := slices.IndexFunc(p.passes, func(other pass) bool { return !other.keys.Overlaps(s) })
 	if i < 0 {
@@ -76,7 +79,8 @@ func (p *planner) addResponse(bytes int) error {
 	return nil
 }
 
-// addKept counts a value that a put keeps. The first one fits into memory: a request has contained it.
+// addKept accounts for a value that a put with IgnoreValue keeps. The first value does not count towards
+// limit.KeptBytes, because it once fit in a request.
 func (p *planner) addKept(bytes int) error {
 	p.keptValues++
 	if p.keptValues > 1 {
@@ -88,13 +92,13 @@ func (p *planner) addKept(bytes int) error {
 	return p.addWork(command.KeyWork(bytes))
 }
 
-// plannedState is the state that a write reads, and counts the work. Single keys of the newest state count as none: the
-// size of the request bounds their number.
+// plannedState is the state that a writing transaction reads during its plan phase. It counts the work of each read.
+// Single-key reads at the newest revision are free, because the request size bounds their number.
 type plannedState struct {
 	*planner
-	// at is the revision. 0 and less are the newest state, with the writes that the plan has noted.
+	// at is the revision to read. 0 or less means the newest state, including the writes that the planner has noted.
 	at Revision
-	// deleting is set for the scan of a range that has just been noted as deleted. It still finds those keys.
+	// deleting is set to scan a range that has just been noted as deleted. The scan still finds that range's keys.
 	deleting bool
 }
 
@@ -102,7 +106,7 @@ func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) 
 	if s.at > 0 {
 		return s.findPast(key)
 	}
-	if err := s.indexWrites(); err != nil || s.deleted.Contains(key) { // no put may follow the deletion of its key
+	if err := s.indexWrites(); err != nil || s.deleted.Contains(key) { // a deleted key cannot be put again
 		return KeyValue{}, false, err
 	}
 
@@ -110,7 +114,8 @@ func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) 
 		return *own, own.Version > 0, nil
 	}
 
-	// The cache answers repeated reads of a missing key. In the database each would pass all its removed versions.
+	// Use the cache, so that repeated reads of a missing key are cheap. In the database, each read would step over all
+	// the key's removed versions.
 	newest, err := s.b.keys.Newest(key)
 	if err != nil || newest.Version == 0 {
 		return KeyValue{}, false, err
@@ -134,7 +139,7 @@ func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
 	}
 
 	kv, err := s.b.keys.VersionAt(key, s.at)
-	if err == nil && kv.Version == 0 { // the lookup may have passed all removed versions
+	if err == nil && kv.Version == 0 { // the lookup may have stepped over many removed versions
 		_, err = s.addToPass(mvcc.Span{Lo: key, Hi: append(bytes.Clone(key), 0)}, command.PassWork)
 	}
 	return kv, kv.Version > 0, err
@@ -148,13 +153,13 @@ func (s *plannedState) Scan(lo, hi []byte, f func(KeyValue) error) error {
 	return s.visitKeys(lo, hi, free, f)
 }
 
-// canCount reports whether scanFirst can read a span. The regions have neither the past nor the deleted ranges of the
-// plan.
+// canCount reports whether scanFirst can be used for keys. The regions' counters reflect neither past revisions nor the
+// ranges that this transaction deletes.
 func (s *plannedState) canCount(keys mvcc.Span) bool {
 	return s.at <= 0 && !s.deleting && !s.deleted.Overlaps(keys)
 }
 
-// scanFirst is Scan for the first n keys of a span. It returns the number of the other keys.
+// scanFirst calls f for the first n keys in the span, and returns the number of remaining keys.
 func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error) (others int64, err error) {
 	// The scan may find nothing in its first region, and then each key in another region.
 	regions := 1 + int(min(n, command.PassWork)) + countedRegions
@@ -190,7 +195,7 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 	return others, s.addWork(int(min(others, countedRegions*command.RegionWork)))
 }
 
-// visitKeys is Scan after beginScan.
+// visitKeys scans [lo, hi) after beginScan has been called. It charges for each key unless free is set.
 func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) error) error {
 	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
 	visit := func(newest *KeyValue) (err error) {
@@ -224,7 +229,7 @@ func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) erro
 	return s.written.ScanOver(s.b.keys.ScanPresent, lo, hi, visit)
 }
 
-// beginScan counts the beginning of a scan, and reports whether Limits.FreePass exempts its keys.
+// beginScan charges for the start of a scan, and reports whether Limits.FreePass exempts the scan's keys.
 func (s *plannedState) beginScan(keys mvcc.Span, deletedWork int) (free bool, err error) {
 	if err := s.addWork(command.SeekWork); err != nil || s.deleting { // the deleted spans do not overlap
 		return s.limits.FreePass, err
@@ -233,7 +238,8 @@ func (s *plannedState) beginScan(keys mvcc.Span, deletedWork int) (free bool, er
 	return plain && s.limits.FreePass, err
 }
 
-// Complete reads a value that is compared or sorted by. No response bounds these, so they always count.
+// Complete reads a value for a compare or for sorting. The response size does not bound such reads, so they always
+// count as work.
 func (s *plannedState) Complete(kv KeyValue) (KeyValue, error) {
 	if err := s.addWork(kv.ValueBytes() / command.BytesPerKey); err != nil {
 		return KeyValue{}, err
@@ -241,8 +247,8 @@ func (s *plannedState) Complete(kv KeyValue) (KeyValue, error) {
 	return s.b.keys.Stored().Complete(kv)
 }
 
-// FetchAll reads values that only the response needs. If one is damaged, the command is applied without a response, as
-// on the other members.
+// FetchAll reads values that only the response needs. If one is corrupt, the command is still applied, as on the other
+// members, but without a response.
 func (s *plannedState) FetchAll(kvs []KeyValue) error {
 	err := s.b.keys.Stored().FetchAll(kvs)
 	if err != nil && s.b.s.gen.noteDamage(err) {
