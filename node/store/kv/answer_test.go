@@ -33,7 +33,7 @@ func answerSize(r *Result) (n int) {
 	return n
 }
 
-// TestBranchNotTakenIsFree: a range in the other branch is neither scanned nor counted as a response.
+// A range in the branch that a transaction does not take counts towards neither its work limit nor its response limit.
 func TestBranchNotTakenIsFree(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, commandOf(numberedPuts("p", 100, make([]byte, 10_000))...))
@@ -42,12 +42,13 @@ func TestBranchNotTakenIsFree(t *testing.T) {
 	c.Txn.Failure = everything().Success
 	s.want(nil, c)
 
+	// The compare fails now that x exists, so the range is executed.
 	c.Limits.Work = 1000
 	c.Txn.Compares = []Compare{{Key: []byte("x")}}
 	s.want(limit.ErrResponseBytes, c)
 }
 
-// TestRangesHoldOnlyTheirResult: a range needs memory only for what it returns, in a read and in a write.
+// A range needs memory only for the keys that it returns, both in a read and in a logged transaction.
 func TestRangesHoldOnlyTheirResult(t *testing.T) {
 	const valueBytes, keyBytes = 10_000, 300
 	s := newLimitStore(t)
@@ -92,7 +93,7 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 	}
 }
 
-// TestLongReadsTakeSteps: every long pass calls Budget.Step and stops at its error. A short read does not call it.
+// Every kind of long read calls Budget.Step, and stops at its error. A short read does not call it.
 func TestLongReadsTakeSteps(t *testing.T) {
 	s := newLimitStore(t)
 	leased := numberedPuts("p", 2*mvcc.StepWork, nil)
@@ -130,8 +131,8 @@ func TestLongReadsTakeSteps(t *testing.T) {
 	}
 }
 
-// TestMaxBatchBytes applies small entries that each keep a value of one megabyte. They must be split into several
-// batches, with the same final state.
+// Small entries that each rewrite an existing value of 1 MiB (IgnoreValue) are split into several batches. The final
+// state is the same as when they are applied one by one.
 func TestMaxBatchBytes(t *testing.T) {
 	const n = 100
 	log := puts(1, 1, letter, string(bytes.Repeat([]byte("v"), 1<<20)))
@@ -161,7 +162,7 @@ func TestMaxBatchBytes(t *testing.T) {
 		t.Errorf("%s in full batches, %s one by one", x, y)
 	}
 
-	// The batch includes the membership change.
+	// A batch must not end early before it has applied the membership change.
 	c := Command{
 		ID:    CommandID{Origin: 1, Incarnation: 1, Seq: n + 1},
 		Floor: n + 1,

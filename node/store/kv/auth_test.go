@@ -102,8 +102,8 @@ func authEntries() (entries []Entry) {
 	return entries
 }
 
-// TestPermissionsAtApply restarts the store at every position of the log. Results and state depend neither on that nor
-// on the batches.
+// Permissions are checked when a command is applied. The test restarts the store at every position of the log, and
+// neither the results nor the final state may depend on that position.
 func TestPermissionsAtApply(t *testing.T) {
 	entries := authEntries()
 	var hashes []string
@@ -164,7 +164,7 @@ func TestCommandsOfUsersAreFrozen(t *testing.T) {
 	}
 }
 
-// TestOnlyRootRepairs: with authentication, the last disk space is for root's commands that do not add data.
+// With authentication enabled, only root's commands that add no data may use the last free disk space.
 func TestOnlyRootRepairs(t *testing.T) {
 	s := mustOpen(t, "s", small(vfs.NewMem()))
 	defer s.Close()
@@ -181,7 +181,8 @@ func TestOnlyRootRepairs(t *testing.T) {
 	}
 }
 
-// TestOnlyResetsOfCheckpointsRepair: a renewal waits for a reset. Other checkpoints can wait for disk space.
+// A lease checkpoint may use the last free disk space only if it resets the remaining TTL, because a renewal waits for
+// that. Other checkpoints can wait.
 func TestOnlyResetsOfCheckpointsRepair(t *testing.T) {
 	s := mustOpen(t, "s", small(vfs.NewMem()))
 	defer s.Close()

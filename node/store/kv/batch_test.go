@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 )
 
-// TestBlocksHaveLittleSpareCapacity: the receiver of the blocks bounds its memory by their length.
+// The event blocks in Changes have little spare capacity, because the watch hub accounts only for their length.
 func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 	length, capacity := 0, 0
 	s := mustOpen(t, "s", Options{
@@ -23,7 +23,7 @@ func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 	defer mustClose(t, s)
 
 	w := &entryBuilder{}
-	separated := Op{Put: &PutRequest{Key: []byte("large"), Value: make([]byte, 600)}} // begins a second block
+	separated := Op{Put: &PutRequest{Key: []byte("large"), Value: make([]byte, 600)}} // starts a second block
 	for i := range 100 {
 		mustApply(t, s, []Entry{w.entry(putOf(numbered(i)), separated)})
 	}
@@ -62,7 +62,7 @@ func (r rowRecorder) Set(key, _ []byte) error {
 	return nil
 }
 
-// TestRowOrder: the order of a map does not reach the database.
+// Lease and deduplication rows are written in key order, so that Go's random map order does not affect the database.
 func TestRowOrder(t *testing.T) {
 	s := mustOpen(t, "s", Options{Engine: memory.New()})
 	defer mustClose(t, s)

@@ -99,7 +99,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkCreate measures the put of a new key at a random place, which also changes a region.
+// BenchmarkCreate measures the put of a new key at a random position, which also updates the store's key counts.
 func BenchmarkCreate(b *testing.B) {
 	s := mustOpen(b, b.TempDir(), Options{})
 	defer mustClose(b, s)
@@ -148,7 +148,7 @@ func BenchmarkRange(b *testing.B) {
 	})
 }
 
-// BenchmarkRevoke measures the revocation of one lease with one key, on one member, 64 in a command.
+// BenchmarkRevoke measures the cost per lease of revoking leases with one key each, 64 leases per command.
 func BenchmarkRevoke(b *testing.B) {
 	s := mustOpen(b, b.TempDir(), Options{})
 	defer mustClose(b, s)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// FuzzDecodersAllocate: no decoder of a command or row allocates more than a fixed multiple of its input. The factor is
-// high because an operation of a few bytes is decoded to a large structure, and slices double as they grow.
+// No decoder of a command or row allocates more than a fixed multiple of its input size. The factor is high because an
+// operation of a few bytes is decoded into a large structure, and slices double as they grow.
 func FuzzDecodersAllocate(f *testing.F) {
 	c := sample()
 	complete := c.AppendTo(nil)

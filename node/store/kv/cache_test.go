@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestPutsDoNotReadTheDatabase: after the first access to a key, puts of it do not read the database, and results stay
-// correct.
+// After the first access to a key, puts find its previous version in the cache instead of reading the database, and the
+// resulting versions are still correct.
 func TestPutsDoNotReadTheDatabase(t *testing.T) { onEachEngine(t, testPutsDoNotReadTheDatabase) }
 
 func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
@@ -79,7 +79,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	}
 }
 
-// TestLargeRemovalKeepsTheCache: the keys of a large deletion or revocation do not replace those that are in use.
+// A large range deletion or lease revocation does not evict the keys that are in use from the cache.
 func TestLargeRemovalKeepsTheCache(t *testing.T) {
 	const lease = 1
 	used := Command{Txn: Txn{Success: numberedPuts("used/", 10, nil)}}

@@ -90,7 +90,7 @@ func TestCommandsRoundTrip(t *testing.T) {
 
 }
 
-// TestDecodersAllocateWithTheirInput: decoders do not allocate memory for a length or count that exceeds their input.
+// Decoders do not allocate memory for a length or count that exceeds the size of their input.
 func TestDecodersAllocateWithTheirInput(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	c := sample()
@@ -164,7 +164,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	})
 }
 
-// FuzzDecodeRows: rows that can be decoded keep their meaning when they are encoded again.
+// Any row that can be decoded survives another round trip unchanged.
 func FuzzDecodeRows(f *testing.F) {
 	m := meta{
 		version: version.First,
@@ -201,7 +201,7 @@ func FuzzDecodeRows(f *testing.F) {
 	})
 }
 
-// FuzzImport: no chunk makes an import panic.
+// No snapshot chunk makes an import panic.
 func FuzzImport(f *testing.F) {
 	w := window{incarnation: 3, floor: 65, bits: []uint64{2}}
 	m := newMeta()
@@ -237,7 +237,7 @@ func FuzzImport(f *testing.F) {
 	})
 }
 
-// TestGoldenForms pins the encoding of all rows, which is frozen.
+// TestGoldenForms pins the encoding of all rows, which must not change.
 func TestGoldenForms(t *testing.T) {
 	m := meta{
 		version: version.First,

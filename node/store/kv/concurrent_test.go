@@ -70,6 +70,7 @@ func pairedPuts(first uint64, n int) []Entry {
 	return entries
 }
 
+// readConcurrently alternately reads both keys and one key of pairedPuts until done is set, and checks each result.
 func readConcurrently(t *testing.T, s *Store, reader int, done *atomic.Bool) {
 	pair := Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("a"), End: []byte{0}}}}}
 	last, reads := Revision(1), 0
@@ -137,7 +138,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		v := s.View()
 		mustClose(t, v)
 		rounds++
-		if s.Work() <= before || s.Applied().Index != before { // Work counts the commits that have begun
+		if s.Work() <= before || s.Applied().Index != before { // Work counts the commits that have started
 			rounds = 0
 		}
 		if time.Now().After(deadline) {

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// BenchmarkCount counts a million keys: on its own, with a page of 500 keys from a random position, and with such a
-// page at an earlier revision, like the pages of one list during writes.
+// BenchmarkCount measures counts in a store with a million keys: a count of all keys, a page of 500 keys from a random
+// position (whose response includes a count), and such a page at an earlier revision, as in a paginated list during
+// writes.
 func BenchmarkCount(b *testing.B) {
 	const n = 1_000_000
 	s := mustOpen(b, b.TempDir(), Options{})

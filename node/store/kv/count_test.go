@@ -41,6 +41,7 @@ func (w *entryBuilder) keys(from, to int) []Entry {
 	return entries
 }
 
+// inRegions returns options for an in-memory store that counts its keys in regions of the given size.
 func inRegions(size int) Options {
 	return Options{Engine: memory.New(), CacheSlots: 16, RegionKeys: size}
 }
@@ -105,7 +106,8 @@ func (i countedIterator) Seek(key []byte) bool {
 	return i.Iterator.Seek(key)
 }
 
-// TestCountIsCheap: from the start of a store on, a count does not scan its range, nor does a page in either order.
+// Even right after a restart, neither a count nor a page in either order scans its whole range. Each reads only a few
+// regions, the key ranges for which the store keeps counts.
 func TestCountIsCheap(t *testing.T) {
 	const n, size = 20_000, 64
 	o := inRegions(size)

@@ -13,15 +13,16 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// power simulates a loss of power just before the n-th change of a disk. It keeps a copy of the disk as found
-// afterwards, and which entries the store had reported as durable and had received by then.
+// powerCut simulates a power loss just before the n-th write operation on a disk. It keeps a copy of the disk as it
+// would be found afterwards, and records up to which index the store had received entries and had reported them as
+// durable.
 type power struct {
 	options func() Options // options for the store on this disk
 	mu      struct {
 		sync.Mutex
 		disk            *vfs.MemFS
 		changes         int
-		cutAt           int // 0: never
+		cutAt           int // the number of the write at which power is lost; 0 means never
 		rng             *rand.Rand
 		keep            int // percentage of the unsynced data that survives
 		reportedDurable uint64
@@ -78,11 +79,11 @@ func (p *power) lost() bool {
 	return p.mu.found != nil
 }
 
-// scenario is a scenario of one store: it applies, flushes, receives a snapshot, closes and opens again. It ends early
-// at the loss of power.
+// scenario is a fixed sequence of operations on one store: apply entries, flush, install a snapshot, apply more
+// entries, close and reopen. It ends early at the power loss.
 type scenario struct {
 	*modelTest
-	chunks [][]byte // the exported state at entry jump
+	chunks [][]byte // the snapshot, taken at the index jump
 	hash   string   // hash of the final state
 	jump   uint64
 	stop   uint64 // the last entry before the snapshot
@@ -147,7 +148,7 @@ func (st *scenario) run(p *power) error {
 	return errors.Join(st.apply(s, p, uint64(len(st.log))), s.Close())
 }
 
-// apply applies the entries up to last in batches, and flushes every fifth one.
+// apply applies the entries up to the index last in batches, and flushes after every fifth batch.
 func (st *scenario) apply(s *Store, p *power, last uint64) error {
 	for turn := 0; s.Applied().Index < last; turn++ {
 		if p.lost() {
@@ -235,9 +236,9 @@ func (st *scenario) checkRecovery(found Options, promised, handedOver uint64, cu
 	}
 }
 
-// TestPowerLoss cuts the power at every change of the disk, also during the switch to a snapshot. The store must open
-// with all entries that it had reported as durable and none that it had not received. After a replay of the rest of the
-// log, the state must be the same as without the loss of power.
+// TestPowerLoss cuts the power at every write to the disk, including during the switch to a snapshot. The store must
+// reopen with all entries that it had reported as durable, and none that it had not received. After the rest of the log
+// is replayed, the state must be the same as without the power loss.
 func TestPowerLoss(t *testing.T) {
 	for _, seed := range seeds.Of(t, 1) {
 		st := newScenario(t, seed)

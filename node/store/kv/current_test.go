@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// scatteredVersion returns the version of a revision. The order of the keys is unrelated to their revisions, and some
-// values are large enough to be separated.
+// scatteredVersion returns the version that the test writes at the given revision. The key order is unrelated to the
+// revision order, and some values are large enough to be stored in separate rows.
 func scatteredVersion(at kv.Revision) kv.KeyValue {
 	return kv.KeyValue{
 		Key:            fmt.Appendf(nil, "%x", uint32(at)*2654435761),
@@ -52,7 +52,8 @@ func scatteredView(t *testing.T, newest kv.Revision) *kv.View {
 	return view
 }
 
-// TestCurrentByRevisionScansOnce: a store of many times the memory takes one scan, unless there is no disk space.
+// CurrentByRevision scans a store that is many times larger than its sort memory only once. It needs more scans only if
+// there is no disk space for the external sort.
 func TestCurrentByRevisionScansOnce(t *testing.T) {
 	const keys = 5000
 	view := scatteredView(t, keys)

@@ -14,7 +14,8 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// storeWithValues writes a store whose newest table holds separated values, and returns the path of that table.
+// storeWithValues creates a store whose values are kept in separate rows, and returns the path of the table that holds
+// them.
 func storeWithValues(t *testing.T, fs *vfs.MemFS) (table string) {
 	t.Helper()
 	s := mustOpen(t, "s", Options{FS: fs, ValueSeparationThreshold: 1})
@@ -35,7 +36,7 @@ func storeWithValues(t *testing.T, fs *vfs.MemFS) (table string) {
 	return dir + names[i]
 }
 
-// TestCheckReadsEveryByte damages a table of an open store, whose cache hides that from reads.
+// Check detects a flipped bit in any byte of a table, even while the block cache hides the corruption from reads.
 func TestCheckReadsEveryByte(t *testing.T) {
 	fs := vfs.NewMem()
 	table := storeWithValues(t, fs)
@@ -66,7 +67,8 @@ func TestCheckReadsEveryByte(t *testing.T) {
 	}
 }
 
-// TestBackgroundWorkPausesAtDamage: Pebble cannot load the statistics of a table, and would retry without a pause.
+// If Pebble cannot load the statistics of a corrupt table, it retries without a pause. The store must slow that down by
+// calling DiskFull.Wait.
 func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 	fs := vfs.NewMem()
 	table := storeWithValues(t, fs)
@@ -91,7 +93,7 @@ func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 	}
 }
 
-// TestDamagedResponse: a write is applied although a value that only its response needs is lost.
+// A write is applied even if a value that only its response needs is lost.
 func TestDamagedResponse(t *testing.T) {
 	w, s := &entryBuilder{}, newLimitStore(t).Store
 	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", command.LargeValueBytes))})

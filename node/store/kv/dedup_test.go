@@ -9,8 +9,10 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// TestWindowAgainstASet compares a window with a plain set of all applied sequences. The decoded row must equal the
-// window.
+// To apply each command at most once, the store keeps a window for each origin (proposing member): a bitmap of the
+// applied sequence numbers above a floor, below which all commands count as applied.
+
+// A window admits the same commands as a plain set of all applied sequence numbers, and survives encoding and decoding.
 func TestWindowAgainstASet(t *testing.T) {
 	for _, seed := range seeds.Of(t, 30) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -30,7 +32,7 @@ func TestWindowAgainstASet(t *testing.T) {
 			case 4:
 				c.ID.Incarnation -= uint64(rng.IntN(2))
 			case 5:
-				// A floor above the command's own sequence counts as that sequence.
+				// A floor above the command's own sequence number is capped at that number.
 				c.Floor = c.ID.Seq + uint64(rng.IntN(3))
 			case 6:
 				next += uint64(rng.IntN(5000))
@@ -69,8 +71,8 @@ func TestWindowAgainstASet(t *testing.T) {
 	}
 }
 
-// TestCommandsAreAppliedOnce applies the commands of two origins to a store, to the same store after a restart, and to
-// one that received the state by snapshot.
+// Duplicates are detected in the same way by a running store, by the same store after a restart, and by a store that
+// has received the state in a snapshot.
 func TestCommandsAreAppliedOnce(t *testing.T) { onEachEngine(t, testCommandsAreAppliedOnce) }
 
 func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
@@ -163,8 +165,8 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	mustClose(t, received)
 }
 
-// TestWindowsAreBounded: an origin that never raises its floor and uses random sequences fills its window up to the
-// limit and no further. A snapshot preserves the window.
+// If an origin never raises its floor and uses random sequence numbers, its window grows to the limit and no further. A
+// snapshot preserves the window.
 func TestWindowsAreBounded(t *testing.T) { onEachEngine(t, testWindowsAreBounded) }
 
 func testWindowsAreBounded(t *testing.T, g testEngine) {

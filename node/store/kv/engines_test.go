@@ -12,10 +12,10 @@ import (
 
 // testEngine creates stores on one storage engine. The tests of the engine interface run on every engine.
 type testEngine interface {
-	// options returns the options for the store in dir, with its earlier data. They are small enough that little data
-	// rotates memtables and overflows the cache.
+	// options returns the options for opening or reopening the store in dir. Their sizes are so small that a little
+	// data rotates the memtables and overflows the cache.
 	options(dir string) Options
-	// generations returns the number of generations of the store in dir.
+	// generations returns the number of databases that the store in dir has on disk.
 	generations(dir string) int
 }
 
@@ -61,7 +61,7 @@ func (m memoryEngine) options(dir string) Options {
 
 func (m memoryEngine) generations(dir string) int { return len(m.disk(dir).Generations()) }
 
-// TestOpenOnce: a store can be open only once at a time, and the second attempt does not report corruption.
+// A store cannot be opened twice at the same time, and the second attempt does not report corruption.
 func TestOpenOnce(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		s := mustOpen(t, "s", g.options("s"))

@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/store/engine/lsm"
 )
 
-// fullDisk simulates a disk on which one operation on some files fails while it is full.
+// fullDisk simulates a full disk. While full is set, the operation op fails with err on the paths that files selects.
 type fullDisk struct {
 	full  atomic.Bool
 	op    errorfs.OpKind
@@ -44,8 +44,8 @@ func (f diskUsageFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: f.d.left.Load()}, nil
 }
 
-// TestFullDisk: a flush that fails, for lack of space or another reason, is delayed and retried. Reads and batches
-// continue in the meantime. Once there is space the flush succeeds, and no data is lost.
+// A flush that fails, for lack of space or another reason, waits in DiskFullPolicy.Wait and is then retried. Reads and
+// writes continue in the meantime. Once there is space, the flush succeeds and no data is lost.
 func TestFullDisk(t *testing.T) {
 	table := func(path string) bool { return strings.HasSuffix(path, ".sst") }
 	manifest := func(path string) bool { return strings.Contains(path, "MANIFEST-") }
@@ -87,6 +87,7 @@ func TestFullDisk(t *testing.T) {
 			flushed := make(chan error, 1)
 			go func() { flushed <- s.Flush() }()
 
+			// The flush keeps failing, while the store stays usable.
 			for range 3 {
 				select {
 				case err := <-waits:
@@ -100,6 +101,7 @@ func TestFullDisk(t *testing.T) {
 				more <- struct{}{}
 			}
 
+			// Free the space, and let the flush retry.
 			<-waits
 			disk.full.Store(false)
 			disk.left.Store(1 << 30)

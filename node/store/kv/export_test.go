@@ -39,8 +39,8 @@ func filled(t testing.TB, o Options, n, size int) *Store {
 	return s
 }
 
-// TestExportFromEveryChunk: a view's chunks are the same regardless of the chunk at which the export starts, and of
-// concurrent writes, flushes and compactions.
+// An export that resumes at any chunk produces the same chunks as the complete export, despite concurrent writes,
+// flushes and compactions.
 func TestExportFromEveryChunk(t *testing.T) {
 	s := filled(t, small(vfs.NewMem()), 900, 3000)
 	defer mustClose(t, s)
@@ -178,7 +178,7 @@ func TestImportOfManyTables(t *testing.T) {
 	}
 }
 
-// TestImportRejectsUnsortedRows: an import rejects rows that are not in ascending order.
+// An import rejects rows that are not in strictly ascending order.
 func TestImportRejectsUnsortedRows(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		s := filled(t, g.options("filled"), 300, 3000)

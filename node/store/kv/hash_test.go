@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// seekCountingFS counts the reads of tables that do not begin where the previous read has ended.
+// seekCountingFS counts the table reads that do not start where the previous read ended.
 type seekCountingFS struct {
 	vfs.FS
 
@@ -52,15 +52,15 @@ func (f seekCountingFile) ReadAt(b []byte, offset int64) (int, error) {
 	return f.File.ReadAt(b, offset)
 }
 
-// TestHashReadsSequentially: the hash needs no random read for each large value, although neither the order of the
-// keys nor the order of the events is the order of the values on disk.
+// Hash does not need a random read for each large value, although the values' order on disk matches neither the key
+// order nor the event order.
 func TestHashReadsSequentially(t *testing.T) {
 	const transactions, putsEach = 30, 50
 	const keys = transactions * putsEach
 
 	fs := &seekCountingFS{FS: vfs.NewMem()}
 	options := small(fs)
-	options.MemTableBytes = 64 << 20 // one flush, and so no compaction that reads meanwhile
+	options.MemTableBytes = 64 << 20 // a single flush, so that no compaction reads concurrently
 	w, s := &entryBuilder{}, mustOpen(t, "s", options)
 
 	large := noise(10_000)
@@ -85,8 +85,8 @@ func TestHashReadsSequentially(t *testing.T) {
 	}
 }
 
-// TestHashKeysDependsOnlyOnData: members agree whichever values they separate. The sum is fixed, because users
-// also compare members of different releases during an upgrade.
+// HashKeys returns the same sum regardless of which values a member stores in separate rows. The sum is pinned, because
+// users also compare members of different releases during an upgrade.
 func TestHashKeysDependsOnlyOnData(t *testing.T) {
 	const (
 		want  = 0x9157d1bb

@@ -38,7 +38,8 @@ func historySum(s *Store) uint64 {
 	return v.HistorySum()
 }
 
-// TestHistorySumTellsHistoriesApart: equal states at equal revisions have other sums if an earlier write differs.
+// The history sum is a checksum of all writes. Two stores with the same keys at the same revision have different sums
+// if an earlier write differed.
 func TestHistorySumTellsHistoriesApart(t *testing.T) {
 	onEachEngine(t, testHistorySumTellsHistoriesApart)
 }
@@ -58,7 +59,8 @@ func testHistorySumTellsHistoriesApart(t *testing.T, g testEngine) {
 	}
 }
 
-// TestRetainedHistory: compacted events stay until they are released, and give the sums of earlier revisions.
+// With Options.RetainHistory, compacted events stay until RetainAfter releases them, and yield the history sums of
+// earlier revisions.
 func TestRetainedHistory(t *testing.T) { onEachEngine(t, testRetainedHistory) }
 
 func testRetainedHistory(t *testing.T, g testEngine) {
@@ -67,7 +69,7 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", options)
 	defer mustClose(t, s)
 
-	large := string(make([]byte, 2000)) // a separated value
+	large := string(make([]byte, 2000)) // stored in a separate row
 	deletion := Command{Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}}}}
 	want := map[Revision]uint64{1: 0}
 	for _, c := range []Command{putCommand("a", large), putCommand("b", "v"), putCommand("a", "v"), deletion} {
@@ -96,7 +98,7 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 	}
 }
 
-// TestOrigin: a detached store names its ancestors, and has no history before its raised revision.
+// After Detach, the store lists its ancestor clusters, nearest first, and has no history before its raised revision.
 func TestOrigin(t *testing.T) { onEachEngine(t, testOrigin) }
 
 func testOrigin(t *testing.T, g testEngine) {

@@ -30,7 +30,7 @@ func files(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// TestInspectChangesNothing checks Inspect on a store and on directories without one.
+// Inspect modifies no file, whether or not the directory contains a store.
 func TestInspectChangesNothing(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(dir, Options{})
@@ -41,7 +41,7 @@ func TestInspectChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	unfinished := t.TempDir() // the remains of a first start that was interrupted
+	unfinished := t.TempDir() // as left by an interrupted first start
 	if err := os.Mkdir(filepath.Join(unfinished, "gen-0000000000000001"), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 // leasedKeys is the number of keys of each prefix in openWithLease.
 const leasedKeys = 100
 
-// openWithLease returns a store in which lease -1 has keys with the prefixes a, c and e. rows counts the reads of
-// views.
+// openWithLease returns a store in which lease -1 has keys with the prefixes a, c and e. The store counts the rows that
+// it reads in rows.
 func openWithLease(t *testing.T, rows *atomic.Int64) *Store {
 	s := mustOpen(t, "s", Options{Engine: rowCounter{memory.New(), rows}})
 	t.Cleanup(func() { mustClose(t, s) })
@@ -31,7 +31,7 @@ func openWithLease(t *testing.T, rows *atomic.Int64) *Store {
 	return s
 }
 
-// rightsWith returns the rights of a user with some permissions.
+// rightsWith returns the rights of a user with the given permissions.
 func rightsWith(t *testing.T, permissions ...auth.Permission) auth.Rights {
 	state, err := auth.New().Apply(&auth.Change{
 		Op:      auth.SetManaged,
@@ -43,7 +43,7 @@ func rightsWith(t *testing.T, permissions ...auth.Permission) auth.Rights {
 	return rights
 }
 
-// TestAuthorizeLeaseSkipsPermittedKeys: the check finds any denied key, and reads one row for each permission.
+// AuthorizeLease finds any key of the lease that the user may not access, but reads only one row per permission.
 func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
 	var rows atomic.Int64
 	s := openWithLease(t, &rows)

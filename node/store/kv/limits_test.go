@@ -14,7 +14,8 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// limitStore applies commands to a store in memory, as a member that creates no responses.
+// limitStore is an in-memory store with helpers for applying commands. It builds no responses, like a member whose
+// clients did not send the commands.
 type limitStore struct {
 	*Store
 	t    *testing.T
@@ -54,7 +55,8 @@ func (s *limitStore) apply(commands ...Command) (errs []error) {
 	return errs
 }
 
-// want applies commands together. The last one must have that error, and all others none.
+// wantLastError applies the commands together. The last command must fail with want, which may be nil, and all others
+// must succeed.
 func (s *limitStore) want(want error, commands ...Command) {
 	s.t.Helper()
 	errs := s.apply(commands...)
@@ -66,7 +68,7 @@ func (s *limitStore) want(want error, commands ...Command) {
 
 func commandOf(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
 
-// numberedPuts returns puts of the keys prefix0 and so on.
+// numberedPuts returns n puts of the keys prefix+"0", prefix+"1", and so on.
 func numberedPuts(prefix string, n int, value []byte) (ops []Op) {
 	for i := range n {
 		ops = append(ops, Op{Put: &PutRequest{Key: fmt.Append(nil, prefix, i), Value: value}})
@@ -76,11 +78,12 @@ func numberedPuts(prefix string, n int, value []byte) (ops []Op) {
 
 func prefixEnd(prefix string) []byte { return []byte(auth.OnPrefix(auth.Read, prefix).End) }
 
+// rangeOn returns a read of the first key with the given prefix, which also counts all such keys.
 func rangeOn(prefix string, revision Revision) Op {
 	return Op{Range: &RangeRequest{Key: []byte(prefix), End: prefixEnd(prefix), Revision: revision, Limit: 1}}
 }
 
-// oldestOn returns a read that must visit all keys of a prefix.
+// oldestOn returns a read of the oldest key with the given prefix, which must visit all such keys.
 func oldestOn(prefix string) Op {
 	op := rangeOn(prefix, 0)
 	op.Range.Target = command.SortByCreate
@@ -92,13 +95,13 @@ func deleteOn(prefix string) Op {
 	return Op{Delete: &DeleteRequest{Key: []byte(prefix), End: prefixEnd(prefix)}}
 }
 
-// comparesOn returns a transaction with n compares of a prefix, which hold.
+// comparesOn returns a transaction with n compares of all keys with the given prefix. The compares are true.
 func comparesOn(prefix string, n int) Txn {
 	c := Compare{Key: []byte(prefix), End: prefixEnd(prefix), Result: CompareNotEqual, Number: -1}
 	return Txn{Compares: slices.Repeat([]Compare{c}, n)}
 }
 
-// TestLimitsAtApply: a transaction beyond a limit is rejected when it is applied, and changes nothing.
+// A transaction that exceeds a limit is rejected when it is applied, and changes nothing.
 func TestLimitsAtApply(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil,
@@ -168,14 +171,14 @@ func TestLimitsAtApply(t *testing.T) {
 	}
 }
 
-// TestWorkSeesTheCommandBefore: compares are counted with the keys that the same batch has just written.
+// The work of a compare includes the keys that an earlier command in the same batch has written.
 func TestWorkSeesTheCommandBefore(t *testing.T) {
 	s := newLimitStore(t)
 	compares := Command{Txn: comparesOn("p", 32)}
 	s.want(limit.ErrWork, compares, commandOf(numberedPuts("p", 5000, nil)...), compares)
 }
 
-// TestLongKeysAreNotRead: the reads that bypass transactions have the limit, too.
+// The key length limit also applies to reads that do not go through the log.
 func TestLongKeysAreNotRead(t *testing.T) {
 	s := newLimitStore(t)
 	v := s.View()
@@ -189,7 +192,8 @@ func TestLongKeysAreNotRead(t *testing.T) {
 	}
 }
 
-// withUsers enables authentication. The users ua and ub may write the prefix of their name, and the prefix "shared".
+// withUsers returns a command that enables authentication. The users ua and ub may each write the keys that start with
+// their own name or with "shared".
 func withUsers() Command {
 	managed := auth.Managed{Prefix: "u", Enabled: true}
 	for _, name := range []string{"ua", "ub"} {
@@ -213,8 +217,8 @@ func attachBy(user, key string, id int64) Command {
 	return c
 }
 
-// TestLeaseShares: one user gets half of the leases, the next one half of the rest, and root all that remain. A
-// higher limit in the command gives a user more.
+// The first user can get half of the leases, the next user half of the rest, and root all that remain. A higher limit
+// in the command allows a user more.
 func TestLeaseShares(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, withUsers())
@@ -241,7 +245,7 @@ func TestLeaseShares(t *testing.T) {
 	s.want(nil, raised)
 }
 
-// TestLeaseOwners: a user can neither end another user's lease nor make it unusable for its owner.
+// A user can neither revoke another user's lease nor make it unusable for its owner.
 func TestLeaseOwners(t *testing.T) {
 	steps := []struct {
 		name string
@@ -287,7 +291,7 @@ func TestLeaseOwners(t *testing.T) {
 	}
 }
 
-// TestLeasesPassToUsersOfTheSameRole: an application keeps its leases when it changes to another user.
+// An application keeps access to its leases when it switches to another user with the same role.
 func TestLeasesPassToUsersOfTheSameRole(t *testing.T) {
 	change := func(c auth.Change) Command { return Command{Caller: auth.Caller{Name: auth.Root}, Auth: &c} }
 	add := func(user string) Command { return change(auth.Change{Op: auth.AddUser, User: user}) }

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestLoadWritesALargeRevisionInParts: a restore loads a backup before it knows the checksum. A forged backup that has
-// all of its keys in one revision must not exhaust the memory, or the restore would never reach an intact backup.
+// A restore loads a backup before it can verify the checksum. A forged backup with all its keys in one revision must
+// not exhaust the memory, or the restore would never get to try an intact backup.
 func TestLoadWritesALargeRevisionInParts(t *testing.T) {
 	const (
 		keys       = 200

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestManyValues: a range on several goroutines, and a pass in one or many parts, give each key its newest value. The
-// values are small, compressed or uncompressed, and their revisions are not in the order of the keys.
+// Every way of reading many values at once returns each key's newest value: a range that reads in parallel, and
+// CurrentByRevision with plenty or little memory. The values are inline, compressed or incompressible, and their
+// revision order differs from the key order.
 func TestManyValues(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))

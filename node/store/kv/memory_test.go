@@ -16,7 +16,8 @@ func onDisk(d *memory.Disk) Options {
 	return o
 }
 
-// TestPowerLossInMemory is TestPowerLoss on the memory engine: the power fails before or after each change of the disk.
+// TestPowerLossInMemory cuts the power just before or after each change to the in-memory engine's disk. Like
+// TestPowerLoss, it checks that the store recovers to a valid state.
 func TestPowerLossInMemory(t *testing.T) {
 	for _, seed := range seeds.Of(t, 2) {
 		st, cuts := newScenario(t, seed), 0

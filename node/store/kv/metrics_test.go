@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/metrics/metricstest"
 )
 
-// TestKeyCount: a store knows the number of its keys from its start on.
+// The key count metric includes the keys that were written before a restart.
 func TestKeyCount(t *testing.T) { onEachEngine(t, testKeyCount) }
 
 func testKeyCount(t *testing.T, g testEngine) {

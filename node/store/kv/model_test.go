@@ -25,7 +25,7 @@ type model struct {
 	leases    map[int64]Lease
 }
 
-// modelOrigin is the set of all applied sequences of one origin.
+// modelOrigin tracks the applied sequence numbers of one proposing member, to detect duplicate commands.
 type modelOrigin struct {
 	incarnation, floor uint64
 	seen               map[uint64]bool
@@ -141,13 +141,13 @@ func (m *model) checkpoint(c Checkpoint, term uint64) error {
 	return nil
 }
 
-// hashOutcome adds the outcome of a command to the effects checksum.
+// hashOutcome adds the outcome of a command to the expected state hash.
 func (m *model) hashOutcome(r Result) {
 	b := binary.AppendVarint([]byte{codec.Flags(r.Succeeded, r.Duplicate), byte(rejectionOf(r.Err))}, int64(r.Revision))
 	m.effects = crc32.Update(m.effects, crc32.MakeTable(crc32.Castagnoli), b)
 }
 
-// hashRow adds a change of a row other than a key's to the effects checksum.
+// hashRow adds a change of a lease or of the compacted revision to the expected state hash.
 func (m *model) hashRow(key string, row []byte) {
 	b := append(binary.AppendUvarint(nil, uint64(len(key))), key...)
 	b = append(binary.AppendUvarint(b, uint64(len(row))), row...)
@@ -181,8 +181,8 @@ func (m *model) admit(c Command) bool {
 	return true
 }
 
-// modelTxn is a transaction in execution: the state before it, the new state, and the branch that each (nested)
-// transaction takes, in the order of evaluation.
+// modelTxn is a transaction that is being executed. before is the state before it, and path lists which branch each
+// (nested) transaction takes, in the order of evaluation.
 type modelTxn struct {
 	*model
 	before map[string]KeyValue
@@ -213,6 +213,7 @@ func (x *modelTxn) end() {
 	}
 }
 
+// decide evaluates the compares of t and of its nested transactions, and appends the results to x.path.
 func (x *modelTxn) decide(t Txn) {
 	ok := true
 	for _, c := range t.Compares {
@@ -233,6 +234,7 @@ func pick(ok bool, t Txn) []Op {
 	return t.Failure
 }
 
+// step removes and returns the next branch decision from x.path.
 func (x *modelTxn) step() bool {
 	ok := x.path[0]
 	x.path = x.path[1:]
@@ -286,8 +288,8 @@ func within(kvs map[string]KeyValue, key, end []byte) []KeyValue {
 	return found
 }
 
-// writesOfAll returns the puts and deletes of operations. Like etcd, it compares each list with the lists of its nested
-// transactions.
+// writesOfAll returns the puts and deletes in ops, or ErrDuplicateKey if they conflict. Like etcd, it compares each
+// operation list with the lists of its nested transactions.
 func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 	deleted := func(key string) bool {
 		return slices.ContainsFunc(deletes, func(d DeleteRequest) bool {
@@ -365,7 +367,7 @@ func (x *modelTxn) check(t Txn) error {
 	return modelWrites(t)
 }
 
-// collect returns the operations that will be executed.
+// collect appends the operations that t will execute to all.
 func (x *modelTxn) collect(t Txn, all *[]Op) {
 	for _, op := range pick(x.step(), t) {
 		if op.Txn != nil {
@@ -406,8 +408,7 @@ func (x *modelTxn) run(t Txn) Result {
 	return res
 }
 
-// recordWrite adds the result of an operation on a key to the effects checksum, as specified in the package doc, and to
-// the events.
+// recordWrite adds a put or deletion to the events, and to the expected state hash as the package doc specifies.
 func (m *model) recordWrite(key string, kv KeyValue) {
 	b := binary.AppendUvarint(nil, uint64(len(key)))
 	b = append(b, key...)

@@ -2,7 +2,7 @@ package kv
 
 import "raftsman.dev/node/store/command"
 
-// The tests write many commands, and use these short names for them.
+// The tests of this package build many commands, and use these aliases to keep them short.
 
 type (
 	Command       = command.Command

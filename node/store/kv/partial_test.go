@@ -13,7 +13,10 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// inPartialBatches returns options with which every deleted key is a partial batch.
+// A deletion that is too large for memory is written to the database in "partial batches" before its commit. Readers
+// must not see partial batches, and Open must undo them after a crash.
+
+// inPartialBatches returns options with which every deleted key is written as its own partial batch.
 func inPartialBatches(d *memory.Disk) Options {
 	o := onDisk(d)
 	o.PartialBatchBytes = 1
@@ -43,10 +46,10 @@ func hashesByIndex(t *testing.T, log []Entry) []string {
 	return hashes
 }
 
-// TestCrashBetweenPartialBatches stops a random log at every commit, with all earlier partial batches durable. Readers
-// must still see the last complete batch, and so must the store when it is opened again, although every attempt to undo
-// the partial batches is interrupted too. The rest of the log must lead to the state, the state hash and the history
-// sum of a store that writes no partial batches.
+// TestCrashBetweenPartialBatches crashes the application of a random log at every engine commit, with all earlier
+// partial batches durable. Readers must still see the last complete batch. So must the reopened store, even though
+// every attempt to undo the partial batches is interrupted too. Applying the rest of the log must then give the same
+// state, state hash and history sum as in a store that writes no partial batches.
 func TestCrashBetweenPartialBatches(t *testing.T) {
 	const batch = 25
 	for _, seed := range seeds.Of(t, 3) {
@@ -96,7 +99,8 @@ func TestCrashBetweenPartialBatches(t *testing.T) {
 	}
 }
 
-// interruptUndo undoes the partial batches on a disk. It loses power after each commit, and returns how often.
+// interruptUndo repeatedly starts to undo the partial batches on disk, and loses power after one commit each time. It
+// returns the number of interruptions.
 func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 	for ; ; interruptions++ {
 		db, err := disk.Open(1, true, func(error) {})
@@ -107,7 +111,7 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: 1, Err: errPowerLoss})
 		_, _, err = mvcc.Open(db, m.State, mvcc.Options{RegionKeys: 4, Hash: memory.Hash})
 		disk.Set()
-		if err == nil { // the last commit is lost, and left to Open
+		if err == nil { // drop the last commit, so that the caller's Open has to repeat it
 			mustClose(t, db)
 			return interruptions
 		}
@@ -118,8 +122,8 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 	}
 }
 
-// TestPartialBatchesAfterPurge: a revision puts a key whose event is purged, and deletes it in a later partial batch.
-// The earlier version must come back if the revision is undone.
+// A revision puts a key whose earlier event is purged, and deletes it in a later partial batch. If the revision is
+// undone, the key's earlier version must come back.
 func TestPartialBatchesAfterPurge(t *testing.T) {
 	w := &entryBuilder{}
 	log := slices.Concat(w.keys(0, 5), []Entry{w.put("z", "1"), w.put("z", "2"), w.compact(8)})
@@ -162,7 +166,7 @@ func deleteRangeOf(key, end string) Op {
 	return Op{Delete: &DeleteRequest{Key: []byte(key), End: []byte(end)}}
 }
 
-// TestReadersSeeNoPartialBatches: while keys are put and deleted in partial batches, every read sees all of them or
+// While a set of keys is repeatedly put and then deleted in partial batches, every read sees either all of them or
 // none.
 func TestReadersSeeNoPartialBatches(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
@@ -211,8 +215,8 @@ func TestReadersSeeNoPartialBatches(t *testing.T) {
 	})
 }
 
-// TestLoaderRejectsPutAfterWrittenDeletion: the history cannot hold a deletion and a later put in one revision, and a
-// deletion that is already written cannot be left out.
+// The history cannot hold a deletion and a later put of one key in the same revision. The Loader normally drops the
+// deletion, but must fail if a partial batch has already written it.
 func TestLoaderRejectsPutAfterWrittenDeletion(t *testing.T) {
 	s := mustOpen(t, "s", inPartialBatches(memory.New()))
 	defer mustClose(t, s)

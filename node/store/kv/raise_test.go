@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// raisedStore returns a store in which the key k has the non-renewable lease 7.
+// raisedStore returns a store whose revision was raised, as after a restore. That makes its lease 7, to which the key k
+// is attached, non-renewable.
 func raisedStore(t *testing.T, options Options) *Store {
 	t.Helper()
 	s := mustOpen(t, "s", options)
@@ -19,7 +20,7 @@ func raisedStore(t *testing.T, options Options) *Store {
 	return s
 }
 
-// TestPutsWithANonRenewableLease: no put may result in a key that has such a lease. All other puts succeed.
+// A put fails if the resulting key would have a non-renewable lease. All other puts succeed.
 func TestPutsWithANonRenewableLease(t *testing.T) { onEachEngine(t, testPutsWithANonRenewableLease) }
 
 func testPutsWithANonRenewableLease(t *testing.T, g testEngine) {
@@ -51,7 +52,7 @@ func testPutsWithANonRenewableLease(t *testing.T, g testEngine) {
 	}
 }
 
-// TestCheckpointOfANonRenewableLease: the lessor replaces its copy of a lease with the change that it receives.
+// The change for a checkpoint must keep NonRenewable set, because the lessor replaces its copy of the lease with it.
 func TestCheckpointOfANonRenewableLease(t *testing.T) {
 	onEachEngine(t, testCheckpointOfANonRenewableLease)
 }

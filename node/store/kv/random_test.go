@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// small returns options with which little data rotates memtables, overflows the cache, has many regions and has
-// separated values.
+// smallOptions returns options with which a little data is enough to rotate memtables, overflow the cache, split
+// regions, and store values in separate rows.
 func small(fs vfs.FS) Options {
 	return Options{
 		FS:                       fs,
@@ -56,6 +56,7 @@ func newGenerator(seed uint64) *generator {
 	return &generator{rng: rand.New(rand.NewPCG(seed, 7)), incarnations: [3]uint64{1, 1, 1}, next: [3]uint64{1, 1, 1}}
 }
 
+// oneIn returns true with a probability of 1/in.
 func (g *generator) one(in int) bool { return g.rng.IntN(in) == 0 }
 
 func (g *generator) key() []byte {
@@ -88,6 +89,7 @@ func (g *generator) value() []byte {
 	return bytes.Repeat([]byte{byte('a' + g.rng.IntN(4))}, size)
 }
 
+// near returns a revision close to the current one, which may be in the future.
 func (g *generator) near() Revision { return g.now - Revision(g.rng.IntN(30)) + 2 }
 
 // past returns a revision that is often readable.
@@ -282,10 +284,10 @@ func (g *generator) other(c *Command) {
 // seen returns the index of an earlier entry.
 func (g *generator) seen() uint64 { return g.index - min(g.index, 1+uint64(g.rng.IntN(100))) }
 
-// fence returns a term, mostly 0 or the correct one.
+// fence returns a term for a lease command: mostly 0 or the current term, and sometimes a wrong term.
 func (g *generator) fence() uint64 { return []uint64{0, g.term, g.term, g.term + 1}[g.rng.IntN(4)] }
 
-// show formats a result for comparison. Like on the wire, nil and empty slices are equal.
+// show formats a result for comparison. As on the wire, nil and empty slices are equal.
 func show(r *Result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "id=%v rev=%d ok=%v dup=%v err=%q [", r.ID, r.Revision, r.Succeeded, r.Duplicate, sentinel(r.Err))
@@ -323,6 +325,7 @@ func showKVs(kvs []KeyValue) string {
 	return b.String()
 }
 
+// sentinel returns the text of the sentinel error that err matches, so that wrapped errors can be compared.
 func sentinel(err error) string {
 	for _, s := range []error{
 		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrFenced, ErrCompacted, ErrFutureRevision,
@@ -390,7 +393,7 @@ func (p *modelTest) catchUp(s *Store) {
 
 		n := min(uint64(1+p.gen.rng.IntN(size)), uint64(len(p.log))-at)
 		entries := slices.Clone(p.log[at : at+n])
-		for i := range entries { // which responses are created differs between members
+		for i := range entries { // members differ in which responses they build
 			entries[i].NoAnswer = p.gen.one(4)
 		}
 
@@ -560,7 +563,7 @@ func hashOf(t *testing.T, s *Store) string {
 	return fmt.Sprintf("%016x at %d", hash, at)
 }
 
-// open opens a store with a random size from which values are separated and of partial batches, different each time.
+// open opens a store with a random value separation threshold and partial batch size, which differ each time.
 func (p *modelTest) open(dir string) *Store {
 	o := p.engine.options(dir)
 	o.ValueSeparationThreshold = 1 + p.gen.rng.IntN(12)

@@ -12,8 +12,7 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 )
 
-// TestRejectedReadsDoNotAllocate: a read that exceeds the memory limit allocates no memory for the value, regardless of
-// the kind of read.
+// A read for which Budget.Reserve denies the memory does not allocate memory for the value, whatever the kind of read.
 func TestRejectedReadsDoNotAllocate(t *testing.T) {
 	const size, reads = 1 << 20, 50
 	full := errors.New("full")
@@ -50,7 +49,7 @@ func TestRejectedReadsDoNotAllocate(t *testing.T) {
 	}
 }
 
-// TestReadRejectedDuringWrites: a read that exceeds the memory limit is also rejected during concurrent writes.
+// A read returns the error of Budget.Reserve even if the key is overwritten while the read runs.
 func TestReadRejectedDuringWrites(t *testing.T) {
 	full := errors.New("full")
 	o := small(nil)
@@ -73,8 +72,8 @@ func TestReadRejectedDuringWrites(t *testing.T) {
 	}
 }
 
-// TestWaitingStreamHoldsNoIterators: while a stream waits for its client, it holds no rows or iterators, and memory is
-// reserved before each larger chunk.
+// While Stream calls a function that may block on the client, it holds no rows or iterators. It reserves memory before
+// each larger chunk.
 func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 	o, open := small(nil), &atomic.Int64{}
 	o.Engine = openCounter{memory.New(), open}

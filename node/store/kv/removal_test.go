@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// manyKeys is the number of keys of a large deletion in the tests of memory, and maxHeapGrowth how many bytes it may
-// take: about 200 for each key, which a single copy of all keys exceeds.
+// manyKeys is the number of keys in a large deletion, and maxHeapGrowth is the memory that the deletion may use. That
+// is about 200 bytes per key, which a single copy of all keys would exceed.
 const (
 	manyKeys      = 30_000
 	maxHeapGrowth = 6 << 20
@@ -34,8 +34,9 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// keptHeap is liveHeap, but measures again while that is above a bound. Pebble's flushes and compactions allocate in
-// the background, and all that counts as live if it falls within a collection. What the caller keeps counts every time.
+// keptHeap is like liveHeap, but measures again while the result is above bound. Pebble's flushes and compactions
+// allocate in the background, and that memory counts as live if it coincides with a garbage collection. Memory that the
+// code under test retains shows up in every measurement.
 func keptHeap(bound int64) int64 {
 	least := liveHeap()
 	for tries := 0; least > bound && tries < 50; tries++ {
@@ -44,7 +45,8 @@ func keptHeap(bound int64) int64 {
 	return least
 }
 
-// measuredStore is a store on Pebble and a real disk, whose memory hardly depends on its data.
+// measuredStore is a store that uses Pebble on a real disk with small caches, so that its memory hardly depends on its
+// data.
 type measuredStore struct {
 	*Store
 	entryBuilder
@@ -69,7 +71,7 @@ func openMeasured(t *testing.T) *measuredStore {
 	return s
 }
 
-// bounded runs f, and checks the live heap at its first commits, at some later ones and at its end.
+// wantBoundedMemory runs f, and checks the heap growth at its first commits, at every 16th commit, and at its end.
 func (s *measuredStore) bounded(what string, f func()) {
 	before := liveHeap()
 	peak, commits := before, 0
@@ -106,7 +108,7 @@ func (s *measuredStore) fill() {
 	}
 }
 
-// wantDeletions checks that the newest revision has deleted manyKeys keys, and follows a given one.
+// wantDeletions checks that the store is at the revision after+1, and that this revision has deleted all manyKeys keys.
 func (s *measuredStore) wantDeletions(after Revision) {
 	v := s.View()
 	defer mustClose(s.t, v)
@@ -156,7 +158,7 @@ func TestRevocationInBoundedMemory(t *testing.T) {
 	s.wantDeletions(before)
 }
 
-// TestLoadInBoundedMemory: a state may have any number of deletions at its own revision.
+// A loaded state may contain any number of deletions at its newest revision.
 func TestLoadInBoundedMemory(t *testing.T) {
 	deletions := func(yield func(KeyValue, error) bool) {
 		for i := range manyKeys {
@@ -202,8 +204,8 @@ func TestReplayInBoundedMemory(t *testing.T) {
 	s.wantDeletions(last)
 }
 
-// TestPurgeOfLargeRevision: GC purges a revision of many blocks completely, also if the compaction is right after it
-// and the store is opened again between the steps.
+// GC completely purges a revision that spans many history blocks, even if the compaction is right after that revision
+// and the store is reopened between GC steps.
 func TestPurgeOfLargeRevision(t *testing.T) {
 	o := inPartialBatches(memory.New())
 	s := mustOpen(t, "s", o)
@@ -232,8 +234,7 @@ func TestPurgeOfLargeRevision(t *testing.T) {
 	}
 }
 
-// TestReadBeforeLargeDeletion: a read before a deletion that was written in partial batches finds all keys, in a few
-// steps for each.
+// A read at the revision before a large deletion finds all keys, and visits only a few rows for each.
 func TestReadBeforeLargeDeletion(t *testing.T) {
 	const keys = 300
 	var rows atomic.Int64

@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// TestReplay: a store that replays overlapping parts of a random history has the model's events, past states and
-// leases.
+// A Loader that replays overlapping parts of a random history ends up with the same events, past states and leases as
+// the reference model.
 func TestReplay(t *testing.T) { onEachEngine(t, testReplay) }
 
 func testReplay(t *testing.T, g testEngine) {
@@ -44,7 +44,7 @@ func testReplay(t *testing.T, g testEngine) {
 
 			p.model.compacted = max(p.model.compacted, base)
 			if p.gen.one(6) {
-				p.model.compacted = p.model.revision // whose events are not committed yet
+				p.model.compacted = p.model.revision // a revision whose events are not committed yet
 			}
 
 			must(t, l.Compact(p.model.compacted))
@@ -65,7 +65,7 @@ func testReplay(t *testing.T, g testEngine) {
 	}
 }
 
-// comparePast compares all events, and all readable states with their counts.
+// comparePast compares the store's events, and its keys and counts at every readable revision, with the model.
 func (p *modelTest) comparePast(s *Store) {
 	p.t.Helper()
 	var got, want []KeyValue
@@ -97,7 +97,7 @@ func (p *modelTest) comparePast(s *Store) {
 	}
 }
 
-// TestReplayChecksEvents replays events on the key a, which has version 1 at revision 2.
+// Replay rejects events that do not follow from the loaded state, in which the key a has version 1 at revision 2.
 func TestReplayChecksEvents(t *testing.T) {
 	event := func(key string, create, mod Revision, version int64) KeyValue {
 		return KeyValue{Key: []byte(key), CreateRevision: create, ModRevision: mod, Version: version}
@@ -133,8 +133,8 @@ func TestReplayChecksEvents(t *testing.T) {
 	}
 }
 
-// TestPastCountAfterReplayedRewrite: a key that one revision of etcd deletes and puts again has existed before it,
-// although its only event has version 1.
+// etcd can delete a key and put it again in one revision. A count at an earlier revision must include that key,
+// although its only stored event has version 1 and looks like a creation.
 func TestPastCountAfterReplayedRewrite(t *testing.T) {
 	s := mustOpen(t, "s", small(vfs.NewMem()))
 	defer mustClose(t, s)

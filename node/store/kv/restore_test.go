@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// versions returns a Contents.Versions of a list.
+// versions returns an iterator over all, for Contents.Versions.
 func versions(all ...KeyValue) func(func(KeyValue, error) bool) {
 	return func(yield func(KeyValue, error) bool) {
 		for _, kv := range all {
@@ -60,7 +60,7 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	return c, all
 }
 
-// current returns what CurrentByRevision must yield.
+// current returns the versions that View.CurrentByRevision must yield.
 func (m *model) current() (all []KeyValue) {
 	for _, kv := range m.states[m.revision] {
 		all = append(all, kv)
@@ -78,8 +78,8 @@ func (m *model) current() (all []KeyValue) {
 	return all
 }
 
-// TestRestore: after random commands, the current versions match the model, with any memory for sorting. A store
-// that is restored from them has the same versions, also after further writes and GC.
+// After random commands, CurrentByRevision matches the reference model for any amount of sort memory. A store that is
+// restored from these versions has the same versions, which stay readable after further writes and GC.
 func TestRestore(t *testing.T) { onEachEngine(t, testRestore) }
 
 func testRestore(t *testing.T, g testEngine) {
@@ -146,7 +146,7 @@ func (p *modelTest) checkPastAfterWrites(s *Store, restored Revision) {
 	}
 }
 
-// TestRestoreOfManyBatches: the events of one revision stay complete although they exceed a batch, and all is durable.
+// A restore keeps all events of the newest revision even if they exceed one batch, and the result is durable.
 func TestRestoreOfManyBatches(t *testing.T) {
 	const keys = 3 * maxBatchBytes >> 18
 	var all []KeyValue
@@ -181,7 +181,8 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	}
 }
 
-// TestLoadWritesValuesOnce: a loaded store is no larger than the compacted one that it came from.
+// Load writes each small value only once, not a second time in the history, so a restored store is no larger than its
+// compacted source.
 func TestLoadWritesValuesOnce(t *testing.T) {
 	const keys, valueBytes = 100, 400
 	var all []KeyValue

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestUncertainKeysTakeBoundedMemory reports each key twice, and crosses the limit several times.
+// A Salvager suppresses repeated reports of a key, but remembers only a bounded number of keys for that. The test
+// reports each key twice, and exceeds the memory limit several times.
 func TestUncertainKeysTakeBoundedMemory(t *testing.T) {
 	const keyBytes = 1 << 10
 	const fitting = maxUncertainBytes / keyBytes

@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
+// The state hash is a running checksum of all writes and command outcomes. Members compare it at the same index to
+// detect divergence.
+
 // stateHashEntries returns n entries from index 1 on: puts, deletes, and entries without a command.
 func stateHashEntries(n int) []Entry {
 	var entries []Entry
@@ -45,7 +48,7 @@ func applyInBatches(t *testing.T, s *Store, entries []Entry, rng *rand.Rand) []S
 	return passed
 }
 
-// TestStateHashes: state hashes have the same indexes and checksums, regardless of the batches and of restarts.
+// The state hash after each entry does not depend on batch boundaries or restarts.
 func TestStateHashes(t *testing.T) {
 	entries := stateHashEntries(4000)
 	one := mustOpen(t, "one", small(vfs.NewMem()))
@@ -77,8 +80,7 @@ func TestStateHashes(t *testing.T) {
 	}
 }
 
-// TestStateHashesAfterSnapshot: a store that has switched to another store's state reports the same state hashes from
-// then on.
+// A store that has installed another store's snapshot reports the same state hashes from then on.
 func TestStateHashesAfterSnapshot(t *testing.T) {
 	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 3))
@@ -109,8 +111,8 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 	}
 }
 
-// TestStateHashesDetectDivergence deletes a key behind the store's back. The next hash after a command that depends on
-// the key must differ, and all later ones too.
+// TestStateHashesDetectDivergence deletes a key directly in the database of one store. The hashes must differ from the
+// next command that depends on the key onwards.
 func TestStateHashesDetectDivergence(t *testing.T) {
 	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 4))
@@ -131,7 +133,7 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	must(t, wrong.Close())
 }
 
-// TestExportBytes: a smaller chunk size results in more chunks.
+// A smaller Options.ExportChunkBytes results in more chunks.
 func TestExportBytes(t *testing.T) {
 	opts := small(vfs.NewMem())
 	opts.ExportChunkBytes = 64
@@ -147,7 +149,8 @@ func TestExportBytes(t *testing.T) {
 	}
 }
 
-// hasWritten reports whether a command has added more than its outcome to the state hash.
+// hasWritten reports whether the command with the result r has changed the state, judging by the state hashes before
+// and after it. A command that writes nothing adds only its outcome to the hash.
 func hasWritten(before, after uint32, r Result) bool {
 	m := meta{Applied: Applied{StateHash: before}}
 	m.hashOutcome(new([]byte), &r)

@@ -35,7 +35,7 @@ func puts(first, last uint64, key func(i uint64) string, value string) []Entry {
 	return entries
 }
 
-// noise returns a value of that size that cannot be compressed.
+// noise returns an incompressible value of the given size.
 func noise(size int) []byte {
 	value := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
@@ -91,7 +91,8 @@ func testClosedStore(t *testing.T, g testEngine) {
 	}
 }
 
-// TestFailedApplyChangesNothing checks the database and the deduplication windows in memory.
+// A failed Apply changes neither the database nor the in-memory record of applied commands, so the entries can be
+// applied again.
 func TestFailedApplyChangesNothing(t *testing.T) { onEachEngine(t, testFailedApplyChangesNothing) }
 
 func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
@@ -154,8 +155,8 @@ func testSnapshotContainsMembership(t *testing.T, g testEngine) {
 	}
 }
 
-// TestViewOutlivesSwitch: a view created before a switch does not change, and the old files are removed when it is
-// closed.
+// A view keeps its state when the store switches to a snapshot. The old database (generation) is removed when the view
+// is closed.
 func TestViewOutlivesSwitch(t *testing.T) { onEachEngine(t, testViewOutlivesSwitch) }
 
 func testViewOutlivesSwitch(t *testing.T, g testEngine) {
@@ -196,8 +197,8 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	mustClose(t, ahead)
 }
 
-// TestImports: concurrent imports are independent, an older state cannot replace a newer one, and discarded imports
-// leave no files.
+// Concurrent snapshot imports are independent, an older state cannot replace a newer one, and discarded imports leave
+// no files.
 func TestImports(t *testing.T) { onEachEngine(t, testImports) }
 
 func testImports(t *testing.T, g testEngine) {
@@ -339,8 +340,8 @@ func writeFile(t testing.TB, fs *vfs.MemFS, name string, b []byte) {
 	mustClose(t, f)
 }
 
-// TestCurrentFileDamaged: a damaged file current or a missing generation is reported as corruption, and no data is
-// removed.
+// The file "current" identifies the store's database. If it is corrupt, missing, or refers to a missing database, Open
+// reports corruption and removes no data.
 func TestCurrentFileDamaged(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", small(fs))
@@ -386,7 +387,7 @@ func TestCurrentFileDamaged(t *testing.T) {
 	}
 }
 
-// TestSystemErrorsAreNotCorruption: errors of the operating system are not reported as corruption.
+// Errors from the operating system are not reported as corruption.
 func TestSystemErrorsAreNotCorruption(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", small(fs))

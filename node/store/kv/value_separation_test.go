@@ -16,6 +16,8 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
+// A large value is "separated": it is compressed and stored in a row of its own, to which the key's version refers.
+
 // compareRows checks the invariants of the store's rows.
 func (p *modelTest) compareRows(s *Store) {
 	p.t.Helper()
@@ -27,6 +29,7 @@ func (p *modelTest) compareRows(s *Store) {
 	}
 }
 
+// separatedText returns c repeated to a size at which a value is separated by default.
 func value(c string) string { return strings.Repeat(c, 600) }
 
 func (w *entryBuilder) put(key, value string) Entry {
@@ -37,8 +40,7 @@ func (w *entryBuilder) compact(revision Revision) Entry {
 	return w.command(Command{Compact: &Compaction{Revision: revision}})
 }
 
-// TestValueSeparation: large values are stored once, compressed, in rows of their own, for as long as a read can see
-// them.
+// A large value is stored once, compressed, in a separate row, and only for as long as a read can see it.
 func TestValueSeparation(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		w, o := &entryBuilder{}, g.options("s")
@@ -46,6 +48,7 @@ func TestValueSeparation(t *testing.T) {
 		s := mustOpen(t, "s", o)
 		defer mustClose(t, s)
 
+		// Each value row is written as "revision key=first letter of the value".
 		apart := func(want ...string) {
 			t.Helper()
 			v := s.View()
@@ -91,7 +94,7 @@ func TestValueSeparation(t *testing.T) {
 	})
 }
 
-// TestMissingValueIsCorruption: every kind of read reports a missing separated value as corruption.
+// Every kind of read that needs a separated value reports it as corruption if the value is missing.
 func TestMissingValueIsCorruption(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
@@ -130,7 +133,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 	})
 }
 
-// TestWrongValueIsCorruption: a row that holds another value than its version describes is never returned.
+// A value row that does not match its version's size or checksum is never returned.
 func TestWrongValueIsCorruption(t *testing.T) {
 	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
 	defer mustClose(t, s)
@@ -150,8 +153,8 @@ func TestWrongValueIsCorruption(t *testing.T) {
 	}
 }
 
-// TestCompressedCommands: a value is compressed in the log if that saves space, and unless it would grow more than
-// maxExpansion times. In each case the store returns it as it was put.
+// A value is compressed in the log if that saves space, unless the compression ratio would exceed 16. In every case the
+// store returns the original value.
 func TestCompressedCommands(t *testing.T) {
 	random := noise(4000)
 	for name, test := range map[string]struct {
@@ -181,7 +184,7 @@ func TestCompressedCommands(t *testing.T) {
 	}
 }
 
-// TestStoredValuesExpandLittle: values that compress extremely well still take their share of the volume.
+// A value that compresses extremely well still takes a sixteenth of its size in the store.
 func TestStoredValuesExpandLittle(t *testing.T) {
 	for _, size := range []int{command.LargeValueBytes, 4001, 1 << 20} {
 		w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
@@ -216,7 +219,8 @@ func BenchmarkRangeSeparatedValues(b *testing.B) {
 	}
 }
 
-// TestValuesAreTheLastRows: the compactions of any later row would rewrite all new values.
+// Value rows must sort after all other rows. Otherwise Pebble's compactions of the later rows would also rewrite all
+// new values.
 func TestValuesAreTheLastRows(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		s := mustOpen(t, "s", g.options("s"))

@@ -12,13 +12,13 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// The sizes at which package mvcc counts the past in another way.
+// Copies of the thresholds in mvcc/count_past.go at which a count at a past revision changes its strategy.
 const (
 	fewEvents = 256
 	pageKeys  = 1 << 14
 )
 
-// openCounted opens a store that counts the moves of its iterators.
+// openCounted opens a store that counts the steps of its iterators.
 func openCounted(t *testing.T) *Store {
 	t.Helper()
 	o := onDisk(memory.New())
@@ -26,7 +26,7 @@ func openCounted(t *testing.T) *Store {
 	return mustOpen(t, "s", o)
 }
 
-// readCounted reads a range from a store of openCounted, and returns the number of moves that it took.
+// readCounted reads a range from a store that openCounted has opened, and also returns the number of iterator steps.
 func readCounted(t *testing.T, s *Store, r *RangeRequest) (res *RangeResult, steps int) {
 	t.Helper()
 	rows := s.opts.Engine.(rowCounter).rows
@@ -37,7 +37,7 @@ func readCounted(t *testing.T, s *Store, r *RangeRequest) (res *RangeResult, ste
 	return result.Responses[0].Range, int(rows.Load())
 }
 
-// TestPastReadOfOneKey: the cost of reading a key does not depend on how often it was written since.
+// The cost of reading a key at a past revision does not depend on how often the key was written since.
 func TestPastReadOfOneKey(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
@@ -51,8 +51,8 @@ func TestPastReadOfOneKey(t *testing.T) {
 	}
 }
 
-// TestPastPages: after the first page, a page of a list at an earlier revision costs what its keys cost, and has the
-// right count. Two lists at the same revision do not disturb each other.
+// In a paginated list at a past revision, every page has the right count, and each page after the first costs only
+// about as much as its keys. Two interleaved lists at the same revision do not disturb each other.
 func TestPastPages(t *testing.T) {
 	const keys, page = 600, 20
 	w, s := &entryBuilder{}, openCounted(t)
@@ -80,8 +80,8 @@ func TestPastPages(t *testing.T) {
 	}
 }
 
-// TestFirstPageBeforeDeletions: the first page does not seek each key that was deleted since. Nor does the page of a
-// small range read the events of all these keys.
+// The first page of a list at a past revision does not seek to each key that has been deleted since. A page of a small
+// range does not read the events of all these deletions either.
 func TestFirstPageBeforeDeletions(t *testing.T) {
 	const keys = 2000
 	w, s := &entryBuilder{}, openCounted(t)
@@ -101,8 +101,8 @@ func TestFirstPageBeforeDeletions(t *testing.T) {
 	}
 }
 
-// TestPastCountsOfOddRanges: a remembered count does not falsify the count of a range without a first key, or of one
-// that begins after its end.
+// Cached counts of past revisions give correct results for a range without a start key, and for a range that starts
+// after its end.
 func TestPastCountsOfOddRanges(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
@@ -122,7 +122,7 @@ func TestPastCountsOfOddRanges(t *testing.T) {
 	}
 }
 
-// TestFruitlessReadsEndWithTheRequest: reads stop with their request even if they find no key.
+// A read stops when its context is canceled, even if it finds no key.
 func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
@@ -144,7 +144,7 @@ func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
 	}
 }
 
-// TestPastCountsAreKeptApart: a remembered count serves only ranges with the same revision and the same end.
+// A cached count of a past revision is used only for ranges with the same revision and the same end.
 func TestPastCountsAreKeptApart(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
@@ -161,8 +161,8 @@ func TestPastCountsAreKeptApart(t *testing.T) {
 	}
 }
 
-// TestPurgeOfLongKeys: long keys fill a step of GC with replaced versions before it has visited its number of events.
-// The blocks of the remaining events must stay, or their versions would never be removed.
+// With long keys, a GC step reaches its byte limit before it has visited the requested number of events. The history
+// blocks of the remaining events must stay, or the versions that they replaced would never be removed.
 func TestPurgeOfLongKeys(t *testing.T) {
 	const keys = 100
 	onEachEngine(t, func(t *testing.T, g testEngine) {
@@ -191,7 +191,7 @@ func TestPurgeOfLongKeys(t *testing.T) {
 	})
 }
 
-// TestDistantPastPage: a page does not pass all keys since an earlier page if the events are fewer.
+// To count at a past revision, a page does not scan all keys since an earlier page if there are fewer events to read.
 func TestDistantPastPage(t *testing.T) {
 	const keys = 2 * pageKeys
 	w, s := &entryBuilder{}, openCounted(t)

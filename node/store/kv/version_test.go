@@ -19,13 +19,14 @@ func ofNextRelease(fs vfs.FS) Options {
 	return opts
 }
 
-// entryOf returns the entry of a command at an index.
+// entryOf returns a log entry with the given index for c.
 func entryOf(index uint64, c Command) []Entry {
 	c.ID = CommandID{Origin: 9, Incarnation: 1, Seq: index}
 	return []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}
 }
 
-// raiseTo returns the command that raises the cluster version, with one member of the given release.
+// raiseTo returns a command that raises the cluster version to v, in a cluster whose only member supports versions up
+// to release.
 func raiseTo(v, release version.Version) Command {
 	member := command.MemberVersions{Member: 1, Supported: version.Range{Lowest: version.First, Highest: release}}
 	return Command{Version: v, Versions: &command.VersionChange{Members: []command.MemberVersions{member}, Raise: true}}
@@ -42,7 +43,7 @@ func TestRaiseVersion(t *testing.T) {
 	}{
 		{raiseTo(nextVersion, version.Highest), ErrMemberTooOld, version.First},
 		{raiseTo(nextVersion, nextVersion), nil, nextVersion},
-		{raiseTo(version.First, nextVersion), nil, nextVersion}, // delayed: the version never falls
+		{raiseTo(version.First, nextVersion), nil, nextVersion}, // a delayed command must not lower the version
 	} {
 		results, err := s.Apply(entryOf(uint64(i+1), step.command), 0, nil)
 		must(t, err)
@@ -52,8 +53,8 @@ func TestRaiseVersion(t *testing.T) {
 	}
 }
 
-// TestPreviousRelease: it opens and imports the state of the next release until the version is raised. After that it
-// refuses the store, the snapshot and the command, and takes none of them for damage.
+// The previous release can open and import the next release's state until the cluster version is raised. After that it
+// rejects the store, the snapshot and the command as unsupported, and does not mistake any of them for corruption.
 func TestPreviousRelease(t *testing.T) {
 	for _, finalized := range []bool{false, true} {
 		check := func(what string, err error) {
@@ -95,7 +96,7 @@ func TestPreviousRelease(t *testing.T) {
 	}
 }
 
-// TestStateHashCoversOutcomes: none of these commands writes, but each ends differently.
+// Commands that write nothing but have different outcomes lead to different state hashes.
 func TestStateHashCoversOutcomes(t *testing.T) {
 	seen := map[uint32]string{}
 	for name, c := range map[string]Command{

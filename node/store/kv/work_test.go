@@ -15,7 +15,10 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// cost is what the plan of a transaction counts.
+// Before a transaction writes, it is planned: its reads are executed, and their work (about one unit per visited key)
+// and response size are counted against the limits in the command. All members must arrive at the same counts.
+
+// cost is the work and response size that the planner counts for a transaction.
 type cost struct{ work, responseBytes int }
 
 // costOf plans a transaction on an open batch.
@@ -30,8 +33,9 @@ func limited(limits Limits, ops ...Op) Command {
 	return Command{Limits: limits, Txn: Txn{Success: ops}}
 }
 
-// TestWorkIsEqualOnAllMembers counts random transactions on two members. One commits every entry, purges at once and
-// separates values. The other has long batches, purges nothing, separates no value and creates no responses.
+// TestWorkIsEqualOnAllMembers compares the cost of random transactions on two very different members. The eager member
+// commits every entry, purges history at once, and stores large values separately. The lazy member has long batches,
+// purges nothing, stores all values inline, and builds no responses.
 func TestWorkIsEqualOnAllMembers(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
 		eager := mustOpen(t, "a", onDisk(memory.New()))
@@ -104,7 +108,7 @@ func applyToBoth(t *testing.T, eager, lazy *Store, e Entry, commitLazy bool) {
 	}
 }
 
-// wantLeaseCounts compares the counts that a store has kept with those that it would read at a start.
+// wantLeaseCounts compares the store's in-memory lease counts with the leases in its database.
 func wantLeaseCounts(t *testing.T, s *Store) {
 	t.Helper()
 	leases, err := readLeases(s.gen.db)
@@ -115,7 +119,8 @@ func wantLeaseCounts(t *testing.T, s *Store) {
 	}
 }
 
-// TestFreePass: a small limit stops the first pass over the keys at once. With FreePass the same transactions succeed.
+// With a small work limit, the first scan of the keys stops as soon as it exceeds the limit. With Limits.FreePass, the
+// same operations succeed.
 func TestFreePass(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...))
@@ -132,8 +137,8 @@ func TestFreePass(t *testing.T) {
 	s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
 }
 
-// TestPagesOfWrite: the pages of a write count the keys of the database, of their batch and of their transaction. They
-// read no more rows than they count as work.
+// In a writing transaction, the count of a limited range includes the keys in the database, in the batch and in the
+// transaction itself. The range reads no more rows than it is charged for.
 func TestPagesOfWrite(t *testing.T) {
 	const keys, pages = 10_000, 10
 	rows := &atomic.Int64{}
@@ -167,7 +172,8 @@ func TestPagesOfWrite(t *testing.T) {
 	}
 }
 
-// TestPagesShareTheirPass: pages that do not overlap cost no more than one pass of other ranges.
+// Limited ranges that do not overlap form one pass over the keys, and are together charged command.PassWork at most
+// once.
 func TestPagesShareTheirPass(t *testing.T) {
 	var pages []Op
 	for i := range 100 {
@@ -181,7 +187,8 @@ func TestPagesShareTheirPass(t *testing.T) {
 	s.want(limit.ErrWork, limited(Limits{Work: work - 1}, pages...))
 }
 
-// TestDeletedKeysCountOnlyInThePast: a lock needs no higher limit after many earlier ones.
+// Deleted keys count as work only in reads of past revisions, so acquiring a lock needs no higher limit after many
+// earlier locks.
 func TestDeletedKeysCountOnlyInThePast(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...), commandOf(deleteOn("p")))
@@ -191,7 +198,7 @@ func TestDeletedKeysCountOnlyInThePast(t *testing.T) {
 	s.want(limit.ErrWork, limited(limits, rangeOn("p", 1)))
 }
 
-// TestOverlappingPrefixes: reg/1 overlaps reg/10 to reg/19, and so on. That costs nothing.
+// The prefix reg/1 overlaps reg/10 to reg/19, and so on. Such overlaps cost no extra work.
 func TestOverlappingPrefixes(t *testing.T) {
 	var reads, deletes []Op
 	for i := 1; i <= 99; i++ {
@@ -203,7 +210,8 @@ func TestOverlappingPrefixes(t *testing.T) {
 	newLimitStore(t).want(nil, commandOf(deletes...), limited(limits, deletes...), limited(limits, reads...))
 }
 
-// TestComparedValuesCount: values are compressed, so a small volume holds more than a write may compare.
+// Compared values count as work even with FreePass. Values are compressed, so even a small volume holds more data than
+// one transaction should compare.
 func TestComparedValuesCount(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*command.BytesPerKey))...))
@@ -215,7 +223,7 @@ func TestComparedValuesCount(t *testing.T) {
 	s.want(limit.ErrWork, c)
 }
 
-// TestDeletionIsMeasuredOnce: overlapping deletes need disk space once, and their measurement has the command's limit.
+// DeletionBytes counts the keys of overlapping deletes only once, and stops at the command's work limit.
 func TestDeletionIsMeasuredOnce(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, commandOf(numberedPuts("p", 5000, nil)...))
@@ -230,8 +238,8 @@ func TestDeletionIsMeasuredOnce(t *testing.T) {
 	}
 }
 
-// TestMissingKeyIsLookedUpOnce: reads of a missing key count as no work, although each lookup passes the removed
-// versions of the key. So a write must not repeat the lookup.
+// Reads of a missing key count as no work, although each database lookup steps over the key's removed versions. A
+// transaction must therefore not repeat the lookup.
 func TestMissingKeyIsLookedUpOnce(t *testing.T) {
 	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
 	defer mustClose(t, s)
@@ -246,7 +254,7 @@ func TestMissingKeyIsLookedUpOnce(t *testing.T) {
 	}
 }
 
-// countLookups returns the number of batches from now on that have looked up keys in the database.
+// countLookups returns a counter of the batches that look up keys in the database from now on.
 func countLookups(t *testing.T, s *Store) *int {
 	lookups := new(int)
 	s.gen.db = finderCounter{s.gen.db, lookups}
@@ -265,7 +273,7 @@ func (d finderCounter) NewFinder() (engine.Finder, error) {
 	return d.DB.NewFinder()
 }
 
-// TestImportCheck: the error names every limit that the data exceeds, and none that it only reaches.
+// ImportCheck reports every limit that the data exceeds, and no limit that it only reaches.
 func TestImportCheck(t *testing.T) {
 	var c ImportCheck
 	c.AddKey(make([]byte, limit.KeyBytes))
@@ -282,7 +290,7 @@ func TestImportCheck(t *testing.T) {
 	}
 }
 
-// TestLoaderRejectsLongKeys: an event that arrives during a migration cannot bring a key beyond the limit.
+// An event that is replayed during a migration cannot introduce a key that exceeds the length limit.
 func TestLoaderRejectsLongKeys(t *testing.T) {
 	empty := Contents{Revision: 1, Versions: func(func(KeyValue, error) bool) {}}
 	l, err := newLimitStore(t).Load(empty, Applied{Index: 1, Term: 1})
