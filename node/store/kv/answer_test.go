@@ -87,8 +87,11 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 			reserved += bytes
 			return nil
 		}})
-		if err := errors.Join(err, s.apply(c)[0]); err != nil || reserved > test.bytes || reserved < answerSize(&res) {
-			t.Errorf("%s: %d bytes are reserved for %d: %v", name, reserved, answerSize(&res), err)
+		if err := errors.Join(err, s.apply(c)[0]); err != nil {
+			t.Errorf("%s: error = %v, want nil", name, err)
+		}
+		if least := answerSize(&res); reserved < least || reserved > test.bytes {
+			t.Errorf("%s: reserved %d bytes, want %d to %d", name, reserved, least, test.bytes)
 		}
 	}
 }
@@ -105,8 +108,8 @@ func TestLongReadsTakeSteps(t *testing.T) {
 	v := s.View()
 	defer v.Close()
 
-	ctx, refused := t.Context(), errors.New("refused")
-	b := Budget{Step: func() error { return refused }}
+	ctx, errStopped := t.Context(), errors.New("stopped by the budget")
+	b := Budget{Step: func() error { return errStopped }}
 	read := func(ops ...Op) error {
 		_, err := s.ReadWithin(ctx, Txn{Success: ops}, b)
 		return err
@@ -125,8 +128,8 @@ func TestLongReadsTakeSteps(t *testing.T) {
 		"keys":         v.EachKey(ctx, nil, nil, b, func([]byte, Revision) {}),
 		"lease":        v.Within(ctx, b).LeaseKeys(1, func([]byte) bool { return true }),
 	} {
-		if !errors.Is(err, refused) {
-			t.Errorf("%s: got %v, want the budget's refusal", name, err)
+		if !errors.Is(err, errStopped) {
+			t.Errorf("%s: error = %v, want %v", name, err, errStopped)
 		}
 	}
 }
@@ -149,7 +152,7 @@ func TestMaxBatchBytes(t *testing.T) {
 	for rest := log; len(rest) > 0; {
 		got := mustApply(t, a, rest)
 		if len(got) == 0 || len(got) > 2*maxBatchBytes>>20 {
-			t.Fatalf("%d of %d entries in one batch", len(got), len(rest))
+			t.Fatalf("applied %d of %d entries in one batch, want 1 to %d", len(got), len(rest), 2*maxBatchBytes>>20)
 		}
 		rest = rest[len(got):]
 	}
@@ -159,7 +162,7 @@ func TestMaxBatchBytes(t *testing.T) {
 	}
 
 	if x, y := hashOf(t, a), hashOf(t, b); x != y {
-		t.Errorf("%s in full batches, %s one by one", x, y)
+		t.Errorf("hash after full batches = %s, want %s as after single entries", x, y)
 	}
 
 	// A batch must not end early before it has applied the membership change.
@@ -177,9 +180,16 @@ func TestMaxBatchBytes(t *testing.T) {
 
 	const config = n + 40
 	got, err := a.Apply(rest, config, []byte("members"))
+	must(t, err)
+	if len(got) == len(rest) {
+		t.Errorf("applied all %d entries in one batch, want the batch to end early", len(rest))
+	}
+
 	at := a.Applied()
-	if err != nil || len(got) == len(rest) || at.Index < config || at.ConfigIndex != config ||
-		string(at.Membership) != "members" {
-		t.Errorf("%d of %d entries with a membership at %d: %+v, %v", len(got), len(rest), config, at, err)
+	if at.Index < config {
+		t.Errorf("Index = %d, want at least %d", at.Index, config)
+	}
+	if at.ConfigIndex != config || string(at.Membership) != "members" {
+		t.Errorf("membership = %q at index %d, want \"members\" at %d", at.Membership, at.ConfigIndex, config)
 	}
 }

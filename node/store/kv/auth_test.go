@@ -122,14 +122,19 @@ func TestPermissionsAtApply(t *testing.T) {
 		}
 
 		for i, step := range authSteps() {
-			if r := results[i]; !errors.Is(r.Err, step.err) || (r.Err != nil && r.Revision != results[i-1].Revision) {
-				t.Fatalf("restart after %d entries, %s: %+v, want %v", split, step.name, r, step.err)
+			r := results[i]
+			if !errors.Is(r.Err, step.err) {
+				t.Fatalf("restart after %d entries, %s: error = %v, want %v", split, step.name, r.Err, step.err)
+			}
+			if r.Err != nil && r.Revision != results[i-1].Revision {
+				t.Fatalf("restart after %d entries, %s: revision after a rejection = %d, want %d",
+					split, step.name, r.Revision, results[i-1].Revision)
 			}
 		}
 	}
 
 	if hashes = slices.Compact(hashes); len(hashes) != 1 {
-		t.Fatalf("different states: %v", hashes)
+		t.Fatalf("final state hashes = %v, want all equal", hashes)
 	}
 }
 
@@ -144,7 +149,7 @@ func TestStateHashCoversUsers(t *testing.T) {
 	}
 }
 
-func TestCommandsOfUsersAreFrozen(t *testing.T) {
+func TestEncodingOfCallersAndAuthChanges(t *testing.T) {
 	for want, c := range map[string]Command{
 		"02 01 02 03 00 0175 07 00000000 03 0a 0c": {
 			Caller: auth.Caller{Name: "u", Number: 7},
@@ -157,9 +162,11 @@ func TestCommandsOfUsersAreFrozen(t *testing.T) {
 		c.ID = CommandID{Origin: 1, Incarnation: 2, Seq: 3}
 		c.Version = version.First
 		got := c.AppendTo(nil)
-		again, err := command.Decode(got)
-		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") || err != nil || !reflect.DeepEqual(c, again) {
-			t.Errorf("%x, want %s; decoded as %+v, %v", got, want, again, err)
+		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
+			t.Errorf("encoding = %x, want %s (the format must not change)", got, want)
+		}
+		if again, err := command.Decode(got); err != nil || !reflect.DeepEqual(c, again) {
+			t.Errorf("Decode = %+v, %v; want %+v", again, err, c)
 		}
 	}
 }
@@ -175,7 +182,7 @@ func TestOnlyRootRepairs(t *testing.T) {
 			c := &Command{Caller: auth.Caller{Name: name}, Txn: Txn{Success: []Op{op}}}
 			deletes := op.Delete != nil
 			if got, want := s.Repairs(c), name == "root" && deletes; got != want {
-				t.Errorf("caller %q, deletes %v: repairs is %v, want %v", name, deletes, got, want)
+				t.Errorf("caller %q, delete: %v: Repairs = %v, want %v", name, deletes, got, want)
 			}
 		}
 	}
@@ -190,7 +197,7 @@ func TestOnlyResetsOfCheckpointsRepair(t *testing.T) {
 	for left, want := range map[int64]bool{0: true, 3300: false} {
 		c := &Command{Checkpoint: &command.Checkpoint{Term: 1, Leases: []Lease{{ID: 1, RemainingTTL: left}}}}
 		if got := s.Repairs(c); got != want {
-			t.Errorf("a checkpoint of %d s: repairs is %v, want %v", left, got, want)
+			t.Errorf("checkpoint of %d s: Repairs = %v, want %v", left, got, want)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 	}
 
 	if capacity > 2*length {
-		t.Fatalf("blocks of %d bytes occupy %d bytes", length, capacity)
+		t.Fatalf("blocks with a length of %d have a capacity of %d, want at most %d", length, capacity, 2*length)
 	}
 }
 
@@ -63,7 +63,7 @@ func (r rowRecorder) Set(key, _ []byte) error {
 }
 
 // Lease and deduplication rows are written in key order, so that Go's random map order does not affect the database.
-func TestRowOrder(t *testing.T) {
+func TestBatchWritesRowsInOrder(t *testing.T) {
 	s := mustOpen(t, "s", Options{Engine: memory.New()})
 	defer mustClose(t, s)
 

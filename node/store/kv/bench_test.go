@@ -172,20 +172,9 @@ func BenchmarkRevoke(b *testing.B) {
 	for i := range n {
 		var commands []Command
 		for id, to := ids(i); id <= to; id++ {
-			commands = append(commands, Command{Grant: &Lease{ID: id, TTL: 60}},
-				Command{
-					Txn: Txn{
-						Success: []Op{
-							{
-								Put: &PutRequest{
-									Key:   binary.BigEndian.AppendUint64([]byte("leased/"), uint64(id)),
-									Value: f.value,
-									Lease: id,
-								},
-							},
-						},
-					},
-				})
+			key := binary.BigEndian.AppendUint64([]byte("leased/"), uint64(id))
+			put := Op{Put: &PutRequest{Key: key, Value: f.value, Lease: id}}
+			commands = append(commands, Command{Grant: &Lease{ID: id, TTL: 60}}, commandOf(put))
 		}
 		apply(commands...)
 	}
@@ -203,7 +192,7 @@ func BenchmarkRevoke(b *testing.B) {
 
 	b.ReportMetric(float64(cpuTime(b)-cpu)/float64(n*together), "cpu-ns/op")
 	if len(s.leases) > 0 {
-		b.Fatalf("%d leases are left", len(s.leases))
+		b.Fatalf("%d leases are left, want 0", len(s.leases))
 	}
 }
 

@@ -24,8 +24,8 @@ func FuzzDecodersAllocate(f *testing.F) {
 		for range 3 { // other goroutines may allocate at the same time
 			least = min(least, allocated(func() { decodeAll(b) }))
 		}
-		if least > uint64(400*len(b)+64<<10) {
-			t.Fatalf("decoding %d bytes allocated %d", len(b), least)
+		if want := uint64(400*len(b) + 64<<10); least > want {
+			t.Fatalf("decoding %d bytes allocated %d bytes, want at most %d", len(b), least, want)
 		}
 	})
 }

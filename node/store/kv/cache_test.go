@@ -61,7 +61,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	}
 
 	if *lookups != first {
-		t.Fatalf("later puts read the database %d times", *lookups-first)
+		t.Fatalf("later puts read the database %d times, want 0", *lookups-first)
 	}
 
 	for i, version := range map[int]int64{
@@ -74,7 +74,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	} {
 		r, err := s.Read(t.Context(), get(string(key(i))))
 		if err != nil || r.Responses[0].Range.KVs[0].Version != version {
-			t.Errorf("%s: %s, want version %d: %v", key(i), show(&r), version, err)
+			t.Errorf("get %s = %s, %v; want version %d", key(i), show(&r), err, version)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func TestLargeRemovalKeepsTheCache(t *testing.T) {
 		before := *lookups
 		applyCommands(t, s, used)
 		if *lookups > before {
-			t.Errorf("%s: later puts read the database", name)
+			t.Errorf("%s: later puts read the database %d times, want 0", name, *lookups-before)
 		}
 		mustClose(t, s)
 	}

@@ -58,7 +58,7 @@ func testGoldenState(t *testing.T, g testEngine) {
 		"096e00000000000000010a01031800000000000000" +
 		"096e00000000000000020a01000200000000000000" + "017303020105"
 	if got := hex.EncodeToString(state); got != want {
-		t.Errorf("the layout has changed (it is frozen): %s, want %s", got, want)
+		t.Errorf("exported state = %s, want %s (the format must not change)", got, want)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestCommandsRoundTrip(t *testing.T) {
 
 	for _, c := range commands {
 		if err := c.Check(); err != nil {
-			t.Fatalf("%+v fails the check: %v", c, err)
+			t.Fatalf("Check of %+v: error = %v, want nil", c, err)
 		}
 
 		b := c.AppendTo([]byte("before"))
@@ -81,13 +81,12 @@ func TestCommandsRoundTrip(t *testing.T) {
 			t.Fatalf("decode %+v: %v", c, err)
 		}
 		if again := got.AppendTo([]byte("before")); !bytes.Equal(again, b) {
-			t.Fatalf("decoded as %+v from %+v", got, c)
+			t.Fatalf("Decode = %+v, want %+v", got, c)
 		}
 		if id := command.IDOf(b[len("before"):]); id != c.ID {
-			t.Fatalf("%+v has ID %+v", c, id)
+			t.Fatalf("IDOf = %+v, want %+v", id, c.ID)
 		}
 	}
-
 }
 
 // Decoders do not allocate memory for a length or count that exceeds the size of their input.
@@ -104,7 +103,7 @@ func TestDecodersAllocateWithTheirInput(t *testing.T) {
 			b[0] = byte(version.First)
 		}
 		if n := allocated(func() { decodeAll(b) }); n > 64<<10 {
-			t.Fatalf("decoding %d bytes allocated %d: %x", len(b), n, b)
+			t.Fatalf("decoding %x allocated %d bytes, want at most 64 KiB", b, n)
 		}
 	}
 }
@@ -145,21 +144,21 @@ func FuzzDecodeCommand(f *testing.F) {
 		id := command.IDOf(b)
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatal(err)
+				t.Fatalf("Decode: error = %v, want ErrMalformed", err)
 			}
 			return
 		}
 
 		if id != c.ID {
-			t.Fatalf("%+v has ID %+v", c, id)
+			t.Fatalf("IDOf = %+v, want %+v", id, c.ID)
 		}
 		if err := c.Check(); err != nil {
-			t.Fatalf("decoded what may not be proposed: %v", err)
+			t.Fatalf("Check of a decoded command: error = %v, want nil", err)
 		}
 
 		again, err := command.Decode(c.AppendTo(nil))
 		if err != nil || !reflect.DeepEqual(again, c) {
-			t.Fatalf("%+v became %+v: %v", c, again, err)
+			t.Fatalf("round trip = %+v, %v; want %+v", again, err, c)
 		}
 	})
 }
@@ -189,13 +188,13 @@ func FuzzDecodeRows(f *testing.F) {
 		if m, err := decodeMeta(b, version.Supported()); err == nil {
 			again, err := decodeMeta(m.append(nil), version.Supported())
 			if err != nil || !reflect.DeepEqual(again, m) {
-				t.Fatalf("%+v became %+v: %v", m, again, err)
+				t.Fatalf("round trip of the applied row = %+v, %v; want %+v", again, err, m)
 			}
 		}
 
 		if w, err := decodeWindow(b); err == nil {
 			if again, err := decodeWindow(w.appendTo(nil)); err != nil || !reflect.DeepEqual(again, w) {
-				t.Fatalf("%+v became %+v: %v", w, again, err)
+				t.Fatalf("round trip of a window = %+v, %v; want %+v", again, err, w)
 			}
 		}
 	})
@@ -270,7 +269,7 @@ func TestGoldenForms(t *testing.T) {
 		"version row":      {append(rowVersion(), byte(version.First)), "5602"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
-			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
+			t.Errorf("%s is encoded as %s, want %s (the format must not change)", name, got, form.want)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func testReadsDuringApply(t *testing.T, g testEngine) {
 	done.Store(true)
 	readers.Wait()
 	if a, b := hashOf(t, s), hashOf(t, ahead); a != b {
-		t.Errorf("states %s and %s", a, b)
+		t.Errorf("final state hash = %s, want %s", a, b)
 	}
 
 	mustClose(t, s)
@@ -90,13 +90,18 @@ func readConcurrently(t *testing.T, s *Store, reader int, done *atomic.Bool) {
 		want := fmt.Sprint(r.Revision - 1) // entry i has revision i+1
 		for _, kv := range got.KVs {
 			if string(kv.Value) != want || kv.ModRevision != r.Revision {
-				t.Errorf("read %d at revision %d: %s", reads, r.Revision, show(&r))
+				t.Errorf("read %d = %s, want only the writes of revision %d", reads, show(&r), r.Revision)
 				return
 			}
 		}
 
-		if r.Revision < last || (r.Revision > 1 && int(got.Count) != len(txn.Success[0].Range.End)+1) {
-			t.Errorf("read %d: revision %d after %d: %s", reads, r.Revision, last, show(&r))
+		if r.Revision < last {
+			t.Errorf("read %d: revision = %d, want at least %d", reads, r.Revision, last)
+			return
+		}
+		wantKeys := len(txn.Success[0].Range.End) + 1 // 2 for the range, 1 for the single key
+		if r.Revision > 1 && int(got.Count) != wantKeys {
+			t.Errorf("read %d = %s, want %d keys", reads, show(&r), wantKeys)
 			return
 		}
 
@@ -142,14 +147,14 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 			rounds = 0
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("after %d changes Apply never waited for the disk", before)
+			t.Fatalf("Apply did not block on the disk within 30 s; %d entries are applied", before)
 		}
 	}
 
 	close(release)
 	applier.Wait()
 	if s.Applied().Index != 200 {
-		t.Errorf("applied %d of 200 entries", s.Applied().Index)
+		t.Errorf("applied index = %d, want 200", s.Applied().Index)
 	}
 
 	mustClose(t, s)

@@ -56,7 +56,7 @@ func BenchmarkCount(b *testing.B) {
 				CountOnly: true,
 			})
 			if res.Count != n {
-				b.Fatalf("counted %d", res.Count)
+				b.Fatalf("Count = %d, want %d", res.Count, n)
 			}
 		}
 

@@ -121,25 +121,35 @@ func TestCountIsCheap(t *testing.T) {
 	s = mustOpen(t, "s", o)
 	defer mustClose(t, s)
 
-	read := func(r RangeRequest) (*RangeResult, int) {
+	// check reads r, and checks its count, its number of keys, and how many rows the engine visits.
+	check := func(name string, r RangeRequest, count, keys, maxRows int) *RangeResult {
 		t.Helper()
 		rows.Store(0)
 		res, err := s.Read(t.Context(), Txn{Success: []Op{{Range: &r}}})
 		must(t, err)
-		return res.Responses[0].Range, int(rows.Load())
+
+		got := res.Responses[0].Range
+		if got.Count != int64(count) {
+			t.Errorf("%s: Count = %d, want %d", name, got.Count, count)
+		}
+		if len(got.KVs) != keys {
+			t.Fatalf("%s: got %d keys, want %d", name, len(got.KVs), keys)
+		}
+		if visited := int(rows.Load()); visited > maxRows {
+			t.Errorf("%s: visited %d rows, want at most %d", name, visited, maxRows)
+		}
+		return got
 	}
 
 	all := RangeRequest{Key: []byte("key-"), End: []byte("key."), CountOnly: true}
 	page := RangeRequest{Key: numbered(1234), End: []byte("key."), Limit: 50}
 	last := RangeRequest{Key: all.Key, End: all.End, Limit: 1, Order: SortDescend}
-	if res, rows := read(last); res.Count != n || !bytes.Equal(res.KVs[0].Key, numbered(n-1)) || rows > 4*size {
-		t.Fatalf("the last key is %q of %d, over %d rows", res.KVs[0].Key, res.Count, rows)
+	if got := check("last key", last, n, 1, 4*size).KVs[0].Key; !bytes.Equal(got, numbered(n-1)) {
+		t.Errorf("last key = %q, want %q", got, numbered(n-1))
 	}
-	if res, rows := read(all); res.Count != n || rows > 2*size {
-		t.Fatalf("the count is %d, over %d rows", res.Count, rows)
-	}
-	if res, rows := read(page); res.Count != n-1234 || !res.More || len(res.KVs) != 50 || rows > 50+4*size {
-		t.Fatalf("a page: count %d, more %v, %d keys, over %d rows", res.Count, res.More, len(res.KVs), rows)
+	check("count", all, n, 0, 2*size)
+	if !check("page", page, n-1234, 50, 50+4*size).More {
+		t.Error("page: More = false, want true")
 	}
 
 	v := s.View()
@@ -148,28 +158,22 @@ func TestCountIsCheap(t *testing.T) {
 	rows.Store(0)
 	must(t, v.Stream(t.Context(), &page, 100, Budget{}, func(c Chunk) error {
 		if c.Last && (c.Count != n-1234 || !c.More) {
-			t.Errorf("a stream: count %d, more %v", c.Count, c.More)
+			t.Errorf("stream: Count = %d and More = %v, want %d and true", c.Count, c.More, n-1234)
 		}
 		return nil
 	}))
 
 	if rows := rows.Load(); rows > 50+4*size {
-		t.Errorf("a stream: over %d rows", rows)
+		t.Errorf("stream: visited %d rows, want at most %d", rows, 50+4*size)
 	}
 
 	at := s.Revision()
 	mustApply(t, s, []Entry{w.entry(deleteOf(numbered(77)), deleteOf(numbered(15_000)), putOf([]byte("key-000100a")))})
-	if res, rows := read(all); res.Count != n-1 || rows > 2*size {
-		t.Fatalf("the count after a change is %d, over %d rows", res.Count, rows)
-	}
+	check("count after a change", all, n-1, 0, 2*size)
 
 	all.Revision, page.Revision = at, at
-	if res, rows := read(all); res.Count != n || rows > 2*size+8 {
-		t.Fatalf("the count before the change is %d, over %d rows", res.Count, rows)
-	}
-	if res, rows := read(page); res.Count != n-1234 || len(res.KVs) != 50 || rows > 60+4*size {
-		t.Fatalf("a page of before the change: count %d, %d keys, over %d rows", res.Count, len(res.KVs), rows)
-	}
+	check("count before the change", all, n, 0, 2*size+8)
+	check("page before the change", page, n-1234, 50, 60+4*size)
 }
 
 // TestCountsAgainstScans compares counts with full scans of the same view, while keys are created and deleted, history
@@ -191,10 +195,8 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 			for range 1 + rng.IntN(8) {
 				i := rng.IntN(300)
 				part := Op{Delete: &DeleteRequest{Key: numbered(i), End: numbered(i + rng.IntN(12))}}
-				entries = append(
-					entries, w.entry([]Op{
-						putOf(numbered(i)), putOf(numbered(i)), deleteOf(numbered(i)), part,
-					}[min(rng.IntN(16)/5, 3)]))
+				ops := []Op{putOf(numbered(i)), putOf(numbered(i)), deleteOf(numbered(i)), part}
+				entries = append(entries, w.entry(ops[min(rng.IntN(16)/5, 3)]))
 			}
 
 			mustApply(t, ahead, entries)
@@ -216,7 +218,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 	must(t, v.CheckInvariants())
 	mustClose(t, v)
 	if a, b := hashOf(t, s), hashOf(t, ahead); a != b {
-		t.Errorf("states %s and %s", a, b)
+		t.Errorf("final state hash = %s, want %s", a, b)
 	}
 
 	mustClose(t, s)

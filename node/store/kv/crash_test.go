@@ -122,7 +122,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 	return st
 }
 
-var errPowerLoss = errors.New("the power is gone")
+var errPowerLoss = errors.New("simulated power loss")
 
 // run runs the scenario on a disk.
 func (st *scenario) run(p *power) error {
@@ -150,7 +150,7 @@ func (st *scenario) run(p *power) error {
 
 // apply applies the entries up to the index last in batches, and flushes after every fifth batch.
 func (st *scenario) apply(s *Store, p *power, last uint64) error {
-	for turn := 0; s.Applied().Index < last; turn++ {
+	for batch := 0; s.Applied().Index < last; batch++ {
 		if p.lost() {
 			return errPowerLoss
 		}
@@ -162,7 +162,7 @@ func (st *scenario) apply(s *Store, p *power, last uint64) error {
 			return err
 		}
 
-		if turn%5 == 4 {
+		if batch%5 == 4 {
 			if err := s.Flush(); err != nil {
 				return err
 			}
@@ -211,7 +211,7 @@ func (st *scenario) install(s *Store, p *power) error {
 
 // checkRecovery opens the store after the loss of power. It must contain at least the entries reported as durable, and
 // at most those it had received.
-func (st *scenario) checkRecovery(found Options, promised, handedOver uint64, cutAt int) {
+func (st *scenario) checkRecovery(found Options, reportedDurable, received uint64, cutAt int) {
 	t := st.t
 	s, err := Open("top/store", found)
 	if err != nil {
@@ -219,12 +219,11 @@ func (st *scenario) checkRecovery(found Options, promised, handedOver uint64, cu
 	}
 
 	at := s.Applied().Index
-	if at < promised || at > handedOver {
-		t.Fatalf("seed %d, cut at %d: found entry %d; durable was %d, applied was %d",
-			st.seed, cutAt, at, promised, handedOver)
+	if at < reportedDurable || at > received {
+		t.Fatalf("seed %d, cut at %d: applied index = %d, want %d to %d", st.seed, cutAt, at, reportedDurable, received)
 	}
 	if durable, err := s.DurableIndex(); err != nil || durable != at {
-		t.Fatalf("seed %d, cut at %d: found entry %d, of which %d is durable (%v)", st.seed, cutAt, at, durable, err)
+		t.Fatalf("seed %d, cut at %d: DurableIndex = %d, %v; want %d", st.seed, cutAt, durable, err, at)
 	}
 
 	st.catchUp(s)
@@ -259,7 +258,8 @@ func TestPowerLoss(t *testing.T) {
 				st.checkRecovery(small(p.mu.found), p.mu.at[0], p.mu.at[1], cutAt)
 				names, err := p.mu.found.List("top/store")
 				if err != nil || len(names) != 2 || strings.HasSuffix(strings.Join(names, " "), ".tmp") {
-					t.Fatalf("seed %d, cut at %d: the store's directory holds %q (%v)", seed, cutAt, names, err)
+					t.Fatalf("seed %d, cut at %d: store directory = %q (%v), want one generation and the file current",
+						seed, cutAt, names, err)
 				}
 			}
 		}
@@ -296,7 +296,7 @@ func TestPowerLossWhileOpening(t *testing.T) {
 
 	mustClose(t, mustOpen(t, dir, small(watched)))
 	if len(found) < 100 {
-		t.Fatalf("only %d places to cut", len(found)/12)
+		t.Fatalf("got %d crash images from %d writes, want at least 100", len(found), len(found)/12)
 	}
 
 	for i, after := range found {

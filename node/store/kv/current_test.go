@@ -76,14 +76,19 @@ func TestCurrentByRevisionScansOnce(t *testing.T) {
 			at++
 			want := scatteredVersion(at)
 			if got.ModRevision != at || !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) {
-				return fmt.Errorf("unexpected version %+v", got)
+				return fmt.Errorf("got version %+v, want %+v", got, want)
 			}
 			return nil
 		})
 
-		scans := steps / keys
-		if err != nil || at != keys || (scans > 1) != full {
-			t.Errorf("full volume: %v: %d versions in %d scans, %v", full, at, scans, err)
+		if err != nil {
+			t.Errorf("full disk: %v: CurrentByRevision: %v", full, err)
+		}
+		if at != keys {
+			t.Errorf("full disk: %v: got %d versions, want %d", full, at, keys)
+		}
+		if scans := steps / keys; (scans > 1) != full {
+			t.Errorf("full disk: %v: got %d scans, want more than one only with a full disk", full, scans)
 		}
 	}
 }

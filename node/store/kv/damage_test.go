@@ -46,24 +46,30 @@ func TestCheckReadsEveryByte(t *testing.T) {
 
 	unpaced := func(int) error { return nil }
 	if err := errors.Join(s.Check(unpaced), s.Damage()); err != nil {
-		t.Fatalf("an intact store: %v", err)
+		t.Fatalf("Check of an intact store: error = %v, want nil", err)
 	}
-	if err := s.Check(func(int) error { return engine.ErrStop }); !errors.Is(err, engine.ErrStop) || s.Damage() != nil {
-		t.Fatalf("a check that is stopped: %v; damage: %v", err, s.Damage())
+	if err := s.Check(func(int) error { return engine.ErrStop }); !errors.Is(err, engine.ErrStop) {
+		t.Fatalf("Check that pace stops: error = %v, want ErrStop", err)
+	}
+	if err := s.Damage(); err != nil {
+		t.Fatalf("Damage after a stopped check = %v, want nil", err)
 	}
 
 	content := readFile(t, fs, table)
 	for at := range content {
 		content[at] ^= 1
 		writeFile(t, fs, table, content)
-		if err := s.Check(unpaced); !errors.Is(err, ErrCorrupt) || !strings.Contains(fmt.Sprint(s.Damage()), table) {
-			t.Errorf("a flipped bit at %d of %d: %v", at, len(content), err)
+		if err := s.Check(unpaced); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("Check with a flipped bit in byte %d of %d: error = %v, want ErrCorrupt", at, len(content), err)
+		}
+		if damage := s.Damage(); !strings.Contains(fmt.Sprint(damage), table) {
+			t.Errorf("Damage = %v, want an error that mentions %s", damage, table)
 		}
 		content[at] ^= 1
 	}
 
 	if err := errors.Join(fs.Remove(table), s.Check(unpaced)); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a missing table: %v", err)
+		t.Errorf("Check with a missing table: error = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -88,8 +94,11 @@ func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
 
-	if err := <-paused; !errors.Is(err, ErrCorrupt) || s.Damage() == nil {
-		t.Errorf("the pause is for %v, and the damage is %v", err, s.Damage())
+	if err := <-paused; !errors.Is(err, ErrCorrupt) {
+		t.Errorf("Wait was called with %v, want ErrCorrupt", err)
+	}
+	if s.Damage() == nil {
+		t.Error("Damage = nil, want the corruption")
 	}
 }
 
@@ -104,7 +113,14 @@ func TestDamagedResponse(t *testing.T) {
 	must(t, rows.Commit())
 
 	res := mustApply(t, s, []Entry{w.entry(get("k").Success[0], Op{Txn: new(get("k"))}, deleteOn("k"))})[0]
-	if res.Err != nil || !res.ResponseDamaged || res.Responses != nil || res.Revision != 3 || s.Damage() == nil {
-		t.Errorf("the result is %+v, and the damage %v", res, s.Damage())
+	must(t, res.Err)
+	if res.Revision != 3 {
+		t.Errorf("Revision = %d, want 3", res.Revision)
+	}
+	if !res.ResponseDamaged || res.Responses != nil {
+		t.Errorf("ResponseDamaged = %v and Responses = %+v, want true and nil", res.ResponseDamaged, res.Responses)
+	}
+	if s.Damage() == nil {
+		t.Error("Damage = nil, want the missing value")
 	}
 }

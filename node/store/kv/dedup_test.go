@@ -40,7 +40,7 @@ func TestWindowAgainstASet(t *testing.T) {
 				floor += uint64(rng.IntN(int(min(next-min(floor, next), 1<<20)) + 1))
 			case 8:
 				if rng.IntN(40) == 0 {
-					incarnation = incarnation + 1
+					incarnation++
 					next = 0
 					floor = 0
 				}
@@ -53,17 +53,17 @@ func TestWindowAgainstASet(t *testing.T) {
 					seed, step, c.ID, c.Floor, got, want)
 			}
 			if len(w.bits) > MaxInFlight/64+1 {
-				t.Fatalf("seed %d, step %d: the window has grown to %d words", seed, step, len(w.bits))
+				t.Fatalf("seed %d, step %d: %d words, want at most %d", seed, step, len(w.bits), MaxInFlight/64+1)
 			}
 			if len(w.bits) > 0 && w.bits[0]&(1<<(w.floor%64)-1) != 0 {
-				t.Fatalf("seed %d, step %d: the window remembers what is below its floor %d: %b",
+				t.Fatalf("seed %d, step %d: floor %d, first word %b; want no bits below the floor",
 					seed, step, w.floor, w.bits[0])
 			}
 
 			if step%50 == 0 {
 				again, err := decodeWindow(w.appendTo(nil))
 				if err != nil || (len(w.bits) > 0 && !reflect.DeepEqual(again, w)) {
-					t.Fatalf("seed %d, step %d: %+v became %+v: %v", seed, step, w, again, err)
+					t.Fatalf("seed %d, step %d: round trip = %+v, %v; want %+v", seed, step, again, err, w)
 				}
 				w = again
 			}
@@ -76,39 +76,39 @@ func TestWindowAgainstASet(t *testing.T) {
 func TestCommandsAreAppliedOnce(t *testing.T) { onEachEngine(t, testCommandsAreAppliedOnce) }
 
 func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
-	type word struct {
+	type step struct {
 		origin, incarnation, seq, floor uint64
-		once                            bool
+		applied                         bool
 		why                             string
 	}
 
-	before := []word{
-		{1, 1, 1, 1, true, "the first"},
-		{1, 1, 1, 1, false, "the same again"},
+	before := []step{
+		{1, 1, 1, 1, true, "the first command"},
+		{1, 1, 1, 1, false, "the same command again"},
 		{1, 1, 3, 1, true, "out of order"},
-		{2, 1, 1, 1, true, "another origin's sequences are its own"},
-		{1, 1, 2, 1, true, "late, but not too late"},
-		{1, 1, 70, 5, true, "everything below 5 has been answered"},
-		{1, 1, 4, 1, false, "below the lowest unanswered"},
-		{1, 1, 5 + MaxInFlight, 1, false, "past the window"},
+		{2, 1, 1, 1, true, "another origin has its own sequence numbers"},
+		{1, 1, 2, 1, true, "late, but not below the floor"},
+		{1, 1, 70, 5, true, "raises the floor to 5"},
+		{1, 1, 4, 1, false, "below the floor"},
+		{1, 1, 5 + MaxInFlight, 1, false, "beyond the window"},
 	}
 
-	after := []word{
-		{1, 1, 70, 5, false, "known from before"},
-		{1, 1, 3, 1, false, "answered before"},
-		{1, 1, 69, 5, true, "a gap is still open"},
-		{2, 1, 1, 1, false, "the other's is known too"},
+	after := []step{
+		{1, 1, 70, 5, false, "applied before"},
+		{1, 1, 3, 1, false, "below the floor"},
+		{1, 1, 69, 5, true, "a gap in the window"},
+		{2, 1, 1, 1, false, "applied before for the other origin"},
 		{1, 2, 1, 1, true, "a new incarnation starts an empty window"},
-		{1, 1, 71, 5, false, "the incarnation before is over"},
-		{1, 2, 1 + MaxInFlight - 1, 1, true, "the last within the window"},
-		{1, 2, 1 + MaxInFlight - 1, 2, false, "it again, from further on"},
-		{2, 1, 2, 9, true, "a floor above itself counts as its own sequence"},
+		{1, 1, 71, 5, false, "an earlier incarnation"},
+		{1, 2, 1 + MaxInFlight - 1, 1, true, "the last number in the window"},
+		{1, 2, 1 + MaxInFlight - 1, 2, false, "the same number with a higher floor"},
+		{2, 1, 2, 9, true, "a floor above the sequence number is capped"},
 	}
 
 	index := uint64(0)
-	entries := func(words []word) []Entry {
+	entries := func(steps []step) []Entry {
 		var list []Entry
-		for _, w := range words {
+		for _, w := range steps {
 			index++
 			c := Command{
 				ID:    CommandID{Origin: w.origin, Incarnation: w.incarnation, Seq: w.seq},
@@ -120,18 +120,21 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		return list
 	}
 
-	hold := func(name string, words []word, results []Result) {
+	check := func(name string, steps []step, results []Result) {
 		t.Helper()
-		for i, w := range words {
+		for i, w := range steps {
+			if got := results[i].Duplicate; got == w.applied {
+				t.Errorf("%s, %s: Duplicate = %v, want %v", name, w.why, got, !w.applied)
+			}
 			id := CommandID{Origin: w.origin, Incarnation: w.incarnation, Seq: w.seq}
-			if r := results[i]; r.Duplicate == w.once || r.ID != id {
-				t.Errorf("%s: %+v (%s): duplicate %v", name, w, w.why, r.Duplicate)
+			if got := results[i].ID; got != id {
+				t.Errorf("%s, %s: ID = %+v, want %+v", name, w.why, got, id)
 			}
 		}
 	}
 
 	s := mustOpen(t, "s", g.options("s"))
-	hold("begun", before, mustApply(t, s, entries(before)))
+	check("new store", before, mustApply(t, s, entries(before)))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -139,26 +142,26 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	received := mustOpen(t, "received", g.options("received"))
 	transfer(t, s, received)
 	rest := entries(after)
-	hold("gone on", after, mustApply(t, s, rest))
+	check("running store", after, mustApply(t, s, rest))
 	want := hashOf(t, s)
 	mustClose(t, s)
 	s = mustOpen(t, "s", g.options("s"))
 	if s.Applied().Index != uint64(len(before)) {
-		t.Fatalf("restarted at entry %d", s.Applied().Index)
+		t.Fatalf("applied index after the restart = %d, want %d", s.Applied().Index, len(before))
 	}
 
-	hold("restarted", after, mustApply(t, s, rest))
+	check("restarted store", after, mustApply(t, s, rest))
 	var one []Result
 	for i := range rest { // in batches of one
 		one = append(one, mustApply(t, received, rest[i:i+1])...)
 	}
 
-	hold("received", after, one)
+	check("store from a snapshot", after, one)
 	if a, b := hashOf(t, s), hashOf(t, received); a != want || b != want {
-		t.Fatalf("states %s, restarted %s, received %s", want, a, b)
+		t.Fatalf("hash after the restart = %s, and after the snapshot = %s; want %s", a, b, want)
 	}
 	if v := fmt.Sprint(s.Revision(), received.Revision()); v != "10 10" {
-		t.Fatalf("revisions %s", v)
+		t.Fatalf("revisions after the restart and the snapshot = %s, want 10 10", v)
 	}
 
 	mustClose(t, s)
@@ -197,7 +200,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 
 		for i, r := range mustApply(t, s, entries) {
 			if fresh := seqs[i] < 1+MaxInFlight && !once[seqs[i]]; r.Duplicate == fresh {
-				t.Fatalf("sequence %d: duplicate %v, fresh %v", seqs[i], r.Duplicate, fresh)
+				t.Fatalf("sequence number %d: Duplicate = %v, want %v", seqs[i], r.Duplicate, !fresh)
 			}
 			once[seqs[i]] = true
 		}
@@ -205,7 +208,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 
 	row, closer, err := s.gen.db.Get(rowWindow(1))
 	if err != nil || len(row) < MaxInFlight/16 || len(row) > MaxInFlight/8+16 {
-		t.Fatalf("the row has %d bytes: %v", len(row), err)
+		t.Fatalf("window row: %d bytes, error %v; want %d to %d bytes", len(row), err, MaxInFlight/16, MaxInFlight/8+16)
 	}
 
 	mustClose(t, closer)
@@ -217,7 +220,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 
 	for i, r := range mustApply(t, received, again) {
 		if !r.Duplicate {
-			t.Fatalf("command %d is applied again after a snapshot: %+v", i, r)
+			t.Fatalf("repeated command %d after a snapshot: result = %+v, want a duplicate", i, r)
 		}
 	}
 }

@@ -69,14 +69,14 @@ func TestOpenOnce(t *testing.T) {
 		if err := s.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := Open("s", g.options("s")); err == nil || isDamage(err) {
-			t.Fatalf("opened twice: %v %v", again, err)
+		if _, err := Open("s", g.options("s")); err == nil || isDamage(err) {
+			t.Fatalf("second Open: error = %v, want an error other than ErrCorrupt", err)
 		}
 
 		mustClose(t, s)
 		s = mustOpen(t, "s", g.options("s"))
 		if s.Applied().Index != 3 {
-			t.Fatalf("opened again at entry %d", s.Applied().Index)
+			t.Fatalf("applied index after reopening = %d, want 3", s.Applied().Index)
 		}
 
 		mustClose(t, s)

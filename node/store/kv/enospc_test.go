@@ -60,8 +60,8 @@ func TestFullDisk(t *testing.T) {
 		full  func(*fullDisk)
 	}{
 		{"no space for a table", errorfs.OpFileWrite, table, syscall.ENOSPC, full},
-		{"no space for a table's name", errorfs.OpCreate, table, syscall.ENOSPC, full},
-		{"a table is not made for another reason", errorfs.OpCreate, table, syscall.EMFILE, full},
+		{"no space to create a table", errorfs.OpCreate, table, syscall.ENOSPC, full},
+		{"no file descriptor to create a table", errorfs.OpCreate, table, syscall.EMFILE, full},
 		{"no space when the directory is synced", errorfs.OpFileSync, dir, syscall.ENOSPC, full},
 		{"no space for the manifest", errorfs.OpFileWrite, manifest, syscall.ENOSPC, full},
 		{
@@ -92,10 +92,10 @@ func TestFullDisk(t *testing.T) {
 				select {
 				case err := <-waits:
 					if !errors.Is(err, c.err) {
-						t.Fatalf("waits because of %v", err)
+						t.Fatalf("Wait was called with %v, want %v", err, c.err)
 					}
 				case <-time.After(10 * time.Second):
-					t.Fatal("what fails is not held back")
+					t.Fatal("the failing flush did not call Wait within 10 s")
 				}
 				applyAndRead(t, s, s.Applied().Index+1, 10)
 				more <- struct{}{}
@@ -112,13 +112,13 @@ func TestFullDisk(t *testing.T) {
 
 			durable, err := s.DurableIndex()
 			if err != nil || durable < 50 {
-				t.Fatalf("%d durable: %v", durable, err)
+				t.Fatalf("DurableIndex = %d, %v; want at least 50", durable, err)
 			}
 
 			must(t, s.Close())
 			s = mustOpen(t, "s", small(under))
 			if got := s.Applied().Index; got < 50 {
-				t.Errorf("after opening it again the store is at %d", got)
+				t.Errorf("applied index after reopening = %d, want at least 50", got)
 			}
 
 			must(t, s.Close())
@@ -153,6 +153,6 @@ func applyAndRead(t *testing.T, s *Store, from uint64, n int) {
 	last := fmt.Appendf(nil, "k%d", from+uint64(n)-1)
 	res, err := s.Read(context.Background(), Txn{Success: []Op{{Range: &RangeRequest{Key: last}}}})
 	if err != nil || len(res.Responses[0].Range.KVs) != 1 {
-		t.Fatalf("read %s: %+v %v", last, res, err)
+		t.Fatalf("get %s = %+v, %v; want one key", last, res, err)
 	}
 }

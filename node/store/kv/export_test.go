@@ -29,12 +29,10 @@ func exportFrom(t testing.TB, v *View, from []byte) (all []chunked) {
 func filled(t testing.TB, o Options, n, size int) *Store {
 	t.Helper()
 	s := mustOpen(t, "filled", o)
-	const at = 20 // entries in a batch
-	for i := uint64(1); i <= uint64(n); i += at {
-		mustApply(
-			t, s, puts(
-				i, min(i+at-1, uint64(n)), func(i uint64) string { return fmt.Sprintf("%08d", i*7919%uint64(n)) },
-				string(noise(size))))
+	const batchSize = 20
+	key := func(i uint64) string { return fmt.Sprintf("%08d", i*7919%uint64(n)) }
+	for i := uint64(1); i <= uint64(n); i += batchSize {
+		mustApply(t, s, puts(i, min(i+batchSize-1, uint64(n)), key, string(noise(size))))
 	}
 	return s
 }
@@ -50,7 +48,7 @@ func TestExportFromEveryChunk(t *testing.T) {
 
 	complete := exportFrom(t, v, nil)
 	if len(complete) < 8 {
-		t.Fatalf("only %d chunks", len(complete))
+		t.Fatalf("the export has %d chunks, want at least 8", len(complete))
 	}
 
 	for i := range complete {
@@ -68,13 +66,13 @@ func TestExportFromEveryChunk(t *testing.T) {
 
 		for k, c := range rest {
 			if !bytes.Equal(c.first, complete[i+k].first) || !bytes.Equal(c.rows, complete[i+k].rows) {
-				t.Fatalf("from chunk %d: chunk %d differs", i, i+k)
+				t.Fatalf("from chunk %d: chunk %d differs from the complete export", i, i+k)
 			}
 		}
 	}
 
 	if rest := exportFrom(t, v, []byte("z")); len(rest) != 0 {
-		t.Fatalf("behind the end: %d chunks", len(rest))
+		t.Fatalf("an export that starts after the last row has %d chunks, want 0", len(rest))
 	}
 }
 
@@ -105,20 +103,20 @@ func TestExportKeepsBlockCache(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	hot := func() int64 {
+	readHotKeys := func() (cacheMisses int64) {
 		before := pebbleOf(s).Metrics().BlockCache.Misses
 		for i := range 100 {
 			res, err := s.Read(t.Context(), get(fmt.Sprintf("%08d", i)))
 			if err != nil || res.Responses[0].Range.Count != 1 {
-				t.Fatalf("key %d: %v, %v", i, res, err)
+				t.Fatalf("get of key %d = %v, %v; want one key", i, res, err)
 			}
 		}
 		return pebbleOf(s).Metrics().BlockCache.Misses - before
 	}
 
-	cold := hot()
+	cold := readHotKeys()
 	for range 5 {
-		hot()
+		readHotKeys()
 	}
 
 	v := s.View()
@@ -129,16 +127,15 @@ func TestExportKeepsBlockCache(t *testing.T) {
 		size += len(chunk)
 		chunks++
 		if chunks%8 == 0 { // 2 MiB
-			hot()
+			readHotKeys()
 		}
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
 
-	if again := hot(); again > cold/4 {
-		t.Errorf("%d blocks are read from the disk again after an export of %d bytes, %d were at first",
-			again, size, cold)
+	if misses := readHotKeys(); misses > cold/4 {
+		t.Errorf("%d cache misses after an export of %d bytes, want at most %d", misses, size, cold/4)
 	}
 }
 
@@ -161,13 +158,13 @@ func TestImportOfManyTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names, err := fs.List("s/gen-0000000000000002-tables"); err != nil || len(names) < 10 {
-		t.Fatalf("tables %q (%v)", names, err)
+		t.Fatalf("tables of the import = %q (error %v), want at least 10", names, err)
 	}
 	if _, err := in.Finish(); err != nil {
 		t.Fatal(err)
 	}
 	if n := (pebbleEngine{fs}).generations("s"); n != 2 {
-		t.Fatalf("a finished import has left %d directories", n)
+		t.Fatalf("%d database directories after Finish, want 2", n)
 	}
 
 	if err := s.Switch(in); err != nil {
@@ -206,7 +203,7 @@ func TestImportRejectsUnsortedRows(t *testing.T) {
 		}
 
 		if n := g.generations("filled"); n != 1 {
-			t.Fatalf("left behind: %d generations", n)
+			t.Fatalf("%d databases after Discard, want 1", n)
 		}
 	})
 }

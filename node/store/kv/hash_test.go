@@ -80,8 +80,9 @@ func TestHashReadsSequentially(t *testing.T) {
 	fs.takeSeeks()
 
 	_, _, err := s.Hash(t.Context())
-	if seeks := fs.takeSeeks(); err != nil || seeks > keys/5 {
-		t.Errorf("Hash took %d seeks for %d values: %v", seeks, keys, err)
+	must(t, err)
+	if seeks := fs.takeSeeks(); seeks > keys/5 {
+		t.Errorf("Hash took %d seeks for %d values, want at most %d", seeks, keys, keys/5)
 	}
 }
 
@@ -120,7 +121,7 @@ func TestHashKeysDependsOnlyOnData(t *testing.T) {
 		}
 		for _, key := range []int{0, keys - 1} { // before and after the compacted revision
 			if hash(threshold, key) == want {
-				t.Errorf("threshold %d: the sum ignores the value of key %d", threshold, key)
+				t.Errorf("threshold %d: the sum did not change with the value of key %d", threshold, key)
 			}
 		}
 	}

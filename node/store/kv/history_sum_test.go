@@ -54,8 +54,11 @@ func testHistorySumTellsHistoriesApart(t *testing.T, g testEngine) {
 		mustClose(t, s)
 	}
 
-	if sums[0] == sums[1] || sums[0] != sums[2] {
-		t.Errorf("the sums are %x", sums)
+	if sums[0] == sums[1] {
+		t.Errorf("different histories have the same sum %x", sums[0])
+	}
+	if sums[0] != sums[2] {
+		t.Errorf("equal histories have the sums %x and %x, want them equal", sums[0], sums[2])
 	}
 }
 
@@ -86,22 +89,24 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 		v := s.View()
 		got, err := v.HistorySums(t.Context(), []Revision{6, 5, 4, 4, 3, 2, 1})
 		if err != nil || !maps.Equal(got, want) {
-			t.Errorf("released up to %d: %x, want %x: %v", released, got, want, err)
+			t.Errorf("released up to %d: HistorySums = %x, %v; want %x", released, got, err, want)
 		}
 
 		ignore := func(Event) bool { return true }
-		if !errors.Is(v.RetainedEvents(released-1, ignore), ErrCompacted) ||
-			!errors.Is(v.BareEvents(4, ignore), ErrCompacted) {
-			t.Errorf("released up to %d: earlier events can be read", released)
+		if err := v.RetainedEvents(released-1, ignore); !errors.Is(err, ErrCompacted) {
+			t.Errorf("released up to %d: RetainedEvents before that: error = %v, want ErrCompacted", released, err)
+		}
+		if err := v.BareEvents(4, ignore); !errors.Is(err, ErrCompacted) {
+			t.Errorf("released up to %d: BareEvents(4): error = %v, want ErrCompacted", released, err)
 		}
 		mustClose(t, v)
 	}
 }
 
 // After Detach, the store lists its ancestor clusters, nearest first, and has no history before its raised revision.
-func TestOrigin(t *testing.T) { onEachEngine(t, testOrigin) }
+func TestDetachRecordsOrigin(t *testing.T) { onEachEngine(t, testDetachRecordsOrigin) }
 
-func testOrigin(t *testing.T, g testEngine) {
+func testDetachRecordsOrigin(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
 	applyCommands(t, s, putCommand("k", "v"))
@@ -113,9 +118,12 @@ func testOrigin(t *testing.T, g testEngine) {
 
 	v := s.View()
 	defer mustClose(t, v)
-	origin, originErr := v.Origin()
-	retained, err := v.RetainedAfter()
-	if errors.Join(originErr, err) != nil || !slices.Equal(origin.Ancestors, []uint64{8, 7}) || retained != 1000 {
-		t.Errorf("%+v, history after %d: %v, %v", origin, retained, originErr, err)
+	origin, err := v.Origin()
+	must(t, err)
+	if want := []uint64{8, 7}; !slices.Equal(origin.Ancestors, want) {
+		t.Errorf("Ancestors = %v, want %v", origin.Ancestors, want)
+	}
+	if retained, err := v.RetainedAfter(); err != nil || retained != 1000 {
+		t.Errorf("RetainedAfter = %d, %v; want 1000", retained, err)
 	}
 }

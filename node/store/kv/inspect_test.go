@@ -52,18 +52,21 @@ func TestInspectChangesNothing(t *testing.T) {
 	}{{dir, nil}, {t.TempDir(), ErrNoStore}, {unfinished, ErrNoStore}} {
 		before := files(t, c.dir)
 		_, revision, err := Inspect(c.dir)
-		if !errors.Is(err, c.want) || (err == nil && revision != 1) {
-			t.Errorf("%s: revision %d, %v; want %v", c.dir, revision, err, c.want)
+		if !errors.Is(err, c.want) {
+			t.Errorf("Inspect(%s): error = %v, want %v", c.dir, err, c.want)
+		}
+		if err == nil && revision != 1 {
+			t.Errorf("Inspect(%s): revision = %d, want 1", c.dir, revision)
 		}
 
 		after := files(t, c.dir)
 		if len(before) != len(after) {
-			t.Errorf("%s holds %v, before %v", c.dir, after, before)
+			t.Errorf("files in %s after Inspect = %v, want %v", c.dir, after, before)
 		}
 
 		for path, at := range before {
 			if after[path] != at {
-				t.Errorf("%s has changed", path)
+				t.Errorf("modification time of %s = %q, want %q", path, after[path], at)
 			}
 		}
 	}

@@ -66,8 +66,11 @@ func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
 	} {
 		rows.Store(0)
 		err := s.AuthorizeLease(rightsWith(t, test.permissions...), both, -1)
-		if !errors.Is(err, test.want) || rows.Load() > 4 {
-			t.Errorf("%s: %v after %d rows, want %v", name, err, rows.Load(), test.want)
+		if !errors.Is(err, test.want) {
+			t.Errorf("%s: error = %v, want %v", name, err, test.want)
+		}
+		if got := rows.Load(); got > 4 {
+			t.Errorf("%s: read %d rows, want at most 4", name, got)
 		}
 	}
 }

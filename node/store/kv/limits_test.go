@@ -62,7 +62,7 @@ func (s *limitStore) want(want error, commands ...Command) {
 	errs := s.apply(commands...)
 	last := len(errs) - 1
 	if err := errors.Join(errs[:last]...); err != nil || !errors.Is(errs[last], want) {
-		s.t.Fatalf("the last command returns %v, want %v; the others return %.200v", errs[last], want, err)
+		s.t.Fatalf("error of the last command = %v, want %v; other errors = %.200v, want none", errs[last], want, err)
 	}
 }
 
@@ -161,13 +161,16 @@ func TestLimitsAtApply(t *testing.T) {
 		err := s.apply(nested)[0]
 		outcome := Result{Err: err, Succeeded: err == nil, Revision: s.Revision()}
 		changed := hasWritten(before, s.Applied().StateHash, outcome)
-		if !errors.Is(err, test.want) || changed != (err == nil) {
-			t.Errorf("%s: got %v, want %v; the state has changed: %v", test.name, err, test.want, changed)
+		if !errors.Is(err, test.want) {
+			t.Errorf("%s: error = %v, want %v", test.name, err, test.want)
+		}
+		if changed != (err == nil) {
+			t.Errorf("%s: state changed = %v with the error %v, want a change only on success", test.name, changed, err)
 		}
 	}
 
 	if _, err := s.Read(t.Context(), comparesOn("many", 200)); err != nil {
-		t.Errorf("a transaction that only reads: %v", err)
+		t.Errorf("Read, which has no work limit: error = %v, want nil", err)
 	}
 }
 
@@ -188,7 +191,7 @@ func TestLongKeysAreNotRead(t *testing.T) {
 	_, readErr := s.Read(t.Context(), read)
 	streamErr := v.Stream(t.Context(), read.Success[0].Range, 1, Budget{}, func(Chunk) error { return nil })
 	if !errors.Is(readErr, limit.ErrKeyBytes) || !errors.Is(streamErr, limit.ErrKeyBytes) {
-		t.Errorf("read: %v; stream: %v", readErr, streamErr)
+		t.Errorf("Read: error = %v; Stream: error = %v; want ErrKeyBytes for both", readErr, streamErr)
 	}
 }
 

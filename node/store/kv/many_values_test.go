@@ -8,7 +8,7 @@ import (
 // Every way of reading many values at once returns each key's newest value: a range that reads in parallel, and
 // CurrentByRevision with plenty or little memory. The values are inline, compressed or incompressible, and their
 // revision order differs from the key order.
-func TestManyValues(t *testing.T) {
+func TestBulkReadsReturnNewestValues(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
 		defer mustClose(t, s)
@@ -28,9 +28,9 @@ func TestManyValues(t *testing.T) {
 		_, inManyParts := contentsOf(t, s, 16<<10)
 
 		for how, got := range map[string][]KeyValue{
-			"a range":              res.Responses[0].Range.KVs,
-			"a pass in one part":   inOnePart,
-			"a pass in many parts": inManyParts,
+			"a range":                       res.Responses[0].Range.KVs,
+			"a sorted pass with 64 MiB RAM": inOnePart,
+			"a sorted pass with 16 KiB RAM": inManyParts,
 		} {
 			if len(got) != keys {
 				t.Errorf("%s has %d keys, want %d", how, len(got), keys)

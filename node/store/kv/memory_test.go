@@ -37,11 +37,11 @@ func TestPowerLossInMemory(t *testing.T) {
 			found := disk.Crash(rng)
 			st.checkRecovery(onDisk(found), p.mu.reportedDurable, p.mu.received, cuts)
 			if n := len(found.Generations()); n != 1 {
-				t.Fatalf("seed %d, cut at %d: %d generations are left", seed, cuts, n)
+				t.Fatalf("seed %d, cut at %d: %d databases are left, want 1", seed, cuts, n)
 			}
 		}
 		if cuts < 30 {
-			t.Fatalf("seed %d: only %d places to cut", seed, cuts)
+			t.Fatalf("seed %d: tested %d crash points, want at least 30", seed, cuts)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestFailingDiskInMemory(t *testing.T) {
 		for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 			disk.Set(memory.Rule{Ops: c.ops, Err: errno})
 			if err := c.do(); !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) {
-				t.Errorf("%s: %v, want %v", name, err, errno)
+				t.Errorf("%s: error = %v, want %v and not ErrCorrupt", name, err, errno)
 			}
 			disk.Set()
 			if got := hashOf(t, s); got != before {
@@ -85,7 +85,7 @@ func TestFailingDiskInMemory(t *testing.T) {
 
 	for _, r := range mustApply(t, s, next) {
 		if r.Duplicate || r.Err != nil {
-			t.Fatalf("after failed attempts: %+v", r)
+			t.Fatalf("result after the failed attempts = %+v, want no error and no duplicate", r)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 	for seed := range uint64(60) {
 		disk := complete.Clone()
 		if !disk.Corrupt(rand.New(rand.NewPCG(seed, 6))) {
-			t.Fatal("nothing has rotted")
+			t.Fatal("Corrupt = false, want true")
 		}
 
 		var reported error
@@ -121,16 +121,16 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 		}
 
 		if !errors.Is(err, ErrCorrupt) || !errors.Is(reported, ErrCorrupt) {
-			t.Fatalf("seed %d: the call returned %v, Damaged received %v", seed, err, reported)
+			t.Fatalf("seed %d: error = %v, and OnCorruption got %v; want ErrCorrupt for both", seed, err, reported)
 		}
 	}
 
 	if atOpen == 0 || atRead == 0 {
-		t.Fatalf("found %d times at the start and %d times later", atOpen, atRead)
+		t.Fatalf("corruption was found %d times by Open and %d times by a read, want both above 0", atOpen, atRead)
 	}
 
 	complete.CorruptName()
 	if _, err := Open("s", onDisk(complete)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("with a damaged name of the generation: %v", err)
+		t.Fatalf("Open with a corrupt record of the current database: error = %v, want ErrCorrupt", err)
 	}
 }

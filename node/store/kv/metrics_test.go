@@ -28,6 +28,6 @@ func testKeyCount(t *testing.T, g testEngine) {
 
 	mustApply(t, s, puts(stored+1, stored+4, key, "v"))
 	if got := metricstest.Scrape(t, r)["etcd_debugging_mvcc_keys_total"]; got != stored+4 {
-		t.Errorf("%g keys are reported, want %d", got, stored+4)
+		t.Errorf("etcd_debugging_mvcc_keys_total = %g, want %d", got, stored+4)
 	}
 }

@@ -308,9 +308,9 @@ func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 			continue
 		}
 
-		then, thenDeletes, bad := writesOfAll(op.Txn.Success)
-		otherwise, otherwiseDeletes, worse := writesOfAll(op.Txn.Failure)
-		if bad != nil || worse != nil {
+		then, thenDeletes, thenErr := writesOfAll(op.Txn.Success)
+		otherwise, otherwiseDeletes, otherwiseErr := writesOfAll(op.Txn.Failure)
+		if thenErr != nil || otherwiseErr != nil {
 			return nil, nil, ErrDuplicateKey
 		}
 

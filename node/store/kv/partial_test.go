@@ -75,7 +75,7 @@ func TestCrashBetweenPartialBatches(t *testing.T) {
 
 				check := func(when string, index uint64) {
 					if got := hashOf(t, s); got != hashes[index] {
-						t.Fatalf("seed %d, cut %d before entry %d, %s: %s, want %s",
+						t.Fatalf("seed %d, cut %d before entry %d, %s: hash = %s, want %s",
 							seed, cut, last, when, got, hashes[index])
 					}
 					p.compareRows(s)
@@ -94,7 +94,7 @@ func TestCrashBetweenPartialBatches(t *testing.T) {
 		}
 
 		if interruptedUndos < 20 {
-			t.Errorf("seed %d: only %d interruptions of an undo", seed, interruptedUndos)
+			t.Errorf("seed %d: an undo was interrupted %d times, want at least 20", seed, interruptedUndos)
 		}
 	}
 }
@@ -146,14 +146,14 @@ func TestPartialBatchesAfterPurge(t *testing.T) {
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: cut, Times: 1, Err: errPowerLoss})
 		failed := applyUpTo(s, log, len(log)) != nil
 		if _, err := s.GC(1); failed && cut > 0 && !errors.Is(err, errUnfinished) {
-			t.Errorf("cut %d: a write on top of the partial batches returned %v", cut, err)
+			t.Errorf("cut %d: GC on top of partial batches: error = %v, want errUnfinished", cut, err)
 		}
 		disk.Set()
 		must(t, errors.Join(s.Flush(), s.Close()))
 
 		s = mustOpen(t, "s", inPartialBatches(disk))
 		if got, want := hashOf(t, s), hashes[s.Applied().Index]; got != want {
-			t.Errorf("cut %d: %s, want %s", cut, got, want)
+			t.Errorf("cut %d: hash after reopening = %s, want %s", cut, got, want)
 		}
 		mustClose(t, s)
 		if !failed {
@@ -197,7 +197,7 @@ func TestReadersSeeNoPartialBatches(t *testing.T) {
 					res, err := s.Read(t.Context(), read)
 					want := all * int64(1-res.Revision%2) // even revisions put the keys
 					if err != nil || res.Responses[0].Range.Count != want {
-						t.Errorf("%s, %v; want %d keys", show(&res), err, want)
+						t.Errorf("Read = %s, %v; want %d keys", show(&res), err, want)
 						return
 					}
 				}
@@ -230,6 +230,6 @@ func TestLoaderRejectsPutAfterWrittenDeletion(t *testing.T) {
 
 	err = errors.Join(l.Replay(KeyValue{Key: []byte("a"), ModRevision: 3}), l.Replay(created(3)), l.Commit())
 	if !errors.Is(err, ErrMalformed) {
-		t.Errorf("the replay returned %v", err)
+		t.Errorf("replay: error = %v, want ErrMalformed", err)
 	}
 }

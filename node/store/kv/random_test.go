@@ -219,7 +219,8 @@ func (g *generator) rewrite() []Op {
 // of an earlier or later incarnation.
 func (g *generator) command() Command {
 	o := g.rng.IntN(3)
-	c := Command{ID: CommandID{Origin: uint64(o + 5), Incarnation: g.incarnations[o], Seq: g.next[o]}, Floor: g.floor[o]}
+	id := CommandID{Origin: uint64(o + 5), Incarnation: g.incarnations[o], Seq: g.next[o]}
+	c := Command{ID: id, Floor: g.floor[o]}
 	switch g.rng.IntN(20) {
 	case 0, 1:
 		c.ID.Seq -= min(c.ID.Seq, uint64(g.rng.IntN(90)))
@@ -231,7 +232,7 @@ func (g *generator) command() Command {
 		c.ID.Incarnation -= uint64(g.rng.IntN(2))
 	case 5:
 		if g.one(4) {
-			g.incarnations[o] = g.incarnations[o] + 1
+			g.incarnations[o]++
 			g.next[o] = 1
 			g.floor[o] = 0
 		}
@@ -420,8 +421,11 @@ func (p *modelTest) catchUp(s *Store) {
 func (p *modelTest) compare(s *Store) {
 	p.t.Helper()
 	a := s.Applied()
-	if a.Index != uint64(len(p.log)) || a.Term != p.log[len(p.log)-1].Term || a.StateHash != p.model.effects {
-		p.fatalf("applied %+v of %d entries, effects %08x", a, len(p.log), p.model.effects)
+	if term := p.log[len(p.log)-1].Term; a.Index != uint64(len(p.log)) || a.Term != term {
+		p.fatalf("applied index %d in term %d, want %d in term %d", a.Index, a.Term, len(p.log), term)
+	}
+	if a.StateHash != p.model.effects {
+		p.fatalf("StateHash = %08x, want %08x", a.StateHash, p.model.effects)
 	}
 	if s.Revision() != p.model.revision || s.OpenToClients() != p.model.openToClients {
 		p.fatalf("revision %d, opened %v; want %d, %v",
@@ -508,8 +512,12 @@ func (p *modelTest) compareHistory(s *Store) {
 		p.gen.writeEvent(&got, e.KV, prev, ok)
 		return true
 	})
-	if from < p.model.compacted != errors.Is(err, ErrCompacted) || (err != nil && !errors.Is(err, ErrCompacted)) {
-		p.fatalf("events from %d on, compacted at %d: %v", from, p.model.compacted, err)
+	var wantErr error
+	if from < p.model.compacted {
+		wantErr = ErrCompacted
+	}
+	if !errors.Is(err, wantErr) {
+		p.fatalf("BareEvents(%d), compacted at %d: error = %v, want %v", from, p.model.compacted, err, wantErr)
 	}
 
 	for _, e := range p.model.events {
@@ -579,7 +587,7 @@ func (p *modelTest) reopen() {
 			p.fatalf("flush: %v", err)
 		}
 		if at, err := p.store.DurableIndex(); err != nil || at != p.store.Applied().Index {
-			p.fatalf("durable after a flush: %d, applied %d, %v", at, p.store.Applied().Index, err)
+			p.fatalf("DurableIndex after a flush = %d, %v; want %d", at, err, p.store.Applied().Index)
 		}
 	}
 
@@ -593,7 +601,7 @@ func (p *modelTest) reopen() {
 
 	p.store = p.open(p.dir)
 	if at := p.store.Applied().Index; at < durable || at > uint64(len(p.log)) {
-		p.fatalf("reopened at %d; durable was %d", at, durable)
+		p.fatalf("applied index after reopening = %d, want %d to %d", at, durable, len(p.log))
 	}
 }
 
@@ -611,7 +619,7 @@ func transfer(t *testing.T, from, to *Store) {
 		t.Fatal(err)
 	}
 	if at, err := in.Finish(); err != nil || at.Index != v.Applied().Index || at.Term != v.Applied().Term {
-		t.Fatalf("import holds %+v of %+v: %v", at, v.Applied(), err)
+		t.Fatalf("Finish = %+v, %v; want the position %+v", at, err, v.Applied())
 	}
 
 	if err := to.Switch(in); err != nil {
@@ -650,7 +658,7 @@ func testAgainstModel(t *testing.T, g testEngine) {
 				switch p.gen.rng.IntN(8) {
 				case 6, 7:
 					if _, err := p.store.GC(p.gen.rng.IntN(100)); err != nil {
-						p.fatalf("tidy: %v", err)
+						p.fatalf("GC: %v", err)
 					}
 					p.compare(p.store)
 				case 0, 1:
@@ -670,7 +678,7 @@ func testAgainstModel(t *testing.T, g testEngine) {
 			p.compare(p.store)
 			p.compare(other)
 			if a, b := hashOf(t, p.store), hashOf(t, other); a != b {
-				p.fatalf("two members differ: %s and %s", a, b)
+				p.fatalf("the hashes of two members are %s and %s, want them equal", a, b)
 			}
 
 			if err := errors.Join(p.store.Close(), other.Close()); err != nil {
@@ -684,22 +692,23 @@ func testAgainstModel(t *testing.T, g testEngine) {
 func TestCheckWritesAgainstModel(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
 		g := newGenerator(seed)
-		refused, both := 0, 0
+		rejected, both := 0, 0
 		for range 20_000 {
 			x := g.txn(0, false)
 			rewrites, err := x.CheckDuplicateWrites(t.Context())
 			if want := modelWrites(x); sentinel(err) != sentinel(want) {
-				t.Fatalf("seed %d: %v, want %v, of %+v", seed, err, want, x)
+				t.Fatalf("seed %d: CheckDuplicateWrites(%+v): error = %v, want %v", seed, x, err, want)
 			}
 			if err != nil {
-				refused++
+				rejected++
 			} else if rewrites {
 				both++
 			}
 		}
 
-		if refused < 1000 || both < 20 {
-			t.Errorf("seed %d: %d refused, %d put and delete a key", seed, refused, both)
+		if rejected < 1000 || both < 20 {
+			t.Errorf("seed %d: coverage: %d were rejected and %d put and delete a key, want at least 1000 and 20",
+				seed, rejected, both)
 		}
 	}
 }

@@ -36,14 +36,18 @@ func TestRejectedReadsDoNotAllocate(t *testing.T) {
 				charged := 0
 				_, err := s.ReadWithin(t.Context(), Txn{Success: ops},
 					Budget{Reserve: func(bytes int) error { charged += bytes; return full }})
-				if !errors.Is(err, full) || charged < size {
-					t.Fatalf("%s: %d bytes were charged: %v", name, charged, err)
+				if !errors.Is(err, full) {
+					t.Fatalf("%s: error = %v, want %v", name, err, full)
+				}
+				if charged < size {
+					t.Fatalf("%s: asked to reserve %d bytes, want at least %d", name, charged, size)
 				}
 			}
 
 			runtime.ReadMemStats(&after)
 			if each := (after.TotalAlloc - before.TotalAlloc) / reads; each > size/4 {
-				t.Errorf("%s, %d at a time: each refused read allocates %d bytes", name, len(ops), each)
+				t.Errorf("%s, %d ranges: a rejected read allocates %d bytes, want at most %d",
+					name, len(ops), each, size/4)
 			}
 		}
 	}
@@ -93,32 +97,35 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 		largest := 0
 		keys := 0
 
-		idle := func() {
+		wantNothingOpen := func() {
 			if n := open.Load(); n > 0 {
-				t.Errorf("%+v: %d rows or iterators are in use while a client is waited for", r, n)
+				t.Errorf("%+v: %d rows or iterators are open during a callback, want 0", r, n)
 			}
 		}
 
 		must(t, v.Stream(t.Context(), r, 100, Budget{Reserve: func(bytes int) error {
-			idle()
+			wantNothingOpen()
 			room = bytes
 			return nil
 		}}, func(c Chunk) error {
-			idle()
+			wantNothingOpen()
 			size := 0
 			for _, kv := range c.KVs {
 				size += answerBytes(&kv)
 			}
 			if size > room {
-				t.Errorf("%+v: a chunk has %d bytes, there was room for %d", r, size, room)
+				t.Errorf("%+v: chunk size = %d, want at most the reserved %d", r, size, room)
 			}
 			largest, keys = max(largest, size), keys+len(c.KVs)
 			return nil
 		}))
 
 		mustClose(t, v)
-		if largest < 1000 || room > largest || keys == 0 {
-			t.Errorf("%+v: %d keys, the largest chunk has %d bytes, and there was room for %d", r, keys, largest, room)
+		if keys == 0 || largest < 1000 {
+			t.Errorf("%+v: got %d keys and a largest chunk of %d bytes, want a value of 1000 bytes", r, keys, largest)
+		}
+		if room > largest {
+			t.Errorf("%+v: reserved %d bytes, want at most the largest chunk's %d", r, room, largest)
 		}
 	}
 }

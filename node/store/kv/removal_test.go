@@ -120,11 +120,14 @@ func (s *measuredStore) wantDeletions(after Revision) {
 		}
 		return nil
 	}))
-	if left := countByScan(s.t, v, []byte("key-"), []byte("key.")); left > 0 || deletions != manyKeys {
-		s.t.Errorf("%d keys are deleted and %d are left", deletions, left)
+	if left := countByScan(s.t, v, []byte("key-"), []byte("key.")); left > 0 {
+		s.t.Errorf("%d keys are left, want 0", left)
+	}
+	if deletions != manyKeys {
+		s.t.Errorf("the revision has %d deletions, want %d", deletions, manyKeys)
 	}
 	if v.Revision() != after+1 {
-		s.t.Errorf("the deletion leads from revision %d to %d", after, v.Revision())
+		s.t.Errorf("Revision = %d, want %d", v.Revision(), after+1)
 	}
 }
 
@@ -136,7 +139,7 @@ func TestDeleteRangeInBoundedMemory(t *testing.T) {
 	s.bounded("a deletion between two puts", func() {
 		ops := []Op{putOf([]byte("a")), deleteRangeOf("key-", "key."), putOf([]byte("z"))}
 		if res := s.apply(Command{Txn: Txn{Success: ops}}); res.Responses[1].Delete.Deleted != manyKeys {
-			t.Errorf("the response is %s", show(&res))
+			t.Errorf("response = %s, want %d deleted keys", show(&res), manyKeys)
 		}
 	})
 	s.wantDeletions(before)
@@ -224,13 +227,13 @@ func TestPurgeOfLargeRevision(t *testing.T) {
 			s = mustOpen(t, "s", o)
 		}
 		if s.Purged() == more {
-			t.Fatalf("after step %d, more is %v and Purged too", step, more)
+			t.Fatalf("after step %d: Purged = %v, want %v", step, more, !more)
 		}
 	}
 
 	defer mustClose(t, s)
 	if left := s.UsedBytes(); left > 1000 {
-		t.Errorf("%d bytes are left", left)
+		t.Errorf("UsedBytes after GC = %d, want at most 1000", left)
 	}
 }
 
@@ -256,8 +259,14 @@ func TestReadBeforeLargeDeletion(t *testing.T) {
 	must(t, err)
 
 	kvs := res.Responses[0].Range.KVs
-	if len(kvs) != keys || !slices.Equal(kvs[keys-1].Key, numbered(keys-1)) || rows.Load() > 10*keys {
-		t.Errorf("read %d keys from %d rows", len(kvs), rows.Load())
+	if len(kvs) != keys {
+		t.Fatalf("read %d keys, want %d", len(kvs), keys)
+	}
+	if got, want := kvs[keys-1].Key, numbered(keys-1); !slices.Equal(got, want) {
+		t.Errorf("last key = %q, want %q", got, want)
+	}
+	if got := rows.Load(); got > 10*keys {
+		t.Errorf("visited %d rows, want at most %d", got, 10*keys)
 	}
 }
 

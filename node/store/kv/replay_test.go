@@ -150,6 +150,6 @@ func TestPastCountAfterReplayedRewrite(t *testing.T) {
 	res, err := s.Read(t.Context(), Txn{Success: []Op{{Range: count}}})
 	must(t, err)
 	if n := res.Responses[0].Range.Count; n != 1 {
-		t.Errorf("%d keys", n)
+		t.Errorf("Count at revision 2 = %d, want 1", n)
 	}
 }

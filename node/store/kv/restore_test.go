@@ -107,10 +107,14 @@ func testRestore(t *testing.T, g testEngine) {
 			}
 
 			again, allAgain := contentsOf(t, restored, 1<<20)
-			if showKVs(allAgain) != showKVs(all) || !slices.Equal(again.Leases, c.Leases) ||
-				restored.Compacted() != c.Revision {
-				p.fatalf("restored %s with leases %v, compacted at %d",
-					showKVs(allAgain), again.Leases, restored.Compacted())
+			if got, want := showKVs(allAgain), showKVs(all); got != want {
+				p.fatalf("restored versions\n have %s\n want %s", got, want)
+			}
+			if !slices.Equal(again.Leases, c.Leases) {
+				p.fatalf("restored leases = %v, want %v", again.Leases, c.Leases)
+			}
+			if restored.Compacted() != c.Revision {
+				p.fatalf("Compacted after the restore = %d, want %d", restored.Compacted(), c.Revision)
 			}
 
 			p.checkPastAfterWrites(restored, c.Revision)
@@ -142,7 +146,7 @@ func (p *modelTest) checkPastAfterWrites(s *Store, restored Revision) {
 	got, err := s.Read(p.t.Context(), past)
 	want, _ := p.model.read(everything())
 	if err != nil || showKVs(got.Responses[0].Range.KVs) != showKVs(want.Responses[0].Range.KVs) {
-		p.fatalf("the restored revision after a deletion: %s, %v", show(&got), err)
+		p.fatalf("read at the restored revision = %s, %v; want the keys of %s", show(&got), err, show(&want))
 	}
 }
 
@@ -175,9 +179,15 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	v, events := s.View(), 0
 	defer mustClose(t, v)
 
-	err := v.BareEvents(3, func(Event) bool { events++; return true })
-	if err != nil || events != keys/2 || !s.OpenToClients() {
-		t.Errorf("%d events of %d, open to clients %v: %v", events, keys/2, s.OpenToClients(), err)
+	must(t, v.BareEvents(3, func(Event) bool {
+		events++
+		return true
+	}))
+	if events != keys/2 {
+		t.Errorf("revision 3 has %d events, want %d", events, keys/2)
+	}
+	if !s.OpenToClients() {
+		t.Error("OpenToClients = false, want true")
 	}
 }
 
@@ -198,9 +208,9 @@ func TestLoadWritesValuesOnce(t *testing.T) {
 
 	s := mustOpen(t, "s", small(vfs.NewMem()))
 	defer mustClose(t, s)
-	err := restore(s, Contents{Revision: keys + 1, Auth: auth.New(), Versions: versions(all...)})
-	if used := s.UsedBytes(); err != nil || used > keys*valueBytes*5/4 {
-		t.Errorf("%d values of %d bytes take %d: %v", keys, valueBytes, used, err)
+	must(t, restore(s, Contents{Revision: keys + 1, Auth: auth.New(), Versions: versions(all...)}))
+	if used, want := s.UsedBytes(), int64(keys*valueBytes*5/4); used > want {
+		t.Errorf("UsedBytes = %d, want at most %d", used, want)
 	}
 }
 
@@ -234,6 +244,6 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 	defer mustClose(t, s)
 
 	if err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions()}); err == nil {
-		t.Error("a store with data was restored")
+		t.Error("restore into a store with data succeeded, want an error")
 	}
 }

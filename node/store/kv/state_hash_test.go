@@ -53,8 +53,14 @@ func TestStateHashes(t *testing.T) {
 	entries := stateHashEntries(4000)
 	one := mustOpen(t, "one", small(vfs.NewMem()))
 	want := applyInBatches(t, one, entries, rand.New(rand.NewPCG(1, 1)))
-	if len(want) != len(entries) || want[9].Index != 10 || want[0].Sum == want[1].Sum {
-		t.Fatalf("points %v", want)
+	if len(want) != len(entries) {
+		t.Fatalf("got %d hashes, want %d", len(want), len(entries))
+	}
+	if want[9].Index != 10 {
+		t.Fatalf("index of the tenth hash = %d, want 10", want[9].Index)
+	}
+	if want[0].Sum == want[1].Sum {
+		t.Fatalf("the hash %08x did not change with a put", want[0].Sum)
 	}
 
 	must(t, one.Close())
@@ -68,12 +74,12 @@ func TestStateHashes(t *testing.T) {
 		must(t, s.Close())
 		s = mustOpen(t, "s", small(fs))
 		if again := s.TakeStateHashes(); !slices.Equal(again, want[at-1:at]) {
-			t.Errorf("seed %d: opened at %d with points %v", seed, at, again)
+			t.Errorf("seed %d: hashes after reopening = %v, want %v", seed, again, want[at-1:at])
 		}
 
 		got = append(got, applyInBatches(t, s, entries[at:], rng)...)
 		if !slices.Equal(got, want) {
-			t.Errorf("seed %d: points %v, want %v", seed, got, want)
+			t.Errorf("seed %d: hashes = %v, want %v", seed, got, want)
 		}
 
 		must(t, s.Close())
@@ -98,12 +104,12 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 		must(t, two.Switch(image))
 		got := two.TakeStateHashes()
 		if !slices.Equal(got, passed[at-1:]) {
-			t.Errorf("a snapshot at %d gives points %v; passed were %v", at, got, passed)
+			t.Errorf("hashes after a snapshot at %d = %v, want %v", at, got, passed[at-1:])
 		}
 
 		want, more := applyInBatches(t, one, entries[at:], rng), applyInBatches(t, two, entries[at:], rng)
 		if !slices.Equal(more, want) || len(want) == 0 {
-			t.Errorf("points %v, want %v", more, want)
+			t.Errorf("hashes of the later entries = %v, want %v, and at least one", more, want)
 		}
 
 		must(t, one.Close())
@@ -125,8 +131,14 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	must(t, errors.Join(rows.Set(deletion, nil), rows.Commit(), rows.Close()))
 	must(t, wrong.adopt(wrong.gen))
 	want, got := applyInBatches(t, sound, entries[at:], rng), applyInBatches(t, wrong, entries[at:], rng)
-	if got[0] != want[0] || got[500] == want[500] || got[len(got)-1] == want[len(want)-1] {
-		t.Errorf("points %v and %v", got, want)
+	if got[0] != want[0] {
+		t.Errorf("hash before the key is used = %v, want %v", got[0], want[0])
+	}
+	if got[500] == want[500] {
+		t.Errorf("both stores have the hash %v after the key was used, want different hashes", got[500])
+	}
+	if last := got[len(got)-1]; last == want[len(want)-1] {
+		t.Errorf("both stores have the final hash %v, want different hashes", last)
 	}
 
 	must(t, sound.Close())
@@ -143,7 +155,7 @@ func TestExportBytes(t *testing.T) {
 		chunks, v := 0, s.View()
 		must(t, v.Export(func([]byte) error { chunks++; return nil }))
 		if (chunks > 10) != want {
-			t.Errorf("chunks of %d bytes: %d", opts.ExportChunkBytes, chunks)
+			t.Errorf("ExportChunkBytes = %d: got %d chunks, want more than 10: %v", opts.ExportChunkBytes, chunks, want)
 		}
 		must(t, errors.Join(v.Close(), s.Close()))
 	}

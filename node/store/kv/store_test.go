@@ -81,13 +81,19 @@ func testClosedStore(t *testing.T, g testEngine) {
 		applyErr, oneErr, allErr, durableErr, hashErr, exportErr, s.Flush(), s.Switch(&Import{applied: 9}),
 	} {
 		if !errors.Is(err, ErrClosed) {
-			t.Errorf("call %d on a closed store: %v", i, err)
+			t.Errorf("call %d on a closed store: error = %v, want ErrClosed", i, err)
 		}
 	}
 
 	mustClose(t, v)
-	if s.Applied().Index != 3 || s.Revision() != 4 || s.Size() != 0 {
-		t.Errorf("a closed store says applied %d, revision %d, size %d", s.Applied().Index, s.Revision(), s.Size())
+	if got := s.Applied().Index; got != 3 {
+		t.Errorf("applied index of a closed store = %d, want 3", got)
+	}
+	if got := s.Revision(); got != 4 {
+		t.Errorf("Revision of a closed store = %d, want 4", got)
+	}
+	if got := s.Size(); got != 0 {
+		t.Errorf("Size of a closed store = %d, want 0", got)
 	}
 }
 
@@ -117,7 +123,7 @@ func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 
 	for _, r := range mustApply(t, s, entries) {
 		if r.Duplicate || r.Err != nil {
-			t.Fatalf("after failed attempts: %+v", r)
+			t.Fatalf("result after the failed attempts = %+v, want no error and no duplicate", r)
 		}
 	}
 }
@@ -147,9 +153,17 @@ func testSnapshotContainsMembership(t *testing.T, g testEngine) {
 
 	for _, s := range []*Store{s, other} {
 		a := s.Applied()
-		if a.Index != 3 || a.Term != 3 || a.ConfigIndex != 1 || string(a.Membership) != "three members" ||
-			!s.OpenToClients() || s.Revision() != 1 {
-			t.Errorf("found %+v, opened %v, revision %d", a, s.OpenToClients(), s.Revision())
+		if a.Index != 3 || a.Term != 3 {
+			t.Errorf("%s: applied index %d in term %d, want 3 in term 3", s.dir, a.Index, a.Term)
+		}
+		if a.ConfigIndex != 1 || string(a.Membership) != "three members" {
+			t.Errorf("%s: membership = %q at %d, want \"three members\" at 1", s.dir, a.Membership, a.ConfigIndex)
+		}
+		if !s.OpenToClients() {
+			t.Errorf("%s: OpenToClients = false, want true", s.dir)
+		}
+		if s.Revision() != 1 {
+			t.Errorf("%s: Revision = %d, want 1", s.dir, s.Revision())
 		}
 		mustClose(t, s)
 	}
@@ -166,30 +180,31 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	v := s.View()
 	transfer(t, ahead, s)
 	if a, err := s.DurableIndex(); err != nil || a != 50 {
-		t.Fatalf("durable at %d after the switch: %v", a, err)
+		t.Fatalf("DurableIndex after the switch = %d, %v; want 50", a, err)
 	}
 
 	n := 0
-	if err := v.At(0).Scan([]byte{}, nil, func(kv KeyValue) error {
+	must(t, v.At(0).Scan([]byte{}, nil, func(kv KeyValue) error {
 		n++
 		if string(kv.Value) != "old" {
-			t.Errorf("the old view shows %s=%s", kv.Key, kv.Value)
+			t.Errorf("value of %s in the old view = %q, want \"old\"", kv.Key, kv.Value)
 		}
 		return nil
-	}); err != nil || n != 5 || v.Applied().Index != 5 {
-		t.Fatalf("the old view shows %d keys at entry %d: %v", n, v.Applied().Index, err)
+	}))
+	if n != 5 || v.Applied().Index != 5 {
+		t.Fatalf("the old view has %d keys at index %d, want 5 at 5", n, v.Applied().Index)
 	}
 
 	if n := g.generations("s"); n != 2 {
-		t.Fatalf("while the old state is viewed there are %d generations", n)
+		t.Fatalf("%d generations while the old view is open, want 2", n)
 	}
 
 	mustClose(t, v)
 	if n := g.generations("s"); n != 1 {
-		t.Fatalf("after the old state's last view there are %d generations", n)
+		t.Fatalf("%d generations after the old view was closed, want 1", n)
 	}
 	if a, b := hashOf(t, s), hashOf(t, ahead); a != b {
-		t.Fatalf("states %s and %s after a transfer", a, b)
+		t.Fatalf("hash after the switch = %s, want %s", a, b)
 	}
 
 	mustApply(t, s, puts(51, 52, letter, "newer"))
@@ -231,7 +246,7 @@ func testImports(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 	if err := s.Switch(images[0]); err == nil || s.Applied().Index != 20 {
-		t.Fatalf("went back to entry %d: %v", s.Applied().Index, err)
+		t.Fatalf("Switch to an older import: error = %v, applied index = %d; want an error, 20", err, s.Applied().Index)
 	}
 	if err := images[0].Discard(); err != nil {
 		t.Fatal(err)
@@ -242,14 +257,17 @@ func testImports(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 	if _, err := empty.Finish(); !errors.Is(err, ErrMalformed) {
-		t.Fatalf("an empty import: %v", err)
+		t.Fatalf("Finish of an empty import: error = %v, want ErrMalformed", err)
 	}
 	if err := empty.Discard(); err != nil {
 		t.Fatal(err)
 	}
 
-	if n := g.generations("s"); n != 1 || hashOf(t, s) != hashOf(t, source) {
-		t.Fatalf("left behind: %d generations", n)
+	if n := g.generations("s"); n != 1 {
+		t.Errorf("%d generations are left, want 1", n)
+	}
+	if got, want := hashOf(t, s), hashOf(t, source); got != want {
+		t.Errorf("hash = %s, want %s", got, want)
 	}
 }
 
@@ -279,25 +297,25 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		"a broken block":      row(block(2), "\x02"),
 		"a block's wrong end": row(block(3),
 			string(mvcc.AppendEvent(nil, 0, &Event{KV: KeyValue{Key: []byte("a"), ModRevision: 2}}))),
-		"half a block":                    row(block(2), "\x02\x01"),
-		"a later version replaced":        row(block(2), "\x02\x01a\x03\x00\x00"),
-		"two values":                      row(version, "\x00\x02\x02\x01\x00v"),
-		"a version of another revision":   row(version, "\x03\x03\x01\x00v"),
-		"a key without a revision":        row("ka", ""),
-		"a zero byte that is not escaped": row(strings.Replace(version, "a", "a\x00a", 1), ""),
-		"a value of no key":               row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
-		"a broken region":                 row("s", "\x01"),
-		"a broken lease":                  row("l", "\x00\x00\x00"),
-		"an attached nothing":             row(string(mvcc.AttachedRow(nil, 1, nil)), ""),
-		"an empty key":                    row("", ""),
-		"a broken applied row":            row("ma", "\x01"),
-		"a broken key":                    row(version, "\x01"),
-		"a broken window":                 row("w\x00\x00\x00\x00\x00\x00\x00\x01", "\x01\x01\x01"),
-		"a window of no origin":           row("w", "\x01\x01"),
-		"half a row":                      row("ka", "123456")[:5],
+		"half a block":                     row(block(2), "\x02\x01"),
+		"a later version replaced":         row(block(2), "\x02\x01a\x03\x00\x00"),
+		"two values":                       row(version, "\x00\x02\x02\x01\x00v"),
+		"a version of another revision":    row(version, "\x03\x03\x01\x00v"),
+		"a key without a revision":         row("ka", ""),
+		"a zero byte that is not escaped":  row(strings.Replace(version, "a", "a\x00a", 1), ""),
+		"a value of no key":                row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
+		"a broken region":                  row("s", "\x01"),
+		"a broken lease":                   row("l", "\x00\x00\x00"),
+		"a lease attachment without a key": row(string(mvcc.AttachedRow(nil, 1, nil)), ""),
+		"an empty key":                     row("", ""),
+		"a broken applied row":             row("ma", "\x01"),
+		"a broken key":                     row(version, "\x01"),
+		"a broken window":                  row("n\x00\x00\x00\x00\x00\x00\x00\x01", "\x01\x01\x01"),
+		"a window of no origin":            row("n", "\x01\x01"),
+		"half a row":                       row("ka", "123456")[:5],
 	} {
 		if err := in.Add(chunk); err == nil {
-			t.Errorf("%s was taken", name)
+			t.Errorf("Add of %s succeeded, want an error", name)
 		}
 	}
 
@@ -306,7 +324,7 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 	if _, err := in.Finish(); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a state without its applied row: %v", err)
+		t.Errorf("Finish without the applied row: error = %v, want ErrMalformed", err)
 	}
 	if err := in.Discard(); err != nil {
 		t.Fatal(err)
@@ -353,8 +371,8 @@ func TestCurrentFileDamaged(t *testing.T) {
 	want := hashOf(t, s)
 	mustClose(t, s)
 	complete := readFile(t, fs, "s/current")
-	if string(complete) != "gen-0000000000000001 cea6db56\n" {
-		t.Fatalf("the format has changed (version 1 is frozen): %q", complete)
+	if want := "gen-0000000000000001 cea6db56\n"; string(complete) != want {
+		t.Fatalf("file current = %q, want %q (the format must not change)", complete, want)
 	}
 
 	damaged := [][]byte{nil, []byte("gen-0000000000000002 ddf628a2\n"), bytes.ToUpper(complete)}
@@ -367,7 +385,7 @@ func TestCurrentFileDamaged(t *testing.T) {
 	for _, bad := range damaged {
 		writeFile(t, fs, "s/current", bad)
 		if _, err := Open("s", small(fs)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "s/current") {
-			t.Fatalf("current file %q: %v", bad, err)
+			t.Fatalf("Open with the file current = %q: error = %v, want ErrCorrupt with the file name", bad, err)
 		}
 	}
 
@@ -375,7 +393,7 @@ func TestCurrentFileDamaged(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open("s", small(fs)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("data without a current file: %v", err)
+		t.Fatalf("Open without the file current: error = %v, want ErrCorrupt", err)
 	}
 
 	writeFile(t, fs, "s/current", complete)
@@ -383,7 +401,7 @@ func TestCurrentFileDamaged(t *testing.T) {
 	defer mustClose(t, s)
 
 	if got := hashOf(t, s); got != want {
-		t.Fatalf("refusals changed the state from %s to %s", want, got)
+		t.Fatalf("hash after the failed attempts = %s, want %s", got, want)
 	}
 }
 
@@ -392,7 +410,7 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", small(fs))
 	if _, err := Open("s", small(fs)); err == nil || errors.Is(err, ErrCorrupt) {
-		t.Fatalf("opened twice: %v", err)
+		t.Fatalf("second Open: error = %v, want an error other than ErrCorrupt", err)
 	}
 
 	mustClose(t, s)
@@ -450,14 +468,14 @@ func TestFlippedBitsAreFound(t *testing.T) {
 			if err := readDamaged(t, disk, want); err != nil {
 				found[kind]++
 				if kind == ".sst" && !strings.Contains(err.Error(), name[:len(name)-len(kind)]) {
-					t.Errorf("bit flipped in %s at %d is not named: %v", name, at, err)
+					t.Errorf("flipped bit in %s at %d: error = %v, want it to include the file name", name, at, err)
 				}
 			}
 		}
 	}
 
 	if found[".sst"] == 0 || found["MANIFEST"] == 0 {
-		t.Fatalf("flips found: %v", found)
+		t.Fatalf("detected flips = %v, want some in both tables and the manifest", found)
 	}
 
 	t.Logf("flips found: %v", found)
@@ -476,13 +494,13 @@ func readDamaged(t *testing.T, disk *vfs.MemFS, want string) error {
 		notified := reported.Load()
 		if err != nil &&
 			(notified == nil || !errors.Is(*notified, ErrCorrupt) || !strings.Contains((*notified).Error(), ".sst")) {
-			t.Errorf("the read returned %v, but Damaged received %v", err, notified)
+			t.Errorf("the read failed with %v, but OnCorruption got %v, want ErrCorrupt for a table", err, notified)
 		}
 	}
 
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
-			t.Errorf("damage is not marked: %v", err)
+			t.Errorf("error = %v, want ErrCorrupt", err)
 		}
 		return err
 	}
@@ -517,7 +535,7 @@ func copyDisk(t *testing.T, fs *vfs.MemFS, dirs ...string) *vfs.MemFS {
 
 func TestPebbleFormatIsPinned(t *testing.T) {
 	if lsm.Format > pebble.FormatNewest || lsm.Format < pebble.FormatMinSupported {
-		t.Fatalf("Pebble format %d is not one that this Pebble writes", lsm.Format)
+		t.Fatalf("lsm.Format = %d, want %d to %d", lsm.Format, pebble.FormatMinSupported, pebble.FormatNewest)
 	}
 	db := mustOpen(t, "s", small(vfs.NewMem()))
 	defer mustClose(t, db)
@@ -525,6 +543,6 @@ func TestPebbleFormatIsPinned(t *testing.T) {
 		FormatMajorVersion() pebble.FormatMajorVersion
 	})
 	if got := pebbles.FormatMajorVersion(); got != lsm.Format {
-		t.Fatalf("the database is in Pebble format %d, not %d", got, lsm.Format)
+		t.Fatalf("Pebble format of the database = %d, want %d", got, lsm.Format)
 	}
 }

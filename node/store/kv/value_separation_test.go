@@ -49,7 +49,7 @@ func TestValueSeparation(t *testing.T) {
 		defer mustClose(t, s)
 
 		// Each value row is written as "revision key=first letter of the value".
-		apart := func(want ...string) {
+		wantValueRows := func(want ...string) {
 			t.Helper()
 			v := s.View()
 			defer mustClose(t, v)
@@ -61,12 +61,12 @@ func TestValueSeparation(t *testing.T) {
 					got = append(got, fmt.Sprintf("%d %s=%.1s", key[8], key[9:], raw))
 				}
 				if len(value) >= 600 {
-					t.Errorf("row %q has %d bytes", key, len(value))
+					t.Errorf("row %q has %d bytes, want less than the uncompressed 600", key, len(value))
 				}
 				return nil
 			}))
 			if !slices.Equal(got, want) {
-				t.Fatalf("apart are %q, want %q", got, want)
+				t.Fatalf("value rows = %q, want %q", got, want)
 			}
 		}
 
@@ -74,7 +74,7 @@ func TestValueSeparation(t *testing.T) {
 			w.put("a", "small"), w.put("a", value("1")), w.put("b", value("2")), w.put("a", value("3")),
 		})
 		mustApply(t, s, []Entry{w.put("b", "small")})
-		apart("3 a=1", "4 b=2", "5 a=3")
+		wantValueRows("3 a=1", "4 b=2", "5 a=3")
 		mustApply(t, s, []Entry{w.compact(6)})
 
 		for more := true; more; {
@@ -84,13 +84,13 @@ func TestValueSeparation(t *testing.T) {
 			}
 		}
 
-		apart("5 a=3") // also if the event that replaced the value of b is at the compacted revision
+		wantValueRows("5 a=3") // b's value is gone, although it was replaced at the compacted revision itself
 		mustApply(t, s, []Entry{w.put("c", "small"), w.compact(7)})
 		if _, err := s.GC(100); err != nil {
 			t.Fatal(err)
 		}
 
-		apart("5 a=3")
+		wantValueRows("5 a=3")
 	})
 }
 
@@ -128,7 +128,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 
 		keys := Txn{Success: []Op{{Range: &RangeRequest{Key: []byte{0}, End: []byte{0}, KeysOnly: true}}}}
 		if res, err := s.Read(t.Context(), keys); err != nil || len(res.Responses[0].Range.KVs) != 2 {
-			t.Errorf("keys alone: %v %v", res, err)
+			t.Errorf("keys-only read = %v, %v; want both keys", res, err)
 		}
 	})
 }
@@ -171,14 +171,15 @@ func TestCompressedCommands(t *testing.T) {
 		c.Compress()
 		encoded := c.AppendTo(nil)
 		if got := len(encoded) < len(test.value); got != test.compressed {
-			t.Errorf("%s: a value of %d bytes makes a command of %d", name, len(test.value), len(encoded))
+			t.Errorf("%s: a value of %d bytes gives a command of %d, want compression: %v",
+				name, len(test.value), len(encoded), test.compressed)
 		}
 
 		s := mustOpen(t, "s", onDisk(memory.New()))
 		mustApply(t, s, []Entry{{Index: 1, Term: 1, Command: encoded}})
 		res, err := s.Read(t.Context(), get("a"))
 		if err != nil || !bytes.Equal(res.Responses[0].Range.KVs[0].Value, test.value) {
-			t.Errorf("%s: another value was read: %v", name, err)
+			t.Errorf("%s: the read did not return the original value (error %v)", name, err)
 		}
 		mustClose(t, s)
 	}
@@ -193,11 +194,11 @@ func TestStoredValuesExpandLittle(t *testing.T) {
 
 		least := int64(size / 16)
 		if used := s.UsedBytes(); used < least || used > least+200 {
-			t.Errorf("a value of %d bytes takes %d", size, used)
+			t.Errorf("UsedBytes for a value of %d bytes = %d, want %d to %d", size, used, least, least+200)
 		}
 		res, err := s.Read(t.Context(), get("a"))
 		if err != nil || string(res.Responses[0].Range.KVs[0].Value) != value {
-			t.Errorf("a value of %d bytes has changed: %v", size, err)
+			t.Errorf("the read did not return the original value of %d bytes (error %v)", size, err)
 		}
 		mustClose(t, s)
 	}
@@ -205,9 +206,9 @@ func TestStoredValuesExpandLittle(t *testing.T) {
 
 // BenchmarkRangeSeparatedValues reads a range with and without separated values.
 func BenchmarkRangeSeparatedValues(b *testing.B) {
-	for _, apart := range []int{1 << 20, 512} {
-		b.Run(fmt.Sprint("from=", apart), func(b *testing.B) {
-			s := filled(b, Options{FS: vfs.NewMem(), ValueSeparationThreshold: apart}, 10_000, 1000)
+	for _, threshold := range []int{1 << 20, 512} {
+		b.Run(fmt.Sprint("from=", threshold), func(b *testing.B) {
+			s := filled(b, Options{FS: vfs.NewMem(), ValueSeparationThreshold: threshold}, 10_000, 1000)
 			defer mustClose(b, s)
 			must(b, s.Flush())
 			for b.Loop() {
@@ -236,7 +237,7 @@ func TestValuesAreTheLastRows(t *testing.T) {
 			return nil
 		}))
 		if !slices.Contains(kinds, prefixWindow) || slices.Max(kinds) > mvcc.KindValue {
-			t.Errorf("the kinds of the rows are %q", kinds)
+			t.Errorf("row kinds = %q, want %q among them and none after %q", kinds, prefixWindow, mvcc.KindValue)
 		}
 	})
 }

@@ -46,8 +46,11 @@ func TestPastReadOfOneKey(t *testing.T) {
 	}
 
 	res, steps := readCounted(t, s, &RangeRequest{Key: []byte("a"), End: []byte("b"), Revision: 2})
-	if string(res.KVs[0].Value) != "0" || steps > 5 {
-		t.Errorf("read %q in %d steps", res.KVs[0].Value, steps)
+	if got := string(res.KVs[0].Value); got != "0" {
+		t.Errorf("value at revision 2 = %q, want \"0\"", got)
+	}
+	if steps > 5 {
+		t.Errorf("the read took %d steps, want at most 5", steps)
 	}
 }
 
@@ -71,10 +74,10 @@ func TestPastPages(t *testing.T) {
 			r := &RangeRequest{Key: numbered(first), End: []byte{0}, Limit: page, Revision: at}
 			res, steps := readCounted(t, s, r)
 			if res.Count != int64(keys-first) || len(res.KVs) != page {
-				t.Fatalf("from key %d on: %d keys, count %d", first, len(res.KVs), res.Count)
+				t.Fatalf("from key %d: %d keys, count %d; want %d, %d", first, len(res.KVs), res.Count, page, keys-first)
 			}
 			if read > 0 && steps > 5*page {
-				t.Fatalf("the page from key %d on took %d steps", first, steps)
+				t.Fatalf("the page from key %d took %d steps, want at most %d", first, steps, 5*page)
 			}
 		}
 	}
@@ -123,7 +126,7 @@ func TestPastCountsOfOddRanges(t *testing.T) {
 }
 
 // A read stops when its context is canceled, even if it finds no key.
-func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
+func TestEmptyReadsStopWhenCanceled(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
 	mustApply(t, s, w.keys(0, 10))
@@ -186,7 +189,7 @@ func TestPurgeOfLongKeys(t *testing.T) {
 			return nil
 		}))
 		if rows != keys+1 {
-			t.Errorf("%d versions of %d keys are left", rows, keys+1)
+			t.Errorf("%d version rows are left, want %d, one per key", rows, keys+1)
 		}
 	})
 }

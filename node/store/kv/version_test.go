@@ -47,8 +47,11 @@ func TestRaiseVersion(t *testing.T) {
 	} {
 		results, err := s.Apply(entryOf(uint64(i+1), step.command), 0, nil)
 		must(t, err)
-		if !errors.Is(results[0].Err, step.err) || s.Version() != step.want {
-			t.Errorf("step %d: version %v, error %v", i, s.Version(), results[0].Err)
+		if err := results[0].Err; !errors.Is(err, step.err) {
+			t.Errorf("step %d: error = %v, want %v", i, err, step.err)
+		}
+		if s.Version() != step.want {
+			t.Errorf("step %d: Version = %v, want %v", i, s.Version(), step.want)
 		}
 	}
 }
@@ -59,9 +62,13 @@ func TestPreviousRelease(t *testing.T) {
 	for _, finalized := range []bool{false, true} {
 		check := func(what string, err error) {
 			t.Helper()
-			damaged := errors.Is(err, ErrCorrupt) || errors.Is(err, ErrMalformed)
-			if (err != nil) != finalized || version.IsUnsupported(err) != finalized || damaged {
-				t.Errorf("finalized %v: %s: %v", finalized, what, err)
+			switch {
+			case !finalized && err != nil:
+				t.Errorf("%s before the raise: error = %v, want nil", what, err)
+			case finalized && !version.IsUnsupported(err):
+				t.Errorf("%s after the raise: error = %v, want an unsupported version", what, err)
+			case errors.Is(err, ErrCorrupt) || errors.Is(err, ErrMalformed):
+				t.Errorf("%s after the raise: error = %v, want neither ErrCorrupt nor ErrMalformed", what, err)
 			}
 		}
 

@@ -66,7 +66,8 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 			want, wantErr := costOf(&eager.batch, &txn, limits, false)
 			got, err := costOf(&lazy.batch, &txn, limits, true)
 			if got != want || sentinel(err) != sentinel(wantErr) {
-				t.Fatalf("seed %d, entry %d: %d, %v in a batch; %d, %v without", seed, index, got, err, want, wantErr)
+				t.Fatalf("seed %d, entry %d: cost on the lazy member = %d, %v; want %d, %v as on the eager member",
+					seed, index, got, err, want, wantErr)
 			}
 			if want.work%command.SeekWork != 0 {
 				counted++
@@ -76,7 +77,7 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 		}
 
 		if counted < 100 {
-			t.Errorf("seed %d: keys were counted for only %d transactions", seed, counted)
+			t.Errorf("seed %d: %d transactions were charged for keys, want at least 100", seed, counted)
 		}
 		wantLeaseCounts(t, eager)
 		lazy.batch.end()
@@ -131,7 +132,7 @@ func TestFreePass(t *testing.T) {
 		s.batch.begin()
 		got, err := costOf(&s.batch, &Txn{Success: []Op{op}}, Limits{Work: work}, true)
 		if !errors.Is(err, limit.ErrWork) || got.work != work+1 {
-			t.Errorf("operation %d: %v after the work %d", i, err, got.work)
+			t.Errorf("operation %d: error = %v after %d work, want ErrWork after %d", i, err, got.work, work+1)
 		}
 	}
 	s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
@@ -164,11 +165,13 @@ func TestPagesOfWrite(t *testing.T) {
 	must(t, res.Err)
 	for _, r := range res.Responses[len(own):] {
 		if r.Range.Count != keys+2 || !r.Range.More || len(r.Range.KVs) != 1 {
-			t.Fatalf("count %d, more %v, %d keys", r.Range.Count, r.Range.More, len(r.Range.KVs))
+			t.Fatalf("Count = %d, More = %v, %d keys; want %d, true, 1",
+				r.Range.Count, r.Range.More, len(r.Range.KVs), keys+2)
 		}
 	}
-	if n := rows.Load(); n == 0 || n > pages*countedRegions*command.RegionWork {
-		t.Errorf("%d rows were read", n)
+	const maxRows = pages * countedRegions * command.RegionWork
+	if n := rows.Load(); n == 0 || n > maxRows {
+		t.Errorf("%d rows were read, want 1 to %d", n, maxRows)
 	}
 }
 
@@ -230,11 +233,11 @@ func TestDeletionIsMeasuredOnce(t *testing.T) {
 
 	c := commandOf(deleteOn("p1"), deleteOn("p"))
 	if _, keys, err := s.DeletionBytes(t.Context(), &c, 1<<30); keys != 5000 || err != nil {
-		t.Errorf("%d keys: %v", keys, err)
+		t.Errorf("DeletionBytes = %d keys, %v; want 5000, nil", keys, err)
 	}
 	c.Limits.Work = 2000
 	if _, keys, err := s.DeletionBytes(t.Context(), &c, 1<<30); keys > 3000 || !errors.Is(err, limit.ErrWork) {
-		t.Errorf("%d keys with a small limit: %v", keys, err)
+		t.Errorf("DeletionBytes with a small limit = %d keys, %v; want at most 3000, ErrWork", keys, err)
 	}
 }
 
@@ -250,7 +253,7 @@ func TestMissingKeyIsLookedUpOnce(t *testing.T) {
 	must(t, mustApply(t, s, []Entry{w.entry(ops...)})[0].Err)
 
 	if *lookups != 1 {
-		t.Errorf("%d lookups", *lookups)
+		t.Errorf("%d database lookups, want 1", *lookups)
 	}
 }
 
@@ -285,7 +288,7 @@ func TestImportCheck(t *testing.T) {
 	err := c.Check(limit.MaxLeases + 1)
 	for _, want := range []error{limit.ErrKeyBytes, limit.ErrLeases} {
 		if !errors.Is(err, want) {
-			t.Errorf("%v is missing in: %v", want, err)
+			t.Errorf("Check: error = %v, want it to match %v", err, want)
 		}
 	}
 }
@@ -302,6 +305,6 @@ func TestLoaderRejectsLongKeys(t *testing.T) {
 	key := fmt.Appendf(nil, "%*s", limit.KeyBytes+1, "")
 	err = l.Replay(KeyValue{Key: key, CreateRevision: 2, ModRevision: 2, Version: 1})
 	if !errors.Is(err, limit.ErrKeyBytes) {
-		t.Errorf("got %v", err)
+		t.Errorf("Replay: error = %v, want ErrKeyBytes", err)
 	}
 }
