@@ -35,24 +35,24 @@ func answerSize(r *Result) (n int) {
 
 // A range in the branch that a transaction does not take counts towards neither its work limit nor its response limit.
 func TestBranchNotTakenIsFree(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 100, make([]byte, 10_000))...))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(numberedPuts("p", 100, make([]byte, 10_000))...))
 
-	c := limited(Limits{Work: 1, ResponseBytes: 1}, putOf([]byte("x")))
-	c.Txn.Failure = everything().Success
-	s.want(nil, c)
+	c := withLimits(Limits{Work: 1, ResponseBytes: 1}, putOf([]byte("x")))
+	c.Txn.Failure = readAllKeys().Success
+	s.wantLastError(nil, c)
 
 	// The compare fails now that x exists, so the range is executed.
 	c.Limits.Work = 1000
 	c.Txn.Compares = []Compare{{Key: []byte("x")}}
-	s.want(limit.ErrResponseBytes, c)
+	s.wantLastError(limit.ErrResponseBytes, c)
 }
 
 // A range needs memory only for the keys that it returns, both in a read and in a logged transaction.
 func TestRangesHoldOnlyTheirResult(t *testing.T) {
 	const valueBytes, keyBytes = 10_000, 300
-	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 100, make([]byte, valueBytes))...), commandOf(putOf([]byte("pz"))))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(numberedPuts("p", 100, make([]byte, valueBytes))...), commandOf(putOf([]byte("pz"))))
 
 	for name, test := range map[string]struct {
 		RangeRequest
@@ -80,7 +80,7 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 		},
 	} {
 		test.Key, test.End = []byte("p"), []byte("q")
-		c := limited(Limits{ResponseBytes: test.bytes}, Op{Range: &test.RangeRequest})
+		c := withLimits(Limits{ResponseBytes: test.bytes}, Op{Range: &test.RangeRequest})
 
 		reserved := 0
 		res, err := s.ReadWithin(t.Context(), c.Txn, Budget{Reserve: func(bytes int) error {
@@ -98,13 +98,13 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 
 // Every kind of long read calls Budget.Step, and stops at its error. A short read does not call it.
 func TestLongReadsTakeSteps(t *testing.T) {
-	s := newLimitStore(t)
+	s := newTestStore(t)
 	leased := numberedPuts("p", 2*mvcc.StepWork, nil)
 	for _, op := range leased {
 		op.Put.Lease = 1
 	}
-	s.want(nil, grantBy("", 1), commandOf(leased...), commandOf(numberedPuts("large", 2, make([]byte, 1<<20))...))
-	s.want(nil, commandOf(numberedPuts("gone", 2*mvcc.StepWork, nil)...), commandOf(deleteOn("gone")))
+	s.wantLastError(nil, grantBy("", 1), commandOf(leased...), commandOf(numberedPuts("large", 2, make([]byte, 1<<20))...))
+	s.wantLastError(nil, commandOf(numberedPuts("gone", 2*mvcc.StepWork, nil)...), commandOf(deletePrefix("gone")))
 	v := s.View()
 	defer v.Close()
 
@@ -118,13 +118,13 @@ func TestLongReadsTakeSteps(t *testing.T) {
 
 	_, hashErr := s.HashKeys(ctx, 0, b)
 	for name, err := range map[string]error{
-		"all keys":     read(everything().Success...),
+		"all keys":     read(readAllKeys().Success...),
 		"past count":   read(rangeOn("p", 2)),
 		"deleted keys": read(Op{Range: &RangeRequest{Key: []byte("gone"), End: []byte("h"), Revision: 2}}),
 		"values":       read(rangeOn("large", 0)),
 		"compare":      read(Op{Txn: new(comparesOn("p", 1))}),
 		"hash":         hashErr,
-		"stream":       v.Stream(ctx, everything().Success[0].Range, 1<<20, b, func(Chunk) error { return nil }),
+		"stream":       v.Stream(ctx, readAllKeys().Success[0].Range, 1<<20, b, func(Chunk) error { return nil }),
 		"keys":         v.EachKey(ctx, nil, nil, b, func([]byte, Revision) {}),
 		"lease":        v.Within(ctx, b).LeaseKeys(1, func([]byte) bool { return true }),
 	} {
@@ -145,7 +145,7 @@ func TestMaxBatchBytes(t *testing.T) {
 		log = append(log, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
 	}
 
-	a, b := mustOpen(t, "a", small(vfs.NewMem())), mustOpen(t, "b", small(vfs.NewMem()))
+	a, b := mustOpen(t, "a", smallOptions(vfs.NewMem())), mustOpen(t, "b", smallOptions(vfs.NewMem()))
 	defer mustClose(t, a)
 	defer mustClose(t, b)
 

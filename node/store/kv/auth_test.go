@@ -108,7 +108,7 @@ func TestPermissionsAtApply(t *testing.T) {
 	entries := authEntries()
 	var hashes []string
 	for split := range entries {
-		options := small(vfs.NewMem())
+		options := smallOptions(vfs.NewMem())
 		var results []Result
 		for i, part := range [][]Entry{entries[:split], entries[split:]} {
 			s := mustOpen(t, "s", options)
@@ -139,7 +139,7 @@ func TestPermissionsAtApply(t *testing.T) {
 }
 
 func TestStateHashCoversUsers(t *testing.T) {
-	s := mustOpen(t, "s", small(vfs.NewMem()))
+	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	mustApply(t, s, authEntries()[:1])
 	before := s.Applied().StateHash
@@ -173,7 +173,7 @@ func TestEncodingOfCallersAndAuthChanges(t *testing.T) {
 
 // With authentication enabled, only root's commands that add no data may use the last free disk space.
 func TestOnlyRootRepairs(t *testing.T) {
-	s := mustOpen(t, "s", small(vfs.NewMem()))
+	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer s.Close()
 	mustApply(t, s, authEntries()[:2])
 
@@ -191,7 +191,7 @@ func TestOnlyRootRepairs(t *testing.T) {
 // A lease checkpoint may use the last free disk space only if it resets the remaining TTL, because a renewal waits for
 // that. Other checkpoints can wait.
 func TestOnlyResetsOfCheckpointsRepair(t *testing.T) {
-	s := mustOpen(t, "s", small(vfs.NewMem()))
+	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer s.Close()
 
 	for left, want := range map[int64]bool{0: true, 3300: false} {

@@ -219,7 +219,7 @@ func FuzzImport(f *testing.F) {
 	}
 
 	f.Add(chunk)
-	s := mustOpen(f, "s", small(vfs.NewMem()))
+	s := mustOpen(f, "s", smallOptions(vfs.NewMem()))
 	f.Cleanup(func() { mustClose(f, s) })
 
 	f.Fuzz(func(t *testing.T, b []byte) {

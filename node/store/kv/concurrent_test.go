@@ -39,7 +39,7 @@ func testReadsDuringApply(t *testing.T, g testEngine) {
 			t.Error(err)
 		}
 		if round%2 == 1 {
-			transfer(t, ahead, s)
+			sendSnapshot(t, ahead, s)
 		}
 	}
 
@@ -120,7 +120,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		return nil
 	}))
 
-	s := mustOpen(t, "s", small(fs))
+	s := mustOpen(t, "s", smallOptions(fs))
 	var applier sync.WaitGroup
 
 	applier.Go(func() {
@@ -134,7 +134,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 	deadline := time.Now().Add(30 * time.Second)
 	for rounds := 0; rounds < 20; { // 20 rounds of reads during the same commit
 		before := s.Applied().Index
-		for _, txn := range []Txn{get("a"), everything()} {
+		for _, txn := range []Txn{get("a"), readAllKeys()} {
 			if r, err := s.Read(t.Context(), txn); err != nil || r.Revision > 201 {
 				t.Fatalf("read %s (error %v), want a revision up to 201", show(&r), err)
 			}

@@ -205,7 +205,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 			}
 		}
 		if round%3 == 1 {
-			transfer(t, ahead, s)
+			sendSnapshot(t, ahead, s)
 		}
 		if _, err := s.GC(100); err != nil {
 			t.Error(err)
@@ -256,14 +256,14 @@ func countConcurrently(t *testing.T, s *Store, seed uint64, done *atomic.Bool) {
 func (p *modelTest) compareCounts(s *Store) {
 	p.t.Helper()
 	for range 8 {
-		r := &RangeRequest{Key: p.gen.key(), End: p.gen.end(), CountOnly: p.gen.one(2)}
-		if p.gen.one(3) {
+		r := &RangeRequest{Key: p.gen.key(), End: p.gen.end(), CountOnly: p.gen.oneIn(2)}
+		if p.gen.oneIn(3) {
 			r.Key, r.End = []byte{}, []byte{0}
 		}
 		if !r.CountOnly {
 			r.Limit = 1 + int64(p.gen.rng.IntN(12))
 		}
-		if p.gen.one(3) && p.model.compacted < p.model.revision { // often with few later events
+		if p.gen.oneIn(3) && p.model.compacted < p.model.revision { // often with few later events
 			r.Revision = max(1, p.model.compacted, p.model.revision-Revision(p.gen.rng.IntN(12)))
 		}
 

@@ -16,7 +16,7 @@ import (
 // powerCut simulates a power loss just before the n-th write operation on a disk. It keeps a copy of the disk as it
 // would be found afterwards, and records up to which index the store had received entries and had reported them as
 // durable.
-type power struct {
+type powerCut struct {
 	options func() Options // options for the store on this disk
 	mu      struct {
 		sync.Mutex
@@ -32,9 +32,9 @@ type power struct {
 	}
 }
 
-func newPower(seed uint64, cutAt int) *power {
-	p := &power{}
-	p.options = func() Options { return small(p.fs()) }
+func newPowerCut(seed uint64, cutAt int) *powerCut {
+	p := &powerCut{}
+	p.options = func() Options { return smallOptions(p.fs()) }
 	p.mu.disk, p.mu.cutAt = vfs.NewCrashableMem(), cutAt
 	p.mu.rng = rand.New(rand.NewPCG(seed, uint64(cutAt)))
 	p.mu.keep = []int{0, 50, 100}[p.mu.rng.IntN(3)]
@@ -42,7 +42,7 @@ func newPower(seed uint64, cutAt int) *power {
 }
 
 // fs returns the disk for the store.
-func (p *power) fs() vfs.FS {
+func (p *powerCut) fs() vfs.FS {
 	return errorfs.Wrap(p.mu.disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFileClose {
 			p.change()
@@ -51,7 +51,7 @@ func (p *power) fs() vfs.FS {
 	}))
 }
 
-func (p *power) change() {
+func (p *powerCut) change() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.changes++
@@ -61,19 +61,19 @@ func (p *power) change() {
 	}
 }
 
-func (p *power) reportDurable(at uint64) {
+func (p *powerCut) reportDurable(at uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.reportedDurable = max(p.mu.reportedDurable, at)
 }
 
-func (p *power) reportReceived(at uint64) {
+func (p *powerCut) reportReceived(at uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.received = max(p.mu.received, at)
 }
 
-func (p *power) lost() bool {
+func (p *powerCut) lost() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.found != nil
@@ -97,7 +97,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 	}
 
 	st.extend(300)
-	s := mustOpen(t, "model", small(vfs.NewMem()))
+	s := mustOpen(t, "model", smallOptions(vfs.NewMem()))
 	defer func() {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
@@ -125,7 +125,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 var errPowerLoss = errors.New("simulated power loss")
 
 // run runs the scenario on a disk.
-func (st *scenario) run(p *power) error {
+func (st *scenario) run(p *powerCut) error {
 	s, err := Open("top/store", p.options())
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func (st *scenario) run(p *power) error {
 }
 
 // apply applies the entries up to the index last in batches, and flushes after every fifth batch.
-func (st *scenario) apply(s *Store, p *power, last uint64) error {
+func (st *scenario) apply(s *Store, p *powerCut, last uint64) error {
 	for batch := 0; s.Applied().Index < last; batch++ {
 		if p.lost() {
 			return errPowerLoss
@@ -180,7 +180,7 @@ func (st *scenario) apply(s *Store, p *power, last uint64) error {
 }
 
 // install imports the exported state and switches to it.
-func (st *scenario) install(s *Store, p *power) error {
+func (st *scenario) install(s *Store, p *powerCut) error {
 	if p.lost() {
 		return errPowerLoss
 	}
@@ -241,7 +241,7 @@ func (st *scenario) checkRecovery(found Options, reportedDurable, received uint6
 func TestPowerLoss(t *testing.T) {
 	for _, seed := range seeds.Of(t, 1) {
 		st := newScenario(t, seed)
-		complete := newPower(seed, 0)
+		complete := newPowerCut(seed, 0)
 		if err := st.run(complete); err != nil {
 			t.Fatal(err)
 		}
@@ -250,12 +250,12 @@ func TestPowerLoss(t *testing.T) {
 		t.Logf("seed %d: %d places to cut", seed, cuts)
 		step := seeds.Step(1)
 		for cutAt := 1 + int(seed)%step; cutAt <= cuts; cutAt += step {
-			p := newPower(seed, cutAt)
+			p := newPowerCut(seed, cutAt)
 			if err := st.run(p); err != nil && !errors.Is(err, errPowerLoss) {
 				t.Fatalf("seed %d, cut at %d: %v", seed, cutAt, err)
 			}
 			if p.lost() { // the number of changes depends on Pebble's goroutines
-				st.checkRecovery(small(p.mu.found), p.mu.at[0], p.mu.at[1], cutAt)
+				st.checkRecovery(smallOptions(p.mu.found), p.mu.at[0], p.mu.at[1], cutAt)
 				names, err := p.mu.found.List("top/store")
 				if err != nil || len(names) != 2 || strings.HasSuffix(strings.Join(names, " "), ".tmp") {
 					t.Fatalf("seed %d, cut at %d: store directory = %q (%v), want one generation and the file current",
@@ -271,7 +271,7 @@ func TestPowerLoss(t *testing.T) {
 func TestPowerLossWhileOpening(t *testing.T) {
 	const dir = "top/store"
 	disk := vfs.NewCrashableMem()
-	s := mustOpen(t, dir, small(disk))
+	s := mustOpen(t, dir, smallOptions(disk))
 	mustApply(t, s, puts(1, 30, letter, "v"))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
@@ -294,13 +294,13 @@ func TestPowerLossWhileOpening(t *testing.T) {
 		return nil
 	}))
 
-	mustClose(t, mustOpen(t, dir, small(watched)))
+	mustClose(t, mustOpen(t, dir, smallOptions(watched)))
 	if len(found) < 100 {
 		t.Fatalf("got %d crash images from %d writes, want at least 100", len(found), len(found)/12)
 	}
 
 	for i, after := range found {
-		s, err := Open(dir, small(after))
+		s, err := Open(dir, smallOptions(after))
 		if err != nil {
 			t.Fatalf("cut before change %d: %v", i/12, err)
 		}

@@ -104,7 +104,7 @@ func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 
 // A write is applied even if a value that only its response needs is lost.
 func TestDamagedResponse(t *testing.T) {
-	w, s := &entryBuilder{}, newLimitStore(t).Store
+	w, s := &entryBuilder{}, newTestStore(t).Store
 	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", command.LargeValueBytes))})
 
 	rows := engine.Writer{Batch: s.gen.db.NewBatch(0)}
@@ -112,7 +112,7 @@ func TestDamagedResponse(t *testing.T) {
 	rows.Delete(mvcc.ValueRow(nil, 2, []byte("k")))
 	must(t, rows.Commit())
 
-	res := mustApply(t, s, []Entry{w.entry(get("k").Success[0], Op{Txn: new(get("k"))}, deleteOn("k"))})[0]
+	res := mustApply(t, s, []Entry{w.entry(get("k").Success[0], Op{Txn: new(get("k"))}, deletePrefix("k"))})[0]
 	must(t, res.Err)
 	if res.Revision != 3 {
 		t.Errorf("Revision = %d, want 3", res.Revision)

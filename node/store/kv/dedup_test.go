@@ -140,7 +140,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	}
 
 	received := mustOpen(t, "received", g.options("received"))
-	transfer(t, s, received)
+	sendSnapshot(t, s, received)
 	rest := entries(after)
 	check("running store", after, mustApply(t, s, rest))
 	want := hashOf(t, s)
@@ -212,7 +212,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 	}
 
 	mustClose(t, closer)
-	transfer(t, s, received)
+	sendSnapshot(t, s, received)
 	var again []Entry
 	for seq := range once {
 		again = append(again, command(seq))

@@ -28,7 +28,7 @@ func onEachEngine(t *testing.T, f func(t *testing.T, g testEngine)) {
 
 type pebbleEngine struct{ fs vfs.FS }
 
-func (p pebbleEngine) options(string) Options { return small(p.fs) }
+func (p pebbleEngine) options(string) Options { return smallOptions(p.fs) }
 
 func (p pebbleEngine) generations(dir string) int {
 	names, err := p.fs.List(dir)
@@ -54,7 +54,7 @@ func (m memoryEngine) disk(dir string) *memory.Disk {
 }
 
 func (m memoryEngine) options(dir string) Options {
-	o := small(nil)
+	o := smallOptions(nil)
 	o.Engine = m.disk(dir)
 	return o
 }

@@ -76,7 +76,7 @@ func TestFullDisk(t *testing.T) {
 			disk, under := &fullDisk{op: c.op, files: c.files, err: c.err}, vfs.NewMem()
 			disk.left.Store(1 << 30)
 			waits, more := make(chan error), make(chan struct{})
-			opts := small(disk.fs(under))
+			opts := smallOptions(disk.fs(under))
 			opts.DiskFull = lsm.DiskFullPolicy{
 				ReserveBytes: 1 << 20,
 				Wait:         func(err error) error { waits <- err; <-more; return nil },
@@ -116,7 +116,7 @@ func TestFullDisk(t *testing.T) {
 			}
 
 			must(t, s.Close())
-			s = mustOpen(t, "s", small(under))
+			s = mustOpen(t, "s", smallOptions(under))
 			if got := s.Applied().Index; got < 50 {
 				t.Errorf("applied index after reopening = %d, want at least 50", got)
 			}

@@ -11,13 +11,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// chunked is one exported chunk and the key of its first row.
-type chunked struct{ first, rows []byte }
+// exportedChunk is one exported chunk and the key of its first row.
+type exportedChunk struct{ first, rows []byte }
 
-func exportFrom(t testing.TB, v *View, from []byte) (all []chunked) {
+func exportFrom(t testing.TB, v *View, from []byte) (all []exportedChunk) {
 	t.Helper()
 	if err := v.ExportFrom(from, func(first, chunk []byte) error {
-		all = append(all, chunked{bytes.Clone(first), bytes.Clone(chunk)})
+		all = append(all, exportedChunk{bytes.Clone(first), bytes.Clone(chunk)})
 		return nil
 	}); err != nil {
 		t.Fatal(err)
@@ -25,8 +25,8 @@ func exportFrom(t testing.TB, v *View, from []byte) (all []chunked) {
 	return all
 }
 
-// filled returns a store with n keys and values of size bytes.
-func filled(t testing.TB, o Options, n, size int) *Store {
+// filledStore returns a store with n keys and values of size bytes.
+func filledStore(t testing.TB, o Options, n, size int) *Store {
 	t.Helper()
 	s := mustOpen(t, "filled", o)
 	const batchSize = 20
@@ -40,7 +40,7 @@ func filled(t testing.TB, o Options, n, size int) *Store {
 // An export that resumes at any chunk produces the same chunks as the complete export, despite concurrent writes,
 // flushes and compactions.
 func TestExportFromEveryChunk(t *testing.T) {
-	s := filled(t, small(vfs.NewMem()), 900, 3000)
+	s := filledStore(t, smallOptions(vfs.NewMem()), 900, 3000)
 	defer mustClose(t, s)
 
 	v := s.View()
@@ -90,7 +90,7 @@ func pebbleOf(s *Store) interface {
 // TestExportKeepsBlockCache exports a state that is far larger than the block cache. Blocks that clients read
 // frequently must still be in the cache afterwards.
 func TestExportKeepsBlockCache(t *testing.T) {
-	s := filled(t, Options{
+	s := filledStore(t, Options{
 		FS:              vfs.NewMem(),
 		MemTableBytes:   1 << 20,
 		BlockCacheBytes: 2 << 20,
@@ -142,7 +142,7 @@ func TestExportKeepsBlockCache(t *testing.T) {
 // TestImportOfManyTables imports a state that is larger than one table.
 func TestImportOfManyTables(t *testing.T) {
 	fs := vfs.NewMem()
-	source, s := filled(t, small(fs), 900, 3000), mustOpen(t, "s", small(fs))
+	source, s := filledStore(t, smallOptions(fs), 900, 3000), mustOpen(t, "s", smallOptions(fs))
 	defer mustClose(t, source)
 	defer mustClose(t, s)
 
@@ -178,7 +178,7 @@ func TestImportOfManyTables(t *testing.T) {
 // An import rejects rows that are not in strictly ascending order.
 func TestImportRejectsUnsortedRows(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
-		s := filled(t, g.options("filled"), 300, 3000)
+		s := filledStore(t, g.options("filled"), 300, 3000)
 		defer mustClose(t, s)
 
 		v := s.View()

@@ -59,7 +59,7 @@ func TestHashReadsSequentially(t *testing.T) {
 	const keys = transactions * putsEach
 
 	fs := &seekCountingFS{FS: vfs.NewMem()}
-	options := small(fs)
+	options := smallOptions(fs)
 	options.MemTableBytes = 64 << 20 // a single flush, so that no compaction reads concurrently
 	w, s := &entryBuilder{}, mustOpen(t, "s", options)
 
@@ -75,7 +75,7 @@ func TestHashReadsSequentially(t *testing.T) {
 	must(t, s.Flush())
 	mustClose(t, s)
 
-	s = mustOpen(t, "s", small(fs)) // with a cache that is much smaller than the values
+	s = mustOpen(t, "s", smallOptions(fs)) // with a cache that is much smaller than the values
 	defer mustClose(t, s)
 	fs.takeSeeks()
 
@@ -96,7 +96,7 @@ func TestHashKeysDependsOnlyOnData(t *testing.T) {
 	)
 
 	hash := func(threshold, changedKey int) uint32 {
-		options := small(vfs.NewMem())
+		options := smallOptions(vfs.NewMem())
 		options.ValueSeparationThreshold = threshold
 		w, s := &entryBuilder{}, mustOpen(t, "s", options)
 		defer mustClose(t, s)
@@ -108,7 +108,7 @@ func TestHashKeysDependsOnlyOnData(t *testing.T) {
 			}
 			mustApply(t, s, []Entry{w.put(fmt.Sprint(i), text)})
 		}
-		mustApply(t, s, []Entry{w.entry(deleteOn("7")), w.compact(keys / 2)})
+		mustApply(t, s, []Entry{w.entry(deletePrefix("7")), w.compact(keys / 2)})
 
 		h, err := s.HashKeys(t.Context(), 0, Budget{})
 		must(t, err)

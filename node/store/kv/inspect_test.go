@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// files returns the modification times of all files below dir.
-func files(t *testing.T, dir string) map[string]string {
+// modTimes returns the modification times of all files below dir.
+func modTimes(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 
@@ -50,7 +50,7 @@ func TestInspectChangesNothing(t *testing.T) {
 		dir  string
 		want error
 	}{{dir, nil}, {t.TempDir(), ErrNoStore}, {unfinished, ErrNoStore}} {
-		before := files(t, c.dir)
+		before := modTimes(t, c.dir)
 		_, revision, err := Inspect(c.dir)
 		if !errors.Is(err, c.want) {
 			t.Errorf("Inspect(%s): error = %v, want %v", c.dir, err, c.want)
@@ -59,7 +59,7 @@ func TestInspectChangesNothing(t *testing.T) {
 			t.Errorf("Inspect(%s): revision = %d, want 1", c.dir, revision)
 		}
 
-		after := files(t, c.dir)
+		after := modTimes(t, c.dir)
 		if len(before) != len(after) {
 			t.Errorf("files in %s after Inspect = %v, want %v", c.dir, after, before)
 		}

@@ -64,7 +64,7 @@ func (b *batch) lease(id int64) (Lease, bool) {
 		return c.Lease, !c.Revoked
 	}
 	l, ok := b.s.leases[id]
-	return b.meta.markLease(l), ok
+	return b.meta.withRenewability(l), ok
 }
 
 // setLease records that l was granted, changed or deleted, and adds the change to the state hash.

@@ -14,22 +14,22 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// limitStore is an in-memory store with helpers for applying commands. It builds no responses, like a member whose
+// testStore is an in-memory store with helpers for applying commands. It builds no responses, like a member whose
 // clients did not send the commands.
-type limitStore struct {
+type testStore struct {
 	*Store
 	t    *testing.T
 	disk *memory.Disk
 }
 
-func newLimitStore(t *testing.T) *limitStore {
-	s := &limitStore{t: t, disk: memory.New()}
+func newTestStore(t *testing.T) *testStore {
+	s := &testStore{t: t, disk: memory.New()}
 	s.Store = mustOpen(t, "s", Options{Engine: s.disk})
 	t.Cleanup(func() { mustClose(t, s.Store) })
 	return s
 }
 
-func (s *limitStore) restart() {
+func (s *testStore) restart() {
 	s.t.Helper()
 	if err := errors.Join(s.Flush(), s.Close()); err != nil {
 		s.t.Fatal(err)
@@ -38,7 +38,7 @@ func (s *limitStore) restart() {
 }
 
 // apply applies commands together, and returns their errors.
-func (s *limitStore) apply(commands ...Command) (errs []error) {
+func (s *testStore) apply(commands ...Command) (errs []error) {
 	s.t.Helper()
 	var entries []Entry
 	for i, c := range commands {
@@ -57,7 +57,7 @@ func (s *limitStore) apply(commands ...Command) (errs []error) {
 
 // wantLastError applies the commands together. The last command must fail with want, which may be nil, and all others
 // must succeed.
-func (s *limitStore) want(want error, commands ...Command) {
+func (s *testStore) wantLastError(want error, commands ...Command) {
 	s.t.Helper()
 	errs := s.apply(commands...)
 	last := len(errs) - 1
@@ -91,7 +91,7 @@ func oldestOn(prefix string) Op {
 	return op
 }
 
-func deleteOn(prefix string) Op {
+func deletePrefix(prefix string) Op {
 	return Op{Delete: &DeleteRequest{Key: []byte(prefix), End: prefixEnd(prefix)}}
 }
 
@@ -103,11 +103,11 @@ func comparesOn(prefix string, n int) Txn {
 
 // A transaction that exceeds a limit is rejected when it is applied, and changes nothing.
 func TestLimitsAtApply(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil,
+	s := newTestStore(t)
+	s.wantLastError(nil,
 		commandOf(numberedPuts("large", 10, make([]byte, 1<<20))...), // revision 2
 		commandOf(numberedPuts("gone", 5000, nil)...),
-		commandOf(deleteOn("gone")),
+		commandOf(deletePrefix("gone")),
 		commandOf(numberedPuts("many", 5000, nil)...)) // revision 5
 
 	times := func(n int, op Op) Txn { return Txn{Success: slices.Repeat([]Op{op}, n)} }
@@ -153,7 +153,7 @@ func TestLimitsAtApply(t *testing.T) {
 		{"one range before their creation", times(1, rangeOn("many", 3)), nil},
 		{"ten kept values", keep(10), limit.ErrKeptBytes},
 		{"nine kept values", keep(9), nil},
-		{"deletes of the same keys", times(128, deleteOn("many")), nil},
+		{"deletes of the same keys", times(128, deletePrefix("many")), nil},
 	} {
 		before := s.Applied().StateHash
 		nested := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
@@ -176,14 +176,14 @@ func TestLimitsAtApply(t *testing.T) {
 
 // The work of a compare includes the keys that an earlier command in the same batch has written.
 func TestWorkSeesTheCommandBefore(t *testing.T) {
-	s := newLimitStore(t)
+	s := newTestStore(t)
 	compares := Command{Txn: comparesOn("p", 32)}
-	s.want(limit.ErrWork, compares, commandOf(numberedPuts("p", 5000, nil)...), compares)
+	s.wantLastError(limit.ErrWork, compares, commandOf(numberedPuts("p", 5000, nil)...), compares)
 }
 
 // The key length limit also applies to reads that do not go through the log.
 func TestLongKeysAreNotRead(t *testing.T) {
-	s := newLimitStore(t)
+	s := newTestStore(t)
 	v := s.View()
 	defer v.Close()
 
@@ -223,8 +223,8 @@ func attachBy(user, key string, id int64) Command {
 // The first user can get half of the leases, the next user half of the rest, and root all that remain. A higher limit
 // in the command allows a user more.
 func TestLeaseShares(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, withUsers())
+	s := newTestStore(t)
+	s.wantLastError(nil, withUsers())
 
 	id := int64(0)
 	grants := func(user string, n int) (all []Command) {
@@ -237,15 +237,15 @@ func TestLeaseShares(t *testing.T) {
 
 	const forRoot = limit.DefaultLeases / limit.RootLeasePart
 	const shared = limit.DefaultLeases - forRoot
-	s.want(limit.ErrLeaseShare, grants("ua", shared/2+1)...)
+	s.wantLastError(limit.ErrLeaseShare, grants("ua", shared/2+1)...)
 	s.restart()
-	s.want(limit.ErrLeaseShare, revokeBy("ua", 1), grantBy("ua", -1), grantBy("ua", -2))
-	s.want(limit.ErrLeaseShare, grants("ub", shared/4+1)...)
-	s.want(limit.ErrLeases, grants(auth.Root, shared/4+forRoot+1)...)
+	s.wantLastError(limit.ErrLeaseShare, revokeBy("ua", 1), grantBy("ua", -1), grantBy("ua", -2))
+	s.wantLastError(limit.ErrLeaseShare, grants("ub", shared/4+1)...)
+	s.wantLastError(limit.ErrLeases, grants(auth.Root, shared/4+forRoot+1)...)
 
 	raised := grants("ua", 1)[0]
 	raised.Limits.Leases = 2 * limit.DefaultLeases
-	s.want(nil, raised)
+	s.wantLastError(nil, raised)
 }
 
 // A user can neither revoke another user's lease nor make it unusable for its owner.
@@ -275,7 +275,7 @@ func TestLeaseOwners(t *testing.T) {
 
 	var commands []Command
 	var got []error
-	oneByOne := newLimitStore(t)
+	oneByOne := newTestStore(t)
 	for _, step := range steps {
 		rights, _ := oneByOne.Auth().RightsOf(step.Caller)
 		if early := oneByOne.Authorize(rights, step.Command); step.Caller.Name != "" && !errors.Is(early, step.want) {
@@ -287,7 +287,7 @@ func TestLeaseOwners(t *testing.T) {
 		oneByOne.restart()
 	}
 
-	for i, inOneBatch := range newLimitStore(t).apply(commands...) {
+	for i, inOneBatch := range newTestStore(t).apply(commands...) {
 		if step := steps[i]; !errors.Is(got[i], step.want) || !errors.Is(inOneBatch, step.want) {
 			t.Errorf("%s: got %v, and %v in one batch, want %v", step.name, got[i], inOneBatch, step.want)
 		}
@@ -308,15 +308,15 @@ func TestLeasesPassToUsersOfTheSameRole(t *testing.T) {
 		"it has lost its role": {change(auth.Change{Op: auth.RevokeRole, User: "old", Role: "app"})},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newLimitStore(t)
-			s.want(nil, withUsers(), change(auth.Change{Op: auth.AddRole, Role: "app"}),
+			s := newTestStore(t)
+			s.wantLastError(nil, withUsers(), change(auth.Change{Op: auth.AddRole, Role: "app"}),
 				change(auth.Change{Op: auth.GrantPermission, Role: "app", Permission: auth.OnPrefix(auth.Write, "a")}))
-			s.want(nil, add("old"), join("old"), add("new"), join("new"), grantBy("old", 1), attachBy("old", "a1", 1))
-			s.want(nil, changes...)
+			s.wantLastError(nil, add("old"), join("old"), add("new"), join("new"), grantBy("old", 1), attachBy("old", "a1", 1))
+			s.wantLastError(nil, changes...)
 
-			s.want(auth.ErrDenied, revokeBy("ub", 1))
-			s.want(auth.ErrDenied, attachBy("ub", "ub", 1))
-			s.want(nil, attachBy("new", "a2", 1), revokeBy("new", 1))
+			s.wantLastError(auth.ErrDenied, revokeBy("ub", 1))
+			s.wantLastError(auth.ErrDenied, attachBy("ub", "ub", 1))
+			s.wantLastError(nil, attachBy("new", "a2", 1), revokeBy("new", 1))
 		})
 	}
 }

@@ -14,7 +14,7 @@ func TestBulkReadsReturnNewestValues(t *testing.T) {
 		defer mustClose(t, s)
 
 		const keys = 2000
-		tails := []string{"", value("x"), string(noise(700))}
+		tails := []string{"", separatedText("x"), string(noise(700))}
 		want := map[string]string{}
 		for n := range keys * 3 / 2 {
 			key := fmt.Sprint(n * 37 % keys)
@@ -22,7 +22,7 @@ func TestBulkReadsReturnNewestValues(t *testing.T) {
 			mustApply(t, s, []Entry{w.put(key, want[key])})
 		}
 
-		res, err := s.ReadWithin(t.Context(), everything(), Budget{Step: func() error { return nil }})
+		res, err := s.ReadWithin(t.Context(), readAllKeys(), Budget{Step: func() error { return nil }})
 		must(t, err)
 		_, inOnePart := contentsOf(t, s, 64<<20)
 		_, inManyParts := contentsOf(t, s, 16<<10)

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 )
 
-func onDisk(d *memory.Disk) Options {
-	o := small(nil)
+func memoryOptions(d *memory.Disk) Options {
+	o := smallOptions(nil)
 	o.Engine = d
 	return o
 }
@@ -25,7 +25,7 @@ func TestPowerLossInMemory(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, uint64(cuts)))
 			disk := memory.New()
 			disk.Set(memory.Rule{Ops: memory.OpChange, After: cuts, Err: errPowerLoss, TakesEffect: rng.IntN(2) == 0})
-			p := &power{options: func() Options { return onDisk(disk) }}
+			p := &powerCut{options: func() Options { return memoryOptions(disk) }}
 			err := st.run(p)
 			if err == nil {
 				break
@@ -35,7 +35,7 @@ func TestPowerLossInMemory(t *testing.T) {
 			}
 
 			found := disk.Crash(rng)
-			st.checkRecovery(onDisk(found), p.mu.reportedDurable, p.mu.received, cuts)
+			st.checkRecovery(memoryOptions(found), p.mu.reportedDurable, p.mu.received, cuts)
 			if n := len(found.Generations()); n != 1 {
 				t.Fatalf("seed %d, cut at %d: %d databases are left, want 1", seed, cuts, n)
 			}
@@ -50,7 +50,7 @@ func TestPowerLossInMemory(t *testing.T) {
 // corruption, and change nothing. Once the disk works again, the store must work too.
 func TestFailingDiskInMemory(t *testing.T) {
 	disk := memory.New()
-	s := mustOpen(t, "s", onDisk(disk))
+	s := mustOpen(t, "s", memoryOptions(disk))
 	defer mustClose(t, s)
 
 	mustApply(t, s, puts(1, 9, letter, "v"))
@@ -66,10 +66,10 @@ func TestFailingDiskInMemory(t *testing.T) {
 			return err
 		}},
 		"read":   {memory.OpRead, func() error { _, err := s.Read(t.Context(), get("a")); return err }},
-		"list":   {memory.OpRead, func() error { _, err := s.Read(t.Context(), everything()); return err }},
+		"list":   {memory.OpRead, func() error { _, err := s.Read(t.Context(), readAllKeys()); return err }},
 		"flush":  {memory.OpSpace, s.Flush},
 		"import": {memory.OpOpen, func() error { _, err := s.BeginImport(); return err }},
-		"open":   {memory.OpOpen, func() error { _, err := Open("s", onDisk(disk)); return err }},
+		"open":   {memory.OpOpen, func() error { _, err := Open("s", memoryOptions(disk)); return err }},
 	} {
 		for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 			disk.Set(memory.Rule{Ops: c.ops, Err: errno})
@@ -94,7 +94,7 @@ func TestFailingDiskInMemory(t *testing.T) {
 // the data is read. It must never return a different state.
 func TestCorruptionIsFoundInMemory(t *testing.T) {
 	complete := memory.New()
-	s := mustOpen(t, "s", onDisk(complete))
+	s := mustOpen(t, "s", memoryOptions(complete))
 	mustApply(t, s, puts(1, 30, letter, "v"))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 		}
 
 		var reported error
-		o := onDisk(disk)
+		o := memoryOptions(disk)
 		o.OnCorruption = func(err error) { reported = err }
 		s, err := Open("s", o)
 		if err != nil {
@@ -130,7 +130,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 	}
 
 	complete.CorruptName()
-	if _, err := Open("s", onDisk(complete)); !errors.Is(err, ErrCorrupt) {
+	if _, err := Open("s", memoryOptions(complete)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("Open with a corrupt record of the current database: error = %v, want ErrCorrupt", err)
 	}
 }

@@ -17,7 +17,7 @@ type model struct {
 	kvs           map[string]KeyValue
 	openToClients bool
 	origins       map[uint64]*modelOrigin
-	effects       uint32
+	stateHash     uint32
 
 	compacted Revision
 	events    []Event                          // all events since the beginning
@@ -144,14 +144,14 @@ func (m *model) checkpoint(c Checkpoint, term uint64) error {
 // hashOutcome adds the outcome of a command to the expected state hash.
 func (m *model) hashOutcome(r Result) {
 	b := binary.AppendVarint([]byte{codec.Flags(r.Succeeded, r.Duplicate), byte(rejectionOf(r.Err))}, int64(r.Revision))
-	m.effects = crc32.Update(m.effects, crc32.MakeTable(crc32.Castagnoli), b)
+	m.stateHash = crc32.Update(m.stateHash, crc32.MakeTable(crc32.Castagnoli), b)
 }
 
 // hashRow adds a change of a lease or of the compacted revision to the expected state hash.
 func (m *model) hashRow(key string, row []byte) {
 	b := append(binary.AppendUvarint(nil, uint64(len(key))), key...)
 	b = append(binary.AppendUvarint(b, uint64(len(row))), row...)
-	m.effects = crc32.Update(m.effects, crc32.MakeTable(crc32.Castagnoli), b)
+	m.stateHash = crc32.Update(m.stateHash, crc32.MakeTable(crc32.Castagnoli), b)
 }
 
 func (m *model) hashLease(id int64) {
@@ -416,7 +416,7 @@ func (m *model) recordWrite(key string, kv KeyValue) {
 		b = binary.AppendUvarint(b, n)
 	}
 	b = append(binary.AppendVarint(b, kv.Lease), kv.Value...)
-	m.effects = crc32.Update(m.effects, crc32.MakeTable(crc32.Castagnoli), b)
+	m.stateHash = crc32.Update(m.stateHash, crc32.MakeTable(crc32.Castagnoli), b)
 	kv.Key, kv.ModRevision = []byte(key), m.revision+1
 	m.events = append(m.events, Event{KV: kv})
 }

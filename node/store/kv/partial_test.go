@@ -18,7 +18,7 @@ import (
 
 // inPartialBatches returns options with which every deleted key is written as its own partial batch.
 func inPartialBatches(d *memory.Disk) Options {
-	o := onDisk(d)
+	o := memoryOptions(d)
 	o.PartialBatchBytes = 1
 	return o
 }
@@ -35,7 +35,7 @@ func applyUpTo(s *Store, log []Entry, last int) error {
 
 // hashesByIndex returns the hash of the state after each entry, on a store that writes no partial batches.
 func hashesByIndex(t *testing.T, log []Entry) []string {
-	s := mustOpen(t, "s", onDisk(memory.New()))
+	s := mustOpen(t, "s", memoryOptions(memory.New()))
 	defer mustClose(t, s)
 
 	hashes := []string{hashOf(t, s)}

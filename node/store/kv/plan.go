@@ -66,7 +66,7 @@ func (p *planner) plan(t *command.Txn) (branch, error) {
 	if err := t.Check(); err != nil { // a decoded command is well-formed, but may exceed a limit
 		return branch{}, err
 	}
-	chosen, err := choose(&p.newest, t)
+	chosen, err := chooseBranch(&p.newest, t)
 	if err != nil {
 		return branch{}, err
 	}

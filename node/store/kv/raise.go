@@ -36,9 +36,9 @@ func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
 	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}
 }
 
-// markLease returns l with NonRenewable set according to m.renewableFrom. The lease's own row does not store that
+// withRenewability returns l with NonRenewable set according to m.renewableFrom. The lease's own row does not store that
 // field.
-func (m *meta) markLease(l Lease) Lease {
+func (m *meta) withRenewability(l Lease) Lease {
 	l.NonRenewable = l.Granted < m.renewableFrom
 	return l
 }

@@ -20,7 +20,7 @@ import (
 
 // smallOptions returns options with which a little data is enough to rotate memtables, overflow the cache, split
 // regions, and store values in separate rows.
-func small(fs vfs.FS) Options {
+func smallOptions(fs vfs.FS) Options {
 	return Options{
 		FS:                       fs,
 		MemTableBytes:            64 << 10,
@@ -57,7 +57,7 @@ func newGenerator(seed uint64) *generator {
 }
 
 // oneIn returns true with a probability of 1/in.
-func (g *generator) one(in int) bool { return g.rng.IntN(in) == 0 }
+func (g *generator) oneIn(in int) bool { return g.rng.IntN(in) == 0 }
 
 func (g *generator) key() []byte {
 	const letters = "\x00ab\xff"
@@ -80,7 +80,7 @@ func (g *generator) end() []byte {
 
 func (g *generator) value() []byte {
 	size := g.rng.IntN(12)
-	if g.one(40) {
+	if g.oneIn(40) {
 		size = g.rng.IntN(9000)
 	}
 	if size > 12 && size%2 == 0 {
@@ -100,23 +100,23 @@ func (g *generator) past() Revision {
 func (g *generator) lease() int64 { return []int64{-3, 1, 2, 77, 1 << 40}[g.rng.IntN(5)] }
 
 func (g *generator) put() *PutRequest {
-	p := &PutRequest{Key: g.key(), PrevKV: g.one(3), IgnoreValue: g.one(8), IgnoreLease: g.one(8)}
+	p := &PutRequest{Key: g.key(), PrevKV: g.oneIn(3), IgnoreValue: g.oneIn(8), IgnoreLease: g.oneIn(8)}
 	if !p.IgnoreValue {
 		p.Value = g.value()
 	}
-	if g.one(5) {
+	if g.oneIn(5) {
 		p.Lease = g.lease()
 	}
 	return p
 }
 
 func (g *generator) get() *RangeRequest {
-	r := &RangeRequest{Key: g.key(), End: g.end(), KeysOnly: g.one(4), CountOnly: g.one(6)}
+	r := &RangeRequest{Key: g.key(), End: g.end(), KeysOnly: g.oneIn(4), CountOnly: g.oneIn(6)}
 	r.Order, r.Target = SortOrder(g.rng.IntN(3)), SortTarget(g.rng.IntN(5))
-	if g.one(2) {
+	if g.oneIn(2) {
 		r.Order, r.Target = SortNone, SortByKey
 	}
-	if g.one(2) {
+	if g.oneIn(2) {
 		r.Limit = int64(g.rng.IntN(6)) - 1
 	}
 
@@ -132,7 +132,7 @@ func (g *generator) get() *RangeRequest {
 	}
 
 	for _, bound := range []*Revision{&r.MinMod, &r.MaxMod, &r.MinCreate, &r.MaxCreate} {
-		if g.one(8) {
+		if g.oneIn(8) {
 			*bound = g.near()
 		}
 	}
@@ -142,7 +142,7 @@ func (g *generator) get() *RangeRequest {
 
 func (g *generator) compare() Compare {
 	c := Compare{Key: g.key(), Target: CompareTarget(g.rng.IntN(5)), Result: CompareResult(g.rng.IntN(4))}
-	if g.one(4) {
+	if g.oneIn(4) {
 		c.End = g.end()
 	}
 
@@ -155,7 +155,7 @@ func (g *generator) compare() Compare {
 		c.Number = int64(g.rng.IntN(2))
 	default:
 		c.Number = int64(g.near())
-		if g.one(2) {
+		if g.oneIn(2) {
 			c.Number = 0
 		}
 	}
@@ -183,8 +183,8 @@ func (g *generator) ops(depth int, readOnly bool) []Op {
 }
 
 func (g *generator) delete() *DeleteRequest {
-	d := &DeleteRequest{Key: g.key(), PrevKV: g.one(2)}
-	if g.one(3) {
+	d := &DeleteRequest{Key: g.key(), PrevKV: g.oneIn(2)}
+	if g.oneIn(3) {
 		d.End = g.end()
 	}
 	return d
@@ -196,7 +196,7 @@ func (g *generator) txn(depth int, readOnly bool) Txn {
 		t.Compares = append(t.Compares, g.compare())
 	}
 	t.Success, t.Failure = g.ops(depth, readOnly), g.ops(depth, readOnly)
-	if depth == 0 && !readOnly && g.one(6) {
+	if depth == 0 && !readOnly && g.oneIn(6) {
 		t.Success = g.rewrite()
 	}
 	return t
@@ -205,7 +205,7 @@ func (g *generator) txn(depth int, readOnly bool) Txn {
 // rewrite puts a key and deletes it in nested transactions, the only place where that is allowed.
 func (g *generator) rewrite() []Op {
 	p, d := g.put(), g.delete()
-	if g.one(2) {
+	if g.oneIn(2) {
 		d.Key, d.End = p.Key, nil
 	}
 	return []Op{
@@ -231,7 +231,7 @@ func (g *generator) command() Command {
 	case 4:
 		c.ID.Incarnation -= uint64(g.rng.IntN(2))
 	case 5:
-		if g.one(4) {
+		if g.oneIn(4) {
 			g.incarnations[o]++
 			g.next[o] = 1
 			g.floor[o] = 0
@@ -240,7 +240,7 @@ func (g *generator) command() Command {
 		g.next[o]++
 	}
 
-	if g.one(4) {
+	if g.oneIn(4) {
 		g.floor[o] += uint64(g.rng.IntN(int(min(g.next[o]-min(g.floor[o], g.next[o]), 100)) + 1))
 	}
 
@@ -341,8 +341,8 @@ func sentinel(err error) string {
 	return ""
 }
 
-// everything returns a transaction that reads the whole state.
-func everything() Txn {
+// readAllKeys returns a transaction that reads the whole state.
+func readAllKeys() Txn {
 	return Txn{Success: []Op{{Range: &RangeRequest{Key: []byte{}, End: []byte{0}}}}}
 }
 
@@ -369,7 +369,7 @@ func (p *modelTest) extend(n int) {
 	for range n {
 		e := Entry{Index: uint64(len(p.log) + 1), Term: 1 + uint64(len(p.log)/50)}
 		want := Result{}
-		if !p.gen.one(15) {
+		if !p.gen.oneIn(15) {
 			p.gen.now = p.model.revision
 			p.gen.old = p.model.compacted
 			p.gen.term = e.Term
@@ -388,14 +388,14 @@ func (p *modelTest) catchUp(s *Store) {
 	p.t.Helper()
 	for at := s.Applied().Index; at < uint64(len(p.log)); at = s.Applied().Index {
 		size := 20
-		if p.gen.one(8) {
+		if p.gen.oneIn(8) {
 			size = 1000
 		}
 
 		n := min(uint64(1+p.gen.rng.IntN(size)), uint64(len(p.log))-at)
 		entries := slices.Clone(p.log[at : at+n])
 		for i := range entries { // members differ in which responses they build
-			entries[i].NoAnswer = p.gen.one(4)
+			entries[i].NoAnswer = p.gen.oneIn(4)
 		}
 
 		got, err := s.Apply(entries, 0, nil)
@@ -424,8 +424,8 @@ func (p *modelTest) compare(s *Store) {
 	if term := p.log[len(p.log)-1].Term; a.Index != uint64(len(p.log)) || a.Term != term {
 		p.fatalf("applied index %d in term %d, want %d in term %d", a.Index, a.Term, len(p.log), term)
 	}
-	if a.StateHash != p.model.effects {
-		p.fatalf("StateHash = %08x, want %08x", a.StateHash, p.model.effects)
+	if a.StateHash != p.model.stateHash {
+		p.fatalf("StateHash = %08x, want %08x", a.StateHash, p.model.stateHash)
 	}
 	if s.Revision() != p.model.revision || s.OpenToClients() != p.model.openToClients {
 		p.fatalf("revision %d, opened %v; want %d, %v",
@@ -435,7 +435,7 @@ func (p *modelTest) compare(s *Store) {
 	p.compareHistory(s)
 	p.compareCounts(s)
 	p.compareRows(s)
-	reads := []Txn{everything()}
+	reads := []Txn{readAllKeys()}
 	p.gen.now, p.gen.old = p.model.revision, p.model.compacted
 	for range 8 {
 		reads = append(reads, p.gen.txn(0, true), Txn{Success: []Op{{Range: p.gen.get()}}})
@@ -582,7 +582,7 @@ func (p *modelTest) open(dir string) *Store {
 // reopen closes the store, flushed or not, and opens it again.
 func (p *modelTest) reopen() {
 	p.t.Helper()
-	if p.gen.one(2) {
+	if p.gen.oneIn(2) {
 		if err := p.store.Flush(); err != nil {
 			p.fatalf("flush: %v", err)
 		}
@@ -605,8 +605,8 @@ func (p *modelTest) reopen() {
 	}
 }
 
-// transfer replaces the state of to by the state of from, by export and import.
-func transfer(t *testing.T, from, to *Store) {
+// sendSnapshot replaces the state of to by the state of from, by export and import.
+func sendSnapshot(t *testing.T, from, to *Store) {
 	t.Helper()
 	v := from.View()
 	defer v.Close()
@@ -664,12 +664,12 @@ func testAgainstModel(t *testing.T, g testEngine) {
 				case 0, 1:
 					p.reopen()
 				case 2:
-					transfer(t, p.store, other)
+					sendSnapshot(t, p.store, other)
 					p.compare(other)
 				case 3:
 					p.catchUp(other)
 					p.compare(other)
-					transfer(t, other, p.store)
+					sendSnapshot(t, other, p.store)
 				}
 			}
 

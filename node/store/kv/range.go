@@ -130,7 +130,7 @@ func (r *rangeRead) isComplete() bool { return r.res.More && r.endsAtLimit() }
 
 // takesLastKeys reports whether the result consists of the greatest keys of the range.
 func (r *rangeRead) takesLastKeys() bool {
-	return r.selects() && r.Target == command.SortByKey && !r.filtered()
+	return r.keepsTopN() && r.Target == command.SortByKey && !r.filtered()
 }
 
 // visit counts kv, and adds it to the result if it belongs there. It may modify kv.
@@ -157,7 +157,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	if err := r.hold(r.heldBytes(kv)); err != nil {
 		return err
 	}
-	if !r.discard || r.selects() {
+	if !r.discard || r.keepsTopN() {
 		r.res.KVs = append(r.res.KVs, kv.Clone())
 	}
 	return nil
@@ -166,7 +166,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 // replaceLast handles a match when the result is already full. If kv sorts before the result's last key, it replaces
 // that key.
 func (r *rangeRead) replaceLast(kv *KeyValue) error {
-	if !r.selects() {
+	if !r.keepsTopN() {
 		return nil
 	}
 	if r.matched == r.Limit+1 {
@@ -188,7 +188,7 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 // heldBytes returns the memory that is charged for kv during the scan. A large value is charged in full only once it is
 // certain to be read.
 func (r *rangeRead) heldBytes(kv *KeyValue) int {
-	if r.selects() && r.Target != command.SortByValue {
+	if r.keepsTopN() && r.Target != command.SortByValue {
 		return answerBytes(kv) - max(kv.ValueBytes()-command.LargeValueBytes, 0)
 	}
 	return answerBytes(kv)
@@ -244,8 +244,8 @@ func (r *rangeRead) inKeyOrder() bool {
 	return r.Target == command.SortByKey && r.Order != command.SortDescend
 }
 
-// selects reports whether a key that is scanned later may displace an earlier key from the result.
-func (r *rangeRead) selects() bool { return r.Limit > 0 && !r.inKeyOrder() }
+// keepsTopN reports whether a key that is scanned later may displace an earlier key from the result.
+func (r *rangeRead) keepsTopN() bool { return r.Limit > 0 && !r.inKeyOrder() }
 
 // endsAtLimit reports whether the scan can stop at the first match beyond the limit. That holds in ascending key order.
 // It also holds for a sort target without an order or a filter, because etcd then sorts only the keys up to that match.

@@ -34,7 +34,7 @@ func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result
 	v := s.View().Within(ctx, b)
 	defer v.Close()
 
-	chosen, err := choose(viewState{v.At(mvcc.Latest)}, &t)
+	chosen, err := chooseBranch(viewState{v.At(mvcc.Latest)}, &t)
 	if err != nil {
 		return Result{}, err
 	}

@@ -16,7 +16,7 @@ import (
 func TestRejectedReadsDoNotAllocate(t *testing.T) {
 	const size, reads = 1 << 20, 50
 	full := errors.New("full")
-	o := small(nil)
+	o := smallOptions(nil)
 	o.Engine = memory.New()
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
@@ -56,7 +56,7 @@ func TestRejectedReadsDoNotAllocate(t *testing.T) {
 // A read returns the error of Budget.Reserve even if the key is overwritten while the read runs.
 func TestReadRejectedDuringWrites(t *testing.T) {
 	full := errors.New("full")
-	o := small(nil)
+	o := smallOptions(nil)
 	o.Engine = memory.New()
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
@@ -79,7 +79,7 @@ func TestReadRejectedDuringWrites(t *testing.T) {
 // While Stream calls a function that may block on the client, it holds no rows or iterators. It reserves memory before
 // each larger chunk.
 func TestWaitingStreamHoldsNoIterators(t *testing.T) {
-	o, open := small(nil), &atomic.Int64{}
+	o, open := smallOptions(nil), &atomic.Int64{}
 	o.Engine = openCounter{memory.New(), open}
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)

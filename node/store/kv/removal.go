@@ -12,8 +12,8 @@ import (
 // depend on the number of keys, it finds and deletes them in chunks, and the batch writes them to the database ahead of
 // its commit (see the partial batches of package mvcc).
 
-// portion holds the next keys to delete, in order.
-type portion struct {
+// deletionChunk holds the next keys to delete, in order.
+type deletionChunk struct {
 	deletions []deletion
 	room      int    // bytes of memory that further deletions may take
 	next      []byte // the first key that did not fit; nil if all keys fit
@@ -26,7 +26,7 @@ type deletion struct {
 }
 
 // add adds a copy of key to the chunk. If the chunk is full, it returns engine.ErrStop instead.
-func (p *portion) add(key []byte, previous mvcc.Meta) error {
+func (p *deletionChunk) add(key []byte, previous mvcc.Meta) error {
 	if p.room <= 0 {
 		p.next = bytes.Clone(key)
 		return engine.ErrStop
@@ -38,9 +38,9 @@ func (p *portion) add(key []byte, previous mvcc.Meta) error {
 
 // removeAll deletes keys chunk by chunk, starting at first, and returns their number. find must call p.add for each key
 // to delete at or after from, in order, and return the first error of p.add.
-func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion) error) (deleted int64, err error) {
+func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *deletionChunk) error) (deleted int64, err error) {
 	for from := first; ; {
-		p := portion{room: e.s.opts.PartialBatchBytes}
+		p := deletionChunk{room: e.s.opts.PartialBatchBytes}
 		if err := engine.WithoutStop(find(from, &p)); err != nil {
 			return 0, err
 		}
@@ -78,7 +78,7 @@ func (e *txnExecution) delete(d *command.DeleteRequest, spans []mvcc.Span) (dele
 	}
 
 	for _, s := range spans {
-		n, err := e.removeAll(s.Lo, func(from []byte, p *portion) error {
+		n, err := e.removeAll(s.Lo, func(from []byte, p *deletionChunk) error {
 			return e.keys.ScanPresent(from, s.Hi, func(kv *KeyValue) error {
 				if kv.Version == 0 {
 					return nil
@@ -96,7 +96,7 @@ func (e *txnExecution) delete(d *command.DeleteRequest, spans []mvcc.Span) (dele
 
 // deleteAttached deletes the keys that are attached to a lease, and returns their number.
 func (e *txnExecution) deleteAttached(id int64) (deleted int64, err error) {
-	return e.removeAll(nil, func(from []byte, p *portion) error {
+	return e.removeAll(nil, func(from []byte, p *deletionChunk) error {
 		return e.keys.ScanAttached(id, from, p.add)
 	})
 }

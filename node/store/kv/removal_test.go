@@ -72,7 +72,7 @@ func openMeasured(t *testing.T) *measuredStore {
 }
 
 // wantBoundedMemory runs f, and checks the heap growth at its first commits, at every 16th commit, and at its end.
-func (s *measuredStore) bounded(what string, f func()) {
+func (s *measuredStore) wantBoundedMemory(what string, f func()) {
 	before := liveHeap()
 	peak, commits := before, 0
 	s.committed = func() {
@@ -136,7 +136,7 @@ func TestDeleteRangeInBoundedMemory(t *testing.T) {
 	s.fill()
 	before := s.Revision()
 
-	s.bounded("a deletion between two puts", func() {
+	s.wantBoundedMemory("a deletion between two puts", func() {
 		ops := []Op{putOf([]byte("a")), deleteRangeOf("key-", "key."), putOf([]byte("z"))}
 		if res := s.apply(Command{Txn: Txn{Success: ops}}); res.Responses[1].Delete.Deleted != manyKeys {
 			t.Errorf("response = %s, want %d deleted keys", show(&res), manyKeys)
@@ -146,7 +146,7 @@ func TestDeleteRangeInBoundedMemory(t *testing.T) {
 
 	s.apply(Command{Txn: Txn{Success: []Op{putOf([]byte("a"))}}})
 	s.apply(Command{Compact: &Compaction{Revision: s.Revision()}})
-	s.bounded("the purge", func() {
+	s.wantBoundedMemory("the purge", func() {
 		_, err := s.GC(math.MaxInt)
 		must(t, err)
 	})
@@ -154,10 +154,10 @@ func TestDeleteRangeInBoundedMemory(t *testing.T) {
 
 func TestRevocationInBoundedMemory(t *testing.T) {
 	s := openMeasured(t)
-	s.bounded("a lease with many keys", s.fill)
+	s.wantBoundedMemory("a lease with many keys", s.fill)
 	before := s.Revision()
 
-	s.bounded("its revocation", func() { s.apply(Command{Revoke: &Revocation{Leases: []int64{1}}}) })
+	s.wantBoundedMemory("its revocation", func() { s.apply(Command{Revoke: &Revocation{Leases: []int64{1}}}) })
 	s.wantDeletions(before)
 }
 
@@ -172,7 +172,7 @@ func TestLoadInBoundedMemory(t *testing.T) {
 	}
 
 	s := openMeasured(t)
-	s.bounded("a state with a large deletion", func() {
+	s.wantBoundedMemory("a state with a large deletion", func() {
 		l, err := s.Load(Contents{Revision: 2, Versions: deletions}, Applied{Index: 1, Term: 1})
 		must(t, err)
 		defer l.Close()
@@ -198,7 +198,7 @@ func TestReplayInBoundedMemory(t *testing.T) {
 	must(t, err)
 	defer l.Close()
 
-	s.bounded("the replay of a large deletion", func() {
+	s.wantBoundedMemory("the replay of a large deletion", func() {
 		for i := range manyKeys {
 			must(t, l.Replay(KeyValue{Key: longKey(i), ModRevision: last + 1}))
 		}
@@ -252,7 +252,7 @@ func TestReadBeforeLargeDeletion(t *testing.T) {
 	before := s.Revision()
 	mustApply(t, s, []Entry{w.entry(deleteRangeOf(middle, "l"), deleteRangeOf("k", middle))})
 
-	read := everything()
+	read := readAllKeys()
 	read.Success[0].Range.Revision = before
 	rows.Store(0)
 	res, err := s.Read(t.Context(), read)

@@ -43,7 +43,7 @@ func testReplay(t *testing.T, g testEngine) {
 			}
 
 			p.model.compacted = max(p.model.compacted, base)
-			if p.gen.one(6) {
+			if p.gen.oneIn(6) {
 				p.model.compacted = p.model.revision // a revision whose events are not committed yet
 			}
 
@@ -88,7 +88,7 @@ func (p *modelTest) comparePast(s *Store) {
 	}
 
 	for at := p.model.compacted; at <= p.model.revision; at++ {
-		read := everything()
+		read := readAllKeys()
 		read.Success[0].Range.Revision, read.Success[0].Range.Limit = at, int64(p.gen.rng.IntN(2))
 		got, err := s.Read(p.t.Context(), read)
 		if want, _ := p.model.read(read); err != nil || show(&got) != show(&want) {
@@ -119,7 +119,7 @@ func TestReplayChecksEvents(t *testing.T) {
 			ErrMalformed,
 		},
 	} {
-		s := mustOpen(t, "s", small(vfs.NewMem()))
+		s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 		l, err := s.Load(Contents{Revision: 2, Versions: versions(event("a", 2, 2, 1))}, Applied{Index: 1, Term: 1})
 		must(t, err)
 		for _, e := range test.events {
@@ -136,7 +136,7 @@ func TestReplayChecksEvents(t *testing.T) {
 // etcd can delete a key and put it again in one revision. A count at an earlier revision must include that key,
 // although its only stored event has version 1 and looks like a creation.
 func TestPastCountAfterReplayedRewrite(t *testing.T) {
-	s := mustOpen(t, "s", small(vfs.NewMem()))
+	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 
 	key := []byte("a")

@@ -141,10 +141,10 @@ func (p *modelTest) checkPastAfterWrites(s *Store, restored Revision) {
 		}
 	}
 
-	past := everything()
+	past := readAllKeys()
 	past.Success[0].Range.Revision = restored
 	got, err := s.Read(p.t.Context(), past)
-	want, _ := p.model.read(everything())
+	want, _ := p.model.read(readAllKeys())
 	if err != nil || showKVs(got.Responses[0].Range.KVs) != showKVs(want.Responses[0].Range.KVs) {
 		p.fatalf("read at the restored revision = %s, %v; want the keys of %s", show(&got), err, show(&want))
 	}
@@ -206,7 +206,7 @@ func TestLoadWritesValuesOnce(t *testing.T) {
 		})
 	}
 
-	s := mustOpen(t, "s", small(vfs.NewMem()))
+	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	must(t, restore(s, Contents{Revision: keys + 1, Auth: auth.New(), Versions: versions(all...)}))
 	if used, want := s.UsedBytes(), int64(keys*valueBytes*5/4); used > want {
@@ -232,7 +232,7 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 		"created after modified": {version("a", 3, 2, 0)},
 		"a missing lease":        {version("a", 2, 2, 7)},
 	} {
-		s := mustOpen(t, "s", small(vfs.NewMem()))
+		s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 		err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)})
 		if !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: got %v, want ErrMalformed", name, err)
@@ -240,7 +240,7 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 		mustClose(t, s)
 	}
 
-	s := filled(t, small(vfs.NewMem()), 1, 1)
+	s := filledStore(t, smallOptions(vfs.NewMem()), 1, 1)
 	defer mustClose(t, s)
 
 	if err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions()}); err == nil {

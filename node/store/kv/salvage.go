@@ -96,24 +96,24 @@ type Salvager struct {
 // report for each loss. It changes nothing in from. The caller then applies the rest of the log, and calls Finish or
 // Close. The error matches ErrCorrupt if the corrupt store cannot be opened at all. Other errors are I/O errors.
 func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error) {
-	remains, err := openRemains(from, opts)
+	damaged, err := openForSalvage(from, opts)
 	if err != nil {
 		return nil, err
 	}
-	defer remains.Close()
+	defer damaged.Close()
 
 	s := &Salvager{report: report, meta: newMeta(), uncertain: map[[2]string]bool{}}
 	s.store, err = Open(to, opts)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.copyState(remains); err != nil {
+	if err := s.copyState(damaged); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
 
-func openRemains(dir string, opts Options) (*lsm.SalvageReader, error) {
+func openForSalvage(dir string, opts Options) (*lsm.SalvageReader, error) {
 	opts.setDefaults()
 	return lsm.OpenForSalvage(dir, lsm.Options{
 		FS:            opts.FS,
@@ -126,14 +126,14 @@ func openRemains(dir string, opts Options) (*lsm.SalvageReader, error) {
 // disk. The result is zero if there is no store, or if its position is unreadable.
 func SalvagePosition(dir string, opts Options) (at Applied) {
 	opts.setDefaults()
-	remains, err := openRemains(dir, opts)
+	damaged, err := openForSalvage(dir, opts)
 	if err != nil {
 		return at
 	}
-	defer remains.Close()
+	defer damaged.Close()
 
 	// An unreadable row leaves the result at zero.
-	_ = remains.Rows(prefixMeta, func(key, value []byte) error {
+	_ = damaged.Rows(prefixMeta, func(key, value []byte) error {
 		if !bytes.Equal(key, rowApplied()) {
 			return nil
 		}

@@ -51,7 +51,7 @@ func applyInBatches(t *testing.T, s *Store, entries []Entry, rng *rand.Rand) []S
 // The state hash after each entry does not depend on batch boundaries or restarts.
 func TestStateHashes(t *testing.T) {
 	entries := stateHashEntries(4000)
-	one := mustOpen(t, "one", small(vfs.NewMem()))
+	one := mustOpen(t, "one", smallOptions(vfs.NewMem()))
 	want := applyInBatches(t, one, entries, rand.New(rand.NewPCG(1, 1)))
 	if len(want) != len(entries) {
 		t.Fatalf("got %d hashes, want %d", len(want), len(entries))
@@ -67,12 +67,12 @@ func TestStateHashes(t *testing.T) {
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		fs := vfs.NewMem()
-		s := mustOpen(t, "s", small(fs))
+		s := mustOpen(t, "s", smallOptions(fs))
 		at := 1 + rng.IntN(len(entries))
 		got := applyInBatches(t, s, entries[:at], rng)
 		must(t, s.Flush())
 		must(t, s.Close())
-		s = mustOpen(t, "s", small(fs))
+		s = mustOpen(t, "s", smallOptions(fs))
 		if again := s.TakeStateHashes(); !slices.Equal(again, want[at-1:at]) {
 			t.Errorf("seed %d: hashes after reopening = %v, want %v", seed, again, want[at-1:at])
 		}
@@ -91,7 +91,7 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 3))
 	for _, at := range []int{10, 2000} {
-		one, two := mustOpen(t, "one", small(vfs.NewMem())), mustOpen(t, "two", small(vfs.NewMem()))
+		one, two := mustOpen(t, "one", smallOptions(vfs.NewMem())), mustOpen(t, "two", smallOptions(vfs.NewMem()))
 		passed := applyInBatches(t, one, entries[:at], rng)
 		applyInBatches(t, two, entries[:10], rng)
 		image, err := two.BeginImport()
@@ -122,15 +122,15 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 func TestStateHashesDetectDivergence(t *testing.T) {
 	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 4))
-	sound, wrong := mustOpen(t, "sound", small(vfs.NewMem())), mustOpen(t, "wrong", small(vfs.NewMem()))
+	intact, diverged := mustOpen(t, "intact", smallOptions(vfs.NewMem())), mustOpen(t, "diverged", smallOptions(vfs.NewMem()))
 	at := 1029
-	applyInBatches(t, sound, entries[:at], rng)
-	applyInBatches(t, wrong, entries[:at], rng)
-	rows := wrong.gen.db.NewBatch(100)
-	deletion := mvcc.VersionRow(nil, []byte("k58"), wrong.Revision())
+	applyInBatches(t, intact, entries[:at], rng)
+	applyInBatches(t, diverged, entries[:at], rng)
+	rows := diverged.gen.db.NewBatch(100)
+	deletion := mvcc.VersionRow(nil, []byte("k58"), diverged.Revision())
 	must(t, errors.Join(rows.Set(deletion, nil), rows.Commit(), rows.Close()))
-	must(t, wrong.adopt(wrong.gen))
-	want, got := applyInBatches(t, sound, entries[at:], rng), applyInBatches(t, wrong, entries[at:], rng)
+	must(t, diverged.adopt(diverged.gen))
+	want, got := applyInBatches(t, intact, entries[at:], rng), applyInBatches(t, diverged, entries[at:], rng)
 	if got[0] != want[0] {
 		t.Errorf("hash before the key is used = %v, want %v", got[0], want[0])
 	}
@@ -141,15 +141,15 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 		t.Errorf("both stores have the final hash %v, want different hashes", last)
 	}
 
-	must(t, sound.Close())
-	must(t, wrong.Close())
+	must(t, intact.Close())
+	must(t, diverged.Close())
 }
 
 // A smaller Options.ExportChunkBytes results in more chunks.
-func TestExportBytes(t *testing.T) {
-	opts := small(vfs.NewMem())
+func TestExportChunkSize(t *testing.T) {
+	opts := smallOptions(vfs.NewMem())
 	opts.ExportChunkBytes = 64
-	for want, opts := range map[bool]Options{false: small(vfs.NewMem()), true: opts} {
+	for want, opts := range map[bool]Options{false: smallOptions(vfs.NewMem()), true: opts} {
 		s := mustOpen(t, "s", opts)
 		applyInBatches(t, s, stateHashEntries(200), rand.New(rand.NewPCG(1, 8)))
 		chunks, v := 0, s.View()

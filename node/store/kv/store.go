@@ -184,8 +184,8 @@ func Open(dir string, opts Options) (*Store, error) {
 
 // begin completes Open after gen has proved readable. It makes gen the current generation (database) on disk unless it
 // is already, and removes all other generations.
-func (s *Store) begin(gen *generation, named bool) error {
-	if !named {
+func (s *Store) begin(gen *generation, isCurrent bool) error {
+	if !isCurrent {
 		if err := s.opts.Engine.SetCurrent(gen.number); err != nil {
 			return fmt.Errorf("store %s: %w", s.dir, err)
 		}

@@ -71,7 +71,7 @@ func testClosedStore(t *testing.T, g testEngine) {
 	mustClose(t, s)
 	_, applyErr := s.Apply(puts(4, 4, letter, "v"), 0, nil)
 	_, oneErr := s.Read(t.Context(), get("a"))
-	_, allErr := s.Read(t.Context(), everything())
+	_, allErr := s.Read(t.Context(), readAllKeys())
 	_, durableErr := s.DurableIndex()
 	_, _, hashErr := s.Hash(t.Context())
 	v := s.View()
@@ -147,7 +147,7 @@ func testSnapshotContainsMembership(t *testing.T, g testEngine) {
 	}
 
 	other := mustOpen(t, "other", g.options("other"))
-	transfer(t, s, other)
+	sendSnapshot(t, s, other)
 	mustClose(t, s)
 	s = mustOpen(t, "s", g.options("s"))
 
@@ -178,7 +178,7 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	mustApply(t, s, puts(1, 5, letter, "old"))
 	mustApply(t, ahead, puts(1, 50, letter, "new"))
 	v := s.View()
-	transfer(t, ahead, s)
+	sendSnapshot(t, ahead, s)
 	if a, err := s.DurableIndex(); err != nil || a != 50 {
 		t.Fatalf("DurableIndex after the switch = %d, %v; want 50", a, err)
 	}
@@ -362,7 +362,7 @@ func writeFile(t testing.TB, fs *vfs.MemFS, name string, b []byte) {
 // reports corruption and removes no data.
 func TestCurrentFileDamaged(t *testing.T) {
 	fs := vfs.NewMem()
-	s := mustOpen(t, "s", small(fs))
+	s := mustOpen(t, "s", smallOptions(fs))
 	mustApply(t, s, puts(1, 9, letter, "v"))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
@@ -384,7 +384,7 @@ func TestCurrentFileDamaged(t *testing.T) {
 
 	for _, bad := range damaged {
 		writeFile(t, fs, "s/current", bad)
-		if _, err := Open("s", small(fs)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "s/current") {
+		if _, err := Open("s", smallOptions(fs)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "s/current") {
 			t.Fatalf("Open with the file current = %q: error = %v, want ErrCorrupt with the file name", bad, err)
 		}
 	}
@@ -392,12 +392,12 @@ func TestCurrentFileDamaged(t *testing.T) {
 	if err := fs.Remove("s/current"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open("s", small(fs)); !errors.Is(err, ErrCorrupt) {
+	if _, err := Open("s", smallOptions(fs)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("Open without the file current: error = %v, want ErrCorrupt", err)
 	}
 
 	writeFile(t, fs, "s/current", complete)
-	s = mustOpen(t, "s", small(fs))
+	s = mustOpen(t, "s", smallOptions(fs))
 	defer mustClose(t, s)
 
 	if got := hashOf(t, s); got != want {
@@ -408,8 +408,8 @@ func TestCurrentFileDamaged(t *testing.T) {
 // Errors from the operating system are not reported as corruption.
 func TestSystemErrorsAreNotCorruption(t *testing.T) {
 	fs := vfs.NewMem()
-	s := mustOpen(t, "s", small(fs))
-	if _, err := Open("s", small(fs)); err == nil || errors.Is(err, ErrCorrupt) {
+	s := mustOpen(t, "s", smallOptions(fs))
+	if _, err := Open("s", smallOptions(fs)); err == nil || errors.Is(err, ErrCorrupt) {
 		t.Fatalf("second Open: error = %v, want an error other than ErrCorrupt", err)
 	}
 
@@ -421,7 +421,7 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 			}
 			return nil
 		}))
-		if _, err := Open("s", small(full)); !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) {
+		if _, err := Open("s", smallOptions(full)); !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) {
 			t.Fatalf("Open returns %v, want %v and not ErrCorrupt", err, errno)
 		}
 	}
@@ -431,7 +431,7 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 // the file or have no effect on what is read.
 func TestFlippedBitsAreFound(t *testing.T) {
 	fs := vfs.NewMem()
-	s := mustOpen(t, "s", small(fs))
+	s := mustOpen(t, "s", smallOptions(fs))
 	mustApply(t, s, puts(1, 200, func(i uint64) string { return letter(i) + letter(i/26) }, strings.Repeat("v", 40)))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
@@ -485,7 +485,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 func readDamaged(t *testing.T, disk *vfs.MemFS, want string) error {
 	t.Helper()
 	var reported atomic.Pointer[error]
-	o := small(disk)
+	o := smallOptions(disk)
 	o.OnCorruption = func(err error) { reported.Store(&err) }
 	s, err := Open("s", o)
 	if err == nil {
@@ -537,7 +537,7 @@ func TestPebbleFormatIsPinned(t *testing.T) {
 	if lsm.Format > pebble.FormatNewest || lsm.Format < pebble.FormatMinSupported {
 		t.Fatalf("lsm.Format = %d, want %d to %d", lsm.Format, pebble.FormatMinSupported, pebble.FormatNewest)
 	}
-	db := mustOpen(t, "s", small(vfs.NewMem()))
+	db := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer mustClose(t, db)
 	pebbles := db.gen.db.(interface {
 		FormatMajorVersion() pebble.FormatMajorVersion

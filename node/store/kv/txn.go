@@ -25,8 +25,8 @@ type state interface {
 	FetchAll(kvs []KeyValue) error
 }
 
-// holds reports whether c is true for every key in its range.
-func holds(src state, c *command.Compare) (bool, error) {
+// evalCompare reports whether c is true for every key in its range.
+func evalCompare(src state, c *command.Compare) (bool, error) {
 	lo, hi, one := command.Bounds(c.Key, c.End)
 	needsValue := c.Target == command.CompareValue
 	if one {
@@ -34,10 +34,10 @@ func holds(src state, c *command.Compare) (bool, error) {
 		if err == nil && exists && needsValue {
 			kv, err = src.Complete(kv)
 		}
-		return holdsFor(c, kv, exists), err
+		return evalCompareOn(c, kv, exists), err
 	}
 
-	all := holdsFor(c, KeyValue{}, false) // an empty range is compared like a missing key
+	all := evalCompareOn(c, KeyValue{}, false) // an empty range is compared like a missing key
 	err := src.Scan(lo, hi, func(kv KeyValue) (err error) {
 		if needsValue {
 			if kv, err = src.Complete(kv); err != nil {
@@ -45,7 +45,7 @@ func holds(src state, c *command.Compare) (bool, error) {
 			}
 		}
 
-		all = holdsFor(c, kv, true)
+		all = evalCompareOn(c, kv, true)
 		if !all {
 			return engine.ErrStop
 		}
@@ -54,7 +54,7 @@ func holds(src state, c *command.Compare) (bool, error) {
 	return all, engine.WithoutStop(err)
 }
 
-func holdsFor(c *command.Compare, kv KeyValue, exists bool) bool {
+func evalCompareOn(c *command.Compare, kv KeyValue, exists bool) bool {
 	order := 0
 	switch c.Target {
 	case command.CompareVersion:
@@ -95,12 +95,12 @@ type branch struct {
 	deleted map[int][]mvcc.Span // the parts of a deleted range that no earlier deletion covers
 }
 
-// choose returns the branch that t executes. As in etcd, all compares, including those of nested transactions, are
+// chooseBranch returns the branch that t executes. As in etcd, all compares, including those of nested transactions, are
 // evaluated on the state before the transaction.
-func choose(src state, t *command.Txn) (branch, error) {
+func chooseBranch(src state, t *command.Txn) (branch, error) {
 	b := branch{succeeded: true, ops: t.Success}
 	for i := range t.Compares {
-		ok, err := holds(src, &t.Compares[i])
+		ok, err := evalCompare(src, &t.Compares[i])
 		if err != nil {
 			return b, err
 		}
@@ -118,7 +118,7 @@ func choose(src state, t *command.Txn) (branch, error) {
 			b.nested = make([]branch, len(b.ops))
 		}
 		var err error
-		if b.nested[i], err = choose(src, b.ops[i].Txn); err != nil {
+		if b.nested[i], err = chooseBranch(src, b.ops[i].Txn); err != nil {
 			return b, err
 		}
 	}

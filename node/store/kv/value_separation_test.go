@@ -30,7 +30,7 @@ func (p *modelTest) compareRows(s *Store) {
 }
 
 // separatedText returns c repeated to a size at which a value is separated by default.
-func value(c string) string { return strings.Repeat(c, 600) }
+func separatedText(c string) string { return strings.Repeat(c, 600) }
 
 func (w *entryBuilder) put(key, value string) Entry {
 	return w.entry(Op{Put: &PutRequest{Key: []byte(key), Value: []byte(value)}})
@@ -71,7 +71,7 @@ func TestValueSeparation(t *testing.T) {
 		}
 
 		mustApply(t, s, []Entry{
-			w.put("a", "small"), w.put("a", value("1")), w.put("b", value("2")), w.put("a", value("3")),
+			w.put("a", "small"), w.put("a", separatedText("1")), w.put("b", separatedText("2")), w.put("a", separatedText("3")),
 		})
 		mustApply(t, s, []Entry{w.put("b", "small")})
 		wantValueRows("3 a=1", "4 b=2", "5 a=3")
@@ -100,7 +100,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
 		defer mustClose(t, s)
 
-		mustApply(t, s, []Entry{w.put("a", value("1")), w.put("b", value("2"))})
+		mustApply(t, s, []Entry{w.put("a", separatedText("1")), w.put("b", separatedText("2"))})
 		rows := s.gen.db.NewBatch(0)
 		must(t, errors.Join(rows.Delete(mvcc.ValueRow(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
 		must(t, s.adopt(s.gen))
@@ -108,7 +108,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		defer mustClose(t, v)
 
 		_, one := s.Read(t.Context(), get("a"))
-		_, all := s.Read(t.Context(), everything())
+		_, all := s.Read(t.Context(), readAllKeys())
 		_, _, hash := s.Hash(t.Context())
 		for how, err := range map[string]error{
 			"a key":   one,
@@ -135,13 +135,13 @@ func TestMissingValueIsCorruption(t *testing.T) {
 
 // A value row that does not match its version's size or checksum is never returned.
 func TestWrongValueIsCorruption(t *testing.T) {
-	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
+	w, s := &entryBuilder{}, mustOpen(t, "s", memoryOptions(memory.New()))
 	defer mustClose(t, s)
-	mustApply(t, s, []Entry{w.put("a", value("1"))})
+	mustApply(t, s, []Entry{w.put("a", separatedText("1"))})
 
 	for name, row := range map[string][]byte{
-		"another value":  command.CompressValue([]byte(value("2"))),
-		"a larger value": command.CompressValue([]byte(value("11"))),
+		"another value":  command.CompressValue([]byte(separatedText("2"))),
+		"a larger value": command.CompressValue([]byte(separatedText("11"))),
 		"no block":       []byte("\xff"),
 	} {
 		rows := s.gen.db.NewBatch(0)
@@ -175,7 +175,7 @@ func TestCompressedCommands(t *testing.T) {
 				name, len(test.value), len(encoded), test.compressed)
 		}
 
-		s := mustOpen(t, "s", onDisk(memory.New()))
+		s := mustOpen(t, "s", memoryOptions(memory.New()))
 		mustApply(t, s, []Entry{{Index: 1, Term: 1, Command: encoded}})
 		res, err := s.Read(t.Context(), get("a"))
 		if err != nil || !bytes.Equal(res.Responses[0].Range.KVs[0].Value, test.value) {
@@ -188,7 +188,7 @@ func TestCompressedCommands(t *testing.T) {
 // A value that compresses extremely well still takes a sixteenth of its size in the store.
 func TestStoredValuesExpandLittle(t *testing.T) {
 	for _, size := range []int{command.LargeValueBytes, 4001, 1 << 20} {
-		w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
+		w, s := &entryBuilder{}, mustOpen(t, "s", memoryOptions(memory.New()))
 		value := strings.Repeat("ab", size)[:size]
 		mustApply(t, s, []Entry{w.put("a", value)})
 
@@ -208,11 +208,11 @@ func TestStoredValuesExpandLittle(t *testing.T) {
 func BenchmarkRangeSeparatedValues(b *testing.B) {
 	for _, threshold := range []int{1 << 20, 512} {
 		b.Run(fmt.Sprint("from=", threshold), func(b *testing.B) {
-			s := filled(b, Options{FS: vfs.NewMem(), ValueSeparationThreshold: threshold}, 10_000, 1000)
+			s := filledStore(b, Options{FS: vfs.NewMem(), ValueSeparationThreshold: threshold}, 10_000, 1000)
 			defer mustClose(b, s)
 			must(b, s.Flush())
 			for b.Loop() {
-				if _, err := s.Read(b.Context(), everything()); err != nil {
+				if _, err := s.Read(b.Context(), readAllKeys()); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -226,7 +226,7 @@ func TestValuesAreTheLastRows(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		s := mustOpen(t, "s", g.options("s"))
 		defer mustClose(t, s)
-		mustApply(t, s, []Entry{new(entryBuilder).put("a", value("1"))})
+		mustApply(t, s, []Entry{new(entryBuilder).put("a", separatedText("1"))})
 
 		v := s.View()
 		defer mustClose(t, v)

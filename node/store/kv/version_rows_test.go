@@ -21,7 +21,7 @@ const (
 // openCounted opens a store that counts the steps of its iterators.
 func openCounted(t *testing.T) *Store {
 	t.Helper()
-	o := onDisk(memory.New())
+	o := memoryOptions(memory.New())
 	o.Engine = rowCounter{o.Engine, &atomic.Int64{}}
 	return mustOpen(t, "s", o)
 }

@@ -14,7 +14,7 @@ const nextVersion = version.Highest + 1
 
 // ofNextRelease returns the options of a store that supports nextVersion.
 func ofNextRelease(fs vfs.FS) Options {
-	opts := small(fs)
+	opts := smallOptions(fs)
 	opts.Versions = version.Range{Lowest: version.First, Highest: nextVersion}
 	return opts
 }
@@ -81,7 +81,7 @@ func TestPreviousRelease(t *testing.T) {
 		mustApply(t, next, entries[:1])
 		mustApply(t, next, entries[1:])
 
-		previous := mustOpen(t, "previous", small(fs))
+		previous := mustOpen(t, "previous", smallOptions(fs))
 		_, err := previous.Apply(entries, 0, nil)
 		check("apply", err)
 
@@ -94,7 +94,7 @@ func TestPreviousRelease(t *testing.T) {
 		}
 		must(t, errors.Join(image.Discard(), v.Close(), previous.Close(), next.Flush(), next.Close()))
 
-		reopened, err := Open("s", small(fs))
+		reopened, err := Open("s", smallOptions(fs))
 		check("open", err)
 		if err == nil {
 			mustClose(t, reopened)
@@ -112,7 +112,7 @@ func TestStateHashCoversOutcomes(t *testing.T) {
 		"future revision": {Compact: &command.Compaction{Revision: 9}},
 		"missing lease":   {Revoke: &command.Revocation{Leases: []int64{1}}},
 	} {
-		s := mustOpen(t, "s", small(vfs.NewMem()))
+		s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 		_, err := s.Apply(entryOf(1, c), 0, nil)
 		must(t, errors.Join(err, s.Close()))
 

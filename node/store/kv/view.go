@@ -123,7 +123,7 @@ func (v *View) Leases(f func(Lease) bool) error {
 	var stopped error
 	err := eachLease(v.Rows(), func(l Lease) bool {
 		stopped = v.AddWork(1)
-		return stopped == nil && f(v.meta.markLease(l))
+		return stopped == nil && f(v.meta.withRenewability(l))
 	})
 	return cmp.Or(err, stopped)
 }

@@ -29,7 +29,7 @@ func costOf(b *batch, t *Txn, limits Limits, noAnswer bool) (cost, error) {
 	return cost{p.work, p.responseBytes}, err
 }
 
-func limited(limits Limits, ops ...Op) Command {
+func withLimits(limits Limits, ops ...Op) Command {
 	return Command{Limits: limits, Txn: Txn{Success: ops}}
 }
 
@@ -38,7 +38,7 @@ func limited(limits Limits, ops ...Op) Command {
 // purges nothing, stores all values inline, and builds no responses.
 func TestWorkIsEqualOnAllMembers(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
-		eager := mustOpen(t, "a", onDisk(memory.New()))
+		eager := mustOpen(t, "a", memoryOptions(memory.New()))
 		lazy := mustOpen(t, "b", Options{
 			Engine:                   memory.New(),
 			ValueSeparationThreshold: 1 << 20,
@@ -58,8 +58,8 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 			}
 
 			txn := g.txn(0, false)
-			limits := Limits{Work: 1 << g.rng.IntN(20), FreePass: g.one(8), ResponseBytes: g.rng.IntN(5000)}
-			if g.one(4) {
+			limits := Limits{Work: 1 << g.rng.IntN(20), FreePass: g.oneIn(8), ResponseBytes: g.rng.IntN(5000)}
+			if g.oneIn(4) {
 				c.Limits = limits
 			}
 			eager.batch.begin()
@@ -73,7 +73,7 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 				counted++
 			}
 
-			applyToBoth(t, eager, lazy, Entry{Index: index, Term: 1, Command: c.AppendTo(nil)}, g.one(30))
+			applyToBoth(t, eager, lazy, Entry{Index: index, Term: 1, Command: c.AppendTo(nil)}, g.oneIn(30))
 		}
 
 		if counted < 100 {
@@ -123,11 +123,11 @@ func wantLeaseCounts(t *testing.T, s *Store) {
 // With a small work limit, the first scan of the keys stops as soon as it exceeds the limit. With Limits.FreePass, the
 // same operations succeed.
 func TestFreePass(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(numberedPuts("p", 1000, nil)...))
 
 	const work = 3 * command.SeekWork
-	ops := []Op{{Txn: new(comparesOn("p", 1))}, oldestOn("p"), deleteOn("p")}
+	ops := []Op{{Txn: new(comparesOn("p", 1))}, oldestOn("p"), deletePrefix("p")}
 	for i, op := range ops {
 		s.batch.begin()
 		got, err := costOf(&s.batch, &Txn{Success: []Op{op}}, Limits{Work: work}, true)
@@ -135,7 +135,7 @@ func TestFreePass(t *testing.T) {
 			t.Errorf("operation %d: error = %v after %d work, want ErrWork after %d", i, err, got.work, work+1)
 		}
 	}
-	s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
+	s.wantLastError(nil, withLimits(Limits{Work: work, FreePass: true}, ops...))
 }
 
 // In a writing transaction, the count of a limited range includes the keys in the database, in the batch and in the
@@ -158,7 +158,7 @@ func TestPagesOfWrite(t *testing.T) {
 		deleteOf([]byte("pz")),
 	}
 	limits := Limits{Work: keys * pages * 2 / 3}
-	reading := w.command(limited(limits, slices.Concat(own, slices.Repeat([]Op{rangeOn("p", 0)}, pages))...))
+	reading := w.command(withLimits(limits, slices.Concat(own, slices.Repeat([]Op{rangeOn("p", 0)}, pages))...))
 
 	rows.Store(0)
 	res := mustApply(t, s, []Entry{earlier, reading})[1]
@@ -184,21 +184,21 @@ func TestPagesShareTheirPass(t *testing.T) {
 	}
 	pages = slices.Repeat(pages, command.PlainPasses+1)
 
-	s := newLimitStore(t)
+	s := newTestStore(t)
 	work := len(pages)*command.SeekWork + command.PassWork
-	s.want(nil, limited(Limits{Work: work}, pages...))
-	s.want(limit.ErrWork, limited(Limits{Work: work - 1}, pages...))
+	s.wantLastError(nil, withLimits(Limits{Work: work}, pages...))
+	s.wantLastError(limit.ErrWork, withLimits(Limits{Work: work - 1}, pages...))
 }
 
 // Deleted keys count as work only in reads of past revisions, so acquiring a lock needs no higher limit after many
 // earlier locks.
 func TestDeletedKeysCountOnlyInThePast(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...), commandOf(deleteOn("p")))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(numberedPuts("p", 1000, nil)...), commandOf(deletePrefix("p")))
 
 	limits := Limits{Work: 3 * command.SeekWork}
-	s.want(nil, limited(limits, Op{Txn: new(comparesOn("p", 1))}, rangeOn("p", 0), deleteOn("p")))
-	s.want(limit.ErrWork, limited(limits, rangeOn("p", 1)))
+	s.wantLastError(nil, withLimits(limits, Op{Txn: new(comparesOn("p", 1))}, rangeOn("p", 0), deletePrefix("p")))
+	s.wantLastError(limit.ErrWork, withLimits(limits, rangeOn("p", 1)))
 }
 
 // The prefix reg/1 overlaps reg/10 to reg/19, and so on. Such overlaps cost no extra work.
@@ -206,32 +206,32 @@ func TestOverlappingPrefixes(t *testing.T) {
 	var reads, deletes []Op
 	for i := 1; i <= 99; i++ {
 		reads = append(reads, rangeOn(fmt.Sprint("reg/", i), 0))
-		deletes = append(deletes, deleteOn(fmt.Sprint("reg/", i)))
+		deletes = append(deletes, deletePrefix(fmt.Sprint("reg/", i)))
 	}
 
 	limits := Limits{Work: 99 * command.SeekWork}
-	newLimitStore(t).want(nil, commandOf(deletes...), limited(limits, deletes...), limited(limits, reads...))
+	newTestStore(t).wantLastError(nil, commandOf(deletes...), withLimits(limits, deletes...), withLimits(limits, reads...))
 }
 
 // Compared values count as work even with FreePass. Values are compressed, so even a small volume holds more data than
 // one transaction should compare.
 func TestComparedValuesCount(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*command.BytesPerKey))...))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*command.BytesPerKey))...))
 
 	c := Command{Txn: comparesOn("p", 1), Limits: Limits{Work: command.SeekWork + 10*100, FreePass: true}}
 	c.Txn.Compares[0].Target = CompareValue
-	s.want(nil, c)
+	s.wantLastError(nil, c)
 	c.Limits.Work--
-	s.want(limit.ErrWork, c)
+	s.wantLastError(limit.ErrWork, c)
 }
 
 // DeletionBytes counts the keys of overlapping deletes only once, and stops at the command's work limit.
 func TestDeletionIsMeasuredOnce(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 5000, nil)...))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(numberedPuts("p", 5000, nil)...))
 
-	c := commandOf(deleteOn("p1"), deleteOn("p"))
+	c := commandOf(deletePrefix("p1"), deletePrefix("p"))
 	if _, keys, err := s.DeletionBytes(t.Context(), &c, 1<<30); keys != 5000 || err != nil {
 		t.Errorf("DeletionBytes = %d keys, %v; want 5000, nil", keys, err)
 	}
@@ -244,7 +244,7 @@ func TestDeletionIsMeasuredOnce(t *testing.T) {
 // Reads of a missing key count as no work, although each database lookup steps over the key's removed versions. A
 // transaction must therefore not repeat the lookup.
 func TestMissingKeyIsLookedUpOnce(t *testing.T) {
-	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
+	w, s := &entryBuilder{}, mustOpen(t, "s", memoryOptions(memory.New()))
 	defer mustClose(t, s)
 
 	lookups := countLookups(t, s)
@@ -296,7 +296,7 @@ func TestImportCheck(t *testing.T) {
 // An event that is replayed during a migration cannot introduce a key that exceeds the length limit.
 func TestLoaderRejectsLongKeys(t *testing.T) {
 	empty := Contents{Revision: 1, Versions: func(func(KeyValue, error) bool) {}}
-	l, err := newLimitStore(t).Load(empty, Applied{Index: 1, Term: 1})
+	l, err := newTestStore(t).Load(empty, Applied{Index: 1, Term: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
