@@ -36,8 +36,8 @@ func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
 	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}
 }
 
-// withRenewability returns l with NonRenewable set according to m.renewableFrom. The lease's own row does not store that
-// field.
+// withRenewability returns l with NonRenewable set according to m.renewableFrom. The lease's own row does not store
+// that field.
 func (m *meta) withRenewability(l Lease) Lease {
 	l.NonRenewable = l.Granted < m.renewableFrom
 	return l

@@ -95,8 +95,8 @@ type branch struct {
 	deleted map[int][]mvcc.Span // the parts of a deleted range that no earlier deletion covers
 }
 
-// chooseBranch returns the branch that t executes. As in etcd, all compares, including those of nested transactions, are
-// evaluated on the state before the transaction.
+// chooseBranch returns the branch that t executes. As in etcd, all compares, including those of nested transactions,
+// are evaluated on the state before the transaction.
 func chooseBranch(src state, t *command.Txn) (branch, error) {
 	b := branch{succeeded: true, ops: t.Success}
 	for i := range t.Compares {

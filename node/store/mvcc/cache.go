@@ -66,8 +66,8 @@ const (
 	cacheFull = 6
 	// cacheKeyBytes is the ring size per slot. All keys fit if their average length does not exceed it.
 	cacheKeyBytes = 32
-	// cacheShards is the number of shards, and cacheMinSlots their initial number of slots. A cache that is too small for
-	// that has a single shard.
+	// cacheShards is the number of shards, and cacheMinSlots their initial number of slots. A cache that is too small
+	// for that has a single shard.
 	cacheShards   = 64
 	cacheMinSlots = 64
 )

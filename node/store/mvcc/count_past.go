@@ -102,8 +102,8 @@ func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err
 	return now + lost, true, err
 }
 
-// netDeletions returns the number of deletions minus the number of creations in the span after the reader's revision. ok is
-// false if there are more than maxEvents events since then.
+// netDeletions returns the number of deletions minus the number of creations in the span after the reader's revision.
+// ok is false if there are more than maxEvents events since then.
 func (s Reader) netDeletions(keys Span, maxEvents int64) (n int64, ok bool, err error) {
 	if int64(s.revision-s.at) > maxEvents { // each revision has an event
 		return 0, false, nil

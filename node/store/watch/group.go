@@ -20,8 +20,8 @@ type limits struct {
 	events  int // events read from history
 	matches int // pairs of an event and a watcher that receives it
 	bytes   int
-	// lookupGoroutines is the maximum number of goroutines that run lookups for one stream. It includes the stream's sender,
-	// which runs lookups even if the limit is 0.
+	// lookupGoroutines is the maximum number of goroutines that run lookups for one stream. It includes the stream's
+	// sender, which runs lookups even if the limit is 0.
 	lookupGoroutines int
 	// catchUpGroups is the maximum number of catch-up groups. It applies separately to groups that read old revisions
 	// and to groups that read recent ones. A revision is recent if it is in the ring or among the last recentRevisions.

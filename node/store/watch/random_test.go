@@ -117,8 +117,8 @@ func (w *world) compactSome() {
 	}
 }
 
-// installSnapshot simulates the installation of a snapshot: the store jumps to a later state, and the batches in between are
-// never published.
+// installSnapshot simulates the installation of a snapshot: the store jumps to a later state, and the batches in
+// between are never published.
 func (w *world) installSnapshot() {
 	w.publishAll()
 	for range w.rng.IntN(4) {

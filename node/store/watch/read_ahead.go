@@ -15,8 +15,8 @@ import "slices"
 // The longer the backlog, the more workers the stream gets. Workers are only an optimization, and may stop at any time,
 // because the sender itself runs every lookup for its current response that no worker has started.
 const (
-	// maxConcurrentLookups limits the concurrent lookups of all streams, because an fsync of the write-ahead log may have to wait
-	// behind them in the disk's queue.
+	// maxConcurrentLookups limits the concurrent lookups of all streams, because an fsync of the write-ahead log may
+	// have to wait behind them in the disk's queue.
 	maxConcurrentLookups = 32
 	// lookupsPerWorker is the number of pending lookups that justify one more worker.
 	lookupsPerWorker = 2
@@ -35,8 +35,8 @@ type readAhead struct {
 	next uint64
 }
 
-// startReadAheadLocked hands lookups to the workers, and starts more workers if the backlog justifies them. urgent holds
-// the events of the response that the sender is waiting for. They take precedence over the events in the queue.
+// startReadAheadLocked hands lookups to the workers, and starts more workers if the backlog justifies them. urgent
+// holds the events of the response that the sender is waiting for. They take precedence over the events in the queue.
 func (s *Stream) startReadAheadLocked(urgent []*Event) {
 	limit := s.maxWorkersLocked()
 	if limit <= 0 || !s.mayReadAheadLocked() {
@@ -144,8 +144,8 @@ func (s *Stream) removeWorkerLocked() {
 	s.hub.readingAhead.Add(-1)
 }
 
-// releaseCachedBytes subtracts r's previous versions from the bytes that the stream has cached, so that the workers can read
-// further ahead. The sender calls it once all lookups for r are complete. The count is only an estimate, because
+// releaseCachedBytes subtracts r's previous versions from the bytes that the stream has cached, so that the workers can
+// read further ahead. The sender calls it once all lookups for r are complete. The count is only an estimate, because
 // another stream may have read some of the versions. Options.QueueBytes is the exact bound.
 func (s *Stream) releaseCachedBytes(r *Response) {
 	var bytes int64

@@ -30,9 +30,9 @@ type SalvageReader struct {
 	edges map[string][][]byte // cached boundaries of corrupt tables, by path; see edgeAfter
 }
 
-// OpenForSalvage opens the store in dir read-only. No other process may have the store open. It tolerates missing tables,
-// a missing file "current", and a missing manifest marker file. The error matches engine.ErrCorrupt if none of the
-// generation's manifests is readable.
+// OpenForSalvage opens the store in dir read-only. No other process may have the store open. It tolerates missing
+// tables, a missing file "current", and a missing manifest marker file. The error matches engine.ErrCorrupt if none of
+// the generation's manifests is readable.
 func OpenForSalvage(dir string, opts Options) (*SalvageReader, error) {
 	files := &salvageFS{FS: opts.FS}
 	opts.FS = files
