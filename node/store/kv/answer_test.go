@@ -103,7 +103,8 @@ func TestLongReadsTakeSteps(t *testing.T) {
 	for _, op := range leased {
 		op.Put.Lease = 1
 	}
-	s.wantLastError(nil, grantBy("", 1), commandOf(leased...), commandOf(numberedPuts("large", 2, make([]byte, 1<<20))...))
+	s.wantLastError(nil, grantBy("", 1), commandOf(leased...),
+		commandOf(numberedPuts("large", 2, make([]byte, 1<<20))...))
 	s.wantLastError(nil, commandOf(numberedPuts("gone", 2*mvcc.StepWork, nil)...), commandOf(deletePrefix("gone")))
 	v := s.View()
 	defer v.Close()

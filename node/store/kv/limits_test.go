@@ -311,7 +311,8 @@ func TestLeasesPassToUsersOfTheSameRole(t *testing.T) {
 			s := newTestStore(t)
 			s.wantLastError(nil, withUsers(), change(auth.Change{Op: auth.AddRole, Role: "app"}),
 				change(auth.Change{Op: auth.GrantPermission, Role: "app", Permission: auth.OnPrefix(auth.Write, "a")}))
-			s.wantLastError(nil, add("old"), join("old"), add("new"), join("new"), grantBy("old", 1), attachBy("old", "a1", 1))
+			s.wantLastError(nil, add("old"), join("old"), add("new"), join("new"),
+				grantBy("old", 1), attachBy("old", "a1", 1))
 			s.wantLastError(nil, changes...)
 
 			s.wantLastError(auth.ErrDenied, revokeBy("ub", 1))

@@ -38,7 +38,10 @@ func (p *deletionChunk) add(key []byte, previous mvcc.Meta) error {
 
 // removeAll deletes keys chunk by chunk, starting at first, and returns their number. find must call p.add for each key
 // to delete at or after from, in order, and return the first error of p.add.
-func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *deletionChunk) error) (deleted int64, err error) {
+func (e *txnExecution) removeAll(
+	first []byte,
+	find func(from []byte, p *deletionChunk) error,
+) (deleted int64, err error) {
 	for from := first; ; {
 		p := deletionChunk{room: e.s.opts.PartialBatchBytes}
 		if err := engine.WithoutStop(find(from, &p)); err != nil {

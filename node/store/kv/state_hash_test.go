@@ -122,7 +122,8 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 func TestStateHashesDetectDivergence(t *testing.T) {
 	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 4))
-	intact, diverged := mustOpen(t, "intact", smallOptions(vfs.NewMem())), mustOpen(t, "diverged", smallOptions(vfs.NewMem()))
+	intact := mustOpen(t, "intact", smallOptions(vfs.NewMem()))
+	diverged := mustOpen(t, "diverged", smallOptions(vfs.NewMem()))
 	at := 1029
 	applyInBatches(t, intact, entries[:at], rng)
 	applyInBatches(t, diverged, entries[:at], rng)

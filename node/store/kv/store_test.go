@@ -384,7 +384,8 @@ func TestCurrentFileDamaged(t *testing.T) {
 
 	for _, bad := range damaged {
 		writeFile(t, fs, "s/current", bad)
-		if _, err := Open("s", smallOptions(fs)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "s/current") {
+		_, err := Open("s", smallOptions(fs))
+		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "s/current") {
 			t.Fatalf("Open with the file current = %q: error = %v, want ErrCorrupt with the file name", bad, err)
 		}
 	}

@@ -71,7 +71,10 @@ func TestValueSeparation(t *testing.T) {
 		}
 
 		mustApply(t, s, []Entry{
-			w.put("a", "small"), w.put("a", separatedText("1")), w.put("b", separatedText("2")), w.put("a", separatedText("3")),
+			w.put("a", "small"),
+			w.put("a", separatedText("1")),
+			w.put("b", separatedText("2")),
+			w.put("a", separatedText("3")),
 		})
 		mustApply(t, s, []Entry{w.put("b", "small")})
 		wantValueRows("3 a=1", "4 b=2", "5 a=3")

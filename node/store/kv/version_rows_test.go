@@ -74,7 +74,8 @@ func TestPastPages(t *testing.T) {
 			r := &RangeRequest{Key: numbered(first), End: []byte{0}, Limit: page, Revision: at}
 			res, steps := readCounted(t, s, r)
 			if res.Count != int64(keys-first) || len(res.KVs) != page {
-				t.Fatalf("from key %d: %d keys, count %d; want %d, %d", first, len(res.KVs), res.Count, page, keys-first)
+				t.Fatalf("from key %d: %d keys, count %d; want %d, %d",
+					first, len(res.KVs), res.Count, page, keys-first)
 			}
 			if read > 0 && steps > 5*page {
 				t.Fatalf("the page from key %d took %d steps, want at most %d", first, steps, 5*page)

@@ -210,7 +210,8 @@ func TestOverlappingPrefixes(t *testing.T) {
 	}
 
 	limits := Limits{Work: 99 * command.SeekWork}
-	newTestStore(t).wantLastError(nil, commandOf(deletes...), withLimits(limits, deletes...), withLimits(limits, reads...))
+	s := newTestStore(t)
+	s.wantLastError(nil, commandOf(deletes...), withLimits(limits, deletes...), withLimits(limits, reads...))
 }
 
 // Compared values count as work even with FreePass. Values are compressed, so even a small volume holds more data than

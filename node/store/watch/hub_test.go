@@ -345,7 +345,8 @@ func TestRepeatedProgressRequests(t *testing.T) {
 		}
 
 		if synced := f.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
-			t.Fatalf("round %d: progress = %d with watchers at %d, want at least %d", i, received, synced, synced-2*ahead)
+			t.Fatalf("round %d: progress = %d with watchers at %d, want at least %d",
+				i, received, synced, synced-2*ahead)
 		}
 	}
 

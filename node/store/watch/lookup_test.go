@@ -39,7 +39,8 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 			h.Publish(s.write(never, []kv.KeyValue{put(1, "new")}))
 			written := time.Now()
 			if err := quick.receive(t, i+1); err != nil || time.Since(written) > 0 {
-				t.Errorf("watcher without PrevKV, write %d: delay %v, error %v; want neither", i, time.Since(written), err)
+				t.Errorf("watcher without PrevKV, write %d: delay %v, error %v; want neither",
+					i, time.Since(written), err)
 				break
 			}
 		}

@@ -288,7 +288,8 @@ func (w *world) checkEnd() {
 		}
 
 		if waits := c.stream.mu.progressRequested; waits != future {
-			w.t.Errorf("stream %d: progress request still open = %v, want %v (only with a future start)", i, waits, future)
+			w.t.Errorf("stream %d: progress request still open = %v, want %v (only with a future start)",
+				i, waits, future)
 		}
 		if len(c.live) > 0 && !future && c.lastProgress < c.requestedAt {
 			w.t.Errorf("stream %d: last progress = %d, want at least %d", i, c.lastProgress, c.requestedAt)

@@ -31,7 +31,8 @@ func TestDamagedLargeValue(t *testing.T) {
 	}
 	damageValue(t, "cccccccc")
 
-	reader, err := OpenForSalvage("store", Options{FS: vfs.Default, MemTableBytes: 1 << 20, Logger: pebble.DefaultLogger})
+	options := Options{FS: vfs.Default, MemTableBytes: 1 << 20, Logger: pebble.DefaultLogger}
+	reader, err := OpenForSalvage("store", options)
 	if err != nil {
 		t.Fatal(err)
 	}
