@@ -9,28 +9,33 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// bundle is a list of trusted CAs.
+// bundle is a list of trusted CAs, as in a ca.crt file, together with the rotation progress of each CA.
+//
+// A new CA is first added to the bundle. Once the bundle has been delivered (all members and client Secrets have it),
+// and a delay has passed, the CA is established, and its certificates may be used. The previous CA is marked as
+// replaced, becomes unused when its certificates have been replaced, and is finally removed.
 type bundle []trustedCA
 
 // trustedCA is a CA in a bundle, with its progress through the steps of a rotation.
 type trustedCA struct {
 	Cert []byte `json:"cert"`
-	// Own is true for a CA from a user's Secret.
+	// FromUser is true for a CA from a Secret that the user provides.
 	Own bool `json:"own,omitempty"`
-	// Shared is true for a CA whose key another program holds.
+	// Shared is true for a CA whose key is given to another program (see sharedCA).
 	Shared bool `json:"shared,omitempty"`
-	// DeliveredAt is when it had reached all members and Secrets. Established says that its certificates may be used.
+	// DeliveredAt is when the CA had reached all members and Secrets. Established is true once certificates signed by
+	// the CA may be used.
 	DeliveredAt time.Time `json:"deliveredAt,omitzero"`
 	Established bool      `json:"established,omitempty"`
-	// Replaced says that no new certificates come from it. UnusedAt is when all members and Secrets had other
-	// certificates.
+	// Replaced is true if the CA signs no new certificates. UnusedAt is when all members and Secrets had switched to
+	// certificates from other CAs.
 	Replaced bool      `json:"replaced,omitempty"`
 	UnusedAt time.Time `json:"unusedAt,omitzero"`
-	// PodLifetime is the longest lifetime of the Pod certificates that it may have signed.
+	// PodLifetime is the longest lifetime of any Pod certificate that the CA may have signed.
 	PodLifetime time.Duration `json:"podLifetime,omitempty"`
 }
 
-// PEM returns all CAs.
+// PEM returns the concatenated PEM certificates of all CAs in the bundle.
 func (b bundle) PEM() (text []byte) {
 	for _, r := range b {
 		text = append(text, r.Cert...)
@@ -47,12 +52,12 @@ func (b bundle) index(cert []byte) int {
 	return slices.IndexFunc(b, func(r trustedCA) bool { return bytes.Equal(r.Cert, cert) })
 }
 
-// isEstablished reports whether the certificates of a CA may be used.
+// isEstablished reports whether certificates signed by ca may be used.
 func (b bundle) isEstablished(ca *pki.CA) bool {
 	return b.established().index(pki.EncodeCertificates(ca.Certificate)) >= 0
 }
 
-// add adds CAs, or takes them into use again.
+// add adds cas to the bundle. A CA that is already in the bundle is taken into use again.
 func (b *bundle) add(cas []*x509.Certificate, own bool) {
 	for _, ca := range cas {
 		cert := pki.EncodeCertificates(ca)
@@ -66,8 +71,8 @@ func (b *bundle) add(cas []*x509.Certificate, own bool) {
 	}
 }
 
-// want adds the CAs of an issuer and of a user's Secret, and marks all others as replaced. While the user's Secret is
-// unusable, its previous CAs stay as they are.
+// setCurrent adds the CAs of the issuer and of the user's Secret to the bundle, and marks all other CAs as replaced.
+// While the user's Secret is unusable, the CAs that it provided earlier are left unchanged.
 func (b *bundle) want(from issuer, own ownSecret) {
 	for i, r := range *b {
 		if !r.Own || own.err == nil {
@@ -78,7 +83,8 @@ func (b *bundle) want(from issuer, own ownSecret) {
 	b.add(append(parse(from.CA.Cert), parse(from.Next.Cert)...), false)
 }
 
-// establish is called while the bundle is delivered. It establishes the CAs that have been delivered for their delay.
+// establish marks each CA as established that was delivered at least delay(CA) ago. Call it only while all members and
+// Secrets have the current bundle.
 func (b bundle) establish(now time.Time, delay func(trustedCA) time.Duration) {
 	for i := range b {
 		r := &b[i]
@@ -89,11 +95,12 @@ func (b bundle) establish(now time.Time, delay func(trustedCA) time.Duration) {
 	}
 }
 
-// noDelay is the delay of the bundles that only members use: their reports prove that they have loaded them.
+// noDelay is the delay for bundles that only members use. No delay is needed, because the members report which bundles
+// they have loaded.
 func noDelay(trustedCA) time.Duration { return 0 }
 
-// retire is called while the given certificates are delivered. It removes the replaced CAs that none of them has
-// needed for some time.
+// retire removes the replaced CAs that no certificate in inUse has needed for the duration keep, or for the CA's
+// PodLifetime if that is longer. Call it only while all members and Secrets have the certificates in inUse.
 func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate) {
 	for i, r := range *b {
 		needs := func(c certificate) bool { return c.verify(r.Cert, now) == nil }

@@ -23,6 +23,7 @@ func (w *world) addUser(name string) {
 	w.Cluster.Spec.Access = append(w.Cluster.Spec.Access, api.AccessEntry{User: name, Password: source})
 }
 
+// wantRefusal checks that the spec is rejected with a message that contains text.
 func (w *world) wantRefusal(text string) {
 	w.t.Helper()
 	if !strings.Contains(w.tls.Refusal, text) {
@@ -32,6 +33,7 @@ func (w *world) wantRefusal(text string) {
 
 func TestPasswordFollowsItsSecret(t *testing.T) {
 	w := newWorld(t)
+	// hashOf replaces the user's password Secret, or deletes it if secret is nil, and returns the resulting hash.
 	hashOf := func(secret Data) string {
 		w.Own["shop"] = secret
 		if secret == nil {
@@ -94,7 +96,8 @@ func TestPasswordsLeaveRequireWithAuthentication(t *testing.T) {
 	w.wantMode(pki.ModeDisable)
 }
 
-// tenant issues a certificate from the client's Secret as Kamaji does: with the first certificate of ca.crt.
+// issueTenantCert issues a client certificate from the shared CA in the client's Secret. Like Kamaji, it signs with the
+// first certificate in ca.crt.
 func (w *world) tenant() Data {
 	w.t.Helper()
 	first := pki.EncodeCertificates(parse(w.client[keyCA])[0])
@@ -110,6 +113,7 @@ func (w *world) tenant() Data {
 	return Data{keyCert: pair.Cert, keyKey: pair.Key}
 }
 
+// wantAccepted checks whether the first member accepts the client's certificate.
 func (w *world) wantAccepted(what string, client Data, want bool) {
 	w.t.Helper()
 	if err := w.accepts(w.members[0], client); (err == nil) != want {
@@ -159,7 +163,7 @@ func TestOtherClientsNeverTrustTheSharedCA(t *testing.T) {
 	}
 }
 
-// revoke returns a Secret with a list that revokes the certificate of a client.
+// revoke returns a Secret with a revocation list that contains the client's certificate.
 func (w *world) revoke(client Data) Data {
 	w.t.Helper()
 	ca := Decode(w.stored).ClientIssuer.CA
@@ -211,8 +215,8 @@ func TestRevocationList(t *testing.T) {
 	}
 }
 
-// TestRevocationWaitsForMembers: a revocation is in force once all members that may serve have the files. A new entry
-// and a renewal are no revocation.
+// A revocation takes effect once all running members have loaded the new files. Adding an access entry or renewing a
+// certificate does not count as a revocation.
 func TestRevocationWaitsForMembers(t *testing.T) {
 	w := running(t)
 	want := func(when string, revoking bool) {
@@ -238,7 +242,8 @@ func TestRevocationWaitsForMembers(t *testing.T) {
 	want("after a renewal", false)
 }
 
-// TestRemovedFieldWithdrawsCAs: members close the connections of a CA that is removed, until it is added again.
+// A client CA that is removed from the spec is withdrawn, so that members close its connections, until it is added
+// again.
 func TestRemovedFieldWithdrawsCAs(t *testing.T) {
 	w := running(t)
 	w.Own["company"] = w.foreignSecret(pki.Leaf{CommonName: "root", Client: true}, day)

@@ -18,12 +18,12 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// maxPlainTextClients bounds the list in status.
+// maxPlainTextClients is the maximum length of status.tls.plainTextClients.
 const maxPlainTextClients = 32
 
-// Describe returns what the planner and the status need to know about a stored state, which may be nil.
+// Describe summarizes the stored state s for the planner and for the RaftCluster's status. s may be nil.
 func Describe(s *State, in Input) plan.TLS {
-	// The mode in status outlives a lost state, see firstMode.
+	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
 	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
 	own := in.ownSecrets()
 	if s == nil {
@@ -43,7 +43,8 @@ func Describe(s *State, in Input) plan.TLS {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
 	}
 
-	// A user who has set trustDelay expects the old certificate to stay. Otherwise clients may be waiting for it.
+	// Report the change as pending until the members present the user's server certificate, because clients may depend
+	// on it. A user who has set trustDelay, however, expects the old certificate to stay for a while.
 	presented := bytes.Equal(s.Server.Cert, own.server.Cert) && s.delivered(in)
 	if own.server.usable() && !presented && in.Cluster.Spec.TLS.TrustDelay == "" {
 		t.Pending = fmt.Sprintf("the members do not present the certificate of Secret %s yet: %s",
@@ -64,8 +65,8 @@ func Describe(s *State, in Input) plan.TLS {
 	return t
 }
 
-// report adds the errors of users' Secrets, of which any may be nil, to the status. A Secret that the API server has
-// not returned may be correct, so that is no reason to refuse the spec.
+// reportSecretErrors adds the errors from reading user-provided Secrets to t, and skips nil errors. An invalid Secret
+// rejects the spec. A Secret that the API server failed to return may be valid, so it only causes a warning.
 func report(t *plan.TLS, errs ...error) {
 	for _, err := range errs {
 		switch {
@@ -78,8 +79,8 @@ func report(t *plan.TLS, errs ...error) {
 	}
 }
 
-// describeExpiry reports the expiry of the certificates in use. If writing or loading fails, those are older than the
-// state's.
+// describeExpiry adds the earliest expiry of the certificates in use to t, and warns about overdue renewals. The
+// certificates in use are older than those in the state if a Secret cannot be written or a member cannot load it.
 func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	inUse := map[string][]byte{
 		"the members' certificate": in.Directory[pki.FileMemberCert],
@@ -104,7 +105,8 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 			t.Warn(fmt.Sprintf("%s cannot use its new certificates: %s", p.Name, problem))
 		}
 
-		// This member may still use the certificates that all members had last.
+		// This member has not loaded the current files, so it may still use the last certificates that all members
+		// confirmed.
 		if !s.ConfirmedExpiry.After(in.Now) || s.ConfirmedExpiry.After(first) {
 			continue
 		}
@@ -119,7 +121,8 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	}
 }
 
-// rotation returns the earliest step that some CA is in, and what it waits for.
+// rotation returns the earliest rotation step that any CA is in, and a message that explains what the step is waiting
+// for. Both are empty if no rotation is in progress.
 func (s *State) rotation(in Input) (api.RotationStep, string) {
 	all := slices.Concat(s.MemberCA, s.ClientCA, s.ServerCA)
 	for _, r := range all {
@@ -150,6 +153,7 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 	return "", ""
 }
 
+// waitingFor returns a message that explains why the state has not taken effect everywhere yet.
 func (s *State) waitingFor(in Input) string {
 	if names := in.awaited(pki.Digest(s.Directory())); len(names) > 0 {
 		return fmt.Sprintf("waiting for %s to load the members' Secret", strings.Join(names, ", "))
@@ -160,6 +164,7 @@ func (s *State) waitingFor(in Input) string {
 	return "waiting for the Secrets and the StatefulSet to be updated"
 }
 
+// plainTextClients returns the sorted addresses of the clients that members report as connected without TLS.
 func plainTextClients(seen plan.Observation) (addresses []string) {
 	for _, p := range seen.Pods {
 		if p.Report != nil && p.Report.TLS != nil {

@@ -10,14 +10,20 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
+// Client certificates are revoked through grants. A holder is a client Secret or a ServiceAccount to which the spec
+// gives access. Each holder gets a grant, a number that is never reused and that all its certificates carry. Members
+// receive the list of valid grants, so removing a holder from the list revokes all its certificates. See pki.Grants.
+
 const (
-	// seriesLength is the number of random characters in pki.Grants.Series: 60 bits.
+	// seriesLength is the number of random characters in pki.Grants.Series, which amounts to 60 bits.
 	seriesLength = 12
-	// maxWithdrawnCAs bounds pki.Grants.WithdrawnCAs. A member needs an entry only until it has loaded it once.
+	// maxWithdrawnCAs is the maximum length of pki.Grants.WithdrawnCAs. Old entries can be dropped, because a member
+	// needs to load each entry only once.
 	maxWithdrawnCAs = 256
 )
 
-// secretHolder returns the holder of the certificates in a Secret. Another name or another user is another holder.
+// secretHolder returns the holder name for the certificates in the named Secret. It includes the Secret's name and the
+// user, so that changing either creates a new holder.
 func secretHolder(name string, leaf pki.Leaf) string {
 	if leaf.URI != nil {
 		return name + " " + leaf.URI.Path
@@ -25,7 +31,7 @@ func secretHolder(name string, leaf pki.Leaf) string {
 	return name + " " + leaf.CommonName
 }
 
-// holders returns the holders that the spec gives access: its Secrets, and the Pods of its ServiceAccounts.
+// holders returns the holders to which the spec gives access: the client Secrets and the ServiceAccounts.
 func (in Input) holders() (sorted []string) {
 	for name, leaf := range in.Clients {
 		sorted = append(sorted, secretHolder(name, leaf))
@@ -40,14 +46,15 @@ func (in Input) holders() (sorted []string) {
 	return slices.Compact(sorted)
 }
 
-// PodLeaf describes the certificates of the Pods of a ServiceAccount. granted is false if it has no grant yet.
+// PodLeaf returns the template for the certificates of the Pods that run as account. granted is false if the
+// ServiceAccount has no grant yet.
 func (s *State) PodLeaf(account pki.ServiceAccount) (_ pki.Leaf, granted bool) {
 	leaf := account.Leaf()
 	leaf.Grant = s.Grants.Of(account.User())
 	return leaf, leaf.Grant != ""
 }
 
-// grant gives new holders a number, and revokes the certificates of those that have left the spec.
+// grant assigns a grant number to each new holder, and ends the grants of holders that were removed from the spec.
 func (s *State) grant(in Input) {
 	g := &s.Grants
 	if g.Series == "" {
@@ -67,7 +74,7 @@ func (s *State) grant(in Input) {
 	g.Holders = next
 }
 
-// hasUnwantedGrant reports whether the state still gives access to a holder that has left the spec.
+// hasUnwantedGrant reports whether the state still gives access to a holder that was removed from the spec.
 func (s *State) hasUnwantedGrant(in Input) bool {
 	wanted := in.holders()
 	for holder := range s.Grants.Holders {
@@ -78,7 +85,8 @@ func (s *State) hasUnwantedGrant(in Input) bool {
 	return false
 }
 
-// withdrawCAs removes CAs of clients at once, and makes the members close the connections of their certificates.
+// withdrawCAs removes the matching client CAs immediately, without a rotation. It also lists them as withdrawn, which
+// makes the members close the connections that were authenticated by these CAs.
 func (s *State) withdrawCAs(matches func(trustedCA) bool) {
 	withdrawn := slices.Clone(s.Grants.WithdrawnCAs)
 	for _, r := range s.ClientCA {
@@ -95,7 +103,7 @@ func (s *State) withdrawCAs(matches func(trustedCA) bool) {
 	s.Grants.WithdrawnCAs = withdrawn[max(len(withdrawn)-maxWithdrawnCAs, 0):]
 }
 
-// readmitCAs ends the withdrawal of the CAs that are trusted again.
+// readmitCAs removes the CAs that are trusted again from the list of withdrawn CAs.
 func (s *State) readmitCAs() {
 	withdrawn := slices.Clone(s.Grants.WithdrawnCAs)
 	for _, c := range parse(s.ClientCA.PEM()) {
@@ -105,8 +113,8 @@ func (s *State) readmitCAs() {
 	s.Grants.WithdrawnCAs = withdrawn
 }
 
-// revocationWaitsFor returns why members may still accept a certificate that the spec revokes; empty if none does. A
-// Pod that does not run is no reason: it gets the newest files when it starts.
+// revocationWaitsFor explains why members may still accept a certificate that the spec revokes. It returns "" if no
+// member does. Pods that are not running are ignored, because they get the newest files when they start.
 func (s *State) revocationWaitsFor(in Input) string {
 	digest := pki.Digest(s.Directory())
 	if s.hasUnwantedGrant(in) || (s.Revoking && pki.Digest(in.Directory) != digest) {
@@ -126,7 +134,7 @@ func (s *State) revocationWaitsFor(in Input) string {
 	return fmt.Sprintf("waiting for %s to load the members' Secret", strings.Join(names, ", "))
 }
 
-// describeRevocation keeps the status from confirming a revocation that is not in force yet.
+// describeRevocation marks t as pending while a revocation has not taken effect on all members.
 func (s *State) describeRevocation(in Input, t *plan.TLS) {
 	if reason := s.revocationWaitsFor(in); reason != "" {
 		t.Revoking = "revoking client certificates: " + reason

@@ -12,7 +12,7 @@ import (
 // Data is the contents of a Secret.
 type Data = map[string][]byte
 
-// The keys of a client's Secret and of a user's own Secret. Only the Secret with the shared CA has keyCAKey.
+// These are the keys in client Secrets and in user-provided Secrets. Only the Secret with the shared CA has keyCAKey.
 const (
 	keyCA    = "ca.crt"
 	keyCert  = "tls.crt"
@@ -21,15 +21,16 @@ const (
 	keyCRL   = "ca.crl"
 )
 
-// KeyNames maps the keys of State.ClientSecret to the keys of a Secret whose name the spec chooses.
+// KeyNames maps the standard keys that State.ClientSecret returns to the keys under which a Secret configured in the
+// spec stores them.
 type KeyNames map[string]string
 
-// ChosenKeys returns the keys that an entry of spec.access asks for.
+// ChosenKeys returns the key names that an entry of spec.access specifies for its Secret.
 func ChosenKeys(c *api.CertificateSecret) KeyNames {
 	return KeyNames{keyCA: string(c.CAKey), keyCert: string(c.CertificateKey), keyKey: string(c.PrivateKeyKey)}
 }
 
-// SharedCAKeys returns the keys of the Secret with the shared CA.
+// SharedCAKeys returns the key names of the Secret with the shared CA.
 func SharedCAKeys() KeyNames {
 	return KeyNames{keyCA: keyCA, keyCert: keyCert, keyKey: keyKey, keyCAKey: keyCAKey}
 }
@@ -37,42 +38,45 @@ func SharedCAKeys() KeyNames {
 const (
 	defaultLifetime   = 90 * 24 * time.Hour
 	defaultCALifetime = 3650 * 24 * time.Hour
-	// The kubelet updates a mounted Secret within secretDelay. It caches a ClusterTrustBundle for five more minutes.
+	// The kubelet updates a mounted Secret within secretDelay. A ClusterTrustBundle takes five minutes longer, because
+	// the kubelet caches it.
 	secretDelay      = 2 * time.Minute
 	trustBundleDelay = 7 * time.Minute
 )
 
-// Input is everything besides the State on which the decisions depend.
+// Input is everything that Next and Describe depend on, apart from the State.
 type Input struct {
 	Cluster *api.RaftCluster
 	Seen    plan.Observation
-	// Hosts are the names and addresses in the server certificate.
+	// Hosts are the DNS names and IP addresses for the server certificate.
 	Hosts []string
-	// Clients are the client certificates to issue, by the name of their Secret.
+	// Clients are the client certificates to issue, keyed by Secret name.
 	Clients map[string]pki.Leaf
-	// Directory is the members' Secret; nil if the cluster has none.
+	// Directory is the contents of the members' Secret, which the members mount as their TLS directory. It is nil if
+	// that Secret does not exist.
 	Directory Data
-	// Published are the cluster's existing client Secrets by name, including those that are no longer in Clients.
-	// They have the keys of State.ClientSecret.
+	// Published holds the cluster's existing client Secrets by name, including Secrets that are no longer in Clients.
+	// Their data uses the standard keys of State.ClientSecret.
 	Published map[string]Data
-	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the CAs of the stored State.
+	// TrustBundleOutdated is true if the ClusterTrustBundle does not contain the CAs of the stored State.
 	TrustBundleOutdated bool
-	// Own are the Secrets in OwnSecretNames that could be read. Unreadable has the errors of the API server for those
-	// that may exist nevertheless.
+	// UserSecrets holds the Secrets listed by UserSecretNames that could be read. Unreadable holds the API server's
+	// error for each Secret that could not be read, and that may therefore exist nevertheless.
 	Own        map[string]Data
 	Unreadable map[string]error
 	Now        time.Time
 }
 
-// Name returns the name of a cluster in certificates.
+// Name returns the name that identifies the cluster in certificates.
 func Name(c *api.RaftCluster) string { return c.Namespace + "." + c.Name }
 
-// Lifetime returns how long the certificates of a cluster are valid.
+// Lifetime returns how long the cluster's certificates are valid.
 func Lifetime(c *api.RaftCluster) time.Duration {
 	return c.Spec.TLS.CertificateLifetime.Or(defaultLifetime)
 }
 
-// PodCertificateLifetime returns the longest lifetime of a Pod certificate. Kubernetes accepts none below one hour.
+// PodCertificateLifetime returns the maximum lifetime of a Pod certificate. Kubernetes rejects lifetimes below one
+// hour.
 func PodCertificateLifetime(c *api.RaftCluster) time.Duration {
 	return min(max(Lifetime(c), time.Hour), 24*time.Hour)
 }
@@ -81,11 +85,13 @@ func caLifetime(c *api.RaftCluster) time.Duration {
 	return c.Spec.TLS.CALifetime.Or(defaultCALifetime)
 }
 
-// trustDelay returns how long clients have to load a ca.crt with a new CA, before the members present its certificate.
+// trustDelay returns how long clients are given to load a ca.crt that contains the new CA, before the members present a
+// server certificate signed by that CA.
 //
-// For the operator's own CA that is by default as long as they have to load a renewed certificate. A user's CA waits
-// only until the new ca.crt has reached the Pods. Its issuer has given it to the clients already: cert-manager puts
-// only the newest CA into their Secrets, so they reject the old server certificate from then on.
+// For a CA that the operator generated, the default is the time that clients have to load a renewed certificate: a
+// third of its lifetime. For a user-provided CA, the default is only the time until the new ca.crt has reached the
+// Pods, because the CA's issuer has already given the CA to the clients. For example, cert-manager puts only the newest
+// CA into client Secrets, so from then on the clients reject the old server certificate.
 func (in Input) trustDelay(ca trustedCA) time.Duration {
 	c := in.Cluster
 	if c.Spec.TLS.TrustDelay != "" {
@@ -107,12 +113,13 @@ func hasServiceAccounts(c *api.RaftCluster) bool {
 	return slices.ContainsFunc(c.Spec.Access, func(e api.AccessEntry) bool { return e.ServiceAccount != "" })
 }
 
-// Uses reports whether the member of a Pod reports the TLS directory with a digest.
+// Uses reports whether the member in Pod p has loaded the TLS directory with the given digest.
 func Uses(p plan.Pod, digest string) bool {
 	return p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Digest == digest
 }
 
-// awaited returns the Pods, existing or not, whose members do not report a digest.
+// awaited returns the names of the Pods whose members have not reported the given digest. This includes Pods that the
+// StatefulSet should have but that do not exist.
 func (in Input) awaited(digest string) (names []string) {
 	if set := in.Seen.StatefulSet; set != nil {
 		for n := range set.Replicas {
@@ -128,7 +135,8 @@ func (in Input) awaited(digest string) (names []string) {
 	return names
 }
 
-// loadedByAll reports whether all members use the directory with a digest, and so will every member that starts later.
+// loadedByAll reports whether all members have loaded the TLS directory with the given digest, and whether the members'
+// Secret still has that digest, so that members that start later load the same files.
 func (in Input) loadedByAll(digest string) bool {
 	return in.Seen.StatefulSet != nil && pki.Digest(in.Directory) == digest && len(in.awaited(digest)) == 0
 }

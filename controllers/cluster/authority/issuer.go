@@ -11,15 +11,16 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// certificate is a certificate, followed by its intermediate certificates, and its key.
+// certificate is a PEM certificate chain, leaf first, together with the leaf's private key.
 type certificate struct {
 	Cert []byte `json:"cert,omitempty"`
 	Key  []byte `json:"key,omitempty"`
-	// Request identifies the CA, holder and lifetime with which it was issued; empty if it was taken from a Secret.
+	// Request is a hash of the CA, holder and lifetime with which the operator issued the certificate. It is empty if
+	// the certificate was taken from a Secret.
 	Request string `json:"request,omitempty"`
 }
 
-// verify checks the key, and that one of the CAs accepts the certificate at that time.
+// verify checks that the key matches the certificate, and that the certificate is valid at now under one of cas.
 func (c certificate) verify(cas []byte, now time.Time) error {
 	return c.verifyFor(x509.ExtKeyUsageAny, cas, now)
 }
@@ -35,31 +36,32 @@ func (c certificate) verifyFor(usage x509.ExtKeyUsage, cas []byte, now time.Time
 	return pki.VerifyChain(chain, parse(cas), now, usage)
 }
 
-// canWait reports whether the certificate may stay in use while the CA of its successor is not established.
+// canWait reports whether c may stay in use while the CA that would sign its replacement is not established.
 func (c certificate) canWait(trust bundle, now time.Time) bool {
 	return c.verify(trust.PEM(), now) == nil && !overdue(parse(c.Cert)[0], now)
 }
 
-// overdue reports whether a certificate is in the last sixth of its lifetime: half of the time for its renewal has
-// passed.
+// overdue reports whether c is in the last sixth of its lifetime. Renewal is due in the last third, so half of the time
+// for the renewal has passed.
 func overdue(c *x509.Certificate, now time.Time) bool {
 	return c.NotAfter.Sub(now) <= c.NotAfter.Sub(pki.RenewalTime(c))/2
 }
 
-// issuer is the CA that signs and, in the first step of a rotation, its successor.
+// issuer holds the CA that currently signs certificates and, during the first step of a rotation, the successor CA.
 type issuer struct {
 	CA   *pki.CA     `json:"-"`
 	Next certificate `json:"next,omitzero"`
 }
 
-// newCA creates a CA. Its name contains the time, because some TLS libraries try only the first CA of a name.
+// newCA creates a CA. The CA's name contains the current time to make it unique, because some TLS libraries try only
+// the first of several CAs with the same name.
 func newCA(in Input, purpose string) (*pki.CA, error) {
 	name := fmt.Sprintf("Raftsman %s CA %s", purpose, in.Now.Format(time.RFC3339Nano))
 	return pki.NewCA(name, in.Now, caLifetime(in.Cluster))
 }
 
-// rotate creates a successor if it is requested or due. The successor signs once it is established in all bundles, or
-// when the CA can no longer renew certificates.
+// rotate creates a successor CA if a rotation is requested or due. The successor becomes the signing CA once it is
+// established in all the bundles, or earlier if the current CA can no longer renew certificates.
 func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bundle) error {
 	ca := i.CA.Certificate
 	usable := func(c *x509.Certificate) bool {
@@ -86,8 +88,8 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 	return nil
 }
 
-// renew returns the certificate that a holder should have: the current one, or a new one. trust is the bundle that
-// verifies it.
+// renew returns the certificate that the holder described by leaf should have: either current or a newly issued
+// certificate. trust is the bundle against which the certificate is verified.
 func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle) (certificate, error) {
 	lifetime := Lifetime(in.Cluster)
 	request := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %v %s", i.CA.Cert, leaf, lifetime)))
@@ -104,8 +106,9 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 	return certificate{Cert: pair.Cert, Key: pair.Key, Request: request}, err
 }
 
-// choose is renew for a holder whose certificate may come from a user's Secret. If that Secret stays unusable until its
-// last certificate expires, the issuer takes over: no peer accepts an expired certificate.
+// choose is like renew, for a certificate that may come from a user-provided Secret. If that Secret stays unusable
+// until the last certificate taken from it expires, the issuer takes over, because no peer accepts an expired
+// certificate.
 func (i issuer) choose(in Input, current certificate, leaf pki.Leaf, trust bundle, own ownSecret) (certificate, error) {
 	renewable := current.Request != ""
 	if own.usable() {

@@ -9,17 +9,18 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// clientModes are the modes of the client port, from the most open to the strictest. Only neighbours may be in use at
-// the same time. The peer and admin ports have no mode: they always require TLS.
+// clientModes are the TLS modes of the client port, from the most open to the strictest. Members may use different
+// modes at the same time only if the modes are adjacent in this list. The peer and admin ports have no mode: they
+// always require TLS.
 var clientModes = []pki.Mode{pki.ModeDisable, pki.ModeAllow, pki.ModeRequire}
 
-// wantedMode returns the client mode that the cluster moves to.
+// wantedMode returns the client mode that the spec asks for.
 func wantedMode(c *api.RaftCluster) pki.Mode {
 	return cmp.Or(pki.Mode(c.Spec.TLS.Clients), pki.ModeRequire)
 }
 
-// firstMode returns the client mode of a cluster without a State. The strictest record of an earlier mode counts, so
-// that a lost or edited object opens no port.
+// firstMode returns the client mode for a cluster without a stored State. If the members' Secret or the status records
+// an earlier mode, the stricter of the two wins, so that a lost or edited object never opens the port to plain text.
 func firstMode(in Input) pki.Mode {
 	inSecret := slices.Index(clientModes, pki.Mode(in.Directory[pki.FileClientMode]))
 	inStatus := slices.Index(clientModes, pki.Mode(in.Cluster.Status.TLS.Clients))
@@ -29,12 +30,12 @@ func firstMode(in Input) pki.Mode {
 	return wantedMode(in.Cluster)
 }
 
-// advanceMode moves the client mode by at most one step.
+// advanceMode moves the client mode at most one step toward the wanted mode.
 func (s *State) advanceMode(in Input) {
 	want := wantedMode(in.Cluster)
 
-	// The mode stays at Require until a client without a certificate can succeed, and while the NetworkPolicy may still
-	// admit all sources. This step does not wait for all members: Require may have locked clients out.
+	// Stay at Require until a client without a certificate can succeed, and as long as the NetworkPolicy may still
+	// admit all sources. The step to Allow does not wait for all members, because Require may have locked clients out.
 	if s.Mode == pki.ModeRequire {
 		needsNoCertificate := len(in.Cluster.Passwords()) > 0 || authDisabled(in.Seen)
 		if want != pki.ModeRequire && needsNoCertificate && !in.Seen.PolicyOutdated() {
@@ -43,15 +44,16 @@ func (s *State) advanceMode(in Input) {
 		return
 	}
 
-	// So some members may still use Require when the step to Disable is due.
+	// Because the step to Allow did not wait, some members may still use Require. The step to Disable therefore waits
+	// until all members have the current state.
 	next := nextMode(s.ConfirmedMode, s.Mode, want)
 	if next != pki.ModeDisable || s.delivered(in) {
 		s.Mode = next
 	}
 }
 
-// nextMode returns the neighbour of the current mode that is closer to the wanted one, if all members use the current
-// mode. An incomplete step away from Require can be reverted at any time.
+// nextMode returns the mode next to current in the direction of want. It returns current until all members have
+// confirmed that mode, with one exception: an incomplete step away from Require can be reverted at any time.
 func nextMode(confirmed, current, want pki.Mode) pki.Mode {
 	reverts := confirmed == pki.ModeRequire && want == pki.ModeRequire
 	if confirmed != current && !reverts {
@@ -61,7 +63,7 @@ func nextMode(confirmed, current, want pki.Mode) pki.Mode {
 	return clientModes[i+cmp.Compare(slices.Index(clientModes, want), i)]
 }
 
-// authDisabled reports whether the leader and all other members that answer have authentication disabled.
+// authDisabled reports whether there is a leader and no responding member has authentication enabled.
 func authDisabled(seen plan.Observation) bool {
 	_, hasLeader := seen.Leader()
 	return hasLeader && !slices.ContainsFunc(seen.Pods, func(p plan.Pod) bool {

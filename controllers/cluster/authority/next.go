@@ -10,9 +10,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Next returns the state that follows the stored state, which is nil if there is none. It does not change its
-// arguments. The result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a
-// key, a certificate or a hash cannot be created.
+// Next computes the next state from the stored state, which is nil if none is stored. It does not modify its arguments.
+// It returns nil while a cluster without certificates is waiting for a user-provided Secret, and an error if a key, a
+// certificate or a password hash cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
 	own := in.ownSecrets()
@@ -22,9 +22,9 @@ func Next(stored *State, in Input) (*State, error) {
 
 	s := stored.clone()
 
-	// The members' reports are about the stored state, so they are evaluated before anything changes. A new CA must be
-	// trusted everywhere before it signs: if A got its new certificate while B trusts only the old CA, B would reject
-	// A.
+	// The members' reports refer to the stored state, so evaluate them before changing anything. A new CA must be
+	// trusted everywhere before it signs: if member A got its new certificate while member B trusts only the old CA, B
+	// would reject A.
 	if s.delivered(in) {
 		s.confirm(in)
 	}
@@ -41,9 +41,11 @@ func Next(stored *State, in Input) (*State, error) {
 	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
 }
 
-// first returns a state with new CAs. It keeps the CAs and certificates that the cluster's Secrets still hold, so
-// that lost CAs are replaced like in a rotation. Of Secrets that were copied from another cluster it keeps only the
-// client mode: their certificates name that cluster, and its CAs must not give access to this cluster.
+// initialState returns a state with new CAs, for a new cluster or after the stored state was lost. It keeps the CAs and
+// certificates that the cluster's Secrets still hold, so that lost CAs are replaced as in a normal rotation.
+//
+// If the Secrets were copied from another cluster, it keeps only the client mode. Their certificates identify the other
+// cluster, whose CAs must not give access to this cluster.
 func first(in Input, own ownSecrets) (*State, error) {
 	mode := firstMode(in)
 	if in.hasCopiedSecrets() {
@@ -82,7 +84,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	}
 
 	s.trust(in, own)
-	if in.Directory == nil { // there are no certificates that could stay in use
+	if in.Directory == nil { // no old certificates can stay in use, so there is nothing to wait for
 		for _, b := range []bundle{s.MemberCA, s.ClientCA, s.ServerCA} {
 			b.establish(in.Now, noDelay)
 		}
@@ -90,8 +92,8 @@ func first(in Input, own ownSecrets) (*State, error) {
 	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
 }
 
-// hasCopiedSecrets reports whether the members' certificate names another cluster, as after the restore of a namespace
-// under another name.
+// hasCopiedSecrets reports whether the member certificate was issued for another cluster. This happens, for example,
+// when a namespace is restored under another name.
 func (in Input) hasCopiedSecrets() bool {
 	chain := parse(in.Directory[pki.FileMemberCert])
 	if len(chain) == 0 {
@@ -101,13 +103,14 @@ func (in Input) hasCopiedSecrets() bool {
 	return named && id.Cluster != Name(in.Cluster)
 }
 
-// recoverServerCA keeps the CA of the server certificate, and the CAs that clients and members both trust: some
-// members may still have the previous server certificate. Other CAs in the Secret of one client must not spread to
-// all clients.
+// recoverServerCA rebuilds the ServerCA bundle after the state was lost. It keeps the CA that signed the server
+// certificate. It also keeps the CAs that both clients and members trust, because some members may still present the
+// previous server certificate. Any other CA in one client's Secret is dropped, so that it does not spread to all
+// clients.
 func (s *State) recoverServerCA(in Input) {
 	var ofClients bundle
 	for _, data := range in.Published {
-		if len(data[keyCAKey]) == 0 { // the shared CA is trusted by both, but must not sign for servers
+		if len(data[keyCAKey]) == 0 { // both trust the shared CA, but it must not sign server certificates
 			ofClients.add(parse(data[keyCA]), false)
 		}
 	}
@@ -119,7 +122,7 @@ func (s *State) recoverServerCA(in Input) {
 	}
 }
 
-// delivered reports whether all members and all existing client Secrets have this state.
+// delivered reports whether all members have loaded this state and all existing client Secrets contain it.
 func (s *State) delivered(in Input) bool {
 	for name := range in.Clients {
 		if data, exists := in.Published[name]; exists && !Contains(data, s.ClientSecret(name)) {
@@ -129,7 +132,7 @@ func (s *State) delivered(in Input) bool {
 	return in.loadedByAll(pki.Digest(s.Directory()))
 }
 
-// Contains reports whether a Secret has all wanted keys with their values. Other keys do no harm.
+// Contains reports whether have contains every key of want with the same value. Additional keys are ignored.
 func Contains(have, want Data) bool {
 	for key, value := range want {
 		if !bytes.Equal(have[key], value) {
@@ -139,7 +142,8 @@ func Contains(have, want Data) bool {
 	return true
 }
 
-// confirm takes the steps that wait for all members.
+// confirm advances everything that had to wait until the state was delivered: it records the confirmed mode and expiry,
+// establishes new CAs and retires old CAs.
 func (s *State) confirm(in Input) {
 	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert, s.Fallback.Cert)
 	s.MemberCA.establish(in.Now, noDelay)
@@ -153,6 +157,7 @@ func (s *State) confirm(in Input) {
 	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)
 }
 
+// rotate starts or continues the rotation of the operator's CAs. A new value of the rotation annotation starts one.
 func (s *State) rotate(in Input) error {
 	request := in.Cluster.Annotations[api.AnnotationRotateCAs]
 	requested := request != "" && request != s.RotationRequest
@@ -165,7 +170,7 @@ func (s *State) rotate(in Input) error {
 		s.rotateShared(in, requested))
 }
 
-// trust puts the CAs that sign, or are about to, into the bundles, and takes over the revocation list.
+// trust adds the signing CAs and their successors to the bundles, and adopts the user's revocation list.
 func (s *State) trust(in Input, own ownSecrets) {
 	s.MemberCA.want(s.MemberIssuer, own.member)
 	s.ServerCA.want(s.ClientIssuer, own.server)
@@ -174,7 +179,7 @@ func (s *State) trust(in Input, own ownSecrets) {
 	if own.revocationErr == nil {
 		s.RevocationList = own.revocationList
 	}
-	if own.clientCA.name == "" { // removing the field revokes access
+	if own.clientCA.name == "" { // removing the field from the spec revokes access
 		s.withdrawCAs(func(r trustedCA) bool { return r.Own })
 	}
 	s.readmitCAs()
@@ -187,7 +192,7 @@ func (s *State) trust(in Input, own ownSecrets) {
 }
 
 // issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is
-// deleted: the operator may not list Secrets, so it would not find that Secret again.
+// deleted, because the operator has no permission to list Secrets and would not find that Secret again.
 func (s *State) issue(in Input, own ownSecrets) (err error) {
 	member := pki.Leaf{CommonName: string(pki.RoleMember), URI: in.memberIdentity().URI(), Server: true, Client: true}
 	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, own.member); err != nil {
@@ -199,18 +204,18 @@ func (s *State) issue(in Input, own ownSecrets) (err error) {
 		return err
 	}
 
-	if s.Server.Request != "" { // it is the operator's, and has all names
+	if s.Server.Request != "" { // the operator issued it, so it covers all host names
 		s.Fallback = certificate{}
 	} else if s.Fallback, err = s.ClientIssuer.renew(in, s.Fallback, server, s.ServerCA); err != nil {
 		return err
 	}
 
 	s.grant(in)
-	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is none
+	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is no list, and then nothing is revoked
 	for name, leaf := range in.Clients {
 		chain := parse(s.Clients[name].Cert)
 		if revoked.Check(chain) != nil || s.Grants.Check(chain) != nil {
-			delete(s.Clients, name) // renew might keep it during a rotation
+			delete(s.Clients, name) // otherwise renew might keep the certificate during a rotation
 		}
 
 		leaf.Grant = s.Grants.Of(secretHolder(name, leaf))

@@ -14,8 +14,10 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// TestClusterOutlivesItsCertificatesAndCAs runs a cluster with the defaults for eleven years, in which no person
-// acts.
+// These tests run Next in a simulated cluster (see world_test.go). w.settle and w.pass fail the test as soon as any TLS
+// connection in that cluster would fail, so some tests need no further checks.
+
+// A cluster with default settings runs for eleven years without human intervention.
 func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
 	w := running(t)
 	w.wantMode(pki.ModeRequire)
@@ -61,7 +63,7 @@ func TestRenewalAfterTwoThirds(t *testing.T) {
 	}
 }
 
-// TestEverythingHasExpired checks that one reconcile repairs the Secrets, although no member can answer.
+// If no certificate is valid any more, one reconcile repairs the Secrets, although no member can respond.
 func TestEverythingHasExpired(t *testing.T) {
 	for _, absence := range []time.Duration{100 * day, 4000 * day, -day} {
 		w := running(t)
@@ -101,6 +103,7 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 func TestRotationWaits(t *testing.T) {
 	w := running(t)
 	first := w.Directory
+	// Trusting waits for a member that is down.
 	w.down = 1
 	w.rotate()
 	w.pass(10 * day)
@@ -110,6 +113,7 @@ func TestRotationWaits(t *testing.T) {
 		t.Fatalf("the rotation does not wait for demo-0: %s", w.tls.Status.Message)
 	}
 
+	// Trusting then gives clients 30 days to load the new CA.
 	w.down = 0
 	w.settle()
 	w.pass(30*day - time.Second)
@@ -118,11 +122,13 @@ func TestRotationWaits(t *testing.T) {
 		t.Fatal("the server certificate has changed before clients had time to load the new CA")
 	}
 
+	// Issuing waits for a member that is down.
 	w.Now = w.Now.Add(time.Second)
 	w.reconcile()
 	w.down = 1
 	w.pass(day)
 	w.wantRotation(api.RotationIssuing)
+	// Retiring waits until the client certificates of the previous CA have expired.
 	w.down = 0
 	w.check()
 	w.settle()
@@ -140,7 +146,7 @@ func TestRotationWaitsForClientSecrets(t *testing.T) {
 	w := running(t)
 	w.Cluster.Spec.TLS.TrustDelay = duration(0)
 	w.rotate()
-	for range 5 { // only the members' Secret can be written
+	for range 5 { // simulate that only the members' Secret can be written
 		w.decide()
 		w.Directory = Decode(w.stored).Directory()
 		w.load()
@@ -174,7 +180,7 @@ func TestCAOutlivesPodCertificates(t *testing.T) {
 	w.wantOnlyNewCAs(first)
 }
 
-// Only ServiceAccounts get Pod certificates, so other entries must not prolong the trust in a compromised CA.
+// Only ServiceAccounts get Pod certificates, so other access entries must not prolong the trust in a compromised CA.
 func TestUsersDoNotDelayRotation(t *testing.T) {
 	w := running(t)
 	first := w.Directory
@@ -204,8 +210,8 @@ func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 	}
 }
 
-// TestCopiedSecrets gives a cluster the Secrets of another one. Its first certificates must work without any member's
-// report, and no CA or key of the original may stay.
+// A cluster starts with Secrets that were copied from another cluster. Its first certificates must work without a
+// report from any member, and no CA or key of the original cluster may remain.
 func TestCopiedSecrets(t *testing.T) {
 	for _, name := range [][2]string{{"staging", "demo"}, {"shop", "other"}} {
 		original, copied := running(t), newWorld(t)
@@ -252,7 +258,7 @@ func TestLossOpensNoPort(t *testing.T) {
 			lose(w)
 			w.reconcile()
 			w.wantMode(pki.ModeRequire)
-			w.client = nil // clients cannot continue with their files
+			w.client = nil // the client's old files cannot keep working
 			w.settle()
 		})
 	}
@@ -265,22 +271,26 @@ func TestModes(t *testing.T) {
 	w.settle()
 	w.wantMode(pki.ModeAllow)
 
+	// The mode survives the loss of the state.
 	w.stored = nil
 	w.settle()
 	w.wantMode(pki.ModeAllow)
 
+	// The mode does not change while the cluster is paused.
 	spec.Clients, w.Cluster.Spec.Paused = api.TLSRequire, true
 	w.settle()
 	w.wantMode(pki.ModeAllow)
 	w.Cluster.Spec.Paused = false
 	w.settle()
 
+	// The mode stays at Require while authentication needs client certificates.
 	spec.Clients, w.auth = api.TLSDisable, true
 	w.settle()
 	w.wantMode(pki.ModeRequire)
 	if !strings.Contains(w.tls.Pending, "authentication") {
 		t.Errorf("the status does not name the cause: %q", w.tls.Pending)
 	}
+	// While a member is down, the mode gets only as far as Allow, and that step can be reverted.
 	w.auth, w.down = false, 1
 	w.settle()
 	w.wantMode(pki.ModeAllow)
@@ -302,7 +312,7 @@ func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 	}
 	w.Cluster.Spec.TLS.Clients = api.TLSDisable
 	w.settle()
-	w.wantMode(pki.ModeAllow) // the silent member may have loaded Require
+	w.wantMode(pki.ModeAllow) // the member that is down may have loaded Require
 }
 
 func TestOwnSecrets(t *testing.T) {
@@ -313,12 +323,14 @@ func TestOwnSecrets(t *testing.T) {
 		ClientCASecretName: "c",
 		TrustDelay:         duration(day),
 	}
+	// A new cluster waits for the user's Secrets.
 	w.reconcile()
 	if w.stored != nil || !strings.Contains(w.tls.Refusal, "spec.tls.serverSecretName") {
 		t.Fatalf("a new cluster does not wait for its Secrets: %q", w.tls.Refusal)
 	}
+	// Provide the Secrets, and then replace them with Secrets from different CAs.
 	var clients []Data
-	for _, delay := range []time.Duration{0, day} { // the second set has other CAs
+	for _, delay := range []time.Duration{0, day} {
 		w.Own = map[string]Data{
 			"m": w.foreignSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, 60*day),
 			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day),
@@ -347,6 +359,7 @@ func TestOwnSecrets(t *testing.T) {
 		t.Error("the CA of the server certificate may sign client certificates")
 	}
 
+	// Without the Secrets, the members keep the last certificates until they are about to expire.
 	own := w.Own["s"]
 	w.Own = nil
 	w.pass(51 * day)
@@ -355,8 +368,9 @@ func TestOwnSecrets(t *testing.T) {
 		t.Fatalf("the last certificate is not kept, or its expiry is not reported: %s", w.tls.Status.Problem)
 	}
 	w.pass(8*day - ownMargin/2)
-	w.pass(40 * day) // with certificates from the operator
+	w.pass(40 * day) // the operator issues the certificates now
 	wantAccepted(false, true)
+	// Removing the fields from the spec ends the trust in the user's CAs.
 	w.Cluster.Spec.TLS = api.TLSSpec{}
 	w.settle()
 	wantAccepted(false, false)
@@ -394,8 +408,8 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	}
 }
 
-// TestRandomOrder mixes rotations, lost CAs and changes of the mode with operators that stop between two writes, and
-// with members and a client that load their files late. No connection may ever fail.
+// TestRandomOrder mixes rotations, lost CAs and mode changes with an operator that stops between two writes, and with
+// members and a client that load their files late. No connection may ever fail.
 func TestRandomOrder(t *testing.T) {
 	for seed := range uint64(seeds.Count(4)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -12,10 +12,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// Instead of the certificates that the operator generates, a user can provide certificates, CAs and a revocation list
+// in Secrets that spec.tls refers to. This file validates those Secrets.
+
 const (
-	// ownMargin is how long before its expiry a user's certificate is taken out of use.
+	// userCertMargin is how long before its expiry a user-provided certificate is taken out of use.
 	ownMargin = time.Minute
-	// maxOwnBytes bounds the files of a user's Secret, because the State must fit into a Secret.
+	// maxUserSecretBytes limits the total size of the files in a user-provided Secret. They are copied into the State,
+	// which must itself fit into a Secret.
 	maxOwnBytes = 64 << 10
 )
 
@@ -24,31 +28,32 @@ var (
 	errUnreadable = errors.New("the operator will retry")
 )
 
-// ownSecret is a user's Secret. The zero value stands for a field of spec.tls that is not set.
+// userSecret is a validated user-provided Secret. The zero value means that the field in spec.tls is not set.
 type ownSecret struct {
 	name string
 	certificate
 	cas []*x509.Certificate
-	// err says why it cannot be used. It has no certificate and no CAs then.
+	// err explains why the Secret cannot be used. If it is set, certificate and cas are empty.
 	err error
 }
 
 func (o ownSecret) usable() bool { return o.name != "" && o.err == nil }
 
-// ownSecrets are the Secrets that spec.tls names.
+// userSecrets are the Secrets that spec.tls refers to.
 type ownSecrets struct {
 	member, server, clientCA ownSecret
-	// revocationList is nil if the spec names none, or if revocationErr says why it cannot be used.
+	// revocationList is nil if the spec configures no list, or if the list is unusable, which revocationErr then
+	// explains.
 	revocationList []byte
 	revocationErr  error
 }
 
-// errs returns the error of each Secret, or nil in its place.
+// errs returns one error for each Secret, which is nil if the Secret is usable or not configured.
 func (o ownSecrets) errs() []error {
 	return []error{o.member.err, o.server.err, o.clientCA.err, o.revocationErr}
 }
 
-// OwnSecretNames returns the names of the user's Secrets that Input.Own needs.
+// UserSecretNames returns the names of the user-provided Secrets that must be read into Input.UserSecrets.
 func OwnSecretNames(c *api.RaftCluster) []string {
 	spec := c.Spec.TLS
 	names := []string{
@@ -65,7 +70,8 @@ func OwnSecretNames(c *api.RaftCluster) []string {
 func (in Input) ownSecrets() ownSecrets {
 	spec := in.Cluster.Spec.TLS
 	server := func(c certificate, ca []byte) error {
-		// The error of crypto/x509 would contain the current time, and so change the status at every reconcile.
+		// Check the validity period here. The error from crypto/x509 contains the current time, and would therefore
+		// change the status at every reconcile.
 		for _, cert := range parse(c.Cert) {
 			if in.Now.Before(cert.NotBefore) || in.Now.Add(ownMargin).After(cert.NotAfter) {
 				return fmt.Errorf("the certificate is valid only from %s to %s",
@@ -98,7 +104,7 @@ func (in Input) ownSecrets() ownSecrets {
 	return own
 }
 
-// revocationList returns the list that the spec names; nil if it names none.
+// revocationList returns the certificate revocation list that the spec refers to, or nil if none is configured.
 func (in Input) revocationList() ([]byte, error) {
 	name := string(in.Cluster.Spec.TLS.RevocationListSecretName)
 	if name == "" {
@@ -120,7 +126,8 @@ func (in Input) revocationList() ([]byte, error) {
 	return nil, in.unusable(name, "spec.tls.revocationListSecretName", err)
 }
 
-// unusable returns the error for a user's Secret that a field of the spec names.
+// unusable returns the error to report for the named Secret, to which the given spec field refers. If the API server
+// failed to return the Secret, that failure is reported instead of cause.
 func (in Input) unusable(name, field string, cause error) error {
 	if err := in.Unreadable[name]; err != nil {
 		return fmt.Errorf("%w; %w", err, errUnreadable)
@@ -128,9 +135,10 @@ func (in Input) unusable(name, field string, cause error) error {
 	return fmt.Errorf("cannot use Secret %s: %w: correct it, or remove %s", name, cause, field)
 }
 
-// withCACert returns the Secret of a server certificate with a ca.crt. ACME issuers and kubectl create secret tls write
-// none. The last certificate of tls.crt then takes its place: the highest issuer, or the server certificate itself.
-// The CAs of members and clients are never derived like this, because they grant access.
+// withCACert returns the data of a server certificate Secret, with a ca.crt added if it is missing. ACME issuers and
+// "kubectl create secret tls" write no ca.crt. The last certificate in tls.crt is then used as the CA: the highest
+// issuer, or the server certificate itself. Member and client CAs are never derived like this, because they grant
+// access.
 func withCACert(data Data) Data {
 	chain := parse(data[keyCert])
 	if len(data[keyCA]) > 0 || len(chain) == 0 {
@@ -142,7 +150,8 @@ func withCACert(data Data) Data {
 	return data
 }
 
-// readOwn checks the Secret that a field of spec.tls names. data is nil if the Secret is missing or empty.
+// readUserSecret validates the named Secret, to which the given field of spec.tls refers. data is nil if the Secret is
+// missing or empty.
 func (in Input) readOwn(field, name string, data Data, check func(c certificate, ca []byte) error) ownSecret {
 	if name == "" {
 		return ownSecret{}

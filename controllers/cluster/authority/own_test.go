@@ -52,9 +52,9 @@ func (w *world) newCA(name string, parent *pki.CA) *pki.CA {
 	return ca
 }
 
-// TestOwnServerCertificates: whatever names and chain the user's certificate has, it is used, and a client with a
-// Secret of the operator can connect by all of the cluster's names. That holds through renewals, a rotation, and the
-// loss of the CAs. The world checks it at every step.
+// A user-provided server certificate is used regardless of its host names and chain, and a client with a Secret from
+// the operator can still connect by all of the cluster's host names. This holds through renewals, a rotation and the
+// loss of the CAs. The simulated cluster checks the connections at every step.
 func TestOwnServerCertificates(t *testing.T) {
 	for name, x := range map[string]struct {
 		host          string
@@ -112,8 +112,8 @@ func TestOwnServerCertificates(t *testing.T) {
 	}
 }
 
-// TestNewCAOfUser: cert-manager gives clients only the newest CA, so the members must present its certificate within
-// minutes, and the cluster is not ready until then. A user who needs more time asks for it.
+// cert-manager gives clients only the newest CA. When the user's CA changes, the members must therefore present the new
+// server certificate within minutes, and the change is pending until then. A user who needs more time sets trustDelay.
 func TestNewCAOfUser(t *testing.T) {
 	for name, x := range map[string]struct {
 		access     []api.AccessEntry

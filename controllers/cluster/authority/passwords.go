@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// maxPasswordBytes is the limit of bcrypt.
+	// maxPasswordBytes is the longest password that bcrypt accepts.
 	maxPasswordBytes = 72
-	// hashesPerStep bounds the time of a reconcile: a hash takes about 0.1 s of a processor.
+	// hashesPerStep limits how many passwords one reconcile hashes, because each hash takes about 0.1 s of CPU time.
 	hashesPerStep = 4
 )
 
-// password is the hash of a password. It is stored because its salt is random: another hash of the same password would
-// invalidate the user's tokens.
+// password holds the bcrypt hash of a user's password. The hash is stored instead of recomputed, because its salt is
+// random, and a different hash of the same password would invalidate the user's tokens.
 type password struct {
 	Hash string `json:"hash"`
-	// Check shows whether the password has changed, without the cost of bcrypt. It does not leave the State, whose
-	// reader has full access anyway.
+	// Check is a fast hash that detects a changed password without the cost of bcrypt. It is stored only in the State,
+	// and anyone who can read the State has full access anyway.
 	Check []byte `json:"check"`
 }
 
@@ -35,7 +35,7 @@ func checkOf(hash string, text []byte) []byte {
 
 func (p password) matches(text []byte) bool { return bytes.Equal(p.Check, checkOf(p.Hash, text)) }
 
-// passwords returns the usable passwords of spec.access by user, and why the others cannot be used.
+// passwords returns the usable passwords of spec.access by user name, and an error for each unusable password.
 func (in Input) passwords() (map[string][]byte, []error) {
 	sources := in.Cluster.Passwords()
 	usable := map[string][]byte{}
@@ -64,14 +64,15 @@ func (in Input) passwords() (map[string][]byte, []error) {
 	return usable, errs
 }
 
-// outdatedPasswords returns the users whose hash is missing or belongs to another password.
+// outdatedPasswords returns the users whose stored hash is missing or was computed from a different password.
 func (s *State) outdatedPasswords(usable map[string][]byte) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(usable)), func(user string) bool {
 		return s.Passwords[user].matches(usable[user])
 	})
 }
 
-// hashPasswords hashes new and changed passwords. While its Secret is unusable, a user keeps the last password.
+// hashPasswords hashes new and changed passwords. While a user's password Secret is unusable, the user keeps the
+// previous password.
 func (s *State) hashPasswords(in Input) error {
 	next := map[string]password{}
 	for user := range in.Cluster.Passwords() {
@@ -80,7 +81,7 @@ func (s *State) hashPasswords(in Input) error {
 		}
 	}
 
-	usable, _ := in.passwords() // describePasswords reports the others
+	usable, _ := in.passwords() // describePasswords reports the errors
 	outdated := s.outdatedPasswords(usable)
 	for _, user := range outdated[:min(len(outdated), hashesPerStep)] {
 		hash, err := bcrypt.GenerateFromPassword(usable[user], bcrypt.DefaultCost)
@@ -94,7 +95,7 @@ func (s *State) hashPasswords(in Input) error {
 	return nil
 }
 
-// describePasswords adds the stored hashes, and why they do not match the spec.
+// describePasswords adds the stored hashes to t, and reports passwords that are unusable or not hashed yet.
 func (s *State) describePasswords(in Input, t *plan.TLS) {
 	t.Passwords.Hashes = map[string]string{}
 	for user := range in.Cluster.Passwords() {

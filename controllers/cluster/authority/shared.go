@@ -7,20 +7,21 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// sharedCA is a CA of clients whose key another program holds. It signs nothing of the operator's, and other
-// clients do not trust it, so that its holder cannot pose as the cluster. The zero value stands for none.
+// sharedCA is a client CA whose private key is given to another program, such as Kamaji, so that the program can issue
+// client certificates itself. The operator signs nothing with this CA and other clients do not trust it, so the program
+// cannot impersonate the cluster. The zero value means that no shared CA is configured.
 type sharedCA struct {
-	// SecretName names the client Secret that has its key.
+	// SecretName is the name of the client Secret that receives the CA's key.
 	SecretName string `json:"secretName"`
-	// CA and Next are as in an issuer.
+	// CA is the signing CA. Next is its successor during the first step of a rotation.
 	CA   certificate `json:"root"`
 	Next certificate `json:"next,omitzero"`
 }
 
-// rotateShared creates, replaces or removes the shared CA.
+// rotateShared creates, rotates or removes the shared CA, according to the spec.
 func (s *State) rotateShared(in Input, requested bool) (err error) {
 	name := string(in.Cluster.Spec.TLS.SharedCASecretName)
-	if name == "" { // removing the field revokes access
+	if name == "" { // removing the field from the spec revokes access
 		s.Shared = sharedCA{}
 		s.withdrawCAs(func(r trustedCA) bool { return r.Shared })
 		return nil
@@ -40,7 +41,7 @@ func (s *State) rotateShared(in Input, requested bool) (err error) {
 	return nil
 }
 
-// trustShared puts the shared CA and its successor into the bundle of the members.
+// trustShared adds the shared CA and its successor to the bundle with which members verify clients.
 func (s *State) trustShared() {
 	for _, ca := range slices.Concat(parse(s.Shared.CA.Cert), parse(s.Shared.Next.Cert)) {
 		s.ClientCA.add([]*x509.Certificate{ca}, false)
@@ -48,8 +49,9 @@ func (s *State) trustShared() {
 	}
 }
 
-// addSharedCA adds the shared CA to its Secret, once all members accept its certificates. It comes first in ca.crt,
-// because Kamaji signs with the first certificate of that file, and verifies the members with all of them.
+// addSharedCA adds the shared CA and its key to data, if name is the shared CA's Secret and all members already trust
+// the CA. The CA comes first in ca.crt, because Kamaji signs with the first certificate in that file, and uses all of
+// them to verify the members.
 func (s *State) addSharedCA(name string, data Data) {
 	ca := s.Shared.CA
 	if name == s.Shared.SecretName && s.ClientCA.established().index(ca.Cert) >= 0 {

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// State is the CAs, certificates, password hashes and client mode of one cluster. Its JSON form is stored: do not
-// rename fields.
+// State holds the CAs, certificates, password hashes and client TLS mode of one cluster. It is stored as JSON in a
+// Secret, so do not change the JSON field names.
 type State struct {
 	MemberIssuer issuer   `json:"memberIssuer"`
 	ClientIssuer issuer   `json:"clientIssuer"`
@@ -24,29 +24,34 @@ type State struct {
 
 	Member certificate `json:"member"`
 	Server certificate `json:"server"`
-	// Fallback is the operator's server certificate while Server is a user's, for the names that Server lacks.
+	// Fallback is a server certificate issued by the operator. It is set while Server is user-provided, and serves the
+	// host names that Server does not cover.
 	Fallback certificate `json:"fallback,omitzero"`
-	// Clients are the client certificates by the name of their Secret.
+	// Clients are the client certificates, keyed by Secret name.
 	Clients map[string]certificate `json:"clients"`
 	// RevocationList is the last usable list of revoked client certificates.
 	RevocationList []byte `json:"revocationList,omitempty"`
-	// Grants say which client certificates are in force. Their map and their list are replaced, never changed.
+	// Grants determine which client certificates are valid. The map and the slice in it are shared between clones of
+	// the State, so replace them instead of modifying them.
 	Grants pki.Grants `json:"grants"`
-	// Revoking is true from the end of a grant until all members that run have reported the new files.
+	// Revoking is true from the end of a grant until all running members have reported the new files.
 	Revoking bool `json:"revoking,omitempty"`
-	// Passwords are the passwords of spec.access by user. The map is replaced, never changed.
+	// Passwords are the password hashes for spec.access, keyed by user. Like Grants, the map must be replaced instead
+	// of modified.
 	Passwords map[string]password `json:"passwords,omitempty"`
 
-	// Mode is the mode of the client port.
+	// Mode is the TLS mode of the client port.
 	Mode pki.Mode `json:"mode"`
-	// ConfirmedMode and ConfirmedExpiry describe the newest directory that all members have reported.
+	// ConfirmedMode and ConfirmedExpiry are the client mode and the earliest certificate expiry of the newest TLS
+	// directory that all members have loaded.
 	ConfirmedMode   pki.Mode  `json:"confirmedMode,omitempty"`
 	ConfirmedExpiry time.Time `json:"confirmedExpiry,omitzero"`
-	// RotationRequest is the last value of the annotation that has started a rotation.
+	// RotationRequest is the value of the rotation annotation that most recently started a rotation.
 	RotationRequest string `json:"rotationRequest,omitempty"`
 }
 
-// The keys of the Secret that stores a State. The CAs that sign have keys of their own, for use with other tools.
+// These are the keys of the Secret that stores a State. The signing CAs are stored under separate keys, so that other
+// tools can use them.
 const (
 	keyState                    = "state.json"
 	keyMemberCA, keyMemberCAKey = "member-ca.crt", "member-ca.key"
@@ -66,7 +71,7 @@ func (s *State) Encode() (Data, error) {
 	}, err
 }
 
-// Decode returns the state in a Secret; nil if it is missing or damaged.
+// Decode returns the state stored in the data of a Secret, or nil if the state is missing or corrupt.
 func Decode(data Data) *State {
 	s := &State{}
 	if json.Unmarshal(data[keyState], s) != nil || s.Clients == nil || !slices.Contains(clientModes, s.Mode) {
@@ -90,7 +95,7 @@ func (s *State) clone() *State {
 	return &c
 }
 
-// Directory returns the contents of the members' Secret.
+// Directory returns the contents of the members' Secret, which the members mount as their TLS directory.
 func (s *State) Directory() Data {
 	list := s.RevocationList
 	if len(list) == 0 {
@@ -112,27 +117,27 @@ func (s *State) Directory() Data {
 	}
 }
 
-// TrustBundle returns the CAs of the server certificates for a ClusterTrustBundle, which accepts only CA
-// certificates.
+// TrustBundle returns the server CAs as PEM for a ClusterTrustBundle. It omits certificates that are not CA
+// certificates, because Kubernetes rejects them there.
 func (s *State) TrustBundle() string {
 	cas := slices.DeleteFunc(parse(s.ServerCA.PEM()), func(c *x509.Certificate) bool { return !c.IsCA })
 	return string(pki.EncodeCertificates(cas...))
 }
 
-// ClientSecret returns the contents of a client's Secret.
+// ClientSecret returns the contents of the named client Secret.
 func (s *State) ClientSecret(name string) Data {
 	data := Data{keyCA: s.ServerCA.PEM(), keyCert: s.Clients[name].Cert, keyKey: s.Clients[name].Key}
 	s.addSharedCA(name, data)
 	return data
 }
 
-// parse returns the certificates in PEM data; none if the data is damaged.
+// parse returns the certificates in the PEM text, or nil if the text is invalid.
 func parse(text []byte) []*x509.Certificate {
 	all, _ := pki.ParseCertificates(text)
 	return all
 }
 
-// expiry returns when the first of the certificates in some PEM data expires; zero if there are none.
+// expiry returns the earliest expiry of all certificates in the PEM texts, or the zero time if there are none.
 func expiry(texts ...[]byte) (first time.Time) {
 	for _, text := range texts {
 		for _, c := range parse(text) {

@@ -22,15 +22,17 @@ const (
 	clientName = "demo-client"
 )
 
-// world is a cluster of three members and one client. The operator keeps nothing in memory between two reconciles.
+// world simulates a cluster with three members, one client and the operator. It tracks which TLS files each member and
+// the client have loaded, and can check that all connections between them would succeed. The simulated operator keeps
+// nothing in memory between two reconciles.
 type world struct {
 	Input
 	t      *testing.T
 	stored Data
-	// members and client are the files that each has loaded.
+	// members and client hold the TLS files that each member and the client have loaded.
 	members [3]Data
 	client  Data
-	// down is the number of members that neither answer nor load files.
+	// down is the number of members, counted from the first, that neither respond nor load files.
 	down int
 	auth bool
 	tls  plan.TLS
@@ -56,13 +58,14 @@ func newWorld(t *testing.T) *world {
 	}
 }
 
+// running returns a world in which all members and the client have loaded their first certificates.
 func running(t *testing.T) *world {
 	w := newWorld(t)
 	w.settle()
 	return w
 }
 
-// decide stores the next state.
+// decide computes and stores the next state, but does not write the cluster's Secrets.
 func (w *world) decide() {
 	w.t.Helper()
 	w.Seen.Pods = nil
@@ -91,7 +94,7 @@ func (w *world) decide() {
 	}
 }
 
-// reconcile also writes the Secrets and the status.
+// reconcile stores the next state, and then writes the cluster's Secrets and the status.
 func (w *world) reconcile() {
 	w.t.Helper()
 	w.decide()
@@ -103,8 +106,8 @@ func (w *world) reconcile() {
 	w.Cluster.Status.TLS = w.tls.Status
 }
 
-// load makes the running members and then the client load their Secrets. If everything worked before, it must work
-// while only one member has the new files.
+// load makes the running members and then the client load their Secrets. If all connections worked before, it checks
+// that they still work while only one member has the new files.
 func (w *world) load() {
 	w.t.Helper()
 	worked := w.failure() == nil
@@ -119,7 +122,8 @@ func (w *world) load() {
 	w.client = w.Published[clientName]
 }
 
-// settle runs until nothing changes without time passing. Everything must work then.
+// settle reconciles and loads files, without advancing the clock, until nothing changes. It then checks all
+// connections.
 func (w *world) settle() {
 	w.t.Helper()
 	for range 12 {
@@ -135,7 +139,7 @@ func (w *world) settle() {
 	w.t.Fatal("the state does not stop changing")
 }
 
-// pass lets time pass with a running operator. Everything must work all the time.
+// pass advances the clock by d while the operator runs, and checks all connections at every step.
 func (w *world) pass(d time.Duration) {
 	w.t.Helper()
 	for d > 0 {
@@ -146,6 +150,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
+// check fails the test if any connection would fail.
 func (w *world) check() {
 	w.t.Helper()
 	if err := w.failure(); err != nil {
@@ -153,7 +158,8 @@ func (w *world) check() {
 	}
 }
 
-// failure returns why some connection between the running members, or between the client and one of them, fails.
+// failure returns an error if a connection between two running members, or between the client and a running member,
+// would fail.
 func (w *world) failure() error {
 	members := slices.CompactFunc(slices.Clone(w.members[w.down:]), equal)
 	for _, a := range members {
@@ -183,7 +189,7 @@ func (w *world) failure() error {
 	return nil
 }
 
-// verifyServer returns why the client rejects the certificate that a member presents for a name.
+// verifyServer returns an error if the client would reject the certificate that member presents for host.
 func (w *world) verifyServer(member Data, host string) error {
 	for _, c := range []certificate{
 		{Cert: member[pki.FileServerCert], Key: member[pki.FileServerKey]},
@@ -196,10 +202,12 @@ func (w *world) verifyServer(member Data, host string) error {
 	return errors.New("no certificate has this name")
 }
 
+// accepts returns an error if member would reject the client's certificate.
 func (w *world) accepts(member, client Data) error {
 	return certificate{Cert: client[keyCert], Key: client[keyKey]}.verify(member[pki.FileClientCA], w.Now)
 }
 
+// rotate requests a CA rotation.
 func (w *world) rotate() { w.Cluster.Annotations[api.AnnotationRotateCAs] += "x" }
 
 func (w *world) wantRotation(want api.RotationStep) {
@@ -216,7 +224,8 @@ func (w *world) wantMode(want pki.Mode) {
 	}
 }
 
-// wantOnlyNewCAs checks that each bundle has one CA, which an earlier directory did not have.
+// wantOnlyNewCAs checks that no rotation is in progress, and that each bundle has exactly one CA, which the earlier TLS
+// directory old did not have.
 func (w *world) wantOnlyNewCAs(old Data) {
 	w.t.Helper()
 	w.wantRotation("")
@@ -228,7 +237,7 @@ func (w *world) wantOnlyNewCAs(old Data) {
 	}
 }
 
-// foreignSecret returns a Secret with a new CA, as cert-manager writes it.
+// foreignSecret returns a Secret like those that cert-manager writes, with a certificate signed by a new CA.
 func (w *world) foreignSecret(leaf pki.Leaf, lifetime time.Duration) Data {
 	w.t.Helper()
 	ca, err := pki.NewCA("company", w.Now, 3650*day)
