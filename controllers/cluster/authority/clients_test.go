@@ -27,7 +27,7 @@ func (w *world) addUser(name string) {
 func (w *world) wantRefusal(text string) {
 	w.t.Helper()
 	if !strings.Contains(w.tls.Refusal, text) {
-		w.t.Errorf("the refusal %q lacks %q", w.tls.Refusal, text)
+		w.t.Errorf("Refusal = %q, want it to contain %q", w.tls.Refusal, text)
 	}
 }
 
@@ -44,31 +44,34 @@ func TestPasswordFollowsItsSecret(t *testing.T) {
 	}
 
 	w.addUser("shop")
-	if hashOf(nil) != "" {
-		t.Error("a user without its Secret has a password")
+	if got := hashOf(nil); got != "" {
+		t.Errorf("hash without a password Secret = %q, want none", got)
 	}
 	w.wantRefusal("cannot use Secret shop: it does not exist")
 
 	first := hashOf(Data{"p": []byte("first")})
-	if bcrypt.CompareHashAndPassword([]byte(first), []byte("first")) != nil || w.tls.Passwords.Problem != "" {
-		t.Errorf("with the Secret: %+v", w.tls.Passwords)
+	if err := bcrypt.CompareHashAndPassword([]byte(first), []byte("first")); err != nil {
+		t.Errorf("hash does not match the password in the Secret: %v", err)
+	}
+	if got := w.tls.Passwords.Problem; got != "" {
+		t.Errorf("Passwords.Problem with a valid Secret = %q, want none", got)
 	}
 
 	for _, unusable := range []Data{nil, {"other": []byte("a")}, {"p": make([]byte, maxPasswordBytes+1)}} {
-		if hashOf(unusable) != first {
-			t.Errorf("the Secret %q has changed the password", unusable)
+		if got := hashOf(unusable); got != first {
+			t.Errorf("hash with the unusable Secret %q = %q, want the previous hash %q", unusable, got, first)
 		}
 		w.wantRefusal("Secret shop")
 	}
 
 	if bcrypt.CompareHashAndPassword([]byte(hashOf(Data{"p": []byte("second")})), []byte("second")) != nil {
-		t.Error("the new password is not in force")
+		t.Error("hash does not match the new password after the Secret changed")
 	}
 
 	w.Cluster.Spec.Access = nil
 	w.settle()
 	if kept := Decode(w.stored).Passwords; len(kept) > 0 {
-		t.Errorf("the hash of a removed user is still stored: %v", kept)
+		t.Errorf("stored passwords after removing the user = %v, want none", kept)
 	}
 }
 
@@ -82,12 +85,12 @@ func TestManyPasswordsTakeSeveralSteps(t *testing.T) {
 	for _, wantPending := range []bool{true, false} {
 		w.reconcile()
 		if pending := w.tls.Pending != ""; pending != wantPending {
-			t.Errorf("pending: %q, want it to be set: %t", w.tls.Pending, wantPending)
+			t.Errorf("Pending = %q, want non-empty = %t", w.tls.Pending, wantPending)
 		}
 	}
 }
 
-func TestPasswordsLeaveRequireWithAuthentication(t *testing.T) {
+func TestPasswordsAllowDisablingTLSWithAuthenticationEnabled(t *testing.T) {
 	w := running(t)
 	w.auth = true
 	w.addUser("root")
@@ -117,16 +120,16 @@ func (w *world) tenant() Data {
 func (w *world) wantAccepted(what string, client Data, want bool) {
 	w.t.Helper()
 	if err := w.accepts(w.members[0], client); (err == nil) != want {
-		w.t.Errorf("%s: %v, want it to be accepted: %t", what, err, want)
+		w.t.Errorf("%s: verification error = %v, want accepted = %t", what, err, want)
 	}
 }
 
-func TestSharedCA(t *testing.T) {
+func TestSharedCAIsPublishedRotatedAndRemoved(t *testing.T) {
 	w := running(t)
 	w.Cluster.Spec.TLS.SharedCASecretName = clientName
 	w.reconcile()
 	if w.Published[clientName][keyCAKey] != nil {
-		t.Error("the key is published before the members trust the CA")
+		t.Error("the shared CA's key was published before the members trust the CA")
 	}
 
 	w.settle()
@@ -156,7 +159,7 @@ func TestOtherClientsNeverTrustTheSharedCA(t *testing.T) {
 
 	for _, when := range []string{"at first", "after the loss of the CAs"} {
 		if bytes.Contains(Decode(w.stored).ClientSecret("other")[keyCA], shared) {
-			t.Errorf("%s, the holder of the shared CA can pose as the cluster", when)
+			t.Errorf("%s: another client's ca.crt contains the shared CA, want it absent", when)
 		}
 		w.stored = nil
 		w.reconcile()
@@ -186,7 +189,7 @@ func (w *world) revoke(client Data) Data {
 	return Data{keyCRL: der}
 }
 
-func TestRevocationList(t *testing.T) {
+func TestRevocationListFollowsItsSecret(t *testing.T) {
 	w := running(t)
 	stolen := w.client
 	list := w.revoke(stolen)
@@ -205,7 +208,7 @@ func TestRevocationList(t *testing.T) {
 	w.settle()
 	w.wantRefusal("cannot use Secret crl: ca.crl")
 	if !bytes.Equal(w.members[0][pki.FileClientCRL], list[keyCRL]) {
-		t.Error("the members do not have the last usable list")
+		t.Error("the members lost the last usable revocation list when its Secret became invalid")
 	}
 
 	w.Cluster.Spec.TLS.RevocationListSecretName = ""
@@ -223,7 +226,7 @@ func TestRevocationWaitsForMembers(t *testing.T) {
 		t.Helper()
 		w.reconcile()
 		if (w.tls.Revoking != "") != revoking {
-			t.Errorf("%s: the revocation waits for %q", when, w.tls.Revoking)
+			t.Errorf("%s: Revoking = %q, want non-empty = %t", when, w.tls.Revoking, revoking)
 		}
 	}
 
@@ -253,8 +256,9 @@ func TestRemovedFieldWithdrawsCAs(t *testing.T) {
 		w.settle()
 
 		grants, _ := pki.ParseGrants(w.members[0][pki.FileClientGrants])
-		if err := grants.Check(parse(w.Own["company"][keyCA])); (err != nil) != (name == "") {
-			t.Errorf("step %d, with the field %q: %v", i, name, err)
+		err := grants.Check(parse(w.Own["company"][keyCA]))
+		if wantErr := name == ""; (err != nil) != wantErr {
+			t.Errorf("step %d, clientCASecretName %q: Check error = %v, want an error = %t", i, name, err, wantErr)
 		}
 	}
 }

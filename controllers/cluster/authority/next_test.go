@@ -27,23 +27,31 @@ func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
 		w.check()
 		w.settle()
 		s := w.tls.Status
-		if s.Problem != "" || s.CertificateExpirationTime.Sub(w.Now) < 30*day ||
-			s.CAExpirationTime.Sub(w.Now) < 1000*day {
-			t.Fatalf("at %s the status is %+v, want no problem, certificates for 30 days and CAs for 1000", w.Now, s)
+		if s.Problem != "" {
+			t.Fatalf("at %s: Problem = %q, want none", w.Now, s.Problem)
+		}
+		if left := s.CertificateExpirationTime.Sub(w.Now); left < 30*day {
+			t.Fatalf("at %s: certificates expire in %s, want at least 30 days", w.Now, left)
+		}
+		if left := s.CAExpirationTime.Sub(w.Now); left < 1000*day {
+			t.Fatalf("at %s: CAs expire in %s, want at least 1000 days", w.Now, left)
 		}
 	}
 
 	w.wantOnlyNewCAs(first)
 }
 
-func TestRenewalAfterTwoThirds(t *testing.T) {
+func TestRenewalAfterTwoThirdsOfLifetime(t *testing.T) {
 	for name, prepare := range map[string]func(*world){
-		"healthy":       func(*world) {},
-		"paused":        func(w *world) { w.Cluster.Spec.Paused = true },
-		"hibernated":    func(w *world) { w.Seen.StatefulSet.Replicas = 0 },
-		"quorum lost":   func(w *world) { w.down = 2 },
-		"in a rotation": func(w *world) { w.down = 1; w.rotate() },
-		"invalid spec":  func(w *world) { w.Cluster.Spec.TLS.ServerSecretName = "missing" },
+		"healthy":      func(*world) {},
+		"paused":       func(w *world) { w.Cluster.Spec.Paused = true },
+		"hibernated":   func(w *world) { w.Seen.StatefulSet.Replicas = 0 },
+		"quorum lost":  func(w *world) { w.down = 2 },
+		"invalid spec": func(w *world) { w.Cluster.Spec.TLS.ServerSecretName = "missing" },
+		"in a rotation": func(w *world) {
+			w.down = 1
+			w.rotate()
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := running(t)
@@ -56,15 +64,15 @@ func TestRenewalAfterTwoThirds(t *testing.T) {
 			}
 
 			w.pass(time.Second)
-			if w.tls.Status.CertificateExpirationTime.Sub(w.Now) != 90*day {
-				t.Errorf("at %s the certificates expire at %s", w.Now, w.tls.Status.CertificateExpirationTime)
+			if left := w.tls.Status.CertificateExpirationTime.Sub(w.Now); left != 90*day {
+				t.Errorf("after the renewal was due, certificates expire in %s, want 90 days", left)
 			}
 		})
 	}
 }
 
 // If no certificate is valid any more, one reconcile repairs the Secrets, although no member can respond.
-func TestEverythingHasExpired(t *testing.T) {
+func TestOneReconcileReplacesExpiredCertificates(t *testing.T) {
 	for _, absence := range []time.Duration{100 * day, 4000 * day, -day} {
 		w := running(t)
 		w.rotate()
@@ -83,7 +91,7 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 	w.Hosts = append(w.Hosts, "192.0.2.1")
 	w.settle()
 	if err := parse(w.Directory[pki.FileServerCert])[0].VerifyHostname("192.0.2.1"); err != nil {
-		t.Error(err)
+		t.Errorf("server certificate does not cover the added host: %v", err)
 	}
 
 	w.Cluster.Spec.TLS = api.TLSSpec{
@@ -91,8 +99,8 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 		CALifetime:          duration(10 * time.Minute),
 	}
 	w.settle()
-	if w.tls.Status.CertificateExpirationTime.Sub(w.Now) != time.Minute {
-		t.Errorf("the certificates expire at %s", w.tls.Status.CertificateExpirationTime)
+	if left := w.tls.Status.CertificateExpirationTime.Sub(w.Now); left != time.Minute {
+		t.Errorf("after shortening the lifetime, certificates expire in %s, want 1m", left)
 	}
 
 	w.pass(4 * time.Minute)
@@ -100,7 +108,7 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 	w.pass(10 * time.Minute)
 }
 
-func TestRotationWaits(t *testing.T) {
+func TestRotationWaitsInEachStep(t *testing.T) {
 	w := running(t)
 	first := w.Directory
 	// Trusting waits for a member that is down.
@@ -108,9 +116,11 @@ func TestRotationWaits(t *testing.T) {
 	w.rotate()
 	w.pass(10 * day)
 	w.wantRotation(api.RotationTrusting)
-	if !bytes.Equal(w.Directory[pki.FileMemberCert], first[pki.FileMemberCert]) ||
-		!strings.Contains(w.tls.Status.Message, "demo-0") {
-		t.Fatalf("the rotation does not wait for demo-0: %s", w.tls.Status.Message)
+	if !bytes.Equal(w.Directory[pki.FileMemberCert], first[pki.FileMemberCert]) {
+		t.Fatal("the member certificate changed before demo-0 trusted the new CA")
+	}
+	if got := w.tls.Status.Message; !strings.Contains(got, "demo-0") {
+		t.Fatalf("Message = %q, want it to mention demo-0", got)
 	}
 
 	// Trusting then gives clients 30 days to load the new CA.
@@ -203,7 +213,7 @@ func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 		w.Published[clientName][keyCA] = slices.Concat(w.client[keyCA], planted)
 		w.settle()
 		if bytes.Contains(w.client[keyCA], planted) {
-			t.Error("a CA that was added to a client's Secret is trusted")
+			t.Errorf("with a corrupt %s: a CA planted in a client's Secret is still trusted, want it dropped", key)
 		}
 		w.pass(90 * day)
 		w.wantOnlyNewCAs(first)
@@ -212,7 +222,7 @@ func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 
 // A cluster starts with Secrets that were copied from another cluster. Its first certificates must work without a
 // report from any member, and no CA or key of the original cluster may remain.
-func TestCopiedSecrets(t *testing.T) {
+func TestCopiedSecretsAreReplaced(t *testing.T) {
 	for _, name := range [][2]string{{"staging", "demo"}, {"shop", "other"}} {
 		original, copied := running(t), newWorld(t)
 		copied.Cluster.Namespace, copied.Cluster.Name = name[0], name[1]
@@ -224,25 +234,28 @@ func TestCopiedSecrets(t *testing.T) {
 		files := copied.Directory
 		err := pki.Verify(parse(files[pki.FileMemberCert]), parse(files[pki.FileMemberCA]), copied.Now,
 			copied.memberIdentity())
-		if err != nil || pki.Mode(files[pki.FileClientMode]) != pki.ModeRequire {
-			t.Errorf("%s: the client mode is %s: %v", name, files[pki.FileClientMode], err)
+		if err != nil {
+			t.Errorf("%s: member certificate is invalid for the new cluster: %v", name, err)
+		}
+		if got := modeOf(files); got != pki.ModeRequire {
+			t.Errorf("%s: client mode = %s, want %s", name, got, pki.ModeRequire)
 		}
 
 		for file, old := range original.Directory {
 			isSetting := file == pki.FileClientMode || string(old) == pki.NoRevocationList
 			if !isSetting && len(old) > 0 && bytes.Contains(files[file], old) {
-				t.Errorf("%s: %s of the original is kept", name, file)
+				t.Errorf("%s: member file %s still has the original cluster's contents, want new contents", name, file)
 			}
 		}
 		for file, old := range original.client {
 			if bytes.Contains(copied.Published[clientName][file], old) {
-				t.Errorf("%s: %s of the original's client is kept", name, file)
+				t.Errorf("%s: client file %s still has the original cluster's contents, want new contents", name, file)
 			}
 		}
 	}
 }
 
-func TestLossOpensNoPort(t *testing.T) {
+func TestLostStateKeepsRequiringTLS(t *testing.T) {
 	for name, lose := range map[string]func(*world){
 		"Secrets and status": func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
 		"Secrets":            func(w *world) { w.Directory, w.Cluster.Spec.TLS.Clients = nil, api.TLSDisable },
@@ -264,7 +277,7 @@ func TestLossOpensNoPort(t *testing.T) {
 	}
 }
 
-func TestModes(t *testing.T) {
+func TestModesChangeOneStepAtATime(t *testing.T) {
 	w := newWorld(t)
 	spec := &w.Cluster.Spec.TLS
 	spec.Clients = api.TLSAllow
@@ -288,7 +301,7 @@ func TestModes(t *testing.T) {
 	w.settle()
 	w.wantMode(pki.ModeRequire)
 	if !strings.Contains(w.tls.Pending, "authentication") {
-		t.Errorf("the status does not name the cause: %q", w.tls.Pending)
+		t.Errorf("Pending = %q, want it to mention authentication", w.tls.Pending)
 	}
 	// While a member is down, the mode gets only as far as Allow, and that step can be reverted.
 	w.auth, w.down = false, 1
@@ -315,7 +328,7 @@ func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 	w.wantMode(pki.ModeAllow) // the member that is down may have loaded Require
 }
 
-func TestOwnSecrets(t *testing.T) {
+func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 	w := newWorld(t)
 	w.Cluster.Spec.TLS = api.TLSSpec{
 		MemberSecretName:   "m",
@@ -325,8 +338,11 @@ func TestOwnSecrets(t *testing.T) {
 	}
 	// A new cluster waits for the user's Secrets.
 	w.reconcile()
-	if w.stored != nil || !strings.Contains(w.tls.Refusal, "spec.tls.serverSecretName") {
-		t.Fatalf("a new cluster does not wait for its Secrets: %q", w.tls.Refusal)
+	if w.stored != nil {
+		t.Fatal("a state was stored before the user's Secrets exist")
+	}
+	if want := "spec.tls.serverSecretName"; !strings.Contains(w.tls.Refusal, want) {
+		t.Fatalf("Refusal = %q, want it to contain %q", w.tls.Refusal, want)
 	}
 	// Provide the Secrets, and then replace them with Secrets from different CAs.
 	var clients []Data
@@ -347,25 +363,30 @@ func TestOwnSecrets(t *testing.T) {
 			t.Fatal("the members do not use the user's certificates")
 		}
 	}
+
 	wantAccepted := func(old, current bool) {
 		t.Helper()
-		a, b := w.accepts(w.Directory, clients[0]), w.accepts(w.Directory, clients[1])
-		if (a == nil) != old || (b == nil) != current {
-			t.Fatalf("clients of the previous CA: %v; of the current CA: %v", a, b)
+		if err := w.accepts(w.Directory, clients[0]); (err == nil) != old {
+			t.Fatalf("client of the previous CA: verification error = %v, want accepted = %t", err, old)
+		}
+		if err := w.accepts(w.Directory, clients[1]); (err == nil) != current {
+			t.Fatalf("client of the current CA: verification error = %v, want accepted = %t", err, current)
 		}
 	}
 	wantAccepted(true, true)
 	if w.accepts(w.Directory, w.Own["s"]) == nil {
-		t.Error("the CA of the server certificate may sign client certificates")
+		t.Error("members accept a client certificate signed by the server CA, want it rejected")
 	}
 
 	// Without the Secrets, the members keep the last certificates until they are about to expire.
 	own := w.Own["s"]
 	w.Own = nil
 	w.pass(51 * day)
-	if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) ||
-		!strings.Contains(w.tls.Status.Problem, "the server certificate expires at") {
-		t.Fatalf("the last certificate is not kept, or its expiry is not reported: %s", w.tls.Status.Problem)
+	if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) {
+		t.Fatal("the user's server certificate was replaced before its expiry")
+	}
+	if want := "the server certificate expires at"; !strings.Contains(w.tls.Status.Problem, want) {
+		t.Fatalf("Problem = %q, want it to contain %q", w.tls.Status.Problem, want)
 	}
 	w.pass(8*day - ownMargin/2)
 	w.pass(40 * day) // the operator issues the certificates now
@@ -377,7 +398,7 @@ func TestOwnSecrets(t *testing.T) {
 	w.wantOnlyNewCAs(nil)
 }
 
-func TestUnusableOwnSecrets(t *testing.T) {
+func TestUnusableUserSecretsAreRejected(t *testing.T) {
 	w := running(t)
 	member := pki.Leaf{URI: w.memberIdentity().URI(), Server: true}
 	good, other := w.foreignSecret(member, day), w.foreignSecret(pki.Leaf{Server: true}, day)
@@ -392,8 +413,11 @@ func TestUnusableOwnSecrets(t *testing.T) {
 		before := w.stored
 		w.Cluster.Spec.TLS.MemberSecretName, w.Own["m"] = "m", data
 		w.settle()
-		if !strings.Contains(w.tls.Refusal, want) || !equal(before, w.stored) {
-			t.Errorf("the Secret is used, or %q does not contain %q", w.tls.Refusal, want)
+		if !strings.Contains(w.tls.Refusal, want) {
+			t.Errorf("Refusal = %q, want it to contain %q", w.tls.Refusal, want)
+		}
+		if !equal(before, w.stored) {
+			t.Errorf("%s: the unusable Secret changed the stored state", want)
 		}
 	}
 }
@@ -403,8 +427,11 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	w.Now = w.Now.Add(80 * day)
 	w.reconcile()
 	s := w.tls.Status
-	if s.CertificateExpirationTime.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
-		t.Errorf("the status is %+v, want certificates for 10 days, and that demo-1 still uses them", s)
+	if left := s.CertificateExpirationTime.Sub(w.Now); left != 10*day {
+		t.Errorf("certificates expire in %s, want 10 days", left)
+	}
+	if want := "demo-1 still uses"; !strings.Contains(s.Problem, want) {
+		t.Errorf("Problem = %q, want it to contain %q", s.Problem, want)
 	}
 }
 

@@ -55,7 +55,7 @@ func (w *world) newCA(name string, parent *pki.CA) *pki.CA {
 // A user-provided server certificate is used regardless of its host names and chain, and a client with a Secret from
 // the operator can still connect by all of the cluster's host names. This holds through renewals, a rotation and the
 // loss of the CAs. The simulated cluster checks the connections at every step.
-func TestOwnServerCertificates(t *testing.T) {
+func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 	for name, x := range map[string]struct {
 		host          string
 		chain, withCA bool
@@ -93,20 +93,23 @@ func TestOwnServerCertificates(t *testing.T) {
 			w.stored = nil
 			w.settle()
 			w.pass(10 * day)
-			if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) || w.tls.Status.Problem != "" {
-				t.Errorf("the members do not use the certificate, or there is a problem: %+v", w.tls)
+			if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) {
+				t.Error("the members do not use the user's server certificate")
+			}
+			if got := w.tls.Status.Problem; got != "" {
+				t.Errorf("Problem = %q, want none", got)
 			}
 
 			for _, c := range parse([]byte(Decode(w.stored).TrustBundle())) {
 				if !c.IsCA {
-					t.Errorf("Kubernetes would reject the trust bundle for %v", c.DNSNames)
+					t.Errorf("trust bundle contains a leaf certificate for %v, want only CAs", c.DNSNames)
 				}
 			}
 
 			w.Cluster.Spec.TLS.ServerSecretName = ""
 			w.settle()
 			if len(w.Directory[pki.FileFallbackKey]) > 0 {
-				t.Error("the fallback stays beside the operator's own certificate")
+				t.Error("the fallback certificate remains although the operator issues the server certificate again")
 			}
 		})
 	}
@@ -114,7 +117,7 @@ func TestOwnServerCertificates(t *testing.T) {
 
 // cert-manager gives clients only the newest CA. When the user's CA changes, the members must therefore present the new
 // server certificate within minutes, and the change is pending until then. A user who needs more time sets trustDelay.
-func TestNewCAOfUser(t *testing.T) {
+func TestNewUserCAIsUsedAfterTrustDelay(t *testing.T) {
 	for name, x := range map[string]struct {
 		access     []api.AccessEntry
 		trustDelay api.Duration
@@ -138,12 +141,19 @@ func TestNewCAOfUser(t *testing.T) {
 			renew()
 
 			w.pass(x.want - time.Second)
-			if isPresented() || (w.tls.Pending == "") != (x.trustDelay != "") {
-				t.Errorf("just before the delay ends: presented %v, pending %q", isPresented(), w.tls.Pending)
+			if isPresented() {
+				t.Error("the members present the new certificate before the delay has ended")
 			}
+			if wantPending := x.trustDelay == ""; (w.tls.Pending != "") != wantPending {
+				t.Errorf("before the delay ends: Pending = %q, want non-empty = %t", w.tls.Pending, wantPending)
+			}
+
 			w.pass(time.Second)
-			if !isPresented() || w.tls.Pending != "" {
-				t.Errorf("after the delay: presented %v, pending %q", isPresented(), w.tls.Pending)
+			if !isPresented() {
+				t.Error("the members do not present the new certificate after the delay")
+			}
+			if w.tls.Pending != "" {
+				t.Errorf("after the delay: Pending = %q, want none", w.tls.Pending)
 			}
 		})
 	}

@@ -154,7 +154,7 @@ func (w *world) pass(d time.Duration) {
 func (w *world) check() {
 	w.t.Helper()
 	if err := w.failure(); err != nil {
-		w.t.Fatalf("%s: %v; status: %+v", formatTime(w.Now), err, w.tls.Status)
+		w.t.Fatalf("at %s a connection fails: %v; status: %+v", formatTime(w.Now), err, w.tls.Status)
 	}
 }
 
@@ -230,9 +230,11 @@ func (w *world) wantOnlyNewCAs(old Data) {
 	w.t.Helper()
 	w.wantRotation("")
 	for i, cas := range [][]byte{w.Directory[pki.FileMemberCA], w.Directory[pki.FileClientCA], w.client[keyCA]} {
-		if len(parse(cas)) != 1 || bytes.Equal(cas, old[pki.FileMemberCA]) ||
-			bytes.Equal(cas, old[pki.FileClientCA]) {
-			w.t.Fatalf("bundle %d has %d CAs, or an old one", i, len(parse(cas)))
+		if got := len(parse(cas)); got != 1 {
+			w.t.Fatalf("bundle %d has %d CAs, want 1", i, got)
+		}
+		if bytes.Equal(cas, old[pki.FileMemberCA]) || bytes.Equal(cas, old[pki.FileClientCA]) {
+			w.t.Fatalf("bundle %d has an old CA, want a new CA", i)
 		}
 	}
 }
