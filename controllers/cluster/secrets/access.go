@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// addChosenClients adds the Secrets whose names the spec chooses. The CRD keeps these names apart from each other, and
-// from the operator's other Secrets.
+// addChosenClients adds the client Secrets whose names are specified in the spec. CRD validation ensures that these
+// names differ from each other and from the names of the operator's other Secrets.
 func (s *Set) addChosenClients() {
 	if name := string(s.cluster.Spec.TLS.SharedCASecretName); name != "" {
 		s.clients[name] = userLeaf(api.RootUser)
@@ -31,15 +31,16 @@ func (s *Set) addChosenClients() {
 	}
 }
 
-// addAccessClients adds the Secrets for the ServiceAccounts of spec.access that choose none. A signer creates none, but
-// keeps those that it has found: Pods still mount them after an upgrade of Kubernetes.
+// addAccessClients adds a client Secret for each ServiceAccount in spec.access that does not specify a Secret. An
+// operator that signs Pod certificates creates no such Secrets. However, it keeps the existing Secrets, because Pods
+// still mount them after a Kubernetes upgrade has made Pod certificates available.
 func (s *Set) addAccessClients() {
 	for _, e := range s.cluster.AccessEntries() {
 		if e.ServiceAccount == "" || e.Certificate != nil {
 			continue
 		}
 
-		// The names of clusters and namespaces contain no dot, so no other Secret of the operator has this name.
+		// Cluster and namespace names contain no dot, so this name cannot collide with another Secret of the operator.
 		name := fmt.Sprintf("%s-client.%s.%s", s.cluster.Name, e.Namespace, e.ServiceAccount)
 		if !s.store.Signer || s.owned(name) != nil {
 			s.clients[name] = leafOf(e)
@@ -56,11 +57,12 @@ func leafOf(e api.AccessEntry) pki.Leaf {
 
 func userLeaf(name string) pki.Leaf { return pki.Leaf{CommonName: name, Client: true} }
 
-// trustBundle is the ClusterTrustBundle of a RaftCluster, the ca.crt of Pods with projected certificates.
+// trustBundle is the RaftCluster's ClusterTrustBundle. Pods that use projected certificates mount it as their ca.crt.
 type trustBundle struct {
-	// object has no UID if the bundle does not exist. It is nil if the operator is not a signer.
+	// object has no UID if the ClusterTrustBundle does not exist. It is nil if the operator does not sign Pod
+	// certificates.
 	object *certificatesv1.ClusterTrustBundle
-	// err is why it could not be read. This does not stop the renewal of certificates.
+	// err is the error from reading the object. It does not stop certificate renewal.
 	err error
 }
 
@@ -86,13 +88,15 @@ func (s *Set) readTrustBundle(ctx context.Context, from client.Reader) trustBund
 	return trustBundle{object: b, err: client.IgnoreNotFound(from.Get(ctx, client.ObjectKeyFromObject(b), b))}
 }
 
-// trustBundleOutdated reports whether the trust bundle should have other CAs than it is known to have.
+// trustBundleOutdated reports whether the ClusterTrustBundle, as last read or written, has different CAs than the
+// state.
 func (s *Set) trustBundleOutdated() bool {
 	return s.bundle.object != nil && s.state != nil &&
 		s.bundle.object.Spec.TrustBundle != s.state.TrustBundle()
 }
 
-// publishTrustBundle makes the trust bundle match the state. It fails if the bundle has changed since it was read.
+// publishTrustBundle creates or updates the ClusterTrustBundle to match the state. It fails if the object has changed
+// since it was read.
 func (s *Set) publishTrustBundle(ctx context.Context) error {
 	if s.bundle.object == nil {
 		return nil
@@ -120,8 +124,8 @@ func (s *Set) publishTrustBundle(ctx context.Context) error {
 	return nil
 }
 
-// deleteTrustBundle deletes the trust bundle of a deleted RaftCluster, which cannot own an object outside its
-// namespace.
+// deleteTrustBundle deletes the ClusterTrustBundle of a deleted RaftCluster. Kubernetes cannot garbage-collect it,
+// because a namespaced object cannot own a cluster-scoped object.
 func (s *Store) deleteTrustBundle(ctx context.Context, cluster client.ObjectKey) error {
 	if !s.Signer {
 		return nil

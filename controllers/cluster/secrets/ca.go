@@ -15,8 +15,11 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// These labels and api.LabelCluster name the RaftCluster of a Secret with CAs: an owner reference cannot cross
-// namespaces.
+// The CA Secret stores the authority.State of one RaftCluster, including the CA keys. It is in the operator's
+// namespace, so Kubernetes does not garbage-collect it with the RaftCluster, and the operator deletes it in Release.
+
+// These labels and api.LabelCluster identify the RaftCluster to which a CA Secret belongs. They replace an owner
+// reference, which cannot cross namespaces.
 const (
 	labelNamespace = "raftsman.dev/cluster-namespace"
 	labelUID       = "raftsman.dev/cluster-uid"
@@ -46,7 +49,8 @@ func caSecret(namespace string, c *api.RaftCluster, data authority.Data) *corev1
 	}
 }
 
-// getCASecret returns the Secret with the CAs of a RaftCluster; nil if there is none.
+// getCASecret returns the cluster's CA Secret from the operator's namespace, or nil if it does not exist. It returns an
+// error that matches errForeign if an unrelated Secret has that name.
 func getCASecret(
 	ctx context.Context,
 	from client.Reader,
@@ -60,9 +64,9 @@ func getCASecret(
 	return secret, err
 }
 
-// CheckCAs returns nil if this operator can continue with the members' certificates, or if there are none. Otherwise it
-// returns ErrNoCAs, the error of reading the Secrets, or an error that says that its CAs are outdated. Outdated CAs
-// would take back a rotation or a revocation.
+// CheckCAs returns nil if this operator's CAs match the members' certificates, or if the members have no certificates.
+// Otherwise it returns ErrNoCAs, the error from reading the Secrets, or an error that reports the CAs as outdated.
+// Using outdated CAs would undo a rotation or a revocation.
 func (s *Set) CheckCAs() error {
 	member := s.memberSecret()
 	switch {
@@ -79,10 +83,12 @@ func (s *Set) CheckCAs() error {
 	return nil
 }
 
-// PodIssuer returns the CA that signs the client certificates of a RaftCluster now, and describes the certificates of
-// the Pods of a ServiceAccount. namespace is the operator's. Certificates may live for up to
-// authority.PodCertificateLifetime. It returns ErrNoCAs if the CAs do not exist yet or the ServiceAccount has no
-// grant yet, and another error if their Secret cannot be read or has another owner.
+// PodIssuer returns the CA that currently signs the cluster's client certificates, and the certificate template for
+// Pods that run as account. namespace is the operator's namespace. The certificates may be valid for up to
+// authority.PodCertificateLifetime.
+//
+// It returns ErrNoCAs if the CAs do not exist yet or the ServiceAccount has no grant yet (see pki.Grants). It returns
+// another error if the CA Secret cannot be read or has another owner.
 func PodIssuer(
 	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
 ) (*pki.CA, pki.Leaf, error) {
@@ -106,11 +112,12 @@ func PodIssuer(
 	return state.ClientIssuer.CA, leaf, nil
 }
 
-// Release deletes the CAs of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan:
-// the members may still run, and a new RaftCluster adopts them. It returns the errors of the API server, except for
-// missing objects.
+// Release deletes the cluster's CA Secret and ClusterTrustBundle if the RaftCluster no longer exists. It keeps them
+// while the members' Secret is orphaned, because the members may still be running, and a new RaftCluster can adopt
+// them. It returns any API server error other than NotFound.
 func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
-	// The CAs are read first: if a new RaftCluster takes them over after the checks, the deletion fails.
+	// Read the CA Secret first. If a new RaftCluster takes it over after the checks below, its resource version changes
+	// and the deletion fails.
 	secret, caErr := getCASecret(ctx, s.Live, s.Namespace, cluster)
 	if live, err := s.getCluster(ctx, cluster); live != nil || err != nil {
 		return err
@@ -132,15 +139,19 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 		return nil
 	}
 
-	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the CAs
+	if err := s.deleteTrustBundle(ctx, cluster); err != nil {
+		// Delete the ClusterTrustBundle first, because ReleaseAll finds it only through the CA Secret.
 		return err
 	}
 	return deleteSecret(ctx, s.Objects, secret)
 }
 
-// ReleaseAll calls Release for all CAs of a namespace's RaftClusters; "" stands for all namespaces. It finds those
-// that were deleted while no operator ran. A finalizer would block their deletion instead. It continues after an error,
-// and returns all of them. It skips the RaftClusters for which exists returns true, without a request.
+// ReleaseAll calls Release for every RaftCluster in namespace that has a CA Secret. An empty namespace means all
+// namespaces. This cleans up after RaftClusters that were deleted while no operator was running, whose deletion a
+// finalizer would have blocked.
+//
+// RaftClusters for which exists returns true are skipped without a request to the API server. ReleaseAll continues
+// after an error, and returns all errors.
 func (s *Store) ReleaseAll(ctx context.Context, namespace string, exists func(client.ObjectKey) bool) error {
 	list := &metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
 	err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster})
@@ -160,7 +171,7 @@ func (s *Store) ReleaseAll(ctx context.Context, namespace string, exists func(cl
 	return errors.Join(errs...)
 }
 
-// getCluster returns the metadata of a RaftCluster; nil if it does not exist.
+// getCluster returns the RaftCluster's metadata from the API server, or nil if it does not exist.
 func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.PartialObjectMetadata, error) {
 	live := &metav1.PartialObjectMetadata{
 		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion().String(), Kind: api.Kind},
@@ -171,7 +182,7 @@ func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.P
 	return live, nil
 }
 
-// deleteSecret deletes a Secret unless it has changed since it was read.
+// deleteSecret deletes secret unless it has changed since it was read.
 func deleteSecret(ctx context.Context, objects client.Writer, secret *corev1.Secret) error {
 	err := objects.Delete(ctx, secret, client.Preconditions{
 		UID:             &secret.UID,

@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// stalledCache writes to a server, and reads what the server had earlier.
+// stalledCache is a client that writes to the fake API server, but reads from an earlier snapshot of it.
 type stalledCache struct {
 	*server
 	earlier *server
@@ -28,13 +28,14 @@ func (c stalledCache) Get(ctx context.Context, key client.ObjectKey, into client
 	return c.earlier.Get(ctx, key, into)
 }
 
-// TestOutdatedCAsAreNotPublished renews the certificates, while the cache receives only one of the changes. The copies
-// then look like Secrets that need a repair.
+// The certificates are renewed while the cache receives the update of only one Secret. In the cache, the copies then
+// disagree with the state, but the operator must not "repair" them.
 func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	for _, received := range []string{"demo-client", "demo-member", caSecretName} {
 		s, store, reconcile := start(t)
 		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
-		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now()) // uses the signing key
+		// Marks the signing key as used.
+		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now())
 
 		cache, old := stall(s), s.clientKey()
 		reconcile(80)
@@ -66,7 +67,7 @@ func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
 		t.Fatal("the new password was not read")
 	}
 
-	delete(s.secrets, "login") // the user keeps the password of the state
+	delete(s.secrets, "login") // the user keeps the password that is stored in the state
 	if reconcile(0).Passwords.Hashes["shop"] != current {
 		t.Error("the old password has returned")
 	}

@@ -16,20 +16,21 @@ import (
 	"raftsman.dev/controllers/cluster/authority"
 )
 
-// operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
+// operatorLifetime is the lifetime of the client certificates with which the operator connects to members. Their keys
+// never leave the process.
 const operatorLifetime = time.Hour
 
-// maxHeaderBytes bounds the headers of a member's response. admin.Client bounds its body.
+// maxHeaderBytes limits the size of a member's response headers. admin.Client limits the size of the body.
 const maxHeaderBytes = 16 << 10
 
-// httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the
-// CAs cannot be read. The zero value is ready to use.
+// httpClients caches one HTTP client for each cluster. A reconcile therefore needs no new certificate, and can reach
+// the members even while the CAs cannot be read. The zero value is ready to use.
 type httpClients struct {
 	mu  sync.Mutex
 	all map[client.ObjectKey]httpClient
 }
 
-// httpClient is an HTTP client with the CAs from which it was made.
+// httpClient is a cached HTTP client, together with the CAs from which it was built.
 type httpClient struct {
 	http     *http.Client
 	uid      types.UID
@@ -37,10 +38,12 @@ type httpClient struct {
 	issuedAt time.Time
 }
 
-// memberCAs is the part of a state that connections to the members need. The zero value stands for none.
+// memberCAs is the part of an authority.State that is needed to connect to the members. The zero value means that no
+// CAs are known.
 type memberCAs struct {
 	issuer *pki.CA
-	// trusted stays in PEM: it may have the user's CAs, which take several times the memory when they are parsed.
+	// trusted is kept as PEM, because it may contain user-provided CAs, which take several times as much memory when
+	// parsed.
 	trusted []byte
 }
 
@@ -51,9 +54,9 @@ func (r memberCAs) equal(other memberCAs) bool {
 	return bytes.Equal(r.issuer.Cert, other.issuer.Cert) && bytes.Equal(r.trusted, other.trusted)
 }
 
-// client returns the client for a cluster, also with an error. The client is replaced when the CAs change or its
-// certificate must be renewed. If state is nil, the previous one applies; without any, the client trusts no
-// certificate.
+// client returns the HTTP client for cluster c. The result is non-nil even if there is an error. The cached client is
+// replaced when the CAs change or its certificate is due for renewal. If state is nil, the previous CAs are used. If
+// there are none, the client trusts no certificate.
 func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -94,7 +97,7 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 	if cs.all == nil {
 		cs.all = map[client.ObjectKey]httpClient{}
 	}
-	// Certificates expire by the wall clock, so the monotonic reading is removed.
+	// Certificates expire by the wall clock, so strip the monotonic clock reading.
 	cs.all[key] = httpClient{http: next, uid: c.UID, cas: cas, issuedAt: now.Round(0)}
 	return next, nil
 }
@@ -105,8 +108,8 @@ func (cs *httpClients) forget(key client.ObjectKey) {
 	delete(cs.all, key)
 }
 
-// dialConfig returns the configuration for connections to the members of a cluster, with a new certificate of the
-// operator. After an error it has no certificate.
+// dialConfig returns the TLS configuration for connections to the cluster's members, with a newly issued operator
+// certificate. If it returns an error, the configuration has no certificate.
 func (r memberCAs) dialConfig(cluster string, now time.Time) (*tls.Config, error) {
 	own, err := r.issue(cluster, now)
 	config := pki.DialConfig(cluster, own, nil, time.Now)
@@ -118,6 +121,7 @@ func (r memberCAs) dialConfig(cluster string, now time.Time) (*tls.Config, error
 	return config, err
 }
 
+// issue creates a client certificate for the operator. It returns an empty certificate if no CA is known.
 func (r memberCAs) issue(cluster string, now time.Time) (tls.Certificate, error) {
 	if r.issuer == nil {
 		return tls.Certificate{}, nil

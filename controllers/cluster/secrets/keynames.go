@@ -10,21 +10,22 @@ import (
 	"raftsman.dev/controllers/cluster/authority"
 )
 
-// renameKeys gives a Secret the keys that the spec chooses, and records them in it. The Secret is opaque: the type of
-// a Secret is immutable, and that for TLS would keep its keys from being renamed.
+// renameKeys renames the data keys of secret as the spec specifies, and records the mapping in an annotation. It makes
+// the Secret opaque, because the type of a Secret is immutable, and the type kubernetes.io/tls would prevent renaming
+// the keys later.
 func renameKeys(secret *corev1.Secret, names authority.KeyNames) {
 	renamed := authority.Data{}
 	for key, value := range secret.Data {
 		renamed[names[key]] = value
 	}
-	record, _ := json.Marshal(names) // a map of strings is always encoded
+	record, _ := json.Marshal(names) // encoding a map of strings cannot fail
 
 	secret.Data = renamed
 	secret.Type = corev1.SecretTypeOpaque
 	metav1.SetMetaDataAnnotation(&secret.ObjectMeta, api.AnnotationKeyNames, string(record))
 }
 
-// recordedKeys returns the keys that renameKeys has given a Secret; nil if it has no valid record.
+// recordedKeys returns the mapping that renameKeys recorded in secret, or nil if the annotation is missing or invalid.
 func recordedKeys(secret *corev1.Secret) (names authority.KeyNames) {
 	if json.Unmarshal([]byte(secret.Annotations[api.AnnotationKeyNames]), &names) != nil {
 		return nil
@@ -32,7 +33,7 @@ func recordedKeys(secret *corev1.Secret) (names authority.KeyNames) {
 	return names
 }
 
-// originalData returns the data of a Secret with the keys that it had before renameKeys.
+// originalData returns the data of secret under the keys that it had before renameKeys.
 func originalData(secret *corev1.Secret) authority.Data {
 	names := recordedKeys(secret)
 	if names == nil {

@@ -1,11 +1,12 @@
-// Package secrets reads and writes the Secrets of a RaftCluster for package authority, creates the key that signs its
-// backups, and holds the operator's own certificates. Its errors are part of the observation: they never stop a
-// reconcile.
+// Package secrets reads and writes the Secrets of a RaftCluster. It supplies the input for package authority and stores
+// the results, creates the backup signing key, and holds the operator's own client certificates. Errors are reported as
+// part of the observation, and never stop a reconcile.
 //
-// The state (CAs, certificates and hashes of passwords) is one Secret in the operator's namespace. It is always read
-// from the API server, so an outdated cache cannot bring back an old CA or password. The user's Secrets are read there
-// too, because they have no label by which a cache could select them. The copies of the state in the cluster's
-// namespace come from the cache while they match the state.
+// The state (CAs, certificates and password hashes) is stored in one Secret in the operator's namespace, the CA Secret.
+// The CA Secret is always read from the API server, so that an outdated cache cannot bring back an old CA or password.
+// User-provided Secrets are also read from the API server, because they have no label by which a cache could select
+// them. The members' Secret and the client Secrets in the cluster's namespace are copies of parts of the state. These
+// copies are read from the cache as long as they match the state.
 package secrets
 
 import (
@@ -29,68 +30,71 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// timeout bounds Load and Sync, so that a slow admission webhook or key management service does not block the
-// reconcile.
+// timeout limits the duration of Load and Sync, so that a slow admission webhook or key management service does not
+// block the reconcile.
 const timeout = 15 * time.Second
 
-// errForeign means that a Secret of another owner has a name that the operator needs.
+// errForeign means that the operator needs a Secret name that is taken by a Secret with another owner.
 var errForeign = errors.New("exists but does not belong to this RaftCluster")
 
-// foreign returns the error for such a Secret. named is what its name comes from.
+// foreignSecretError returns an errForeign for the named Secret. named describes what the user can rename to avoid the
+// collision.
 func foreign(name, named string) error {
 	return fmt.Errorf("a Secret %s %w: delete it, or choose another name for %s", name, errForeign, named)
 }
 
 // Store gives access to the Secrets of RaftClusters. It is safe for concurrent use.
 type Store struct {
-	// Objects reads from the cache, and writes. Live reads from the API server.
+	// Objects reads from the cache and performs all writes. Live reads from the API server.
 	Objects client.Client
 	Live    client.Reader
-	// Namespace is the operator's own, which holds the CAs.
+	// Namespace is the operator's namespace, which holds the CA Secrets.
 	Namespace string
-	// Metadata is added to the CAs and to ClusterTrustBundles. The metadata of a RaftCluster is not: other
-	// controllers act on labels and annotations, and its owner has no rights outside its namespace.
+	// Metadata is added to the CA Secrets and ClusterTrustBundles. A RaftCluster's spec.commonMetadata is not added to
+	// them, because other controllers act on labels and annotations, and the RaftCluster's owner has no rights outside
+	// its namespace.
 	Metadata api.Metadata
-	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of
-	// Secrets.
+	// Signer is true if the operator signs Pod certificates. The ServiceAccounts in spec.access then need a
+	// ClusterTrustBundle instead of Secrets.
 	Signer bool
 
 	http httpClients
 }
 
-// Set is the Secrets of one RaftCluster during one reconcile.
+// Set holds the Secrets of one RaftCluster during one reconcile.
 type Set struct {
-	// HTTP sends requests to the members, as the operator of this cluster.
+	// HTTP sends requests to the members, authenticated as the operator of this cluster.
 	HTTP *http.Client
 
 	store   *Store
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
-	// keyNames has an entry for each of the clients whose name the spec chooses.
+	// keyNames holds the data keys of each client Secret whose name is specified in the spec.
 	keyNames map[string]authority.KeyNames
 	bundle   trustBundle
-	// found are the existing Secrets with names that the operator uses, of any owner. own are those that the user
-	// provides.
+	// found holds the existing Secrets, of any owner, whose names the operator uses. userSecrets holds the data of the
+	// user-provided Secrets.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
-	// unreadable says for some of the user's Secrets why they could not be read.
+	// unreadable holds the error for each user-provided Secret that could not be read.
 	unreadable map[string]error
-	// caSecret is the Secret that stores state. Each is nil if there is none.
+	// caSecret is the Secret that stores state. Either may be nil.
 	caSecret *corev1.Secret
 	state    *authority.State
-	// err is why the Secrets could not be read. Nothing is written then.
+	// err is the error from reading the Secrets. If it is set, nothing is written.
 	err error
 }
 
-// Load reads the Secrets of a RaftCluster. If that fails, the operator connects to the members with the CAs that it
-// has read before.
+// Load reads the Secrets of cluster c. If that fails, Set.HTTP still connects to the members with the CAs that were
+// read earlier.
 func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	set := s.readState(ctx, c, s.Objects)
 	if !set.copiesMatchState() {
-		// A copy needs a write, or the cache is behind, or a Secret lacks the label. Only the API server can say which.
+		// Either a copy needs to be written, or the cache is behind, or a Secret lacks the label that the cache
+		// selects. Read from the API server to find out.
 		set = s.readState(ctx, c, s.Live)
 	}
 	set.readOwn(ctx)
@@ -112,20 +116,21 @@ func (s *Store) readState(ctx context.Context, c *api.RaftCluster, copies client
 	set.addChosenClients()
 	set.addAccessClients()
 
-	// The copies are read before the state. If another operator publishes a newer state, their resource versions then
-	// keep this operator from publishing an older state after it.
+	// Read the copies before the state. If another operator publishes a newer state in the meantime, the copies'
+	// resource versions are outdated, which keeps this operator from overwriting them with an older state.
 	names := append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name))
 	copiesErr := set.read(ctx, copies, names)
 	set.bundle = set.readTrustBundle(ctx, copies)
 	caErr := set.readCAs(ctx)
 	unwantedErr := set.read(ctx, s.Live, set.unwanted())
-	set.addAccessClients() // now those that a signer keeps
+	set.addAccessClients() // again, to add the existing Secrets that a signing operator keeps
 
 	set.err = errors.Join(copiesErr, caErr, unwantedErr)
 	return set
 }
 
-// copiesMatchState reports whether this RaftCluster has a state of its own, and every copy exists and has its contents.
+// copiesMatchState reports whether the stored state belongs to this RaftCluster, and every copy exists and matches the
+// state.
 func (s *Set) copiesMatchState() bool {
 	if s.err != nil || s.state == nil || s.caSecret.Labels[labelUID] != string(s.cluster.UID) {
 		return false
@@ -139,7 +144,7 @@ func (s *Set) copiesMatchState() bool {
 	return len(s.damaged()) == 0 && !s.trustBundleOutdated()
 }
 
-// IsMissing reports whether a Secret in the cluster's namespace is known not to exist.
+// IsMissing reports whether the API server confirms that the named Secret does not exist in the cluster's namespace.
 func (s *Set) IsMissing(ctx context.Context, name string) bool {
 	secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
 	return secret == nil && err == nil
@@ -154,7 +159,7 @@ func (s *Set) read(ctx context.Context, from client.Reader, names []string) (err
 	return nil
 }
 
-// readOwn reads the user's Secrets that the spec names. Package authority reports those that are missing.
+// readUserSecrets reads the user-provided Secrets that the spec refers to. Package authority reports missing Secrets.
 func (s *Set) readOwn(ctx context.Context) {
 	s.unreadable = map[string]error{}
 	for _, name := range authority.OwnSecretNames(s.cluster) {
@@ -166,10 +171,12 @@ func (s *Set) readOwn(ctx context.Context) {
 	}
 }
 
-// readCAs reads the state. The state of a deleted RaftCluster of the same name counts only if its members' Secret was
-// kept, as by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new
-// cluster. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the
-// keys of the previous owner.
+// readCAs reads the state from the CA Secret.
+//
+// The state may have been left by a deleted RaftCluster of the same name. Such a state is used only if the members'
+// Secret was kept, for example by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give
+// access to the new cluster. The proof that the Secret was kept is its private key. Labels are no proof, because the
+// next owner of the namespace could set them, and would then receive the previous owner's keys.
 func (s *Set) readCAs(ctx context.Context) (err error) {
 	s.caSecret, err = getCASecret(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
 	if s.caSecret == nil {
@@ -184,7 +191,8 @@ func (s *Set) readCAs(ctx context.Context) (err error) {
 	return nil
 }
 
-// unwanted returns the names of the client Secrets that are to be deleted.
+// unwanted returns the names of the client Secrets that are in the state but no longer in the spec, and must be
+// deleted.
 func (s *Set) unwanted() (names []string) {
 	if s.state != nil {
 		for _, name := range slices.Sorted(maps.Keys(s.state.Clients)) {
@@ -200,7 +208,7 @@ func (s *Set) memberSecret() *corev1.Secret {
 	return s.owned(resource.MemberSecretName(s.cluster.Name))
 }
 
-// owned returns the Secret with a name if it belongs to this RaftCluster; otherwise nil.
+// owned returns the named Secret if it exists and belongs to this RaftCluster, and nil otherwise.
 func (s *Set) owned(name string) *corev1.Secret {
 	if secret := s.found[name]; secret != nil && resource.BelongsTo(s.cluster, secret) {
 		return secret
@@ -208,7 +216,7 @@ func (s *Set) owned(name string) *corev1.Secret {
 	return nil
 }
 
-// input returns the input of package authority, including the writes so far.
+// input builds the input for package authority. It reflects the writes that the Set has made so far.
 func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 	in := authority.Input{
 		Cluster:             s.cluster,
@@ -235,7 +243,7 @@ func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 	return in
 }
 
-// get returns a Secret; nil if it does not exist.
+// get returns the named Secret, or nil if it does not exist.
 func get(ctx context.Context, from client.Reader, namespace, name string) (*corev1.Secret, error) {
 	secret := &corev1.Secret{}
 	err := from.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, secret)

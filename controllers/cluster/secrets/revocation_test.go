@@ -10,7 +10,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// podCertificate returns a certificate as the signer issues it.
+// podCertificate issues a certificate for the ServiceAccount in the same way as the Pod certificate signer.
 func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 	name := pki.ServiceAccount{Namespace: s.cluster.Namespace, Name: account}
 	ca, leaf, err := PodIssuer(t.Context(), s, "operator", s.cluster, name)
@@ -22,7 +22,7 @@ func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 	return pair.Cert, err
 }
 
-// admit returns why members with the current Secret reject a client certificate, apart from its expiry.
+// admit returns an error if members with the current Secret would reject the PEM client certificate. It ignores expiry.
 func (s *server) admit(text []byte) error {
 	files := s.secrets["demo-member"].Data
 	chain, chainErr := pki.ParseCertificates(text)
@@ -45,8 +45,8 @@ func certificateEntry(user, secret string) api.AccessEntry {
 	}}
 }
 
-// TestChangedEntryRevokes: all certificates that an entry has ever got are revoked when it changes its holder, also
-// after the entry is back and the CAs are lost. No other certificate is.
+// When the holder of an access entry changes, all certificates ever issued for that entry are revoked. They stay
+// revoked after the entry is restored and after the CAs are lost. No other certificate is revoked.
 func TestChangedEntryRevokes(t *testing.T) {
 	root, shop := certificateEntry("root", "app"), certificateEntry("shop", "app")
 	password := api.AccessEntry{User: "shop", Password: &api.PasswordSource{SecretName: "login", Key: "p"}}
@@ -77,6 +77,8 @@ func TestChangedEntryRevokes(t *testing.T) {
 				reconcile(days)
 			}
 
+			// Collect two certificates of the entry, from before and after a renewal, and certificates of other
+			// holders.
 			apply(0, c.before)
 			copies := [][]byte{inSecret("app")}
 			others := [][]byte{inSecret("other"), inSecret("demo-client")}
@@ -118,6 +120,7 @@ func TestPodCertificatesStayRevoked(t *testing.T) {
 		t.Errorf("a certificate without a grant: %v", err)
 	}
 
+	// Issue one certificate, remove and add the entry again, and issue another certificate.
 	var issued [][]byte
 	for range 2 {
 		s.cluster.Spec.Access = nil
@@ -137,7 +140,7 @@ func TestPodCertificatesStayRevoked(t *testing.T) {
 	}
 }
 
-// TestRevocationIsNotConfirmedEarly: the status waits for every write on which a revocation depends.
+// The status reports a revocation as pending until every write on which it depends has succeeded.
 func TestRevocationIsNotConfirmedEarly(t *testing.T) {
 	s, _, reconcile := start(t)
 	s.cluster.Spec.Access = []api.AccessEntry{certificateEntry("root", "app")}

@@ -23,8 +23,8 @@ import (
 
 const caSecretName = "raftsman-ca.shop.demo"
 
-// server is an API server with one RaftCluster. It rejects reads of the Secret unreadable and writes of the Secret
-// unwritable.
+// server is a fake API server with one RaftCluster. It fails reads of the Secret whose name is in unreadable, and
+// writes of the Secret whose name is in unwritable.
 type server struct {
 	client.Client
 	cluster                *api.RaftCluster
@@ -70,7 +70,8 @@ func (s *server) Delete(_ context.Context, o client.Object, _ ...client.DeleteOp
 
 func (s *server) clientKey() []byte { return s.secrets["demo-client"].Data["tls.key"] }
 
-// start returns a cluster that has its Secrets, and a function that reconciles it some days from now.
+// start returns a server with a cluster whose Secrets have been created, a Store for it, and a function that reconciles
+// the cluster as if the given number of days had passed since now.
 func start(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
 	s := &server{
 		secrets: map[string]*corev1.Secret{},
@@ -103,8 +104,8 @@ func TestUnreadableCAsAreNotLost(t *testing.T) {
 	}
 }
 
-// TestNoWriteAfterMove: the request for a move stops no renewal, but an operator that may have missed the move itself
-// writes nothing.
+// A request to move the cluster to another operator does not stop renewals. However, an operator whose view of the
+// RaftCluster is outdated may have missed the move itself, and must write nothing.
 func TestNoWriteAfterMove(t *testing.T) {
 	s, store, reconcile := start(t)
 	s.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "other"}
@@ -126,6 +127,7 @@ func TestNoWriteAfterMove(t *testing.T) {
 func TestFailedWrites(t *testing.T) {
 	s, _, reconcile := start(t)
 	key := s.clientKey()
+	// If the state cannot be stored, the deleted client Secret is restored from the previous state.
 	s.unwritable = caSecretName
 	delete(s.secrets, "demo-client")
 	reconcile(80)
@@ -133,6 +135,7 @@ func TestFailedWrites(t *testing.T) {
 		t.Error("a state was published that is not stored")
 	}
 
+	// If one copy cannot be written, the others are written nevertheless.
 	s.unwritable = "demo-member"
 	got := reconcile(80).Status.Problem
 	if bytes.Equal(s.clientKey(), key) || !strings.Contains(got, "write Secret shop/demo-member") ||
@@ -141,6 +144,7 @@ func TestFailedWrites(t *testing.T) {
 	}
 }
 
+// A recreated RaftCluster inherits the CAs of its predecessor only if the members' Secret was orphaned.
 func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 	for _, orphaned := range []bool{false, true} {
 		s, _, reconcile := start(t)
@@ -167,8 +171,8 @@ func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 	}
 }
 
-// TestForgedOrphanReceivesNoKeys recreates the namespace before the CAs are deleted. Its new owner knows all but the
-// keys.
+// The namespace is recreated before the CA Secret is deleted. Its new owner forges an orphaned members' Secret that is
+// complete except for the private keys.
 func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 	s, _, reconcile := start(t)
 	forged := s.secrets["demo-member"]
@@ -203,6 +207,7 @@ func TestAccessSecrets(t *testing.T) {
 		t.Fatal("the Secrets were not created")
 	}
 
+	// The operator starts to sign Pod certificates, but cannot read the ClusterTrustBundle.
 	key := s.secrets[app].Data["tls.key"]
 	store.Signer, s.unreadable = true, "raftsman.dev:client:shop.demo"
 	delete(s.secrets, web)
@@ -221,7 +226,7 @@ func TestAccessSecrets(t *testing.T) {
 	}
 }
 
-// chooseSecret makes the spec ask for the Secret app, with a prefix before its keys.
+// chooseSecret makes the spec request a client Secret named "app", whose data keys start with prefix.
 func (s *server) chooseSecret(prefix api.SecretKey) {
 	s.cluster.Spec.Access = []api.AccessEntry{{
 		User: "shop",
@@ -243,6 +248,7 @@ func TestChosenSecret(t *testing.T) {
 		t.Fatalf("the certificate does not belong to the user: %v", err)
 	}
 
+	// Renaming the keys keeps the certificate and the keys that others have added.
 	s.secrets["app"].Data["added"] = []byte("by another program")
 	s.chooseSecret("new-")
 	if damaged := store.Load(t.Context(), s.cluster).damaged(); damaged != nil {
@@ -297,7 +303,8 @@ func TestOperatorRenewsItsCertificate(t *testing.T) {
 	}
 }
 
-// TestUnreadableSecretIsNotMissing: a throttled request says nothing about a user's Secret, or about the spec.
+// A failed read, for example a throttled request, does not mean that the user's Secret is missing or that the spec is
+// invalid.
 func TestUnreadableSecretIsNotMissing(t *testing.T) {
 	for name, spec := range map[string]api.RaftClusterSpec{
 		"certificate":     {TLS: api.TLSSpec{ServerSecretName: "own"}},

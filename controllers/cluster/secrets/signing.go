@@ -19,15 +19,16 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// syncSigningKey describes the key that signs backups, and creates the operator's own if it is missing and create is
-// true. It never changes the data of an existing Secret, or deletes it, whatever its owner and contents: stored backups
-// depend on that key. Errors of the API server keep the last known public key.
+// syncSigningKey returns the status of the backup signing key. If create is true, the key's Secret is missing and the
+// user does not provide a key, it generates a key. It never changes the data of an existing Secret or deletes it,
+// whatever its owner and contents, because stored backups depend on that key. After an API server error, the status
+// keeps the last known public key.
 func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.SigningStatus {
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
 
 	secret, err := get(ctx, s.store.Objects, s.cluster.Namespace, name)
-	if secret == nil { // the cache lacks a user's Secret, and a Secret that was just created
+	if secret == nil { // user-provided and newly created Secrets are not in the cache
 		secret, err = get(ctx, s.store.Live, s.cluster.Namespace, name)
 	}
 
@@ -54,10 +55,10 @@ func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.
 	return api.SigningStatus{PublicKey: key}
 }
 
-// ErrInvalidKey matches the error for a Secret without a valid signing key.
+// ErrInvalidKey is wrapped by the error for a Secret that contains no valid signing key.
 var ErrInvalidKey = errors.New("cannot use " + resource.SigningKeyFile)
 
-// publicKeyOf returns the public half of the signing key in a Secret. The error matches ErrInvalidKey.
+// publicKeyOf returns the public half of the signing key in secret. Any error matches ErrInvalidKey.
 func publicKeyOf(secret *corev1.Secret) (api.PublicKey, error) {
 	key, err := pki.ParseSigningKey(secret.Data[resource.SigningKeyFile])
 	if err != nil {
@@ -69,10 +70,11 @@ func publicKeyOf(secret *corev1.Secret) (api.PublicKey, error) {
 	return api.PublicKey(base64.StdEncoding.EncodeToString(block.Bytes)), nil
 }
 
-// SurvivingKey returns the public key with which an earlier cluster of the same name has signed; empty if its Secret
-// was lost. The age of the Secret does not show that: a RaftCluster whose restore has failed leaves a new key behind.
+// SurvivingKey returns the public key with which an earlier cluster of the same name signed its backups, or "" if that
+// key's Secret was lost. A key that no initialized cluster has used yet is recognized by an annotation, and is not
+// returned. The Secret's age would not be enough, because a RaftCluster whose restore failed leaves a new key behind.
 //
-// The error matches ErrInvalidKey, or comes from the API server.
+// Any error either matches ErrInvalidKey or comes from the API server.
 func SurvivingKey(ctx context.Context, live client.Reader, c *api.RaftCluster) (api.PublicKey, error) {
 	secret, err := get(ctx, live, c.Namespace, resource.SigningSecretName(c))
 	if secret == nil {
@@ -86,9 +88,9 @@ func SurvivingKey(ctx context.Context, live client.Reader, c *api.RaftCluster) (
 	return key, nil
 }
 
-// labelSigningKey updates spec.commonMetadata on a Secret that the operator has created, and records that an
-// initialized cluster uses the key. A failure is only logged, because a problem of the signing key would stop backups.
-// The next reconcile tries again.
+// labelSigningKey applies spec.commonMetadata to secret if the operator created it, and removes the unused-key
+// annotation once the cluster is initialized. A failure is only logged, because reporting it as a signing key problem
+// would stop backups. The next reconcile tries again.
 func (s *Set) labelSigningKey(ctx context.Context, secret *corev1.Secret, initialized bool) {
 	common := s.cluster.Spec.CommonMetadata
 	created := !resource.HasOwnSigningKey(s.cluster) && resource.IsOrphan(secret, s.cluster.Name)
@@ -110,6 +112,8 @@ func (s *Set) labelSigningKey(ctx context.Context, secret *corev1.Secret, initia
 	}
 }
 
+// createSigningKey generates a signing key and stores it in a new Secret. If the cluster is not initialized yet, the
+// Secret is annotated as unused (see SurvivingKey).
 func (s *Set) createSigningKey(ctx context.Context, initialized bool) (*corev1.Secret, error) {
 	private, public, err := pki.NewSigningKey()
 	if err != nil {

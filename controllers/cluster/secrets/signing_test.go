@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestSigningKeyIsNeverReplaced checks that neither an error of the API server nor an invalid key leads to a new key.
+// Neither an API server error nor an invalid key causes the operator to generate a new key.
 func TestSigningKeyIsNeverReplaced(t *testing.T) {
 	const name = "demo-backup-signing"
 	s, store, _ := start(t)

@@ -23,23 +23,23 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// reminderInterval is the interval between two annotations of a Pod whose member still reports old files.
+// reminderInterval is how often annotatePods updates the annotation of a Pod whose member still reports old TLS files.
 const reminderInterval = 5 * time.Second
 
 // Result is the outcome of Sync.
 type Result struct {
 	TLS     plan.TLS
 	Signing api.SigningStatus
-	// Issued reports that the members' Secret has got a new certificate.
+	// Issued is true if a new member or server certificate was written to the members' Secret.
 	Issued bool
-	// Repaired names the Secrets that were missing or changed, and have been restored.
+	// Repaired lists the Secrets that were missing or modified, and have been restored.
 	Repaired []string
-	// InProgress reports that a change is on its way to the members, so that the next step may be possible soon.
+	// InProgress is true while a change is on its way to the members, so that the next step may soon be possible.
 	InProgress bool
 }
 
-// Sync stores the next state, copies it into the cluster's Secrets, and makes the kubelets load them. If one write
-// fails, it still tries the others, with the state that is stored.
+// Sync stores the next state, copies it into the cluster's Secrets, and prompts the kubelets to reload them. If one
+// write fails, Sync still attempts the other writes, using the state that is actually stored.
 func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, now time.Time) (r Result) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -53,7 +53,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	after := s.input(seen, now)
 
 	r.TLS = authority.Describe(s.state, after)
-	if s.err != nil { // the certificates still expire
+	if s.err != nil { // keep the last known status, because the certificates still expire
 		r.TLS.Status = *s.cluster.Status.TLS.DeepCopy()
 		r.TLS.Status.Problem = ""
 		r.TLS.Unreadable = true
@@ -62,7 +62,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }
 	r.Issued = changed(pki.FileMemberCert) || changed(pki.FileServerCert)
 
-	if seen.Persisted.Initialized { // before that, they may not have been written yet
+	if seen.Persisted.Initialized { // before that, a missing Secret may simply not have been written yet
 		remaining := s.damaged()
 		r.Repaired = slices.DeleteFunc(damaged, func(name string) bool { return slices.Contains(remaining, name) })
 	}
@@ -97,9 +97,9 @@ func (s *Set) damaged() (names []string) {
 	return names
 }
 
-// writeAll stores the next state and then its copies. It returns the result of each write.
+// writeAll stores the next state and then writes its copies. It returns the result of each write, which may be nil.
 //
-// In the other order, a crash could leave the members with certificates of a CA whose key was never stored.
+// In the opposite order, a crash could leave the members with certificates from a CA whose key was never stored.
 func (s *Set) writeAll(ctx context.Context, in authority.Input) []error {
 	errs := []error{s.advance(ctx, in)}
 	if s.state == nil {
@@ -110,7 +110,7 @@ func (s *Set) writeAll(ctx context.Context, in authority.Input) []error {
 	return append(errs, s.publishTrustBundle(ctx))
 }
 
-// addErrors reports errors in the status, except conflicts, which the next reconcile resolves.
+// addErrors reports errs in the status, except for conflicts, which the next reconcile resolves.
 func (r *Result) addErrors(errs []error) {
 	for _, err := range errs {
 		switch {
@@ -126,7 +126,8 @@ func (r *Result) addErrors(errs []error) {
 	}
 }
 
-// mayWrite reports whether the cluster should have certificates. Once it has some, only its deletion stops their
+// mayWrite reports whether the operator may write the cluster's Secrets. The first certificates wait while the cluster
+// is paused or objects of a deleted predecessor remain. Once a cluster has certificates, only its deletion stops their
 // renewal.
 func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
 	if want.Deleting {
@@ -136,7 +137,7 @@ func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
 	return hadCertificates || (!want.Paused && len(seen.Garbage) == 0)
 }
 
-// advance stores the next state.
+// advance computes the next state and stores it in the CA Secret.
 func (s *Set) advance(ctx context.Context, in authority.Input) error {
 	next, err := authority.Next(s.state, in)
 	if err != nil || next == nil {
@@ -170,8 +171,8 @@ func (s *Set) publish(ctx context.Context) []error {
 	return errs
 }
 
-// publishOne writes one Secret. It replaces the Secret of a deleted RaftCluster of the same name, which Kubernetes is
-// about to delete.
+// publishOne creates or updates the named Secret. It takes over a Secret that belongs to a deleted RaftCluster of the
+// same name, which Kubernetes is about to garbage-collect.
 func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) error {
 	want, named := resource.Secret(s.cluster, name, data), "the RaftCluster"
 	if names := s.keyNames[name]; names != nil {
@@ -197,8 +198,9 @@ func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) 
 	return nil
 }
 
-// write creates or updates a Secret if necessary. It fails if the Secret has changed since it was read. It keeps the
-// keys, labels and annotations that others have added. common is the user's metadata for it.
+// write creates the Secret want, or updates the existing Secret have if necessary. It fails if the Secret has changed
+// since it was read. It keeps the keys, labels and annotations that others have added. common holds the user's
+// additional labels and annotations.
 func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.Metadata) (*corev1.Secret, error) {
 	if have != nil && s.isUpToDate(have, want) && resource.HasMetadata(have.ObjectMeta, common) {
 		return have, nil
@@ -224,7 +226,7 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.M
 	next.OwnerReferences = want.OwnerReferences
 	next.Data = authority.Data{}
 	maps.Copy(next.Data, have.Data)
-	for _, key := range recordedKeys(have) { // a renamed key must not stay behind
+	for _, key := range recordedKeys(have) { // remove the old names of renamed keys
 		delete(next.Data, key)
 	}
 	maps.Copy(next.Data, want.Data)
@@ -234,15 +236,16 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.M
 	return next, nil
 }
 
-// isUpToDate reports whether a Secret has the wanted data, and belongs to this RaftCluster by label or by owner.
+// isUpToDate reports whether have contains the data of want, and belongs to this RaftCluster by label or by owner
+// reference.
 func (s *Set) isUpToDate(have, want *corev1.Secret) bool {
 	hasOwner := want.OwnerReferences == nil || metav1.IsControlledBy(have, s.cluster)
 	hasData := authority.Contains(have.Data, want.Data) && maps.Equal(recordedKeys(have), recordedKeys(want))
 	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && hasData
 }
 
-// checkCluster returns a conflict if the cache has shown an outdated RaftCluster. The operator would otherwise publish
-// an old mode, or become the owner of a Secret again that a deletion has just orphaned.
+// checkCluster returns a conflict error if the cached RaftCluster is outdated. Acting on an outdated RaftCluster could
+// publish an old client mode, or restore the owner reference of a Secret that a deletion has just orphaned.
 func (s *Set) checkCluster(ctx context.Context) error {
 	c := s.cluster
 	live, err := s.store.getCluster(ctx, client.ObjectKeyFromObject(c))
@@ -265,9 +268,9 @@ func (s *Set) mayHaveMoved(live metav1.Object) bool {
 	return requested != "" && requested != s.store.Namespace && live.GetResourceVersion() != s.cluster.ResourceVersion
 }
 
-// annotatePods changes the Pods whose members do not report the members' Secret. The kubelet then updates their volumes
-// at once instead of within a minute. It may see the Pod's change before the Secret's, so the change is repeated while
-// the member reports old files.
+// annotatePods updates an annotation on each Pod whose member has not loaded the current members' Secret. Any change to
+// a Pod makes the kubelet refresh the Pod's Secret volumes immediately, instead of within a minute. The kubelet may see
+// the Pod change before the Secret change, so the annotation is updated again as long as the member reports old files.
 func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) (errs []error) {
 	secret := s.memberSecret()
 	if secret == nil {
@@ -276,7 +279,8 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 
 	digest := pki.Digest(secret.Data)
 	for _, p := range pods {
-		value := digest + "-" + secret.ResourceVersion // an edited Secret is restored with the same digest
+		// Include the resource version, because restoring an edited Secret does not change the digest.
+		value := digest + "-" + secret.ResourceVersion
 		if p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Problem == "" {
 			value += fmt.Sprint("-", now.Truncate(reminderInterval).Unix())
 		}
@@ -296,7 +300,7 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 	return errs
 }
 
-// isBehind reports whether a running member does not report a digest.
+// isBehind reports whether Pod p is running but its member has not reported the TLS files with the given digest.
 func isBehind(p plan.Pod, digest string) bool {
 	return p.Running && !p.Terminating && !authority.Uses(p, digest)
 }
