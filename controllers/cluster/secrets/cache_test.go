@@ -45,8 +45,14 @@ func TestOutdatedCAsAreNotPublished(t *testing.T) {
 
 		s.writes = 0
 		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now().AddDate(0, 0, 80))
-		if s.writes != 0 || bytes.Equal(s.clientKey(), old) || len(got.Repaired) > 0 {
-			t.Errorf("with a current %s: %d writes, result %+v", received, s.writes, got)
+		if s.writes != 0 {
+			t.Errorf("only %s is current in the cache: writes = %d, want 0", received, s.writes)
+		}
+		if bytes.Equal(s.clientKey(), old) {
+			t.Errorf("only %s is current in the cache: the client Secret has the old key, want the new key", received)
+		}
+		if len(got.Repaired) > 0 {
+			t.Errorf("only %s is current in the cache: Repaired = %q, want none", received, got.Repaired)
 		}
 	}
 }
@@ -64,12 +70,12 @@ func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
 	store.Objects = stall(s)
 	current := hashOf("new")
 	if current == old {
-		t.Fatal("the new password was not read")
+		t.Fatal("the hash did not change with the password")
 	}
 
 	delete(s.secrets, "login") // the user keeps the password that is stored in the state
-	if reconcile(0).Passwords.Hashes["shop"] != current {
-		t.Error("the old password has returned")
+	if got := reconcile(0).Passwords.Hashes["shop"]; got != current {
+		t.Errorf("hash = %q, want the current hash %q (the old hash is %q)", got, current, old)
 	}
 }
 
@@ -78,6 +84,6 @@ func TestMatchingCopiesComeFromTheCache(t *testing.T) {
 	store.Objects = stall(s)
 	s.unreadable = "demo-member"
 	if err := store.Load(t.Context(), s.cluster).err; err != nil {
-		t.Error(err)
+		t.Errorf("Load: error = %v, want nil, because the members' Secret is cached", err)
 	}
 }

@@ -47,7 +47,7 @@ func certificateEntry(user, secret string) api.AccessEntry {
 
 // When the holder of an access entry changes, all certificates ever issued for that entry are revoked. They stay
 // revoked after the entry is restored and after the CAs are lost. No other certificate is revoked.
-func TestChangedEntryRevokes(t *testing.T) {
+func TestChangedEntryRevokesItsCertificates(t *testing.T) {
 	root, shop := certificateEntry("root", "app"), certificateEntry("shop", "app")
 	password := api.AccessEntry{User: "shop", Password: &api.PasswordSource{SecretName: "login", Key: "p"}}
 	readOnly := shop
@@ -89,12 +89,12 @@ func TestChangedEntryRevokes(t *testing.T) {
 				t.Helper()
 				for i, text := range copies {
 					if err := s.admit(text); errors.Is(err, pki.ErrGrantEnded) != revoked {
-						t.Errorf("%s, certificate %d: %v; want it to be revoked: %t", when, i, err, revoked)
+						t.Errorf("%s: certificate %d: error = %v, want revoked = %t", when, i, err, revoked)
 					}
 				}
 				for i, text := range others {
 					if err := s.admit(text); err != nil {
-						t.Errorf("%s, certificate %d of another holder: %v", when, i, err)
+						t.Errorf("%s: certificate %d of another holder: error = %v, want nil", when, i, err)
 					}
 				}
 			}
@@ -117,7 +117,7 @@ func TestChangedEntryRevokes(t *testing.T) {
 func TestPodCertificatesStayRevoked(t *testing.T) {
 	s, _, reconcile := start(t)
 	if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoCAs) {
-		t.Errorf("a certificate without a grant: %v", err)
+		t.Errorf("issuing a Pod certificate without a grant: error = %v, want ErrNoCAs", err)
 	}
 
 	// Issue one certificate, remove and add the entry again, and issue another certificate.
@@ -135,8 +135,11 @@ func TestPodCertificatesStayRevoked(t *testing.T) {
 		issued = append(issued, text)
 	}
 
-	if old, current := s.admit(issued[0]), s.admit(issued[1]); !errors.Is(old, pki.ErrGrantEnded) || current != nil {
-		t.Errorf("the certificate of the removed entry: %v; of the new entry: %v", old, current)
+	if err := s.admit(issued[0]); !errors.Is(err, pki.ErrGrantEnded) {
+		t.Errorf("certificate of the removed entry: error = %v, want ErrGrantEnded", err)
+	}
+	if err := s.admit(issued[1]); err != nil {
+		t.Errorf("certificate of the new entry: error = %v, want nil", err)
 	}
 }
 
@@ -148,8 +151,9 @@ func TestRevocationIsNotConfirmedEarly(t *testing.T) {
 
 	s.cluster.Spec.Access = nil
 	for _, s.unwritable = range []string{caSecretName, "demo-member", ""} {
-		if got := reconcile(0).Revoking; (got != "") != (s.unwritable != "") {
-			t.Errorf("Secret %q cannot be written, and the revocation waits for %q", s.unwritable, got)
+		wantPending := s.unwritable != ""
+		if got := reconcile(0).Revoking; (got != "") != wantPending {
+			t.Errorf("unwritable Secret %q: Revoking = %q, want non-empty = %t", s.unwritable, got, wantPending)
 		}
 	}
 }

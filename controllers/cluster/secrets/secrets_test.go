@@ -96,11 +96,17 @@ func TestUnreadableCAsAreNotLost(t *testing.T) {
 	before := store.Load(t.Context(), s.cluster).HTTP
 	s.unreadable = caSecretName
 	got := reconcile(0).Status
-	if s.writes != 0 || !strings.Contains(got.Problem, caSecretName) || got.CertificateExpirationTime == nil {
-		t.Errorf("%d writes, status %+v", s.writes, got)
+	if s.writes != 0 {
+		t.Errorf("writes = %d, want 0", s.writes)
+	}
+	if !strings.Contains(got.Problem, caSecretName) {
+		t.Errorf("Problem = %q, want it to mention %s", got.Problem, caSecretName)
+	}
+	if got.CertificateExpirationTime == nil {
+		t.Error("CertificateExpirationTime = nil, want the last known time")
 	}
 	if store.Load(t.Context(), s.cluster).HTTP != before {
-		t.Error("the operator has lost its client for the members")
+		t.Error("the HTTP client for the members was replaced, want the previous client")
 	}
 }
 
@@ -115,16 +121,16 @@ func TestNoWriteAfterMove(t *testing.T) {
 	due := time.Now().Add(80 * 24 * time.Hour)
 	store.Load(t.Context(), observed).Sync(t.Context(), plan.Spec{}, plan.Observation{}, due)
 	if s.writes != 0 {
-		t.Errorf("%d writes for an outdated RaftCluster", s.writes)
+		t.Errorf("writes with an outdated RaftCluster = %d, want 0", s.writes)
 	}
 
 	reconcile(80)
 	if s.writes == 0 {
-		t.Error("the annotation alone stops the renewal")
+		t.Error("writes with a current RaftCluster = 0, want a renewal despite the annotation")
 	}
 }
 
-func TestFailedWrites(t *testing.T) {
+func TestFailedWritesPublishOnlyStoredState(t *testing.T) {
 	s, _, reconcile := start(t)
 	key := s.clientKey()
 	// If the state cannot be stored, the deleted client Secret is restored from the previous state.
@@ -132,15 +138,19 @@ func TestFailedWrites(t *testing.T) {
 	delete(s.secrets, "demo-client")
 	reconcile(80)
 	if !bytes.Equal(s.clientKey(), key) {
-		t.Error("a state was published that is not stored")
+		t.Error("the client Secret has a new key although the new state could not be stored")
 	}
 
 	// If one copy cannot be written, the others are written nevertheless.
 	s.unwritable = "demo-member"
 	got := reconcile(80).Status.Problem
-	if bytes.Equal(s.clientKey(), key) || !strings.Contains(got, "write Secret shop/demo-member") ||
-		!strings.Contains(got, "has not been renewed") {
-		t.Errorf("one rejected Secret stops the others, or is not reported: %q", got)
+	if bytes.Equal(s.clientKey(), key) {
+		t.Error("the client Secret was not renewed while the members' Secret is unwritable")
+	}
+	for _, want := range []string{"write Secret shop/demo-member", "has not been renewed"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("Problem = %q, want it to contain %q", got, want)
+		}
 	}
 }
 
@@ -156,17 +166,19 @@ func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 			s.secrets["demo-member"].OwnerReferences = nil
 		}
 		if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoCAs) {
-			t.Errorf("before the first reconcile: %v", err)
+			t.Errorf("issuing a Pod certificate before the first reconcile: error = %v, want ErrNoCAs", err)
 		}
 
 		reconcile(0)
 		member := s.secrets["demo-member"]
-		if bytes.Contains(member.Data[pki.FileClientCA], ca) != orphaned ||
-			!metav1.IsControlledBy(member, s.cluster) {
-			t.Errorf("orphaned %t: the members' Secret has the wrong CAs or owner", orphaned)
+		if trusted := bytes.Contains(member.Data[pki.FileClientCA], ca); trusted != orphaned {
+			t.Errorf("orphaned %t: members trust the previous CA = %t, want %t", orphaned, trusted, orphaned)
+		}
+		if !metav1.IsControlledBy(member, s.cluster) {
+			t.Errorf("orphaned %t: owners = %v, want the new RaftCluster", orphaned, member.OwnerReferences)
 		}
 		if kept := bytes.Equal(s.secrets[caSecretName].Data["client-ca.crt"], ca); kept != orphaned {
-			t.Errorf("orphaned %t: the previous CA still signs: %t", orphaned, kept)
+			t.Errorf("orphaned %t: the previous CA still signs = %t, want %t", orphaned, kept, orphaned)
 		}
 	}
 }
@@ -183,8 +195,11 @@ func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 	s.cluster.UID = "2"
 	s.secrets = map[string]*corev1.Secret{caSecretName: s.secrets[caSecretName], forged.Name: forged}
 	reconcile(0)
-	if bytes.Equal(s.secrets[forged.Name].Data[pki.FileServerKey], serverKey) || bytes.Equal(s.clientKey(), clientKey) {
-		t.Error("the new RaftCluster has the keys of the deleted one")
+	if bytes.Equal(s.secrets[forged.Name].Data[pki.FileServerKey], serverKey) {
+		t.Error("the new RaftCluster received the server key of the deleted RaftCluster")
+	}
+	if bytes.Equal(s.clientKey(), clientKey) {
+		t.Error("the new RaftCluster received the client key of the deleted RaftCluster")
 	}
 }
 
@@ -194,17 +209,19 @@ func TestOutdatedClusterWritesNothing(t *testing.T) {
 	s.cluster.DeletionTimestamp, s.secrets["demo-member"].OwnerReferences = new(metav1.Now()), nil
 	store.Load(t.Context(), cached).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
 	if s.writes != 0 {
-		t.Error("a RaftCluster that is being deleted has adopted its orphan")
+		t.Errorf("writes = %d, want 0: a RaftCluster that is being deleted must not adopt its orphan", s.writes)
 	}
 }
 
-func TestAccessSecrets(t *testing.T) {
+func TestAccessSecretsAreCreatedKeptAndDeleted(t *testing.T) {
 	const app, web = "demo-client.shop.app", "demo-client.shop.web"
 	s, store, reconcile := start(t)
 	s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}, {ServiceAccount: "web"}}
 	reconcile(0)
-	if s.secrets[app] == nil || s.secrets[web] == nil {
-		t.Fatal("the Secrets were not created")
+	for _, name := range []string{app, web} {
+		if s.secrets[name] == nil {
+			t.Fatalf("Secret %s was not created", name)
+		}
 	}
 
 	// The operator starts to sign Pod certificates, but cannot read the ClusterTrustBundle.
@@ -212,17 +229,23 @@ func TestAccessSecrets(t *testing.T) {
 	store.Signer, s.unreadable = true, "raftsman.dev:client:shop.demo"
 	delete(s.secrets, web)
 	if got := reconcile(80).Status.Problem; !strings.Contains(got, s.unreadable) {
-		t.Errorf("the trust bundle cannot be published, and the problem is %q", got)
+		t.Errorf("Problem = %q, want it to mention the ClusterTrustBundle %s", got, s.unreadable)
 	}
-	if bytes.Equal(s.secrets[app].Data["tls.key"], key) || s.secrets[web] != nil {
-		t.Error("a signer must renew the existing Secret, and must not restore the deleted one")
+	if bytes.Equal(s.secrets[app].Data["tls.key"], key) {
+		t.Errorf("a signing operator did not renew the existing Secret %s", app)
+	}
+	if s.secrets[web] != nil {
+		t.Errorf("a signing operator restored the deleted Secret %s", web)
 	}
 
 	s.cluster.Spec.Access = nil
 	reconcile(80)
 	reconcile(80)
-	if s.secrets[app] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
-		t.Error("the Secret or its key still exists")
+	if s.secrets[app] != nil {
+		t.Errorf("Secret %s still exists after its entry was removed", app)
+	}
+	if got := store.Load(t.Context(), s.cluster).unwanted(); got != nil {
+		t.Errorf("unwanted clients in the state = %q, want none", got)
 	}
 }
 
@@ -239,31 +262,38 @@ func (s *server) chooseSecret(prefix api.SecretKey) {
 	}}
 }
 
-func TestChosenSecret(t *testing.T) {
+func TestChosenSecretFollowsTheSpec(t *testing.T) {
 	s, store, reconcile := start(t)
 	s.chooseSecret("old-")
 	reconcile(0)
 	first := s.secrets["app"].Data["old-cert"]
-	if chain, err := pki.ParseCertificates(first); err != nil || pki.UserOf(chain[0]) != "shop" {
-		t.Fatalf("the certificate does not belong to the user: %v", err)
+	chain, err := pki.ParseCertificates(first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := pki.UserOf(chain[0]); got != "shop" {
+		t.Fatalf("user of the certificate = %q, want shop", got)
 	}
 
 	// Renaming the keys keeps the certificate and the keys that others have added.
 	s.secrets["app"].Data["added"] = []byte("by another program")
 	s.chooseSecret("new-")
 	if damaged := store.Load(t.Context(), s.cluster).damaged(); damaged != nil {
-		t.Errorf("new names of keys count as damage of %q", damaged)
+		t.Errorf("damaged Secrets after renaming the keys = %q, want none", damaged)
 	}
 	reconcile(0)
 	keys := slices.Sorted(maps.Keys(s.secrets["app"].Data))
-	if !slices.Equal(keys, []string{"added", "new-ca", "new-cert", "new-key"}) {
-		t.Errorf("after the renaming the keys are %q", keys)
+	if want := []string{"added", "new-ca", "new-cert", "new-key"}; !slices.Equal(keys, want) {
+		t.Errorf("keys after renaming = %q, want %q", keys, want)
 	}
 
 	s.writes = 0
 	reconcile(1)
-	if s.writes != 0 || !bytes.Equal(s.secrets["app"].Data["new-cert"], first) {
-		t.Errorf("%d writes, or another certificate, without a change", s.writes)
+	if s.writes != 0 {
+		t.Errorf("writes without a change = %d, want 0", s.writes)
+	}
+	if !bytes.Equal(s.secrets["app"].Data["new-cert"], first) {
+		t.Error("the certificate was replaced before its renewal was due")
 	}
 
 	reconcile(80)
@@ -274,23 +304,27 @@ func TestChosenSecret(t *testing.T) {
 	s.cluster.Spec.Access = nil
 	reconcile(80)
 	if s.secrets["app"] != nil {
-		t.Error("the Secret outlives its entry")
+		t.Error("the Secret still exists after its entry was removed")
 	}
 }
 
-func TestChosenSecretOfAnotherOwner(t *testing.T) {
+func TestChosenSecretOfAnotherOwnerIsLeftAlone(t *testing.T) {
 	s, _, reconcile := start(t)
 	other := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "app"}, Data: map[string][]byte{"key": []byte("a")}}
 	s.secrets["app"] = other
 
 	s.chooseSecret("")
-	if got := reconcile(0).Refusal; !strings.Contains(got, "Secret app exists but does not belong") {
-		t.Errorf("the refusal is %q", got)
+	const want = "Secret app exists but does not belong"
+	if got := reconcile(0).Refusal; !strings.Contains(got, want) {
+		t.Errorf("Refusal = %q, want it to contain %q", got, want)
 	}
 
 	s.cluster.Spec.Access = nil
-	if got := reconcile(0).Refusal; got != "" || s.secrets["app"] != other {
-		t.Errorf("the Secret was written or deleted, or the refusal stays: %q", got)
+	if got := reconcile(0).Refusal; got != "" {
+		t.Errorf("Refusal after removing the entry = %q, want none", got)
+	}
+	if s.secrets["app"] != other {
+		t.Error("the other owner's Secret was written or deleted")
 	}
 }
 
@@ -298,8 +332,11 @@ func TestOperatorRenewsItsCertificate(t *testing.T) {
 	s, store, _ := start(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
 	after, err := store.http.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4))
-	if err != nil || after == before {
-		t.Errorf("the client was not replaced: %v", err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if after == before {
+		t.Error("the HTTP client was not replaced when its certificate was due for renewal")
 	}
 }
 
@@ -316,14 +353,20 @@ func TestUnreadableSecretIsNotMissing(t *testing.T) {
 		s, _, reconcile := start(t)
 		s.cluster.Spec = spec
 		if got := reconcile(0); !strings.Contains(got.Refusal, "does not exist") {
-			t.Errorf("a missing %s: %+v", name, got)
+			t.Errorf("missing %s: Refusal = %q, want it to contain \"does not exist\"", name, got.Refusal)
 		}
 
 		s.unreadable = "own"
 		got := reconcile(0)
 		const want = "read Secret shop/own: rejected; the operator will retry"
-		if got.Status.Problem != want || got.Pending != want || got.Refusal != "" {
-			t.Errorf("an unreadable %s: %+v", name, got)
+		if got.Status.Problem != want {
+			t.Errorf("unreadable %s: Problem = %q, want %q", name, got.Status.Problem, want)
+		}
+		if got.Pending != want {
+			t.Errorf("unreadable %s: Pending = %q, want %q", name, got.Pending, want)
+		}
+		if got.Refusal != "" {
+			t.Errorf("unreadable %s: Refusal = %q, want none", name, got.Refusal)
 		}
 	}
 }

@@ -21,22 +21,33 @@ func TestSigningKeyIsNeverReplaced(t *testing.T) {
 	}
 
 	first := sync()
-	if first.PublicKey.PEM() != string(s.secrets[name].Data[resource.PublicKeyFile]) || first.Problem != "" {
-		t.Errorf("the status is %+v, but the Secret has %s", first, s.secrets[name].Data[resource.PublicKeyFile])
+	if got, want := first.PublicKey.PEM(), string(s.secrets[name].Data[resource.PublicKeyFile]); got != want {
+		t.Errorf("PublicKey = %q, want the Secret's key %q", got, want)
+	}
+	if first.Problem != "" {
+		t.Errorf("Problem = %q, want none", first.Problem)
 	}
 
 	s.unreadable = name
-	if got := sync(); got.PublicKey != first.PublicKey || !strings.Contains(got.Problem, "rejected") {
-		t.Errorf("with an unreadable Secret: %+v", got)
+	got := sync()
+	if got.PublicKey != first.PublicKey {
+		t.Errorf("unreadable Secret: PublicKey = %q, want the last known key %q", got.PublicKey, first.PublicKey)
+	}
+	if want := "rejected"; !strings.Contains(got.Problem, want) {
+		t.Errorf("unreadable Secret: Problem = %q, want it to contain %q", got.Problem, want)
 	}
 
 	s.unreadable = ""
 	s.secrets[name].Data[resource.SigningKeyFile] = []byte("damaged")
-	if got := sync(); got.PublicKey != "" || !strings.Contains(got.Problem, "cannot use signing.key") {
-		t.Errorf("with an invalid key: %+v", got)
+	got = sync()
+	if got.PublicKey != "" {
+		t.Errorf("invalid key: PublicKey = %q, want none", got.PublicKey)
+	}
+	if want := "cannot use signing.key"; !strings.Contains(got.Problem, want) {
+		t.Errorf("invalid key: Problem = %q, want it to contain %q", got.Problem, want)
 	}
 
 	if s.writes != 0 {
-		t.Errorf("%d Secrets were written", s.writes)
+		t.Errorf("writes = %d, want 0", s.writes)
 	}
 }
