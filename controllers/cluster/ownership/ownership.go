@@ -1,16 +1,18 @@
-// Package ownership finds out which field manager changed an object that the operator applies, from
-// metadata.managedFields.
+// Package ownership detects manual edits of the objects that the operator manages with server-side apply. It uses
+// metadata.managedFields to find out which field manager changed which field.
 //
 // An object is up to date if the operator applied it from the current spec, still owns every field that it applied, and
-// no other field manager owns further fields of the object's spec. Values are not compared.
+// no other field manager owns additional fields in the object's spec. Field values are not compared.
 //
-// This separates the changes that the operator tolerates from those that it reverts. For each field, the API server
-// records the manager that wrote it last, and it does so before it runs admission. Changes that defaulting, admission
-// webhooks or policies make to the operator's own write are therefore recorded under the operator's name or under none:
-// they stay, and the operator does not apply the object again and again. An edit, for example by kubectl patch, is
-// recorded under the editor's name: the operator takes ownership of the field and resets or removes it. Outside the
-// spec, for example in labels and annotations, others may add what they like. In the spec of a Service they may also
-// set the fields that load balancer controllers allocate.
+// This definition separates the changes that the operator tolerates from the changes that it reverts. For each field,
+// the API server records the manager that wrote it last, and it does so before it runs admission. Changes that
+// defaulting, admission webhooks or policies make to the operator's own write are therefore recorded under the
+// operator's name or under no name. These changes stay, and the operator does not apply the object in a loop. An edit,
+// for example by kubectl patch, is recorded under the editor's name. The operator then takes ownership of the field,
+// and resets or removes it.
+//
+// Outside the spec, for example in labels and annotations, other managers may add any field. In the spec of a Service
+// they may also set the fields that load balancer controllers allocate.
 package ownership
 
 import (
@@ -25,9 +27,9 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/value"
 )
 
-// edits returns the fields of the spec in a set that others may not add. They may add those that controllers allocate
-// for a Service, for example kube-vip the address of a load balancer: if the operator reverted them, the controllers
-// would write them again and again.
+// protectedFields returns the fields in set that other managers may not add: all spec fields, except those that
+// controllers allocate for a Service. For example, kube-vip sets the load balancer address, and would set it again
+// whenever the operator reverted it.
 func edits(set *fieldpath.Set) *fieldpath.Set {
 	allocated := fieldpath.NewSet(fieldpath.MakePathOrDie("spec", "loadBalancerIP"),
 		fieldpath.MakePathOrDie("spec", "loadBalancerClass"))
@@ -41,7 +43,7 @@ type Change struct {
 	Field   string
 }
 
-// String returns the change as a sentence; empty for none.
+// String describes the change in a sentence. It returns "" for the zero Change.
 func (c Change) String() string {
 	switch {
 	case c.Field == "":
@@ -52,8 +54,9 @@ func (c Change) String() string {
 	return c.Manager + " has changed " + c.Field
 }
 
-// Edit returns the first field of an object that another manager has changed; the zero value for none. want is what
-// owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
+// Edit returns the first field of o that a manager other than owner has changed, or the zero Change if there is none.
+// want is the object that owner applies, as unstructured content. Edit returns an error if managedFields cannot be
+// decoded.
 func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
@@ -73,16 +76,16 @@ func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 
 	field := strings.TrimPrefix(at, ".")
 	for _, e := range others {
-		if lacks(own.set.Union(e.set), want, "") != at { // it has taken over a label or an annotation
+		if lacks(own.set.Union(e.set), want, "") != at { // this manager has taken over the label or annotation
 			return Change{Manager: e.entry.Manager, Field: field}, nil
 		}
 	}
 	return Change{Field: field}, nil
 }
 
-// Reclaim transfers the fields of the spec that other managers own to owner. The next apply by owner then removes those
-// that it does not set. changed is false if there is nothing to transfer. It returns an error if managedFields cannot
-// be decoded or encoded.
+// Reclaim returns the managedFields of o with all spec fields of other managers transferred to owner. Once they are
+// stored, the owner's next apply removes the transferred fields that it does not set. changed is false if there is
+// nothing to transfer. Reclaim returns an error if managedFields cannot be decoded or encoded.
 func Reclaim(o metav1.Object, owner string) (entries []metav1.ManagedFieldsEntry, changed bool, err error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
@@ -114,14 +117,14 @@ func Reclaim(o metav1.Object, owner string) (entries []metav1.ManagedFieldsEntry
 	return entries, true, nil
 }
 
-// share is the set of fields that one manager owns.
+// managerFields is the set of fields that one manager owns.
 type share struct {
 	entry metav1.ManagedFieldsEntry
 	set   *fieldpath.Set
 }
 
-// split separates the owner's share from the shares of others. The owner's share has all fields that it wrote, whether
-// by server-side apply or by a patch.
+// split decodes entries, and separates the owner's fields from the fields of other managers. The owner's set includes
+// all fields that the owner wrote, whether by server-side apply or by a patch.
 func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others []share, err error) {
 	own.entry = metav1.ManagedFieldsEntry{
 		Manager:    owner,
@@ -151,8 +154,8 @@ func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others
 	return own, others, nil
 }
 
-// beyond returns the path of the first field in theirs that ours does not contain; empty for none. A set also contains
-// the parents of its fields.
+// firstExtraField returns the path of the first field that is in theirs but not in ours, or "" if there is none. The
+// parents of the fields in ours count as being in ours.
 func beyond(theirs, ours *fieldpath.Set) string {
 	known := fieldpath.NewSet()
 	for path := range ours.All() {
@@ -164,8 +167,8 @@ func beyond(theirs, ours *fieldpath.Set) string {
 	return strings.TrimPrefix(strings.ReplaceAll(first, `"`, ""), ".")
 }
 
-// lacks returns the path of the first desired field that a set does not contain; empty for none. It skips the fields
-// that managedFields do not cover.
+// firstMissingField returns the path of the first field in want that set does not contain, or "" if there is none. path
+// is the location of want in the object. Fields that managedFields never lists are skipped.
 func lacks(set *fieldpath.Set, want any, path string) string {
 	uncovered := []string{".apiVersion", ".kind", ".metadata.name", ".metadata.namespace", ".status"}
 	switch w := want.(type) {
@@ -190,8 +193,8 @@ func lacks(set *fieldpath.Set, want any, path string) string {
 	return ""
 }
 
-// lacksElement returns the path of the first desired field in or below an element that a set does not contain. An
-// element with nothing below it in the set covers the whole value, because the API server treats it as atomic.
+// firstMissingIn is like firstMissingField for the one element of set that the function is selects. An element without
+// children in set covers its whole value, because the API server treats that value as atomic.
 func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want any, path string) string {
 	var below *fieldpath.Set
 	find := func(e fieldpath.PathElement) {
@@ -212,8 +215,8 @@ func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want 
 	return lacks(below, want, path)
 }
 
-// identifies reports whether a path element has the value or the keys of a list element. A key that the list element
-// does not set has its default value and matches.
+// identifies reports whether the path element e selects the list item, either by value or by the item's keys. A key
+// that the item does not set has its default value, and counts as matching.
 func identifies(e fieldpath.PathElement, item any) bool {
 	if e.Value != nil {
 		return value.Equals(*e.Value, value.NewValueInterface(item))

@@ -22,7 +22,7 @@ spec:
       - {name: member, image: i, args: [x, "y"], resources: {}, ports: [{containerPort: 1, protocol: TCP, name: p}]}
 `
 
-// ours is the entry in managedFields for want.
+// ours is the managedFields entry that the API server records when the operator applies want.
 const ours = `
 manager: operator
 operation: Apply
@@ -41,6 +41,7 @@ fieldsV1:
               'k:{"containerPort":1,"protocol":"TCP"}': {.: {}, "f:containerPort": {}, "f:protocol": {}, "f:name": {}}}}
 `
 
+// object returns object metadata with the given managedFields entries, which are in YAML.
 func object(t *testing.T, entries ...string) *metav1.ObjectMeta {
 	t.Helper()
 	o := &metav1.ObjectMeta{}
@@ -54,6 +55,7 @@ func object(t *testing.T, entries ...string) *metav1.ObjectMeta {
 	return o
 }
 
+// entry returns a managedFields entry, in YAML, for an update by manager.
 func entry(manager, subresource, fields string) string {
 	return "{manager: " + manager + ", operation: Update, apiVersion: apps/v1, fieldsType: FieldsV1, subresource: \"" +
 		subresource + "\", fieldsV1: " + fields + "}"
