@@ -61,7 +61,7 @@ func entry(manager, subresource, fields string) string {
 		subresource + "\", fieldsV1: " + fields + "}"
 }
 
-func TestEdit(t *testing.T) {
+func TestEditFindsChangesByOtherManagers(t *testing.T) {
 	var fields map[string]any
 	if err := yaml.Unmarshal([]byte(want), &fields); err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestEdit(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		entries []string
-		says    string
+		want    string
 	}{
 		{"as applied", []string{ours}, ""},
 		{
@@ -148,18 +148,26 @@ func TestEdit(t *testing.T) {
 		{"nothing recorded", nil, "an unknown manager has changed or removed metadata"},
 	} {
 		got, err := Edit(object(t, c.entries...), fields, "operator")
-		if err != nil || got.String() != c.says {
-			t.Errorf("%s: %q, %v; want %q", c.name, got, err, c.says)
+		if err != nil {
+			t.Errorf("%s: Edit: %v", c.name, err)
+		}
+		if got.String() != c.want {
+			t.Errorf("%s: Edit = %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-func TestReclaim(t *testing.T) {
-	if _, changed, err := Reclaim(object(t, ours, entry("velero", "", `{"f:spec": {"f:replicas": {}}}`)),
-		"operator"); changed || err != nil {
-		t.Errorf("nothing was added, and fields are taken over: %v, %v", changed, err)
+func TestReclaimIgnoresSharedFields(t *testing.T) {
+	_, changed, err := Reclaim(object(t, ours, entry("velero", "", `{"f:spec": {"f:replicas": {}}}`)), "operator")
+	if err != nil {
+		t.Fatal(err)
 	}
+	if changed {
+		t.Error("changed = true, want false: no other manager has added a field")
+	}
+}
 
+func TestReclaimTransfersOnlySpecFields(t *testing.T) {
 	o := object(t, ours,
 		entry("controller", "status", `{"f:status": {"f:replicas": {}}}`),
 		entry("kubectl-patch", "", `{"f:spec": {"f:template": {"f:spec": {"f:nodeSelector": {"f:disk": {}}}}}}`),
@@ -167,8 +175,11 @@ func TestReclaim(t *testing.T) {
 		entry("kubectl-edit", "", `{"f:metadata": {"f:annotations": {"f:note": {}}}, "f:spec": {"f:serviceName": {}}}`))
 
 	entries, changed, err := Reclaim(o, "operator")
-	if err != nil || !changed {
-		t.Fatalf("changed %v, %v", changed, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !changed {
+		t.Fatal("changed = false, want true")
 	}
 
 	got := map[string]string{}
@@ -176,17 +187,24 @@ func TestReclaim(t *testing.T) {
 		got[e.Manager] = e.FieldsV1.GetRawString()
 	}
 
-	if len(got) != 4 || got["kube-vip"] != `{"f:spec":{"f:loadBalancerIP":{}}}` ||
-		got["controller"] != `{"f:status":{"f:replicas":{}}}` ||
-		got["kubectl-edit"] != `{"f:metadata":{"f:annotations":{"f:note":{}}}}` {
-		t.Errorf("others keep %v", got)
+	if len(got) != 4 {
+		t.Errorf("Reclaim returned %d managers, want 4: %v", len(got), got)
+	}
+	for manager, want := range map[string]string{
+		"kube-vip":     `{"f:spec":{"f:loadBalancerIP":{}}}`,
+		"controller":   `{"f:status":{"f:replicas":{}}}`,
+		"kubectl-edit": `{"f:metadata":{"f:annotations":{"f:note":{}}}}`,
+	} {
+		if got[manager] != want {
+			t.Errorf("fields of %s = %s, want %s", manager, got[manager], want)
+		}
 	}
 
 	for _, field := range []string{
 		`"f:nodeSelector":{"f:disk":{}}`, `"f:serviceName":{}`, `"f:replicas":{}`, `"f:labels":{"f:a":{}}`,
 	} {
 		if !strings.Contains(got["operator"], field) {
-			t.Errorf("the operator owns %s, without %s", got["operator"], field)
+			t.Errorf("fields of the operator = %s, want them to contain %s", got["operator"], field)
 		}
 	}
 }
