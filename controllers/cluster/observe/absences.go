@@ -9,16 +9,17 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// Absences remembers the plan.Absences of every RaftCluster. They are lost when the process ends, so the wait for a
-// node begins again. It is safe for concurrent use.
+// Absences measures, for every RaftCluster, how long each member has been waiting for its lost node (see
+// plan.Absences). The measurements are kept only in memory, so the wait starts again when the operator restarts.
+// Absences is safe for concurrent use.
 type Absences struct {
-	// Poll is the longest planned time between two observations.
+	// Poll is the longest planned interval between two observations of a cluster.
 	Poll time.Duration
 
 	clusters sync.Map // plan.Absences by types.NamespacedName
 }
 
-// record sets plan.Pod.AwaitedFor.
+// record updates the cluster's measurements from seen, and sets AwaitedFor in the Pods of seen.
 func (a *Absences) record(key types.NamespacedName, seen plan.Observation, now time.Time) {
 	if a == nil {
 		return
@@ -27,9 +28,10 @@ func (a *Absences) record(key types.NamespacedName, seen plan.Observation, now t
 	stored, _ := a.clusters.Load(key)
 	last, _ := stored.(plan.Absences)
 
-	// An observation waits for the member without a node, and may wait for that node.
+	// The gap between two observations can exceed Poll by two request timeouts: one for the member whose node is lost,
+	// and one for reading that node.
 	a.clusters.Store(key, last.Record(seen, now, a.Poll+2*requestTimeout))
 }
 
-// Forget drops what is known of a deleted RaftCluster.
+// Forget drops the measurements of a deleted RaftCluster.
 func (a *Absences) Forget(key types.NamespacedName) { a.clusters.Delete(key) }

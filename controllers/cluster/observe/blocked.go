@@ -23,15 +23,16 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// maxQuote is the maximum length, in bytes, of a quoted Kubernetes message: the scheduler's messages grow with the
-// number of nodes.
+// maxQuote is the maximum length, in bytes, of a quoted Kubernetes message. The limit is needed because scheduler
+// messages grow with the number of nodes.
 const maxQuote = 700
 
-// blockedPods finds the Pods that should run and do not, and the reason that Kubernetes reports for each. Most
-// reasons are in the Pod's status. Some exist only as events: why a Pod or a claim cannot be created (quota,
-// admission, a missing PriorityClass), why a claim has no volume, why a volume cannot be mounted. Events are read
-// from the API server, and only for one Pod per observation. They are optional: if the operator may not read
-// them, the reason is not reported.
+// blockedPods records the Pods that should be running but are not, each with the reason that Kubernetes reports.
+//
+// Most reasons are in the Pod's status. Some exist only as events: why a Pod or a claim cannot be created (quota,
+// admission, a missing PriorityClass), why a claim has no volume, and why a volume cannot be mounted. Events are read
+// from the API server, so they are read for only one Pod per observation. If the operator has no permission to read
+// events, those reasons are not reported.
 func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 	if s.Seen.StatefulSet == nil {
 		return
@@ -66,14 +67,14 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 			advice = archiveAdvice()
 		}
 		if exists && len(s.Seen.Blocked) == 0 {
-			s.Seen.Pods[i].UnreachableReason = "" // the status quotes the first blocked Pod, and need not do so twice
+			s.Seen.Pods[i].UnreachableReason = "" // the status already quotes the first blocked Pod's reason
 		}
 		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: advice + why})
 	}
 }
 
-// foreignClaimAdvice returns the beginning of the reason of a blocked Pod whose claim may belong to another program;
-// otherwise an empty string.
+// foreignClaimAdvice returns a prefix for the blocked Pod's reason if the Pod's claim may belong to another program,
+// and "" otherwise.
 func (s *Observation) foreignClaimAdvice(pod string) string {
 	if !slices.ContainsFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == pod && c.Foreign }) {
 		return ""
@@ -82,8 +83,8 @@ func (s *Observation) foreignClaimAdvice(pod string) string {
 		"give the RaftCluster another name; ", resource.ClaimName(pod))
 }
 
-// archiveClaimAdvice returns the beginning of the reason of a Pod that has not started, if the members cannot share the
-// claim of their archive; otherwise an empty string. Kubernetes does not name that cause.
+// archiveClaimAdvice returns a prefix for the reason of a Pod that has not started, if the members cannot share the
+// claim that holds the backup archive. Kubernetes does not report that cause. Otherwise it returns "".
 func (o Observer) archiveClaimAdvice(ctx context.Context, s *Observation) string {
 	c := s.Cluster
 	if s.Want.Replicas < 2 || !c.Archives() || c.Spec.Backup.Target.Volume == nil {
@@ -99,7 +100,8 @@ func (o Observer) archiveClaimAdvice(ctx context.Context, s *Observation) string
 		"or set backup.archive.enabled to false; ", key.Name)
 }
 
-// terminatingReason returns why a Pod that is being deleted still exists after its grace period; empty before that.
+// terminatingReason explains why the deleted Pod p still exists after its grace period. It returns "" until the grace
+// period has ended.
 func terminatingReason(p *corev1.Pod) string {
 	const slack = 10 * time.Second // for clock skew and the kubelet's delay
 	switch {
@@ -113,12 +115,14 @@ func terminatingReason(p *corev1.Pod) string {
 		p.Spec.NodeName, p.Spec.NodeName)
 }
 
-// notStartedReason returns why a Pod has not started: from a dry run if the Pod does not exist (i
-// is -1), from the events of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
+// notStartedReason explains why the named Pod has not started. i is the Pod's index in s.pods, or -1 if the Pod does
+// not exist. The reason comes from the first of these sources that applies: a dry-run creation if the Pod does not
+// exist, the claim's events if the claim has no volume, the Pod's status, and the Pod's events.
 func (o Observer) notStartedReason(ctx context.Context, s *Observation, name string, i int) string {
 	if i < 0 {
-		// Kubernetes records 25 warnings about an object, and then one in five minutes, so a dry run is more reliable.
-		// The events add what only the StatefulSet's controller is refused, such as a claim.
+		// Kubernetes records only 25 warnings about an object, and after that one every five minutes, so a dry run is
+		// more reliable than events. The events add the rejections that only the StatefulSet controller sees, such as a
+		// rejected claim.
 		err := o.DryRun.Create(ctx, resource.Pod(s.set, name), client.DryRunAll)
 		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 			return Truncate(err.Error(), maxQuote)
@@ -139,8 +143,8 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 	return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Pods[i].UID, "")
 }
 
-// lastWarning returns the message of the newest event about an object, among those that contain a text, if it is a
-// warning. If the newest event is not a warning, the problem is solved.
+// lastWarning finds the newest event that is about the object with the given UID and whose message contains mentions.
+// It returns the message if that event is a warning. Otherwise the problem is solved, and it returns "".
 func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentions string) string {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.uid": uid})
@@ -159,14 +163,14 @@ func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentio
 		return ""
 	}
 
-	// The StatefulSet controller's prefix to the API server's message is the same for every reason.
+	// Strip the prefix that the StatefulSet controller adds to every API server error.
 	if _, why, found := strings.Cut(last.Message, "failed error: "); found {
 		last.Message = why
 	}
 	return Truncate(last.Message, maxQuote)
 }
 
-// eventTime returns when an event was last recorded, in whole seconds, because older clients record no fractions.
+// eventTime returns when e was last recorded. It truncates to whole seconds, because older clients record no fractions.
 func eventTime(e *corev1.Event) time.Time {
 	at := e.LastTimestamp.Time
 	if e.EventTime.After(at) {
@@ -178,8 +182,9 @@ func eventTime(e *corev1.Event) time.Time {
 	return at.Truncate(time.Second)
 }
 
-// isWarning returns 1 for an event that reports a problem, else 0. That no volume matches a claim is reported as a
-// normal event. A failed probe (Unhealthy) shows that the Pod runs, and is usual right after its start.
+// isWarning returns 1 if e reports a problem and 0 otherwise, so that events can be sorted by the result. FailedBinding
+// is a problem, although Kubernetes reports it as a normal event. A failed probe (Unhealthy) is not: it shows that the
+// Pod is running, and is common right after the start.
 func isWarning(e *corev1.Event) int {
 	if (e.Type == corev1.EventTypeWarning && e.Reason != "Unhealthy") || e.Reason == "FailedBinding" {
 		return 1
@@ -187,7 +192,7 @@ func isWarning(e *corev1.Event) int {
 	return 0
 }
 
-// notRunningReason returns why Kubernetes does not run a Pod, from the Pod's status; empty if the status has no reason.
+// notRunningReason returns the reason that the status of p gives for the Pod not running, or "" if it gives none.
 func notRunningReason(p *corev1.Pod) string {
 	if p.Status.Phase == corev1.PodFailed && p.Status.Reason != "" {
 		return quote(p.Status.Reason, p.Status.Message)
@@ -212,20 +217,21 @@ func containerStatuses(p *corev1.Pod) []corev1.ContainerStatus {
 	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
 }
 
-// containerFailure returns why a container fails; empty if it does not.
+// containerFailure explains why container c of Pod p is failing. It returns "" if the container is not failing.
 func containerFailure(p *corev1.Pod, c corev1.ContainerStatus) string {
 	stopped := func(end *corev1.ContainerStateTerminated, flag string) string {
 		return fmt.Sprintf("container %s stopped with exit code %d (%s), see: kubectl logs %s-n %s %s -c %s",
 			c.Name, end.ExitCode, end.Reason, flag, p.Namespace, p.Name, c.Name)
 	}
+	// added is true for a container that the user or an admission webhook has added to the Pod.
 	added := !slices.Contains([]string{"", api.MemberContainer, api.JobContainer}, c.Name)
-	// The kubelet stops the sidecars of a Pod that is deleted, or whose Job has ended.
+	// The kubelet stops the sidecars when a Pod is deleted or its Job has ended, which is not a failure.
 	ending := p.DeletionTimestamp != nil || containerState(p, api.JobContainer).Terminated != nil
 
 	w := c.State.Waiting
 	end, last := c.State.Terminated, c.LastTerminationState.Terminated
 	switch {
-	case end != nil && end.ExitCode != 0 && added && !ending: // a crash loop is in this state, too
+	case end != nil && end.ExitCode != 0 && added && !ending: // a crash loop passes through this state, too
 		return stopped(end, "")
 	case w == nil:
 		return ""
@@ -239,7 +245,8 @@ func containerFailure(p *corev1.Pod, c corev1.ContainerStatus) string {
 	return quote(w.Reason, w.Message)
 }
 
-// notReadyReason returns what keeps a Pod from being ready, other than its member; empty if nothing does.
+// notReadyReason returns the sidecar, init container or readiness gate that keeps p from being ready, with the reason.
+// It returns "" if there is none.
 func notReadyReason(p *corev1.Pod) string {
 	added := slices.DeleteFunc(containerStatuses(p), func(c corev1.ContainerStatus) bool {
 		return c.Name == api.MemberContainer || c.Ready
@@ -280,10 +287,11 @@ func quote(word, message string) string {
 	return Truncate(word+": "+message, maxQuote)
 }
 
-// Truncate shortens a text to a number of bytes. It keeps both ends, see admin.Shorten.
+// Truncate shortens text to at most the given number of bytes. It keeps both ends (see admin.Shorten).
 func Truncate(text string, most int) string { return admin.Shorten(text, most) }
 
-// unreachableReason returns why a member does not answer. The text must be the same as long as nothing changes.
+// unreachableReason explains why the member in Pod p does not respond. The text goes into the status, so it must stay
+// the same as long as the situation does not change.
 func unreachableReason(p *corev1.Pod) string {
 	if why := notRunningReason(p); why != "" {
 		return why
@@ -291,7 +299,7 @@ func unreachableReason(p *corev1.Pod) string {
 
 	for _, c := range p.Status.ContainerStatuses {
 		if w := c.State.Waiting; w != nil && w.Reason != "" {
-			return cmp.Or(notReadyReason(p), w.Reason) // the member may wait for an init container
+			return cmp.Or(notReadyReason(p), w.Reason) // the member may be waiting for an init container
 		}
 		if c.State.Terminated != nil {
 			return "its container has stopped"
@@ -306,8 +314,8 @@ func unreachableReason(p *corev1.Pod) string {
 		resource.AdminPort)
 }
 
-// failedHandshake reports whether the operator has rejected the certificate of a member, or the member has sent a TLS
-// alert.
+// failedHandshake reports whether err means that the operator rejected the member's certificate, or that the member
+// sent a TLS alert.
 func failedHandshake(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
 	alerted := ok && alert.Op == "remote error"

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// eventReader lists events by the UID of the object they are about.
+// eventReader is a fake reader that lists events by the UID of the involved object, and counts the queries.
 type eventReader struct {
 	client.Reader
 	byUID   map[string][]corev1.Event
@@ -74,7 +74,8 @@ func unscheduled(s *corev1.PodStatus) {
 	}
 }
 
-// TestBlocked checks the reasons that prevent Pods from running, and Pods that only take their time to start.
+// A Pod that cannot run is reported with the reason from Kubernetes. A Pod that is merely slow to start is not
+// reported.
 func TestBlocked(t *testing.T) {
 	const failed = "create Pod demo-0 in StatefulSet demo failed error: "
 	for name, c := range map[string]struct {
@@ -204,7 +205,7 @@ func TestBlocked(t *testing.T) {
 	}
 }
 
-// observationOf returns the observation of a StatefulSet with one Pod, which may be missing, and its claim.
+// observationOf returns the observation of a StatefulSet with one replica, the given Pods (none or one), and a claim.
 func observationOf(pods []corev1.Pod, bound bool) *Observation {
 	s := &Observation{Cluster: &api.RaftCluster{}, Want: plan.Spec{Name: "demo", Replicas: 1}, pods: pods}
 	s.set = &appsv1.StatefulSet{}
@@ -220,8 +221,7 @@ func observationOf(pods []corev1.Pod, bound bool) *Observation {
 	return s
 }
 
-// TestBlockedWithoutEvents checks that an operator that may not read events still reports the reason in the Pod's
-// status.
+// An operator without permission to read events still reports the reason from the Pod's status.
 func TestBlockedWithoutEvents(t *testing.T) {
 	s := observationOf([]corev1.Pod{podWith("demo-0", unscheduled)}, false)
 	Observer{Live: &eventReader{err: errors.New("forbidden")}}.blockedPods(t.Context(), s)
@@ -230,8 +230,8 @@ func TestBlockedWithoutEvents(t *testing.T) {
 	}
 }
 
-// TestCrashLoop checks that the reason is the exit code of the container. The kubelet's own message contains a delay
-// that changes.
+// The reason for a crash loop is the container's exit code. The kubelet's message is not used, because it contains a
+// back-off delay that keeps changing.
 func TestCrashLoop(t *testing.T) {
 	p := podWith("demo-0", waitingFor("CrashLoopBackOff", "back-off 40s restarting failed container"))
 	p.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
@@ -245,7 +245,7 @@ func TestCrashLoop(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 
-	// While an init container fails, the status of the member's container only says that it waits.
+	// While an init container fails, the status of the member's container shows only that it is waiting.
 	p.Status.InitContainerStatuses = p.Status.ContainerStatuses
 	p.Status.ContainerStatuses = podWith("demo-0", waitingFor("PodInitializing", "")).Status.ContainerStatuses
 	if got := unreachableReason(&p); got != want {

@@ -18,7 +18,7 @@ func TestCrashedAt(t *testing.T) {
 	}{
 		{api.MemberContainer, "OOMKilled", at},
 		{api.MemberContainer, "Completed", at},
-		{api.MemberContainer, "Unknown", time.Time{}}, // its node has restarted
+		{api.MemberContainer, "Unknown", time.Time{}}, // the node has rebooted
 		{"sidecar", "Error", time.Time{}},
 	} {
 		ended := &corev1.ContainerStateTerminated{Reason: test.reason, FinishedAt: metav1.NewTime(at)}

@@ -23,7 +23,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// dataSources reads what restores and the migration refer to, and the Job of a restore or a recovery in progress.
+// dataSources resolves the sources from which the cluster gets its data: the initial restore, the in-place restore and
+// the migration. It also reads the Job of a restore or recovery that is in progress.
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
 	if c.InitialRestore() != nil && !s.Seen.Persisted.Initialized {
@@ -49,7 +50,8 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	return err
 }
 
-// restoreInPlace returns the request of the spec. Errors come from the API server.
+// restoreInPlace returns the spec's request for an in-place restore, with the resolved options. While a restore is in
+// progress, the options recorded in the status are used. Any error comes from the API server.
 func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.RestoreInPlace, error) {
 	want := plan.RestoreInPlace{Request: c.Spec.RestoreInPlace}
 
@@ -71,8 +73,8 @@ func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.
 	return want, nil
 }
 
-// restore returns a restore of the spec, with its location, its private keys and all public keys that it trusts.
-// Errors come from the API server.
+// restore resolves spec into a complete restore: it adds the backup location, the Secret with the decryption keys, and
+// all trusted public keys. Any error comes from the API server.
 func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.RestoreSpec) (_ *plan.Restore, err error) {
 	r := &plan.Restore{Spec: *spec}
 	if r.Spec.From == nil && r.Spec.BackupName == "" {
@@ -81,12 +83,14 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.Res
 		}
 	}
 
-	// An earlier RaftCluster of this name may have continued the old cluster, and has signed with the same Secret.
+	// Also trust the cluster's own key. An earlier RaftCluster of this name may have continued the source cluster, and
+	// signed its backups with the same Secret.
 	own := c.Status.Signing.PublicKey
 	if own != "" && len(r.Spec.PublicKeys) > 0 && !slices.Contains(r.Spec.PublicKeys, own) {
 		r.Spec.PublicKeys = append(r.Spec.PublicKeys, own)
 	}
 
+	// The digest covers every input that affects the restore Job, so that the planner notices when one changes.
 	inputs := []any{
 		r.Spec, c.RestoresByDefault(), ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image,
 		c.Spec.PodTemplate, c.Spec.JobPodTemplate, c.Spec.ServiceAccountName, c.Spec.ServiceAccountTemplate,
@@ -95,14 +99,15 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.Res
 	text, _ := json.Marshal(inputs) // API types can always be encoded
 	r.Digest = fmt.Sprintf("%.8x", sha256.Sum256(text))
 
-	if r.Spec.From == nil { // the digest leaves the RaftBackup out, so that its deletion does not stop a running Job
+	if r.Spec.From == nil {
+		// Add the RaftBackup only after computing the digest, so that deleting it does not stop a running Job.
 		r.Problem = o.addBackup(ctx, c.Namespace, &r.Spec)
 	}
 	r.Spec.IdentitySecretName = cmp.Or(r.Spec.IdentitySecretName, ownIdentity(c))
 	return r, nil
 }
 
-// ownIdentity returns the name of the Secret that decrypts the cluster's own backups; empty if there is none.
+// ownIdentity returns the name of the Secret that decrypts the cluster's own backups, or "" if there is none.
 func ownIdentity(c *api.RaftCluster) api.ObjectName {
 	if c.Spec.Backup == nil {
 		return ""
@@ -110,7 +115,8 @@ func ownIdentity(c *api.RaftCluster) api.ObjectName {
 	return c.Spec.Backup.Encryption.Identity()
 }
 
-// addOwnTarget completes a restore from spec.backup, or returns why it must wait.
+// addOwnTarget fills in the location and public keys of r from spec.backup. If the restore must wait, problem explains
+// why.
 func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec) (problem string, _ error) {
 	b, key := c.Spec.Backup, c.Status.Signing
 	if b == nil {
@@ -122,15 +128,16 @@ func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.R
 		return o.addSurvivingKey(ctx, c, r)
 	}
 
-	if key.PublicKey == "" { // without it, the restore would accept forged backups
+	if key.PublicKey == "" { // without the key, the restore would accept forged backups
 		return "the signatures cannot be verified: " + cmp.Or(key.Problem, "the signing key has not been read yet"), nil
 	}
 	r.PublicKeys = slices.Concat(r.PublicKeys, b.Signing.PreviousPublicKeys, []api.PublicKey{key.PublicKey})
 	return "", nil
 }
 
-// addSurvivingKey makes a restore verify signatures with the operator's key of the earlier cluster, if that still
-// exists. A failed request is an error and not a problem, because a digest without the key would stop a running Job.
+// addSurvivingKey adds the public key with which an earlier cluster of the same name signed its backups to r, if that
+// key still exists. A failed API request is returned as an error instead of a problem, because the restore's digest
+// would otherwise be computed without the key, and the changed digest would stop a running Job.
 func (o Observer) addSurvivingKey(
 	ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec,
 ) (problem string, _ error) {
@@ -145,7 +152,7 @@ func (o Observer) addSurvivingKey(
 	return "", err
 }
 
-// addBackup completes a restore from the RaftBackup that it names, or returns why it cannot.
+// addBackup fills in r from the RaftBackup that r.BackupName refers to. If it cannot, problem explains why.
 func (o Observer) addBackup(ctx context.Context, namespace string, r *api.RestoreSpec) (problem string) {
 	b := &api.RaftBackup{}
 	if err := o.Live.Get(ctx, types.NamespacedName{Namespace: namespace, Name: string(r.BackupName)}, b); err != nil {
@@ -166,7 +173,7 @@ func (o Observer) addBackup(ctx context.Context, namespace string, r *api.Restor
 	return ""
 }
 
-// migration returns the migration of the spec, with the credentials from its Secret.
+// migration returns the migration that the spec requests, with the credentials from the migration's Secret.
 func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migration {
 	spec, secret := c.Spec.Bootstrap.Migration, &corev1.Secret{}
 	if spec.SecretName != "" {
@@ -194,8 +201,8 @@ func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migra
 	}
 }
 
-// missingArchiveSecret returns the name of a missing Secret that a failing archive needs; empty if none is known. The
-// leader itself can report only that a file is missing.
+// missingArchiveSecret returns the name of a missing Secret that the archive needs, if archiving is failing. Otherwise
+// it returns "". The operator looks this up because the leader can report only that a file is missing.
 func (o Observer) missingArchiveSecret(ctx context.Context, s *Observation) string {
 	c := s.Cluster
 	leader, ok := s.Seen.Leader()
@@ -220,15 +227,16 @@ func (o Observer) missingArchiveSecret(ctx context.Context, s *Observation) stri
 	return ""
 }
 
-// Reports remembers the last report of every member, as evidence for a recovery. The status cannot hold them while the
-// cluster runs, because it would change with every write. The zero value is ready to use, and safe for concurrent use.
+// Reports remembers the last status report of every member, which a recovery from quorum loss uses as evidence. The
+// reports are kept in memory, because storing them in the status would change the status with every client write. The
+// zero value is ready to use, and Reports is safe for concurrent use.
 type Reports struct {
 	mu       sync.Mutex
 	clusters map[types.NamespacedName]map[string]plan.LastReport
 }
 
-// record adds the reports of the cluster's members, and returns all by the name of the member. A nil Reports remembers
-// nothing.
+// record stores the reports in seen, and returns the last report of each of the cluster's members, keyed by member
+// name. A nil Reports stores nothing.
 func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now time.Time) map[string]plan.LastReport {
 	if r == nil {
 		return nil
@@ -254,7 +262,8 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 	return all
 }
 
-// logOf returns the part of a report that describes the member's log. Its size is fixed, whichever program has sent it.
+// logOf returns a copy of r with only the IDs and the log position. The copy has a bounded size, even if the report
+// came from another program.
 func logOf(r *admin.Status) *admin.Status {
 	return &admin.Status{
 		MemberID:    fmt.Sprintf("%.16s", r.MemberID),

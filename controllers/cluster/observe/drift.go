@@ -22,15 +22,16 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// Edit is a change that another field manager has made in an object. Object is what the operator applies.
+// Edit is a change that another field manager has made to an object. Object is the version that the operator applies.
 type Edit struct {
 	Object client.Object
 	Change string
 }
 
-// objects compares the existing objects with those for the spec at the current sizes. It records those that are
-// missing, were applied from another spec or have been changed by others since (see package ownership), and the fields
-// that admission has changed in what the operator applied.
+// objects detects drift: it compares the existing objects with the objects that the spec yields at the current replica
+// count and volume size. It records each object that is missing, was applied from a different spec, or has been edited
+// by another field manager (see package ownership). It also records the fields that admission changed when the operator
+// applied them.
 func (o Observer) objects(ctx context.Context, s *Observation) error {
 	budget := &policyv1.PodDisruptionBudget{}
 	if _, err := o.read(ctx, s, "PodDisruptionBudget", client.ObjectKeyFromObject(s.Cluster), budget); err != nil {
@@ -56,7 +57,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 	for _, want := range objects {
 		kind := want.GetObjectKind().GroupVersionKind().Kind
 		have, exists := resource.Empty(want), false
-		switch kind { // without sizes there is nothing to compare
+		switch kind { // these two have been read already, and need their sizes to be compared
 		case "StatefulSet":
 			have, exists = s.set, s.set != nil
 		case "PodDisruptionBudget":
@@ -84,7 +85,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 	return o.unwantedPolicy(ctx, s)
 }
 
-// read reads an object of the RaftCluster and reports whether it exists.
+// read reads the object with the given key into into, and reports whether the object exists.
 func (o Observer) read(
 	ctx context.Context,
 	s *Observation,
@@ -103,15 +104,16 @@ func (o Observer) read(
 	return true, nil
 }
 
-// compare returns why an object must be applied again; empty if it need not be. It records a field whose value is not
-// the one that the operator applied: such a field is reported, not changed.
+// compare explains why the existing object have must be applied again, or returns "" if it is up to date. If a field
+// has a different value than the operator applied, admission has changed it. Such a field is recorded in
+// ChangedByAdmission, and is not reverted.
 func (s *Observation) compare(kind string, have, want client.Object) (string, error) {
 	switch want := want.(type) {
 	case *appsv1.StatefulSet:
 		resource.KeepImmutable(want, have.(*appsv1.StatefulSet))
 	case *corev1.ServiceAccount:
 		if resource.KeepSecrets(want, have.(*corev1.ServiceAccount)) {
-			want.ImagePullSecrets = nil // the list is complete, whichever controller wrote it
+			want.ImagePullSecrets = nil // the existing list is complete, whoever wrote it
 		}
 	}
 
@@ -124,14 +126,15 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		return "", err
 	}
 
-	// If the checksum is missing, the operator has taken ownership of others' fields but not removed them yet, see
-	// takeOverFields in package act.
+	// A missing checksum means that the operator has taken ownership of fields that others added, but has not removed
+	// them yet (see takeOverFields in package act).
 	checksum := have.GetAnnotations()[api.AnnotationChecksum]
 	if kind == "StatefulSet" && (edit.Field != "" || checksum == "") {
 		s.Seen.StatefulSet.Edited = true
 	}
 
-	// A field that a new spec adds looks like one that an unknown manager has removed.
+	// A field that a new spec adds looks the same as a field that an unknown manager has removed. It therefore counts
+	// as an edit only if the spec is unchanged.
 	sameSpec := checksum == want.GetAnnotations()[api.AnnotationChecksum]
 	if edit.Field != "" && (sameSpec || edit.Manager != "") {
 		s.Edits = append(s.Edits, Edit{Object: want, Change: edit.String()})
@@ -141,12 +144,12 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		return "the desired configuration has changed", nil
 	}
 
-	have.SetManagedFields(nil) // decoded, they would take more memory than the rest
+	have.SetManagedFields(nil) // when converted, they would take more memory than all other fields
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(have)
 	if err != nil {
 		return "", err
 	}
-	for _, key := range []string{"status", "apiVersion", "kind"} { // objects from the cache do not have the last two
+	for _, key := range []string{"status", "apiVersion", "kind"} { // cached objects lack apiVersion and kind
 		delete(fields, key)
 	}
 	if at := missingField(content, fields, ""); at != "" {
@@ -156,8 +159,8 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	return "", nil
 }
 
-// missingField returns the path of the first desired value that an object does not have. Maps are compared by key,
-// lists of objects with names by name, other lists by index.
+// missingField returns the path of the first value in want that have lacks or sets differently, or "" if there is none.
+// Maps are compared by key, lists of named objects by name, and other lists by index.
 func missingField(have, want any, path string) string {
 	switch w := want.(type) {
 	case nil:
@@ -165,7 +168,7 @@ func missingField(have, want any, path string) string {
 	case map[string]any:
 		h, _ := have.(map[string]any)
 		for _, key := range slices.Sorted(maps.Keys(w)) {
-			// Before Kubernetes 1.33 the API server itself drops this field, unless a feature gate is on. It still
+			// Before Kubernetes 1.33 the API server itself drops this field, unless a feature gate is enabled. It still
 			// records the operator as the field's manager, so a removal by another manager is detected.
 			if key == "resizePolicy" && h[key] == nil {
 				continue
@@ -185,6 +188,7 @@ func missingField(have, want any, path string) string {
 	return ""
 }
 
+// missingElement is missingField for lists.
 func missingElement(have, want []any, path string) string {
 	for i, w := range want {
 		name := nameOf(w)
@@ -192,7 +196,7 @@ func missingElement(have, want []any, path string) string {
 		case name == "" && len(have) != len(want):
 			i = -1
 		case name == "":
-		case i >= len(have) || nameOf(have[i]) != name: // the index goes first, because mounts can share a name
+		case i >= len(have) || nameOf(have[i]) != name: // try the same index first: mounts can share a name
 			i = slices.IndexFunc(have, func(h any) bool { return nameOf(h) == name })
 		}
 		if i < 0 {
@@ -205,7 +209,7 @@ func missingElement(have, want []any, path string) string {
 	return ""
 }
 
-// nameOf returns the name of a list element; empty if it has none.
+// nameOf returns the "name" field of a list element, or "" if it has none.
 func nameOf(element any) string {
 	m, _ := element.(map[string]any)
 	name, _ := m["name"].(string)

@@ -9,7 +9,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestNewSpecIsNoEdit: a field that the operator does not own is an edit only if the spec is the one that it applied.
+// A desired field that the operator does not own counts as an edit only if the spec has not changed since the operator
+// applied it.
 func TestNewSpecIsNoEdit(t *testing.T) {
 	have := &corev1.Service{}
 	have.Annotations = map[string]string{api.AnnotationChecksum: "applied"}
@@ -27,7 +28,7 @@ func TestNewSpecIsNoEdit(t *testing.T) {
 	}
 }
 
-// TestDroppedResizePolicyIsNoChange: before Kubernetes 1.33 the API server drops the field by default.
+// Before Kubernetes 1.33, the API server drops resizePolicy by default.
 func TestDroppedResizePolicyIsNoChange(t *testing.T) {
 	with := func(restartPolicy string) map[string]any {
 		return map[string]any{"resizePolicy": []any{map[string]any{"restartPolicy": restartPolicy}}}

@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestObjectsOfADeletedRaftClusterAreGarbage checks that objects of the current RaftCluster and orphans are not
-// garbage.
+// Only objects owned by an earlier RaftCluster of the same name are garbage. Orphans and objects of the current
+// RaftCluster are not.
 func TestObjectsOfADeletedRaftClusterAreGarbage(t *testing.T) {
 	before := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: "demo", UID: "before"}}
 	s := &Observation{Cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: "demo", UID: "now"}}}

@@ -19,15 +19,16 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// maxJobProblem is the maximum length of a Job's error in a condition, in bytes.
+// maxJobProblem is the maximum length, in bytes, of a Job's error message in a condition.
 const maxJobProblem = 2200
 
-// maxStartDelay is how long a Job may be without a running Pod before it counts as blocked, although Kubernetes gives
-// no reason.
+// maxStartDelay is how long a Job may have no running Pod before it counts as blocked even though Kubernetes reports no
+// reason.
 const maxStartDelay = 5 * time.Minute
 
-// Job reads a Job and its Pods from the API server; nil if it does not exist. Jobs are rare, so they are not cached. It
-// returns the error of the API server if the Job or its Pods cannot be read.
+// Job reads the named Job and its Pods from the API server, and summarizes them for the planner. It returns nil if the
+// Job does not exist, and the API server's error if the Job or its Pods cannot be read. Jobs are rare, so they are not
+// cached.
 func Job(ctx context.Context, live client.Reader, owner metav1.Object, name string) (*plan.Job, error) {
 	j := &batchv1.Job{}
 	if err := live.Get(ctx, client.ObjectKey{Namespace: owner.GetNamespace(), Name: name}, j); err != nil {
@@ -69,7 +70,7 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 	return seen, nil
 }
 
-// readConditions records whether Kubernetes considers a Job as finished.
+// readConditions records in seen whether the conditions of j report the Job as complete or failed.
 func readConditions(j *batchv1.Job, seen *plan.Job) {
 	for _, c := range j.Status.Conditions {
 		if c.Status != corev1.ConditionTrue {
@@ -91,10 +92,10 @@ func readConditions(j *batchv1.Job, seen *plan.Job) {
 	}
 }
 
-// blockedReason returns why Kubernetes does not run a Pod of an unfinished Job; empty if one runs or is about to. The
-// Pods are ordered by age.
+// blockedReason explains why the unfinished Job j has no running Pod. It returns "" if a Pod is running or about to
+// run. pods must be sorted from oldest to newest.
 func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods []corev1.Pod) string {
-	uid, since := j.UID, j.CreationTimestamp // without a Pod, the Job's events say why none is created
+	uid, since := j.UID, j.CreationTimestamp // without a Pod, the Job's events explain why none is created
 	if len(pods) > 0 {
 		last := &pods[len(pods)-1]
 		state := containerState(last, api.JobContainer)
@@ -116,8 +117,8 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 	return warning
 }
 
-// readAttempt records the outcome of one Pod, if it has ended. The container's exit counts, because an injected sidecar
-// may keep the Pod running.
+// readAttempt records in seen the outcome of Pod p, which is one attempt of the Job, if the attempt has ended. It uses
+// the exit of the Job's container instead of the Pod's phase, because an injected sidecar may keep the Pod running.
 func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	state := containerState(p, api.JobContainer)
 	seen.Running = state.Running != nil
@@ -130,7 +131,7 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 		return
 	}
 	if end.ExitCode == 0 {
-		_ = json.Unmarshal([]byte(end.Message), &seen.Result) // without it, only the details are missing
+		_ = json.Unmarshal([]byte(end.Message), &seen.Result) // on failure, only the details are missing
 		seen.Succeeded, seen.Failed = true, false
 		return
 	}
@@ -149,7 +150,7 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	seen.Problem = cmp.Or(notRunningReason(p), quote(exit, strings.TrimSpace(end.Message)))
 }
 
-// containerState returns the state of a Pod's container; zero if the kubelet has not reported it.
+// containerState returns the state of the named container in p, or the zero value if the kubelet has not reported it.
 func containerState(p *corev1.Pod, name string) corev1.ContainerState {
 	for _, c := range p.Status.ContainerStatuses {
 		if c.Name == name {

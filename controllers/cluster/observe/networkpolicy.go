@@ -15,8 +15,9 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// WithIsolation returns the defaults with the field Isolated for a cluster. It lists the NetworkPolicies of the
-// namespace only if the cluster's own policy depends on them, and returns an error if that fails.
+// WithIsolation returns d with the field Isolated set for cluster c. A cluster is isolated if another NetworkPolicy
+// already restricts ingress to its members. The namespace's NetworkPolicies are listed only if the cluster's own policy
+// depends on the result. It returns an error if listing them fails.
 func WithIsolation(
 	ctx context.Context,
 	from client.Reader,
@@ -42,8 +43,8 @@ func WithIsolation(
 	return d, nil
 }
 
-// UnwantedPolicy returns the operator's NetworkPolicy for a cluster if it exists although the cluster must not have
-// one; otherwise nil. It returns an error if the policy cannot be read.
+// UnwantedPolicy returns the NetworkPolicy that the operator created for cluster c, if it still exists although the
+// cluster should no longer have one. Otherwise it returns nil. It returns an error if the policy cannot be read.
 func UnwantedPolicy(
 	ctx context.Context,
 	from client.Reader,
@@ -63,6 +64,7 @@ func UnwantedPolicy(
 	return policy, nil
 }
 
+// unwantedPolicy records an unwanted NetworkPolicy as outdated, so that the next apply deletes it.
 func (o Observer) unwantedPolicy(ctx context.Context, s *Observation) error {
 	policy, err := UnwantedPolicy(ctx, o.Objects, s.Cluster, o.Defaults)
 	if policy != nil {

@@ -19,32 +19,38 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// The labels of the nodes are read again after nodesMaxAge, and after nodesMinAge if a member runs on an unknown node.
-// They rarely change, whereas a watch would receive every heartbeat of every node.
+// The cached node labels are refreshed after nodesMaxAge, or already after nodesMinAge if a member runs on a node that
+// is not in the cache. Polling is cheaper than a watch, because labels rarely change, whereas a watch would receive
+// every heartbeat of every node.
 const (
 	nodesMaxAge = time.Minute
 	nodesMinAge = 10 * time.Second
 )
 
-// Nodes reads nodes from the API server. It is nil in an operator without rights outside its namespaces, which then
-// relies on what the Pods show. So does one that cannot read a node.
+// Nodes reads nodes from the API server and caches their labels. The operator uses it to find the zones of members, and
+// to detect that a member's node is lost.
+//
+// A nil Nodes stands for an operator without permissions outside its namespaces. Such an operator relies on the Pods'
+// status instead, and so does an operator that fails to read a node.
 type Nodes struct {
 	Live client.Reader
 
 	mu     sync.Mutex
-	labels map[string]labels.Set // by the name of the node; replaced, never changed
+	labels map[string]labels.Set // keyed by node name; the map is replaced, never modified
 	readAt time.Time
-	// stranded has the volumes that no node could reach in any list since a time, by name.
+	// stranded holds, by name, the volumes that no node could reach in any recent list of nodes.
 	stranded map[string]strandedVolume
 }
 
-// strandedVolume is a volume without a node. Kubernetes keeps no record of when a node was deleted.
+// strandedVolume is a volume that no existing node can reach. The operator records since when, because Kubernetes keeps
+// no record of when a node was deleted. askedAt is when the entry was last used.
 type strandedVolume struct {
 	volume         *corev1.PersistentVolume
 	since, askedAt time.Time
 }
 
-// allLabels returns the labels of all nodes. wanted are nodes that should be among them.
+// allLabels returns the labels of all nodes, keyed by node name. wanted lists the nodes that the caller expects: if one
+// of them is not in the cache, the cache is refreshed sooner.
 func (n *Nodes) allLabels(ctx context.Context, wanted []string) map[string]labels.Set {
 	if n == nil || len(wanted) == 0 {
 		return nil
@@ -70,13 +76,13 @@ func (n *Nodes) allLabels(ctx context.Context, wanted []string) map[string]label
 	n.readAt = time.Now()
 	if err != nil {
 		logr.FromContextOrDiscard(ctx).Error(err, "cannot list the nodes; the status may lack the zones of members")
-		clear(n.stranded) // their nodes may have returned
+		clear(n.stranded) // the volumes' nodes may have returned
 		return n.labels
 	}
 
 	n.labels = map[string]labels.Set{}
 	for _, node := range list.Items {
-		n.labels[node.Name] = labels.Merge(node.Labels, nil) // not nil
+		n.labels[node.Name] = labels.Merge(node.Labels, nil) // never nil, even for a node without labels
 	}
 	maps.DeleteFunc(n.stranded, func(_ string, s strandedVolume) bool {
 		return time.Since(s.askedAt) > time.Hour || len(nodesReaching(s.volume, n.labels)) > 0
@@ -84,7 +90,7 @@ func (n *Nodes) allLabels(ctx context.Context, wanted []string) map[string]label
 	return n.labels
 }
 
-// read reads an object that has no namespace.
+// read reads the named cluster-scoped object.
 func (n *Nodes) read(ctx context.Context, name string, into client.Object) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -92,8 +98,8 @@ func (n *Nodes) read(ctx context.Context, name string, into client.Object) error
 	return n.Live.Get(ctx, client.ObjectKey{Name: name}, into)
 }
 
-// lostSince reports whether Kubernetes has lost contact with the node of a Pod, and since when. The time is zero if it
-// is not known. outOfService reports that a person has declared the node as powered off.
+// lostSince reports whether Kubernetes has lost contact with the node of pod, and since when. The time is zero if it is
+// unknown. outOfService is true if an administrator has declared the node powered off.
 func (n *Nodes) lostSince(ctx context.Context, pod *corev1.Pod) (since time.Time, lost, outOfService bool) {
 	var node corev1.Node
 	if n == nil || n.read(ctx, pod.Spec.NodeName, &node) != nil {
@@ -102,9 +108,9 @@ func (n *Nodes) lostSince(ctx context.Context, pod *corev1.Pod) (since time.Time
 	return nodeTransition(&node), !resource.NodeIsReady(&node), isOutOfService(&node)
 }
 
-// volumeLostSince is lostSince for a Pod that is not scheduled. Kubernetes creates such a Pod when a lost node is
-// deleted or marked as out of service. Its node is the only one that can reach its volume, and may no longer be among
-// nodes. A volume that several nodes can reach is not lost.
+// volumeLostSince is like lostSince, for an unscheduled Pod. Kubernetes creates such a Pod when the lost node is
+// deleted or tainted as out of service. The Pod's node is then taken to be the only node that can reach its volume, and
+// that node may be missing from nodes. A volume that several nodes can reach is never lost.
 func (n *Nodes) volumeLostSince(
 	ctx context.Context,
 	pod *corev1.Pod,
@@ -134,7 +140,7 @@ func (n *Nodes) volumeLostSince(
 	return nodeTransition(&node), !resource.NodeIsReady(&node)
 }
 
-// strandedSince returns when this process first found no node for a volume.
+// strandedSince returns when this process first found that no node can reach volume.
 func (n *Nodes) strandedSince(volume *corev1.PersistentVolume) time.Time {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -152,7 +158,7 @@ func (n *Nodes) strandedSince(volume *corev1.PersistentVolume) time.Time {
 	return s.since
 }
 
-// nodesReaching returns the names of the nodes that the affinity of a volume does not exclude.
+// nodesReaching returns the names of the nodes that the volume's node affinity does not exclude.
 func nodesReaching(volume *corev1.PersistentVolume, nodes map[string]labels.Set) (names []string) {
 	affinity := volume.Spec.NodeAffinity
 	if affinity == nil || affinity.Required == nil {
@@ -169,7 +175,7 @@ func nodesReaching(volume *corev1.PersistentVolume, nodes map[string]labels.Set)
 	return names
 }
 
-// nodeTransition returns when the condition Ready of a node last changed; zero if it has none.
+// nodeTransition returns when the node's Ready condition last changed, or the zero time if it has no such condition.
 func nodeTransition(node *corev1.Node) time.Time {
 	for _, c := range node.Status.Conditions {
 		if c.Type == corev1.NodeReady {
@@ -179,7 +185,7 @@ func nodeTransition(node *corev1.Node) time.Time {
 	return time.Time{}
 }
 
-// podTransition returns the same for a Pod.
+// podTransition returns when the Pod's Ready condition last changed, or the zero time if it has no such condition.
 func podTransition(pod *corev1.Pod) time.Time {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReady {
@@ -189,11 +195,12 @@ func podTransition(pod *corev1.Pod) time.Time {
 	return time.Time{}
 }
 
-// placement adds the nodes and zones of the Pods, and counts the zones in which members may run.
+// placement records the node and zone of each Pod, and counts the zones in which members can run.
 func (o Observer) placement(ctx context.Context, s *Observation) {
 	var used []string
 	for _, p := range s.pods {
-		// A missing node counts as an unknown one, so that a replacement is based on a recent list.
+		// An unscheduled Pod adds the empty name, which counts as an unknown node. This refreshes the node list sooner,
+		// so that a decision to replace the member is based on recent data.
 		if p.Spec.NodeName != "" || s.Want.ReplaceAfterNodeLoss > 0 {
 			used = append(used, p.Spec.NodeName)
 		}
@@ -211,7 +218,7 @@ func (o Observer) placement(ctx context.Context, s *Observation) {
 	for i := range s.pods {
 		pod, seen := &s.pods[i], &s.Seen.Pods[i]
 		seen.Node = pod.Spec.NodeName
-		// Kubernetes 1.35 and later copy the label to the Pod.
+		// Kubernetes 1.35 and later copy the zone label to the Pod.
 		seen.Zone = cmp.Or(nodes[seen.Node][corev1.LabelTopologyZone], pod.Labels[corev1.LabelTopologyZone])
 		zones[seen.Zone] = true
 
@@ -222,7 +229,7 @@ func (o Observer) placement(ctx context.Context, s *Observation) {
 	s.Seen.Zones = len(zones)
 }
 
-// nodeLoss records whether a Pod has lost its node, and for how long. A healthy member causes no request.
+// nodeLoss records in seen whether pod has lost its node, and for how long. It sends no request for a healthy member.
 func (o Observer) nodeLoss(
 	ctx context.Context,
 	s *Observation,
@@ -230,7 +237,7 @@ func (o Observer) nodeLoss(
 	seen *plan.Pod,
 	nodes map[string]labels.Set,
 ) {
-	// A member that serves while its Pod is not ready may have lost only its kubelet.
+	// If the member serves although its Pod is not ready, the node's kubelet may be down.
 	suspicious := seen.Report == nil || (seen.Report.Ready && !seen.Ready)
 
 	var since time.Time
@@ -244,10 +251,11 @@ func (o Observer) nodeLoss(
 	}
 
 	if lost && !since.IsZero() {
-		// A Pod that tolerates the taints of a lost node may be scheduled there again. It gets the whole time, too.
+		// A Pod that tolerates the taints of a lost node may be scheduled there again. The time then starts anew with
+		// the Pod's creation.
 		seen.NodeLostFor = min(time.Since(since), time.Since(pod.CreationTimestamp.Time))
 	}
 	if seen.NodeNotReady {
-		seen.UnreachableReason = "" // the status names the node instead
+		seen.UnreachableReason = "" // the status reports the node instead
 	}
 }

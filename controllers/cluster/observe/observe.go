@@ -1,6 +1,9 @@
-// Package observe collects the state of a RaftCluster: Kubernetes objects from the cache, and the status that each
-// member reports. An error of a member is part of the observation and never fails it. The package takes no decisions:
-// package plan does, even about what is compared and tried (Observation.Image, Observation.Enlarges).
+// Package observe collects the state of a RaftCluster for the planner: the Kubernetes objects, mostly from the cache,
+// and the status that each member reports. A member's failure is recorded in the observation, and never makes the
+// observation fail.
+//
+// The package makes no decisions. Even the choice of which image to compare and which claims to try to expand is left
+// to package plan (see Observation.Image and Observation.Enlarges there).
 package observe
 
 import (
@@ -31,35 +34,35 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// requestTimeout is the timeout of a status request to a member. All members are asked at the same time, so silent
+// requestTimeout is the timeout of a status request to a member. All members are queried concurrently, so unresponsive
 // members delay a reconcile by this much only once.
 const requestTimeout = 2 * time.Second
 
-// Observer observes RaftClusters.
+// Observer collects the observations of RaftClusters.
 type Observer struct {
 	// Objects reads Kubernetes objects. It may be a cache, because package act checks the important facts again.
 	Objects client.Reader
 	// DryRun sends dry-run requests, which change nothing.
 	DryRun client.Writer
-	// Live reads what is not in the cache from the API server: events, and objects without the label by which the cache
-	// selects.
+	// Live reads from the API server. It is used for objects that are not cached: events, and objects without the label
+	// that the cache selects.
 	Live client.Reader
-	// Secrets reads the Secrets, and with them the credentials for the requests to members.
+	// Secrets reads the cluster's Secrets, which include the credentials for requests to members.
 	Secrets  *secrets.Store
 	Defaults resource.Defaults
-	// Version is the release of the operator.
+	// Version is the operator's release version.
 	Version string
-	// NoSigner says why the operator does not sign Pod certificates; empty if it does.
+	// NoSigner explains why the operator does not sign Pod certificates. It is empty if the operator signs them.
 	NoSigner string
-	// Reports remembers the members' last reports; nil remembers none.
+	// Reports remembers the members' last reports. It may be nil.
 	Reports *Reports
 	Nodes   *Nodes
-	// Absences measures how long members wait for their nodes; nil measures nothing.
+	// Absences measures how long members have been waiting for their lost nodes. It may be nil.
 	Absences *Absences
 }
 
-// memberContainer returns the member's container; an empty one if there is none. Admission may add other containers
-// before and after it.
+// memberContainer returns the member's container in spec, or an empty container if there is none. It searches by name,
+// because admission may add other containers before and after it.
 func memberContainer(spec *corev1.PodSpec) corev1.Container {
 	for _, c := range spec.Containers {
 		if c.Name == api.MemberContainer {
@@ -69,7 +72,7 @@ func memberContainer(spec *corev1.PodSpec) corev1.Container {
 	return corev1.Container{}
 }
 
-// exceeds reports whether a list has more of some resource than another list.
+// exceeds reports whether list has a larger amount of any resource than other.
 func exceeds(list, other corev1.ResourceList) bool {
 	for name, amount := range list {
 		if amount.Cmp(other[name]) > 0 {
@@ -79,28 +82,28 @@ func exceeds(list, other corev1.ResourceList) bool {
 	return false
 }
 
-// Observation is the observation of one RaftCluster: the object, its desired state and its actual state.
+// Observation holds one RaftCluster object, its desired state (Want) and its actual state (Seen).
 type Observation struct {
 	Cluster *api.RaftCluster
 	Want    plan.Spec
 	Seen    plan.Observation
 	Secrets *secrets.Set
-	// Edits are the changes by others that the next application of the objects reverts.
+	// Edits are the changes by other field managers that the next apply will revert.
 	Edits []Edit
 	pods  []corev1.Pod // in the order of Seen.Pods
-	// claims are the objects behind Seen.Claims, by the name of the Pod.
+	// claims are the objects from which Seen.Claims was built, keyed by Pod name.
 	claims map[string]*corev1.PersistentVolumeClaim
-	// set is the StatefulSet. It is read only once, because its revision and its template must match.
+	// set is the StatefulSet. It is read only once, so that its revision and its template are consistent.
 	set *appsv1.StatefulSet
 }
 
-// AdminURL returns the base URL of the admin endpoint of the member in a Pod.
+// AdminURL returns the base URL of the admin endpoint of the member in Pod p.
 func AdminURL(p plan.Pod) string {
 	return "https://" + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
-// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist, or if the API server cannot
-// be read.
+// Observe collects the state of the RaftCluster with the given key. It returns an error if the RaftCluster does not
+// exist, or if reading from the API server fails.
 func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Observation, error) {
 	c := &api.RaftCluster{}
 	if err := o.Objects.Get(ctx, key, c); err != nil {
@@ -113,7 +116,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s.Want.OperatorVersion = o.Version
 	s.Want.HasPasswords = len(c.Passwords()) > 0
 
-	// Each step uses what the steps before it have observed.
+	// The order matters, because each step uses what the previous steps have observed.
 	steps := []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources}
 	for _, step := range steps {
 		if err := step(ctx, s); err != nil {
@@ -133,6 +136,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	return s, nil
 }
 
+// desired converts the RaftCluster's spec into the planner's input.
 func desired(c *api.RaftCluster, image string) plan.Spec {
 	backup := ptr.Deref(c.Spec.Backup, api.BackupSpec{})
 	return plan.Spec{
@@ -163,6 +167,7 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 	}
 }
 
+// persisted extracts the state that the planner keeps in the RaftCluster's status between reconciles.
 func persisted(c *api.RaftCluster) plan.PersistedState {
 	return plan.PersistedState{
 		ClusterID:          c.Status.ClusterID,
@@ -187,7 +192,8 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 	}
 }
 
-// bootstrapMember returns the ID of the member to which the cluster ID in status is bound; empty if it does not answer.
+// bootstrapMember returns the ID of the member from which the cluster ID in the status was derived (see
+// plan.ClusterIDFor). It returns "" if no responding member has that ID.
 func bootstrapMember(c *api.RaftCluster, pods []plan.Pod) string {
 	for _, p := range pods {
 		if p.Report != nil && plan.ClusterIDFor(string(c.UID), p.Report.MemberID) == c.Status.ClusterID {
@@ -197,9 +203,9 @@ func bootstrapMember(c *api.RaftCluster, pods []plan.Pod) string {
 	return ""
 }
 
-// statefulSet reads the StatefulSet. The cache holds only objects with the operator's label. A StatefulSet of this
-// RaftCluster that has lost the label is read from the API server. The operator restores the label like any other
-// field that was changed.
+// statefulSet reads the StatefulSet. The cache holds only objects with the operator's label, so a StatefulSet that is
+// not in the cache is looked up on the API server. If it belongs to this RaftCluster and has lost the label, the
+// operator restores the label like any other edited field.
 func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	set := &appsv1.StatefulSet{}
 	err := o.Objects.Get(ctx, client.ObjectKeyFromObject(s.Cluster), set)
@@ -238,7 +244,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	}
 
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision. All
-	// old Pods would then appear up to date, so the revision stays unknown.
+	// old Pods would then appear up to date, so leave the revision empty.
 	if set.Status.ObservedGeneration >= set.Generation {
 		seen.Revision = set.Status.UpdateRevision
 	}
@@ -246,7 +252,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	return nil
 }
 
-// pods reads the Pods, and requests the status of all their members at the same time.
+// pods reads the Pods, and requests the status of all their members concurrently.
 func (o Observer) pods(ctx context.Context, s *Observation) error {
 	list := &corev1.PodList{}
 	if err := o.Objects.List(ctx, list, objectsOf(s.Cluster)...); err != nil {
@@ -264,7 +270,7 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 	return nil
 }
 
-// pod returns one Pod with the report of its member.
+// pod converts p into the planner's representation, and adds the status report of its member.
 func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	c := s.Cluster
 	seen := plan.Pod{
@@ -300,8 +306,9 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	return seen
 }
 
-// crashedAt returns plan.Pod.CrashedAt. The exit code does not matter: a member that fails its liveness probe may still
-// stop cleanly. After the reboot of a node, the container runtime gives the reason Unknown.
+// crashedAt returns when the member's container last terminated in Pod p, or the zero time if it never did. The exit
+// code does not matter, because a member that fails its liveness probe may still stop cleanly. A node reboot, for which
+// the container runtime gives the reason Unknown, does not count as a crash.
 func crashedAt(p *corev1.Pod) time.Time {
 	for _, c := range p.Status.ContainerStatuses {
 		last := c.LastTerminationState.Terminated
@@ -312,7 +319,7 @@ func crashedAt(p *corev1.Pod) time.Time {
 	return time.Time{}
 }
 
-// requestStatus returns the report of the member in a Pod, or why there is none.
+// requestStatus returns the status report of the member in Pod p, or the reason why there is no report.
 func (s *Observation) requestStatus(ctx context.Context, p *corev1.Pod, url string) (_ *admin.Status, reason string) {
 	ended := p.Status.Phase == corev1.PodFailed || p.Status.Phase == corev1.PodSucceeded
 	if p.Status.PodIP == "" || ended {
@@ -322,8 +329,8 @@ func (s *Observation) requestStatus(ctx context.Context, p *corev1.Pod, url stri
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	// A leader that is cut off still reports itself as the leader for a while. With Quorum the member attempts a
-	// linearizable read, which succeeds only if a quorum answers now.
+	// A leader that is cut off still reports itself as the leader for a while. The Quorum option makes the member
+	// attempt a linearizable read, which succeeds only if a quorum responds right now.
 	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, url, admin.StatusOptions{Quorum: true})
 	switch {
 	case failedHandshake(err):
@@ -338,7 +345,7 @@ func (s *Observation) requestStatus(ctx context.Context, p *corev1.Pod, url stri
 	return &report, ""
 }
 
-// claims reads the volume claims of the members.
+// claims reads the members' PersistentVolumeClaims.
 func (o Observer) claims(ctx context.Context, s *Observation) error {
 	list := &corev1.PersistentVolumeClaimList{}
 	if err := o.Objects.List(ctx, list, objectsOf(s.Cluster)...); err != nil {
@@ -372,7 +379,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 		}
 
 		// A claim that was recreated from a saved manifest has the old annotations, but not necessarily the old data.
-		// Its UID differs, so the annotations do not count.
+		// The annotations therefore count only if the UID recorded in them matches the claim's UID.
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
 			claim.MemberID = c.Annotations[api.AnnotationMember]
 			abandoned := c.Annotations[api.AnnotationAbandonedClusters]
@@ -390,8 +397,9 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 	return nil
 }
 
-// unlabelled returns the claims of Pods that were not found by their label, because it was removed or because the claim
-// was created before the cluster. The operator adds the label in the next steps, unless the claim is foreign.
+// unlabelled returns the members' claims that are not in found because they lack the cluster label. Either the label
+// was removed, or the claim was created before the cluster. Later steps add the label, unless the claim belongs to
+// another program.
 func (o Observer) unlabelled(
 	ctx context.Context,
 	s *Observation,
@@ -418,8 +426,9 @@ func (o Observer) unlabelled(
 	return more, nil
 }
 
-// claimUsers returns the names of the existing Pods. Before a restore it adds the names of all desired Pods, because
-// the restore may begin without Pods if none has a claim.
+// claimUsers returns the names of the Pods whose claims must be looked up: the existing Pods and, before an initial
+// restore, all desired Pods. The latter are needed because a restore may start without Pods only if none of them has a
+// claim.
 func (s *Observation) claimUsers() (pods []string) {
 	for _, p := range s.pods {
 		pods = append(pods, p.Name)
@@ -434,8 +443,9 @@ func (s *Observation) claimUsers() (pods []string) {
 	return slices.Compact(pods)
 }
 
-// recordGarbage records an object that belongs to a deleted RaftCluster of the same name. Kubernetes' garbage collector
-// deletes it. If the RaftCluster was deleted with --cascade=orphan, the object has no owner reference and stays.
+// recordGarbage records o as garbage if it is owned by a deleted RaftCluster of the same name. The Kubernetes garbage
+// collector is about to delete such an object. An object that was orphaned with --cascade=orphan has no owner
+// reference, and is not garbage.
 func (s *Observation) recordGarbage(kind string, o client.Object) {
 	for _, owner := range o.GetOwnerReferences() {
 		if owner.Kind == api.Kind && owner.Name == s.Cluster.Name && owner.UID != s.Cluster.UID {
@@ -445,7 +455,7 @@ func (s *Observation) recordGarbage(kind string, o client.Object) {
 	}
 }
 
-// objectsOf selects the objects of a RaftCluster.
+// objectsOf returns the list options that select the objects of cluster c.
 func objectsOf(c *api.RaftCluster) []client.ListOption {
 	return []client.ListOption{
 		client.InNamespace(c.Namespace),

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
-// answer is a member that returns the same status to every request.
+// fixedStatus is an HTTP transport that acts as a member, and returns the same status for every request.
 type answer admin.Status
 
 func (a answer) RoundTrip(*http.Request) (*http.Response, error) {
@@ -27,8 +27,7 @@ func (a answer) RoundTrip(*http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-// TestProblemIsObserved checks that the planner receives the state and the problem that a member reports, in every
-// state.
+// The planner receives the state and the problem that a member reports, whatever the state is.
 func TestProblemIsObserved(t *testing.T) {
 	const problem = "what it is, and what to do"
 	for _, state := range []admin.State{

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestMemberBesideASidecar checks that a container that admission has added before the member's is not mistaken for it.
+// A container that admission has inserted before the member's container is not mistaken for the member.
 func TestMemberBesideASidecar(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Name = "demo"
@@ -30,8 +30,8 @@ func TestMemberBesideASidecar(t *testing.T) {
 	}
 }
 
-// TestAddedContainersAreNamed covers the states that a failing container passes through, as a sidecar beside a running
-// member and as an init container before it.
+// The reason for a Pod that is not ready mentions the added container that is failing. The test covers the states that
+// such a container passes through, both as a sidecar of a running member and as an init container.
 func TestAddedContainersAreNamed(t *testing.T) {
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
 	crashed := corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}

@@ -16,11 +16,15 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// annotationProvisioner is on every claim whose volume a StorageClass has provided.
+// Some steps delete a Pod, a claim or the StatefulSet, and rely on a successor being created. If a quota or an
+// admission policy rejected the successor, the member would stay down. The functions in this file find that out
+// beforehand, by creating the successor with a dry run.
+
+// annotationProvisioner is set on every claim whose volume was provisioned dynamically by a StorageClass.
 const annotationProvisioner = "volume.kubernetes.io/storage-provisioner"
 
-// TryRecreation asks the API server whether it would accept the successors of what a step destroys. If not, or if it
-// does not answer, TryRecreation records that in the observation and returns false.
+// TryRecreation reports whether the API server would accept the successors of the objects that step deletes. If the API
+// server rejects them or does not respond, TryRecreation records the reason in s and returns false.
 func (o Observer) TryRecreation(ctx context.Context, s *Observation, step plan.Step) bool {
 	if step.Recreates == (plan.Recreation{}) || !step.Acts() {
 		return true
@@ -41,6 +45,7 @@ func (o Observer) tryRecreation(ctx context.Context, s *Observation, r plan.Recr
 	return false
 }
 
+// trySuccessors creates the objects that r lists with dry runs, and returns the first error.
 func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Recreation) error {
 	set := s.set
 	if r.StatefulSet {
@@ -66,20 +71,21 @@ func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Recr
 	return nil
 }
 
-// tryClaim returns why a member would get no new volume from a StatefulSet.
+// tryClaim returns an error if member would get no new volume from the claim template of set.
 func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.StatefulSet, member string) error {
-	old := s.claims[member] // nil if it has none
+	old := s.claims[member] // nil if the member has no claim
 	claim := set.Spec.VolumeClaimTemplates[0].DeepCopy()
 	claim.Namespace = set.Namespace
-	claim.Name = resource.ClaimName(member) + "-new" // only with a free name does the answer show the default class
+	claim.Name = resource.ClaimName(member) + "-new" // the response shows the default class only for an unused name
 
-	// If the template has older labels than the spec, the operator creates the claim itself.
+	// Use the metadata from the spec. If the template's metadata is older, the operator creates the claim itself.
 	resource.SetMetadata(&claim.ObjectMeta, resource.ClaimMetadata(s.Cluster))
 	if err := tryCreate(ctx, o.DryRun, claim); err != nil {
 		return fmt.Errorf("a new volume claim would be rejected: %w", err)
 	}
 
-	// The API server accepts any class, because volumes that a person provides need no StorageClass object.
+	// The API server accepts any class name, because statically provisioned volumes need no StorageClass object. If the
+	// old volume was provisioned dynamically, check that the class exists.
 	if old == nil || old.Annotations[annotationProvisioner] == "" {
 		return nil
 	}
@@ -92,13 +98,14 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 	return nil
 }
 
-// CheckTemplate returns the error of the API server if a StatefulSet must not get a Pod template. live is the existing
-// StatefulSet; nil if there is none.
+// CheckTemplate returns the API server's error if the Pod template of set must not be applied. live is the existing
+// StatefulSet, or nil if there is none.
 //
-// The API server accepts StatefulSets whose Pods it refuses. With such a template, no member returns after the drain of
-// its node. So a refused template is applied only if a member is down already, and the present template is refused
-// too. The new template may then be the correction. While all Pods are ready, a refusal of the present template proves
-// nothing, because a quota may merely be full.
+// The API server accepts a StatefulSet even if it would reject the StatefulSet's Pods. With such a template, no member
+// would return after its node is drained. A template whose Pods fail validation is therefore never applied. A template
+// whose Pods are rejected for another reason is applied only if there is no StatefulSet yet, or if a member is already
+// down and the current template is rejected too, because the new template may then be the fix. While all Pods are
+// ready, a rejection of the current template proves nothing, because a quota may merely be full.
 func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet) error {
 	try := func(set *appsv1.StatefulSet) error {
 		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"))
@@ -121,7 +128,8 @@ func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1
 	return err
 }
 
-// namesField reports whether an error comes from the validation of an object, not from admission.
+// isValidationError reports whether err comes from object validation instead of admission. Only validation errors
+// specify a field.
 func namesField(err error) bool {
 	answer, ok := errors.AsType[*apierrors.StatusError](err)
 	if !ok || answer.Status().Details == nil {
@@ -130,11 +138,11 @@ func namesField(err error) bool {
 	return slices.ContainsFunc(answer.Status().Details.Causes, func(c metav1.StatusCause) bool { return c.Field != "" })
 }
 
-// tryCreate returns why an object could not be created, by a dry run. Its predecessor still exists, so a quota must
-// have room for both.
+// tryCreate creates o with a dry run, and returns the error if o would be rejected. The object that o replaces still
+// exists, so a quota must have room for both.
 //
-// The API server checks the name last, so a name that is taken hides no other refusal. Warnings, such as from Pod
-// Security in the mode warn, refuse nothing.
+// AlreadyExists counts as success. The API server checks the name last, so that error hides no other rejection.
+// Warnings, for example from Pod Security in warn mode, are not rejections.
 func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
 	if ExceedsQuota(err) {

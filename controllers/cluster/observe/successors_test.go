@@ -19,7 +19,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// answering returns an API server that only answers dry runs.
+// dryRunServer returns a fake API server that accepts only dry-run creations, and responds with the result of answer.
 func answering(t *testing.T, answer func(client.Object) error) client.Writer {
 	create := func(_ context.Context, _ client.WithWatch, o client.Object, with ...client.CreateOption) error {
 		if !slices.Contains(with, client.CreateOption(client.DryRunAll)) {
@@ -73,7 +73,7 @@ func TestCheckTemplate(t *testing.T) {
 	}
 }
 
-// TestClassOfNewClaim has no StorageClass at all.
+// The fake API server has no StorageClass at all, which is a problem only for dynamically provisioned volumes.
 func TestClassOfNewClaim(t *testing.T) {
 	for _, c := range []struct {
 		name        string

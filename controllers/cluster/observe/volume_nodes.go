@@ -15,13 +15,14 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// preflight records what Kubernetes reports about the Pods that a restore or a recovery would have to start.
+// preflight records the obstacles that Kubernetes reports for the Pods that a restore or a recovery would have to
+// start: volumes whose nodes are unusable, and objects that the API server would reject.
 //
-// It does not predict the scheduler's decisions. Those depend on admission, on other Pods and on the scheduler's
-// configuration, and a wrong prediction would refuse a restore that works.
+// It does not try to predict the scheduler's decisions. They depend on admission, on other Pods and on the scheduler's
+// configuration, and a wrong prediction would reject a restore that would have worked.
 func (o Observer) preflight(ctx context.Context, s *Observation) {
 	if o.Nodes != nil && s.Seen.NeedsVolumeNodes(s.Want) {
-		// A missing permission lasts, and must not rule out every restore.
+		// Ignore a missing permission. It is permanent, and would otherwise prevent every restore.
 		if err := o.volumeNodes(ctx, s); err != nil && !apierrors.IsForbidden(err) {
 			s.Seen.VolumeNodes.Problem = Truncate(fmt.Sprintf("cannot check the nodes: %v; try again", err), maxQuote)
 		}
@@ -32,7 +33,8 @@ func (o Observer) preflight(ctx context.Context, s *Observation) {
 	}
 }
 
-// volumeNodes sets plan.Observation.VolumeNodes. Errors come from the API server.
+// volumeNodes finds the members whose volume no usable node can reach, and records them in s.Seen.VolumeNodes. Any
+// error comes from the API server.
 func (o Observer) volumeNodes(ctx context.Context, s *Observation) error {
 	list := &corev1.NodeList{}
 	if err := o.Live.List(ctx, list); err != nil || len(list.Items) == 0 {
@@ -58,7 +60,8 @@ func (o Observer) volumeNodes(ctx context.Context, s *Observation) error {
 	return nil
 }
 
-// backupsElsewhere reports whether the restore reads a volume that no usable node among some nodes can reach.
+// backupsElsewhere reports whether the in-place restore reads its backups from a volume that none of the usable nodes
+// in nodes can reach.
 func (o Observer) backupsElsewhere(ctx context.Context, s *Observation, nodes []corev1.Node) (bool, error) {
 	from := s.Want.InPlace.Restore.Spec.From
 	if from == nil || from.Volume == nil {
@@ -79,7 +82,8 @@ func (o Observer) backupsElsewhere(ctx context.Context, s *Observation, nodes []
 	return stranded, nil
 }
 
-// nodesOfClaim returns those of some nodes that can reach the volume of a claim; all of them if it has no volume.
+// nodesOfClaim returns the subset of nodes that can reach the claim's volume. It returns all nodes if the claim has no
+// volume.
 func (o Observer) nodesOfClaim(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, nodes []corev1.Node,
 ) ([]corev1.Node, error) {
@@ -100,7 +104,8 @@ func (o Observer) nodesOfClaim(
 	return slices.DeleteFunc(slices.Clone(nodes), func(n corev1.Node) bool { return !reaching.Has(n.Name) }), nil
 }
 
-// leastUnusable returns the node that is easiest to make usable. allUnusable is false if one of them is usable already.
+// leastUnusable returns the node that would be easiest to make usable. allUnusable is false if any node is already
+// usable.
 func leastUnusable(nodes []corev1.Node) (least plan.UnusableNode, allUnusable bool) {
 	least.Problem = plan.NodeMissing
 	for i := range nodes {
@@ -112,7 +117,7 @@ func leastUnusable(nodes []corev1.Node) (least plan.UnusableNode, allUnusable bo
 	return least, least.Problem != plan.NodeUsable
 }
 
-// nodeProblem returns what the Node object itself reports against new Pods.
+// nodeProblem returns why node cannot run new Pods, according to the Node object alone, or NodeUsable if it can.
 func nodeProblem(node *corev1.Node) plan.NodeProblem {
 	switch {
 	case isOutOfService(node):
@@ -125,8 +130,8 @@ func nodeProblem(node *corev1.Node) plan.NodeProblem {
 	return plan.NodeUsable
 }
 
-// isOutOfService reports whether a person has declared that a node is powered off (KEP-2268). Like Kubernetes, it
-// ignores the taint on a node that is ready.
+// isOutOfService reports whether an administrator has declared node powered off with the out-of-service taint
+// (KEP-2268). Like Kubernetes, it ignores the taint on a node that is ready.
 func isOutOfService(node *corev1.Node) bool {
 	declares := func(taint corev1.Taint) bool { return taint.Key == corev1.TaintNodeOutOfService }
 	return !resource.NodeIsReady(node) && slices.ContainsFunc(node.Spec.Taints, declares)

@@ -22,15 +22,16 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// quotaExceeded is in every refusal by a ResourceQuota. The API server gives such a refusal no reason of its own.
+// quotaExceeded appears in the message of every rejection by a ResourceQuota. The API server has no dedicated status
+// reason for these rejections.
 const quotaExceeded = "exceeded quota: "
 
-// ExceedsQuota reports whether an error is a refusal by a ResourceQuota.
+// ExceedsQuota reports whether err is a rejection by a ResourceQuota.
 func ExceedsQuota(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), quotaExceeded)
 }
 
-// VolumeSize returns the volume size in a StatefulSet's template; zero if it has no volume claim template.
+// VolumeSize returns the size in the volume claim template of set, or zero if set has no such template.
 func VolumeSize(set *appsv1.StatefulSet) quantity.Quantity {
 	if len(set.Spec.VolumeClaimTemplates) == 0 {
 		return quantity.Quantity{}
@@ -38,13 +39,13 @@ func VolumeSize(set *appsv1.StatefulSet) quantity.Quantity {
 	return RequestedSize(&set.Spec.VolumeClaimTemplates[0])
 }
 
-// RequestedSize returns the size that a claim requests.
+// RequestedSize returns the storage size that claim requests.
 func RequestedSize(claim *corev1.PersistentVolumeClaim) quantity.Quantity {
 	return claim.Spec.Resources.Requests[corev1.ResourceStorage]
 }
 
-// ExpansionPatch returns the patch that raises the requested size of a claim. It fails for another claim of the same
-// name.
+// ExpansionPatch returns a patch that raises the requested size of claim. The patch fails if the claim has been changed
+// or recreated since it was read.
 func ExpansionPatch(claim *corev1.PersistentVolumeClaim, size quantity.Quantity) client.Patch {
 	patch := fmt.Sprintf(
 		`{"metadata":{"uid":%q,"resourceVersion":%q},"spec":{"resources":{"requests":{"storage":%q}}}}`,
@@ -52,20 +53,21 @@ func ExpansionPatch(claim *corev1.PersistentVolumeClaim, size quantity.Quantity)
 	return client.RawPatch(types.MergePatchType, json.RawMessage(patch))
 }
 
-// IsEmpty reports whether a claim cannot have data: it has no volume, and names neither a volume nor a source.
+// IsEmpty reports whether claim cannot contain data: it is not bound, and specifies neither a volume nor a data source.
 func IsEmpty(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Status.Phase == corev1.ClaimPending && claim.Spec.VolumeName == "" && !hasSource(claim)
 }
 
-// isForeign reports whether the claim of a Pod may hold the data of another program. The chart of an etcd with the same
-// name leaves such claims behind. A member does not start on a volume with files of others.
+// isForeign reports whether the Pod's claim may hold the data of another program. For example, the Helm chart of an
+// etcd cluster with the same name leaves such claims behind. A member does not start on a volume with another program's
+// files, so a member that responds proves that the claim is not foreign.
 func (s *Observation) isForeign(claim *corev1.PersistentVolumeClaim, pod string) bool {
 	marked := claim.Labels[api.LabelCluster] != "" || claim.Annotations[api.AnnotationClaim] != ""
 	accepted := slices.ContainsFunc(s.Seen.Pods, func(p plan.Pod) bool { return p.Name == pod && p.Report != nil })
 	return !marked && !accepted && !IsEmpty(claim)
 }
 
-// wasCreatedEmpty reports whether a claim was created without a source after the cluster was initialized.
+// wasCreatedEmpty reports whether claim was created without a data source after the cluster was initialized.
 func wasCreatedEmpty(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 	initialized := meta.FindStatusCondition(c.Status.Conditions, api.ConditionInitialized)
 	if initialized == nil || initialized.Status != metav1.ConditionTrue {
@@ -74,14 +76,14 @@ func wasCreatedEmpty(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bo
 	return claim.CreationTimestamp.After(initialized.LastTransitionTime.Time) && !hasSource(claim)
 }
 
-// hasSource reports whether a claim asks for existing data, or is the copy of another claim.
+// hasSource reports whether claim asks for existing data, or was copied from another claim's manifest.
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	original, annotated := claim.Annotations[api.AnnotationClaim]
 	copied := annotated && original != string(claim.UID)
 	return copied || claim.Spec.Selector != nil || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 }
 
-// addSizes records the requested size of a claim, and the state of its volume.
+// addSizes copies the requested size and the volume state of c into claim.
 func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 	claim.Size, claim.Capacity = RequestedSize(c), c.Status.Capacity[corev1.ResourceStorage]
 	claim.Bound = c.Status.Phase == corev1.ClaimBound
@@ -93,7 +95,7 @@ func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// volumeAttributes returns the state of the VolumeAttributesClass of a claim or a claim template.
+// volumeAttributes returns the VolumeAttributesClass state of c, which is a claim or a claim template.
 func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
 	a := plan.VolumeAttributes{
 		Requested: ptr.Deref(c.Spec.VolumeAttributesClassName, ""),
@@ -101,7 +103,8 @@ func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
 		Initial:   c.Annotations[api.AnnotationRequestedAttributesClass],
 	}
 
-	// After a class was corrected, the status describes the wrong class until the storage driver has noticed.
+	// Ignore a status that refers to a different class. After a wrong class name is corrected, the status still
+	// describes the wrong class until the storage driver notices the change.
 	status := c.Status.ModifyVolumeStatus
 	if status == nil || status.TargetVolumeAttributesClassName != a.Requested {
 		return a
@@ -117,12 +120,12 @@ func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
 	return a
 }
 
-// tryExpansion records for each claim that needs a larger size whether the API server accepts it. A dry run finds this
-// out: the API server checks StorageClasses, quotas and policies, which the operator itself need not be allowed to
-// read.
+// tryExpansion records, for each claim that needs to grow, whether the API server would accept the larger size. It uses
+// a dry run, so that the API server checks StorageClasses, quotas and policies, and the operator needs no permission to
+// read them.
 //
-// An expansion cannot be undone, and a quota may have room for each claim but not for all. So one more dry run asks for
-// the growth of all claims at once.
+// An expansion cannot be undone, and a quota may have room for each claim separately but not for all of them. One more
+// dry run therefore requests the combined growth of all claims on a single claim.
 func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
 	try := func(claim plan.Claim, size quantity.Quantity) string {
 		c := s.claims[claim.Pod]
@@ -161,7 +164,7 @@ func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
 	}
 }
 
-// classProblem returns why a pending change of the StorageClass must not go on; empty if it may.
+// classProblem explains why a pending StorageClass change must not proceed. It returns "" if the change may proceed.
 func (o Observer) classProblem(ctx context.Context, s *Observation) string {
 	if s.set == nil || !s.Seen.ChangesClass(s.Want) {
 		return ""
@@ -169,8 +172,8 @@ func (o Observer) classProblem(ctx context.Context, s *Observation) string {
 	return o.missingClass(ctx, s.Want.Class)
 }
 
-// missingClass returns why a StorageClass is not known to exist. An operator without rights outside its namespaces
-// cannot check that, and assumes it.
+// missingClass returns a message if the named StorageClass does not exist or cannot be read, and "" otherwise. An
+// operator without permissions outside its namespaces cannot check this, and assumes that the class exists.
 func (o Observer) missingClass(ctx context.Context, name string) string {
 	if name == "" || o.Nodes == nil {
 		return ""

@@ -12,7 +12,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// claimReader returns one claim for every name. Its lists are empty.
+// claimReader is a fake reader that returns the same claim for every name, and empty lists.
 type claimReader struct{ claim corev1.PersistentVolumeClaim }
 
 func (r claimReader) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
@@ -23,7 +23,7 @@ func (r claimReader) Get(_ context.Context, key client.ObjectKey, into client.Ob
 
 func (claimReader) List(context.Context, client.ObjectList, ...client.ListOption) error { return nil }
 
-// TestForeignClaim: a claim without the cluster's label is foreign until a member has started on it.
+// A claim without the cluster's label and annotations may belong to another program, until a member has started on it.
 func TestForeignClaim(t *testing.T) {
 	for name, test := range map[string]struct {
 		annotations map[string]string
@@ -53,7 +53,7 @@ func TestForeignClaim(t *testing.T) {
 	}
 }
 
-// TestArchiveOnUnsharedVolume: the reason of a Pod without a node names a target that only one node can mount.
+// If a Pod cannot be scheduled and only one node can mount the archive's claim, the reason mentions that claim.
 func TestArchiveOnUnsharedVolume(t *testing.T) {
 	for _, mode := range []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce, corev1.ReadWriteMany} {
 		s := observationOf([]corev1.Pod{podWith("demo-0", unscheduled)}, true)
