@@ -76,7 +76,7 @@ func unscheduled(s *corev1.PodStatus) {
 
 // A Pod that cannot run is reported with the reason from Kubernetes. A Pod that is merely slow to start is not
 // reported.
-func TestBlocked(t *testing.T) {
+func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 	const failed = "create Pod demo-0 in StatefulSet demo failed error: "
 	for name, c := range map[string]struct {
 		pods   []corev1.Pod
@@ -104,7 +104,7 @@ func TestBlocked(t *testing.T) {
 				event(2, "Normal", "SuccessfulCreate", "create Pod demo-0 in StatefulSet demo successful"),
 			}},
 		},
-		"another Pod's trouble": {
+		"warning about another Pod": {
 			want: "",
 			events: map[string][]corev1.Event{
 				"set": {event(1, "Warning", "FailedCreate", "create Pod demo-00 in StatefulSet demo failed error: x")},
@@ -193,13 +193,17 @@ func TestBlocked(t *testing.T) {
 			got := ""
 			if b := s.Seen.Blocked; len(b) > 0 {
 				got = b[0].Reason
-				if _, due := plan.CreationRetry(s.Seen, time.Now()); due != (len(c.pods) == 0) {
-					t.Errorf("a retry of the creation is due: %v", due)
+				wantDue := len(c.pods) == 0
+				if _, due := plan.CreationRetry(s.Seen, time.Now()); due != wantDue {
+					t.Errorf("CreationRetry: due = %t, want %t", due, wantDue)
 				}
 			}
 
-			if got != c.want || reader.queries > 1 {
-				t.Errorf("blocked by %q after %d requests, want %q", got, reader.queries, c.want)
+			if got != c.want {
+				t.Errorf("reason = %q, want %q", got, c.want)
+			}
+			if reader.queries > 1 {
+				t.Errorf("event queries = %d, want at most 1", reader.queries)
 			}
 		})
 	}
@@ -225,14 +229,18 @@ func observationOf(pods []corev1.Pod, bound bool) *Observation {
 func TestBlockedWithoutEvents(t *testing.T) {
 	s := observationOf([]corev1.Pod{podWith("demo-0", unscheduled)}, false)
 	Observer{Live: &eventReader{err: errors.New("forbidden")}}.blockedPods(t.Context(), s)
-	if b := s.Seen.Blocked; len(b) != 1 || !strings.Contains(b[0].Reason, "0/3 nodes") {
-		t.Errorf("blocked: %+v", b)
+	blocked := s.Seen.Blocked
+	if len(blocked) != 1 {
+		t.Fatalf("Blocked = %+v, want one Pod", blocked)
+	}
+	if want := "0/3 nodes"; !strings.Contains(blocked[0].Reason, want) {
+		t.Errorf("reason = %q, want it to contain %q", blocked[0].Reason, want)
 	}
 }
 
 // The reason for a crash loop is the container's exit code. The kubelet's message is not used, because it contains a
 // back-off delay that keeps changing.
-func TestCrashLoop(t *testing.T) {
+func TestCrashLoopReportsExitCode(t *testing.T) {
 	p := podWith("demo-0", waitingFor("CrashLoopBackOff", "back-off 40s restarting failed container"))
 	p.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
 		ExitCode: 137,
@@ -242,13 +250,13 @@ func TestCrashLoop(t *testing.T) {
 	want := "CrashLoopBackOff: container member stopped with exit code 137 (OOMKilled), see: " +
 		"kubectl logs --previous -n n demo-0 -c member"
 	if got := unreachableReason(&p); got != want {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("unreachableReason = %q, want %q", got, want)
 	}
 
 	// While an init container fails, the status of the member's container shows only that it is waiting.
 	p.Status.InitContainerStatuses = p.Status.ContainerStatuses
 	p.Status.ContainerStatuses = podWith("demo-0", waitingFor("PodInitializing", "")).Status.ContainerStatuses
 	if got := unreachableReason(&p); got != want {
-		t.Errorf("of an init container: got %q, want %q", got, want)
+		t.Errorf("unreachableReason with a failing init container = %q, want %q", got, want)
 	}
 }

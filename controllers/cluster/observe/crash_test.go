@@ -10,7 +10,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-func TestCrashedAt(t *testing.T) {
+func TestCrashedAtIgnoresRebootsAndSidecars(t *testing.T) {
 	at := time.Unix(1000, 0)
 	for _, test := range []struct {
 		container, reason string
@@ -29,7 +29,7 @@ func TestCrashedAt(t *testing.T) {
 		}}
 
 		if got := crashedAt(&pod); !got.Equal(test.want) {
-			t.Errorf("%s ended with %s: crashed at %v, want %v", test.container, test.reason, got, test.want)
+			t.Errorf("%s ended with %s: crashedAt = %v, want %v", test.container, test.reason, got, test.want)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // A desired field that the operator does not own counts as an edit only if the spec has not changed since the operator
 // applied it.
-func TestNewSpecIsNoEdit(t *testing.T) {
+func TestNewSpecIsNotAnEdit(t *testing.T) {
 	have := &corev1.Service{}
 	have.Annotations = map[string]string{api.AnnotationChecksum: "applied"}
 
@@ -21,24 +21,32 @@ func TestNewSpecIsNoEdit(t *testing.T) {
 
 		s := &Observation{}
 		why, err := s.compare("Service", have, want)
-		blamed := strings.Contains(why, "an unknown manager")
-		if err != nil || why == "" || blamed != edited || (len(s.Edits) > 0) != edited {
-			t.Errorf("with the %s spec: %q, %d edits, %v", checksum, why, len(s.Edits), err)
+		if err != nil {
+			t.Fatalf("%s spec: compare: %v", checksum, err)
+		}
+		if why == "" {
+			t.Errorf("%s spec: the Service counts as up to date, want it outdated", checksum)
+		}
+		if blamed := strings.Contains(why, "an unknown manager"); blamed != edited {
+			t.Errorf("%s spec: reason = %q, want it to blame an unknown manager = %t", checksum, why, edited)
+		}
+		if (len(s.Edits) > 0) != edited {
+			t.Errorf("%s spec: %d edits, want any = %t", checksum, len(s.Edits), edited)
 		}
 	}
 }
 
 // Before Kubernetes 1.33, the API server drops resizePolicy by default.
-func TestDroppedResizePolicyIsNoChange(t *testing.T) {
+func TestDroppedResizePolicyIsNotAChange(t *testing.T) {
 	with := func(restartPolicy string) map[string]any {
 		return map[string]any{"resizePolicy": []any{map[string]any{"restartPolicy": restartPolicy}}}
 	}
 
 	want := with("RestartContainer")
 	if at := missingField(map[string]any{}, want, ""); at != "" {
-		t.Errorf("a dropped policy is reported as %s", at)
+		t.Errorf("missingField for a dropped policy = %q, want none", at)
 	}
 	if missingField(with("NotRequired"), want, "") == "" {
-		t.Error("a changed policy is not reported")
+		t.Error("missingField for a changed policy is empty, want the field's path")
 	}
 }

@@ -27,6 +27,6 @@ func TestObjectsOfADeletedRaftClusterAreGarbage(t *testing.T) {
 	}
 
 	if want := []string{"PersistentVolumeClaim old"}; !slices.Equal(s.Seen.Garbage, want) {
-		t.Errorf("garbage: %v, want %v", s.Seen.Garbage, want)
+		t.Errorf("Garbage = %v, want %v", s.Seen.Garbage, want)
 	}
 }

@@ -37,13 +37,19 @@ func TestProblemIsObserved(t *testing.T) {
 		members := &http.Client{Transport: answer{Name: "demo-1", State: state, Problem: problem}}
 		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
 		seen := o.pod(t.Context(), &p)
-		if r := seen.Report; r == nil || r.State != state || r.Problem != problem {
-			t.Errorf("of a member that is %s: %+v %s", state, r, seen.UnreachableReason)
+		if seen.Report == nil {
+			t.Fatalf("state %s: no report (%s), want a report", state, seen.UnreachableReason)
+		}
+		if seen.Report.State != state {
+			t.Errorf("State = %s, want %s", seen.Report.State, state)
+		}
+		if seen.Report.Problem != problem {
+			t.Errorf("state %s: Problem = %q, want %q", state, seen.Report.Problem, problem)
 		}
 	}
 }
 
-func TestFailedHandshakeIsNamed(t *testing.T) {
+func TestFailedHandshakeIsReported(t *testing.T) {
 	member := httptest.NewUnstartedServer(nil)
 	member.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 	member.StartTLS()
@@ -60,7 +66,7 @@ func TestFailedHandshakeIsNamed(t *testing.T) {
 		members := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: config}}
 		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
 		if got := o.pod(t.Context(), &p).UnreachableReason; !strings.Contains(got, "TLS handshake") {
-			t.Errorf("if %s rejects the handshake: %q", rejects, got)
+			t.Errorf("rejected by %s: UnreachableReason = %q, want it to mention the TLS handshake", rejects, got)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A container that admission has inserted before the member's container is not mistaken for the member.
-func TestMemberBesideASidecar(t *testing.T) {
+func TestSidecarIsNotMistakenForMember(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Name = "demo"
 	spec := resource.StatefulSet(c, resource.Defaults{Image: "raftsman:1.5.0"}, resource.Sizes{}).Spec.Template.Spec
@@ -25,14 +25,18 @@ func TestMemberBesideASidecar(t *testing.T) {
 	})
 
 	p.Spec = spec
-	if seen := (&Observation{Cluster: c}).pod(t.Context(), &p); seen.Version != "1.5.0" || seen.Running {
-		t.Errorf("version %s, running %v; want 1.5.0 of a member that has ended", seen.Version, seen.Running)
+	seen := (&Observation{Cluster: c}).pod(t.Context(), &p)
+	if seen.Version != "1.5.0" {
+		t.Errorf("Version = %s, want the member's version 1.5.0", seen.Version)
+	}
+	if seen.Running {
+		t.Error("Running = true, want false because only the sidecar is running")
 	}
 }
 
 // The reason for a Pod that is not ready mentions the added container that is failing. The test covers the states that
 // such a container passes through, both as a sidecar of a running member and as an init container.
-func TestAddedContainersAreNamed(t *testing.T) {
+func TestFailingAddedContainersAreReported(t *testing.T) {
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
 	crashed := corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}
 	waiting := func(reason string) corev1.ContainerState {
@@ -41,7 +45,7 @@ func TestAddedContainersAreNamed(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		status corev1.ContainerStatus
-		named  bool
+		want   bool // whether the reason mentions the container
 	}{
 		"crashed":   {corev1.ContainerStatus{State: crashed}, true},
 		"backoff":   {corev1.ContainerStatus{State: waiting("CrashLoopBackOff"), LastTerminationState: crashed}, true},
@@ -60,10 +64,12 @@ func TestAddedContainersAreNamed(t *testing.T) {
 		})
 
 		s := &Observation{Cluster: &api.RaftCluster{}}
-		reasons := []string{s.pod(t.Context(), &sidecar).NotReadyReason, unreachableReason(&initializing)}
-		for i, why := range reasons {
-			if strings.Contains(why, "container proxy") != c.named {
-				t.Errorf("%s: reason %d is %q", name, i, why)
+		for role, why := range map[string]string{
+			"sidecar":        s.pod(t.Context(), &sidecar).NotReadyReason,
+			"init container": unreachableReason(&initializing),
+		} {
+			if strings.Contains(why, "container proxy") != c.want {
+				t.Errorf("%s, %s: reason = %q, want it to mention the container = %t", role, name, why, c.want)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ func answering(t *testing.T, answer func(client.Object) error) client.Writer {
 	return interceptor.NewClient(nil, interceptor.Funcs{Create: create})
 }
 
-func TestCheckTemplate(t *testing.T) {
+func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 	kind, pods := schema.GroupKind{Kind: "Pod"}, corev1.Resource("pods")
 	noImage := field.Required(field.NewPath("spec", "containers").Index(1).Child("image"), "")
 	invalid := apierrors.NewInvalid(kind, "demo-0", field.ErrorList{noImage})
@@ -39,9 +39,9 @@ func TestCheckTemplate(t *testing.T) {
 
 	for _, c := range []struct {
 		name          string
-		next, present error
-		ready         int32 // of 1
-		first         bool
+		next, present error // responses to a Pod from the new template, and from the current template
+		ready         int32 // ready Pods, out of 1
+		first         bool  // no StatefulSet exists yet
 		accepted      bool
 	}{
 		{name: "accepted", next: taken, present: taken, accepted: true},
@@ -68,13 +68,13 @@ func TestCheckTemplate(t *testing.T) {
 			live = nil
 		}
 		if err := CheckTemplate(t.Context(), server, &appsv1.StatefulSet{}, live); (err == nil) != c.accepted {
-			t.Errorf("%s: got %v", c.name, err)
+			t.Errorf("%s: CheckTemplate = %v, want accepted = %t", c.name, err, c.accepted)
 		}
 	}
 }
 
 // The fake API server has no StorageClass at all, which is a problem only for dynamically provisioned volumes.
-func TestClassOfNewClaim(t *testing.T) {
+func TestNewClaimNeedsItsStorageClass(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		class       *string
@@ -83,7 +83,7 @@ func TestClassOfNewClaim(t *testing.T) {
 	}{
 		{"deleted", new("gone"), "csi", "StorageClass gone does not exist"},
 		{"no default any more", nil, "csi", "no default StorageClass"},
-		{"volumes that a person provides", new("manual"), "", ""},
+		{"statically provisioned", new("manual"), "", ""},
 	} {
 		set := &appsv1.StatefulSet{}
 		set.Spec.VolumeClaimTemplates = make([]corev1.PersistentVolumeClaim, 1)
@@ -96,8 +96,11 @@ func TestClassOfNewClaim(t *testing.T) {
 
 		s := &Observation{Cluster: &api.RaftCluster{}, claims: map[string]*corev1.PersistentVolumeClaim{"demo-0": old}}
 		err := o.tryClaim(t.Context(), s, set, "demo-0")
-		if (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
-			t.Errorf("%s: got %v, want %q", c.name, err, c.problem)
+		switch {
+		case c.problem == "" && err != nil:
+			t.Errorf("%s: tryClaim = %v, want nil", c.name, err)
+		case c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)):
+			t.Errorf("%s: tryClaim = %v, want an error that contains %q", c.name, err, c.problem)
 		}
 	}
 }

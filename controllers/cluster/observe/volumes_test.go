@@ -24,7 +24,7 @@ func (r claimReader) Get(_ context.Context, key client.ObjectKey, into client.Ob
 func (claimReader) List(context.Context, client.ObjectList, ...client.ListOption) error { return nil }
 
 // A claim without the cluster's label and annotations may belong to another program, until a member has started on it.
-func TestForeignClaim(t *testing.T) {
+func TestUnlabelledClaimIsForeignUntilMemberStarts(t *testing.T) {
 	for name, test := range map[string]struct {
 		annotations map[string]string
 		report      *admin.Status
@@ -46,9 +46,12 @@ func TestForeignClaim(t *testing.T) {
 		}
 		o.blockedPods(t.Context(), s)
 
+		if got := s.Seen.Claims[0].Foreign; got != test.foreign {
+			t.Errorf("%s: Foreign = %t, want %t", name, got, test.foreign)
+		}
 		advised := len(s.Seen.Blocked) > 0 && strings.Contains(s.Seen.Blocked[0].Reason, "another name")
-		if s.Seen.Claims[0].Foreign != test.foreign || advised != test.foreign {
-			t.Errorf("%s: foreign is %v, and blocked are %v", name, s.Seen.Claims[0].Foreign, s.Seen.Blocked)
+		if advised != test.foreign {
+			t.Errorf("%s: Blocked = %v, want advice to rename the cluster = %t", name, s.Seen.Blocked, test.foreign)
 		}
 	}
 }
@@ -66,8 +69,8 @@ func TestArchiveOnUnsharedVolume(t *testing.T) {
 		Observer{Live: reader}.blockedPods(t.Context(), s)
 
 		reason := s.Seen.Blocked[0].Reason
-		if strings.Contains(reason, "claim backups") != (mode == corev1.ReadWriteOnce) {
-			t.Errorf("%s: the reason is %q", mode, reason)
+		if want := mode == corev1.ReadWriteOnce; strings.Contains(reason, "claim backups") != want {
+			t.Errorf("%s: reason = %q, want it to mention the claim = %t", mode, reason, want)
 		}
 	}
 }
