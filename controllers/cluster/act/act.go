@@ -1,6 +1,9 @@
-// Package act performs exactly one step of the plan. Only this package can disrupt a member. Before a destructive step
-// it reads the object from the API server, not from the cache, and it sends the request with the UID of the object on
-// which the step was planned.
+// Package act performs the one step that package plan has chosen for a RaftCluster. It is the only package of the
+// operator that can disrupt a member.
+//
+// A step may have been planned from an outdated cache. Before a destructive step, the package therefore reads the
+// affected object again from the API server, and sends the request with the UID of the observed object as a
+// precondition.
 package act
 
 import (
@@ -33,31 +36,32 @@ import (
 const requestTimeout = 5 * time.Second
 
 var (
-	// ErrChanged means that an object has changed since the observation: reconcile again.
+	// ErrChanged means that an object has changed since it was observed. The caller should reconcile again.
 	ErrChanged = errors.New("an object has changed since it was observed")
-	// ErrTemporary means that the step was rejected for a temporary reason: reconcile again.
+	// ErrTemporary means that the step was rejected for a temporary reason. The caller should reconcile again.
 	ErrTemporary = errors.New("temporarily rejected")
-	// ErrInvalid means that the API server rejects what the spec requests: a person must change the spec.
+	// ErrInvalid means that the API server rejects what the spec requests. The user must change the spec.
 	ErrInvalid = errors.New("the spec cannot be applied")
 )
 
-// Actor performs steps.
+// Actor performs planned steps.
 type Actor struct {
 	// Objects writes objects. Live reads from the API server, never from a cache.
 	Objects client.Client
 	Live    client.Reader
-	// HTTP sends the requests to the members. Each cluster has its own.
+	// HTTP sends requests to the members. Each cluster has its own HTTP client.
 	HTTP     *http.Client
 	Defaults resource.Defaults
 	// NewClusterID returns 64 random bits as 16 hex digits.
 	NewClusterID func() string
 }
 
-// Perform performs one step. c is the observed RaftCluster with the status that belongs to the step. A plan.PatchStatus
-// writes this status and updates c with the result.
+// Perform performs step. c is the observed RaftCluster, with the status that was computed for this step. A
+// plan.PatchStatus step writes that status, and updates c with the result.
 //
 // The error matches ErrChanged if an object differs from the observed object, ErrTemporary if a later attempt may
-// succeed, and ErrInvalid if a person must act. It wraps the error of the API server or the member, if there is one.
+// succeed, and ErrInvalid if the user must intervene. It wraps the error from the API server or the member, if there is
+// one.
 func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
 	if !step.Acts() {
 		return nil
@@ -103,8 +107,9 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	return a.request(ctx, c, step)
 }
 
-// checkCluster returns ErrChanged if the RaftCluster has changed since the observation: the operator must not remove a
-// member because of an outdated spec, and an operator that was suspended must not start anything.
+// checkCluster returns ErrChanged if the RaftCluster has changed since it was observed. This keeps the operator from
+// removing a member because of an outdated spec, and keeps an operator process that was suspended from acting on an old
+// plan.
 func (a Actor) checkCluster(ctx context.Context, c *api.RaftCluster) error {
 	live := &api.RaftCluster{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), live); err != nil {
@@ -122,14 +127,15 @@ func (a Actor) checkCluster(ctx context.Context, c *api.RaftCluster) error {
 	return nil
 }
 
-// patchStatus changes the state that is persisted in status. The write fails if another client has written the
-// RaftCluster since.
+// patchStatus applies p to the state that is persisted in the status. The write fails if another client has modified
+// the RaftCluster since it was observed.
 func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.PatchStatus) error {
 	next := c.DeepCopy()
 	s := &next.Status
 	switch {
 	case p.BootstrapMember != "" || p.NewCluster:
-		// The planner checks this too. A second bootstrap would put an empty cluster behind the Service of the first.
+		// The planner checks this too. A second bootstrap would put an empty cluster behind the first cluster's
+		// Service.
 		if s.ClusterID != "" || meta.IsStatusConditionTrue(s.Conditions, api.ConditionInitialized) {
 			return fmt.Errorf("%w: the cluster has already been bootstrapped", ErrChanged)
 		}
@@ -176,7 +182,8 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	return nil
 }
 
-// changed turns a conflict and a missing object into ErrChanged.
+// wrapChanged adds the description what to err. If err is a conflict or a missing object, the result also matches
+// ErrChanged. It returns nil if err is nil.
 func changed(what string, err error) error {
 	switch {
 	case err == nil:
@@ -187,7 +194,7 @@ func changed(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// request sends the request of a step to a member.
+// request performs a step that consists of a request to a member's admin API.
 func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -223,7 +230,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		to = s.Leader
 		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{
 			ClusterID:   id,
-			KeepVersion: c.Status.ClusterVersion != "", // it was restored in place
+			KeepVersion: c.Status.ClusterVersion != "", // set only after an in-place restore
 		})
 	case plan.FinalizeUpgrade:
 		to = s.Leader
@@ -252,13 +259,13 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	if permanent {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	// The next observation resolves everything else: other rejections are temporary, and if the response was lost, the
-	// request may have succeeded.
+	// Treat everything else as temporary, and let the next observation sort it out. The other rejections are transient,
+	// and if the response was lost, the request may have succeeded.
 	return fmt.Errorf("%w: %s: %w", ErrTemporary, what, err)
 }
 
-// annotateClaim sets the annotations of a claim to the ID of the member whose data it holds, to the claim's own UID,
-// and to the abandoned clusters.
+// annotateClaim records in the claim's annotations the ID of the member whose data the claim holds, the claim's own
+// UID, and the IDs of the abandoned clusters.
 func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.AnnotateClaim) error {
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: step.Claim.Name}}
 	abandoned := "null"
@@ -276,7 +283,8 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 	return changed("annotate claim "+step.Claim.Name, err)
 }
 
-// podToStop reads the Pod on which a step was planned. It also returns the preconditions that protect any other Pod.
+// podToStop reads the planned Pod, and checks that neither the Pod nor the StatefulSet has changed. It also returns
+// preconditions that restrict a deletion to exactly this Pod.
 func (a Actor) podToStop(
 	ctx context.Context,
 	c *api.RaftCluster,
@@ -291,13 +299,13 @@ func (a Actor) podToStop(
 		return nil, nil, err
 	}
 
-	// A StatefulSet reuses names. The Pod may be recreated even between the read above and the deletion, and only the
-	// API server can exclude that.
+	// A StatefulSet reuses Pod names. The Pod may be recreated even between the read above and the deletion, and only a
+	// precondition that the API server checks can rule that out.
 	only := metav1.NewUIDPreconditions(planned.UID)
 	return pod, only, nil
 }
 
-// deletePod deletes the Pod on which a step was planned, and no other.
+// deletePod deletes the Pod for which the step was planned, and never a newer Pod of the same name.
 func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step plan.DeletePod) error {
 	pod, only, err := a.podToStop(ctx, c, step.Pod, step.StatefulSet)
 	if err != nil {
@@ -311,7 +319,7 @@ func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step plan.Dele
 	return changed("delete Pod "+pod.Name, a.Objects.Delete(ctx, pod, options...))
 }
 
-// evictPod evicts the Pod on which a step was planned, and no other.
+// evictPod evicts the Pod for which the step was planned, and never a newer Pod of the same name.
 func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.EvictPod) error {
 	pod, only, err := a.podToStop(ctx, c, step.Pod, step.StatefulSet)
 	if err != nil {
@@ -323,16 +331,16 @@ func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.Evict
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: only},
 	})
 
-	// This is how the API server says that the PodDisruptionBudget allows no eviction now.
+	// The API server returns 429 Too Many Requests if the PodDisruptionBudget currently allows no eviction.
 	if apierrors.IsTooManyRequests(err) {
 		return fmt.Errorf("%w: evict Pod %s: %w", ErrTemporary, pod.Name, err)
 	}
 	return changed("evict Pod "+pod.Name, err)
 }
 
-// unchangedPod reads the Pod on which a step was planned. It returns ErrChanged if that is no longer the Pod whose
-// member was observed. Its address must match, too: if the address has moved to another Pod of the same name, that Pod
-// has answered the request.
+// unchangedPod reads the planned Pod from the API server. It returns ErrChanged if this is no longer the Pod whose
+// member was observed. The IP address must match too, because the status request was sent to the observed address, and
+// may have been answered by another Pod of the same name that has taken over the address.
 func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod) (*corev1.Pod, error) {
 	pod := &corev1.Pod{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, pod); err != nil {
@@ -347,8 +355,8 @@ func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned pla
 	return pod, nil
 }
 
-// checkTemplate returns ErrChanged if the StatefulSet has changed since the step was planned: the Pod would be
-// recreated from a template that the plan did not consider.
+// checkTemplate returns ErrChanged if the StatefulSet has changed since the step was planned, because the Pod would
+// then be recreated from a template that the planner has not seen.
 func (a Actor) checkTemplate(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) error {
 	set := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
@@ -361,7 +369,7 @@ func (a Actor) checkTemplate(ctx context.Context, c *api.RaftCluster, planned *p
 	return nil
 }
 
-// livePods reads the Pods of a RaftCluster from the API server.
+// livePods lists the cluster's Pods from the API server.
 func (a Actor) livePods(ctx context.Context, c *api.RaftCluster) ([]corev1.Pod, error) {
 	pods := &corev1.PodList{}
 	err := a.Live.List(ctx, pods, client.InNamespace(c.Namespace), client.MatchingLabels(resource.ClusterLabel(c)))

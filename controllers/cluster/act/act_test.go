@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// Actions that are valid for the fixture.
+// These actions are valid for an unmodified fixture.
 var (
 	evictPod        = plan.EvictPod{Pod: plannedPod(1), StatefulSet: plannedSet()}
 	deletePod       = plan.DeletePod{Pod: plannedPod(1), StatefulSet: plannedSet()}
@@ -34,7 +34,7 @@ var (
 	openToClients   = plan.OpenToClients{Leader: plannedPod(0)}
 )
 
-// example is an action, and what it sends if nothing has changed since the observation.
+// example is an action together with the requests that it sends if nothing has changed since the observation.
 type example struct {
 	action plan.Action
 	sends  []string
@@ -77,8 +77,8 @@ func examples() []example {
 
 func kind(action plan.Action) string { return plan.Step{Action: action}.Kind() }
 
-// TestRequests checks that each action sends only its own requests: deletions with the UID of the observed object, and
-// requests to members over TLS with the ID of the cluster.
+// Each action sends only the expected requests. Deletions carry the UID of the observed object, and requests to members
+// use TLS and carry the cluster ID.
 func TestRequests(t *testing.T) {
 	for _, e := range append(examples(), example{action: plan.None{}}, example{action: plan.Wait{}}) {
 		t.Run(kind(e.action), func(t *testing.T) {
@@ -119,7 +119,8 @@ func TestNoStepForAnOutdatedRaftCluster(t *testing.T) {
 	}
 }
 
-// TestNoStepForAChangedObject changes one object on the API server, while the cache still shows the observed one.
+// Each case changes one object on the API server, while the cache still shows the observed object. The actions that
+// depend on that object must fail without sending anything.
 func TestNoStepForAChangedObject(t *testing.T) {
 	type actions = []plan.Action
 	needPod := actions{evictPod, deletePod, deleteUsedClaim}
@@ -205,7 +206,7 @@ func TestObjectsOfOtherOwnersStayUnchanged(t *testing.T) {
 	}
 }
 
-// TestJobStartsOnlyWhenNoMemberRuns checks the fence of a restore and a recovery: their Job changes a member's volume.
+// The Job of a restore or a recovery modifies a member's volume, so it must not start while any member may be running.
 func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 	f := newFixture(t)
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "demo-0", NewClusterID: newClusterID}
@@ -217,6 +218,7 @@ func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 	f.scale(1) // the Pod is about to be created
 	f.wantRefused(run, ErrChanged)
 
+	// The Pod of another member still exists.
 	f.scale(0)
 	other := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "demo-2"}}
 	other.Labels = resource.ClusterLabel(f.cluster)
@@ -235,7 +237,7 @@ func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 	f := newFixture(t)
 	bootstrap := plan.PatchStatus{BootstrapMember: "member-0"}
-	f.wantRefused(bootstrap, ErrChanged) // it has an ID
+	f.wantRefused(bootstrap, ErrChanged) // the status already has a cluster ID
 
 	initialized := metav1.Condition{Type: api.ConditionInitialized, Status: metav1.ConditionTrue}
 	f.setStatus(api.RaftClusterStatus{Conditions: []metav1.Condition{initialized}})
@@ -250,8 +252,8 @@ func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 	}
 }
 
-// TestRecoveryReplacesTheClusterID checks that the new ID is drawn before the Job runs, and takes effect in the same
-// write that abandons the old one.
+// A recovery generates the new cluster ID before its Job runs. The new ID takes effect in the same write that abandons
+// the old ID.
 func TestRecoveryReplacesTheClusterID(t *testing.T) {
 	f := newFixture(t)
 	var earlier []string
@@ -274,7 +276,7 @@ func TestRecoveryReplacesTheClusterID(t *testing.T) {
 	}
 }
 
-// TestErrorsSayHowToRetry checks the sentinel by which the reconciler decides, and that the cause is kept.
+// Each error wraps its cause, and matches the sentinel from which the reconciler decides how to retry.
 func TestErrorsSayHowToRetry(t *testing.T) {
 	pods := corev1.Resource("pods")
 	forbidden := apierrors.NewForbidden(pods, "demo", errors.New("quota"))

@@ -35,8 +35,8 @@ const (
 	newClusterID = "00000000000000c2"
 )
 
-// fixture is the RaftCluster demo with three Pods, a fourth claim that no Pod uses, and a Job. The actor's cache keeps
-// showing this state, whatever a test changes on the API server.
+// fixture is a fake API server with the RaftCluster "demo", three Pods with their claims, a fourth claim that no Pod
+// uses, and a Job. The actor's cache keeps showing this initial state, whatever a test changes on the API server.
 type fixture struct {
 	t *testing.T
 	// cluster is the RaftCluster as it was observed.
@@ -44,9 +44,10 @@ type fixture struct {
 	server  client.WithWatch
 	actor   Actor
 
-	// sent lists the writes to the API server and the requests to members, including rejected ones.
+	// sent lists the writes to the API server and the requests to members, including those that were rejected.
 	sent []string
-	// rejection is the API server's answer to every write, and memberError the members' answer to every request.
+	// If set, rejection is the API server's response to every write, and memberError is the members' response to every
+	// request.
 	rejection   error
 	memberError error
 }
@@ -76,6 +77,7 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
+// objects returns the fixture's initial objects.
 func objects() []client.Object {
 	c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "demo", UID: "uid-cluster"}}
 	c.Spec.Storage.Size = quantity.MustParse("2Gi")
@@ -127,8 +129,8 @@ func plannedClaim(n int) plan.Claim {
 	return plan.Claim{Name: name, UID: "uid-" + name, Pod: pod.Name, MemberID: pod.Report.MemberID}
 }
 
-// cachedClient returns a client that reads from a cache, and records its writes to the API server. The fake API server
-// ignores UID preconditions, so they are part of the record.
+// cachedClient returns a client that reads from cache, writes to the API server, and records its writes in f.sent. The
+// fake API server ignores UID preconditions, so they are recorded too, for the tests to check.
 func (f *fixture) cachedClient(cache client.WithWatch) client.Client {
 	type (
 		ctx    = context.Context
@@ -186,7 +188,7 @@ func describeDeletion(o *metav1.DeleteOptions) (text string) {
 	return text
 }
 
-// RoundTrip answers for all members.
+// RoundTrip records a request to any member, and responds with f.memberError.
 func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body struct{ ClusterID string }
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
@@ -208,7 +210,7 @@ func (f *fixture) perform(action plan.Action) error {
 	return f.actor.Perform(f.t.Context(), f.cluster, plan.Step{Action: action})
 }
 
-// wantRefused checks that an action fails with an error, and that nothing was sent.
+// wantRefused checks that action fails with the error want, and that nothing was sent.
 func (f *fixture) wantRefused(action plan.Action, want error) {
 	f.t.Helper()
 	if err := f.perform(action); !errors.Is(err, want) || len(f.sent) > 0 {
@@ -228,14 +230,15 @@ func (f *fixture) get(name string, into client.Object) {
 	f.must(f.server.Get(f.t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, into))
 }
 
-// remove deletes an object on the API server, and leaves its last state in o.
+// remove deletes the named object on the API server, and leaves its last state in o.
 func (f *fixture) remove(name string, o client.Object) {
 	f.t.Helper()
 	f.get(name, o)
 	f.must(f.server.Delete(f.t.Context(), o))
 }
 
-// replace deletes an object and creates a changed copy. The copy keeps the UID unless change sets another.
+// replace deletes the named object, calls change to modify o, and creates o again. The new object keeps the UID unless
+// change sets a different UID.
 func (f *fixture) replace(name string, o client.Object, change func()) {
 	f.t.Helper()
 	f.remove(name, o)
@@ -244,13 +247,13 @@ func (f *fixture) replace(name string, o client.Object, change func()) {
 	f.must(f.server.Create(f.t.Context(), o))
 }
 
-// recreate replaces an object by one that differs only in its UID and resource version.
+// recreate replaces the named object with a copy that differs only in its UID and resource version.
 func (f *fixture) recreate(name string, o client.Object) {
 	f.t.Helper()
 	f.replace(name, o, func() { o.SetUID("uid-new") })
 }
 
-// terminate begins the deletion of an object, which a finalizer holds up.
+// terminate starts the deletion of the named object, and blocks it with a finalizer.
 func (f *fixture) terminate(name string, o client.Object) {
 	f.t.Helper()
 	f.replace(name, o, func() { o.SetFinalizers([]string{"example.com/keep"}) })
@@ -270,7 +273,7 @@ func (f *fixture) stopPods() {
 	f.must(f.server.DeleteAllOf(f.t.Context(), &corev1.Pod{}, client.InNamespace(namespace)))
 }
 
-// setStatus changes the status, and observes the RaftCluster again.
+// setStatus writes status to the API server and to the observed RaftCluster.
 func (f *fixture) setStatus(status api.RaftClusterStatus) {
 	f.t.Helper()
 	f.cluster.Status = status

@@ -17,7 +17,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// runJob creates the Job of a restore or a recovery, if the API server confirms that no member runs or is about to.
+// runJob creates the Job for a restore or a recovery. The Job modifies a member's volume, so runJob first confirms with
+// the API server that no member is running or about to start.
 func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob) error {
 	if err := a.checkUnused(ctx, c, plan.Claim{Name: resource.ClaimName(step.Member), Pod: step.Member}); err != nil {
 		return err
@@ -48,8 +49,8 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	return rejected("create Job "+job.Name, err)
 }
 
-// DeleteJob deletes an observed Job. It disappears only after its Pods. A missing Job is no error. The error matches
-// ErrChanged if the Job was recreated.
+// DeleteJob deletes the observed Job j with foreground deletion, so that the Job disappears only after its Pods. A
+// missing Job is not an error. The error matches ErrChanged if the Job was recreated.
 func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
 	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))},
@@ -57,7 +58,8 @@ func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j p
 	return changed("delete Job "+j.Name, client.IgnoreNotFound(err))
 }
 
-// SuspendJob suspends an observed Job unless it is suspended. The error matches ErrChanged if the Job is missing.
+// SuspendJob suspends the observed Job j, unless it is already suspended. The error matches ErrChanged if the Job is
+// missing.
 func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
 	if j.Suspended {
 		return nil
@@ -69,12 +71,13 @@ func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j 
 	return changed("suspend Job "+j.Name, err)
 }
 
-// maxAbandoned is how many abandoned clusters the status and the Pod template name. Members of older ones are still
-// rejected by their peers.
+// maxAbandoned is the maximum number of abandoned cluster IDs in the status and in the Pod template. A cluster ID is
+// abandoned when a recovery or an in-place restore replaces it. Members of older abandoned clusters are still rejected
+// by their peers.
 const maxAbandoned = 8
 
-// patchJobs records the progress of a restore or a recovery. The cluster ID changes in the same write that ends
-// their Job.
+// patchJobs records the progress of a restore or a recovery in s. The cluster ID changes in the same status write that
+// records the end of the Job.
 func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	if p.AbandonedClusters != nil {
 		s.AbandonedClusterIDs = p.AbandonedClusters
@@ -106,7 +109,8 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	}
 }
 
-// switchCluster makes one cluster the current one, and abandons another.
+// switchCluster sets the cluster ID in s to current, adds abandoned to the abandoned cluster IDs, and clears the status
+// of the previous cluster.
 func switchCluster(s *api.RaftClusterStatus, current, abandoned string) {
 	all := slices.DeleteFunc(s.AbandonedClusterIDs, func(id string) bool { return id == current || id == abandoned })
 	all = append(all, abandoned)

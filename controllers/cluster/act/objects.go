@@ -21,8 +21,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// applyObjects applies all objects of a RaftCluster by server-side apply. If one is rejected, it still applies the
-// others.
+// applyObjects applies all objects of the RaftCluster with server-side apply. If one object is rejected, it still
+// applies the others.
 func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.ApplyObjects) (err error) {
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
 		return err
@@ -63,7 +63,7 @@ func (a Actor) ApplyNetworkPolicy(ctx context.Context, c *api.RaftCluster) (err 
 	return a.applyOne(ctx, c, policy)
 }
 
-// deleteUnwantedPolicy deletes the operator's NetworkPolicy if the cluster must not have one.
+// deleteUnwantedPolicy deletes the operator's NetworkPolicy if the cluster should no longer have one.
 func (a Actor) deleteUnwantedPolicy(ctx context.Context, c *api.RaftCluster) error {
 	policy, err := observe.UnwantedPolicy(ctx, a.Objects, c, a.Defaults)
 	if policy == nil {
@@ -85,8 +85,8 @@ func (a Actor) setMinAvailable(ctx context.Context, c *api.RaftCluster, minAvail
 	return a.applyOne(ctx, c, budget)
 }
 
-// scaleStatefulSet changes only the replicas of the StatefulSet. It does not apply the template of the current spec:
-// the API server may reject that one, and members must come back anyway.
+// scaleStatefulSet changes only the StatefulSet's replica count. It does not apply the template from the current spec,
+// because members must be able to come back even if the API server rejects that template.
 func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step plan.ScaleStatefulSet) error {
 	set, err := a.unchangedSize(ctx, c, step.StatefulSet)
 	if err != nil {
@@ -102,9 +102,9 @@ func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step pl
 	return rejected("apply "+what, a.Objects.Patch(ctx, set, patch, client.FieldOwner(resource.FieldOwner)))
 }
 
-// RetryCreation makes the StatefulSet controller retry the creation of a Pod at once after Kubernetes has refused it.
-// By itself the controller waits up to 17 minutes between two attempts. Any change of the StatefulSet triggers a retry;
-// this one sets an annotation to the given time. The error matches ErrChanged if the StatefulSet no longer exists.
+// RetryCreation makes the StatefulSet controller retry a rejected Pod creation immediately. On its own, the controller
+// waits up to 17 minutes between two attempts. Any change to the StatefulSet triggers a retry, so RetryCreation sets an
+// annotation to the time at. The error matches ErrChanged if the StatefulSet no longer exists.
 func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string) error {
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name}}
 	patch := fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationCreationRetriedAt, at)
@@ -112,9 +112,9 @@ func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string)
 	return changed("annotate StatefulSet "+c.Name, err)
 }
 
-// unchangedSize reads the StatefulSet. It returns ErrChanged if its size differs from the one on which the step was
-// planned, nil if there was no StatefulSet: with an outdated cache, a planned scale-out could be a scale-in. The volume
-// size must match, too: it differs if the StatefulSet was recreated.
+// unchangedSize reads the StatefulSet from the API server, and returns ErrChanged if its size differs from planned.
+// planned is nil if no StatefulSet was observed. Without this check, an outdated cache could turn a planned scale-out
+// into a scale-in. The volume size must match too, because a different size means that the StatefulSet was recreated.
 func (a Actor) unchangedSize(
 	ctx context.Context,
 	c *api.RaftCluster,
@@ -131,7 +131,7 @@ func (a Actor) unchangedSize(
 
 	foreign := !metav1.IsControlledBy(set, c) && set.Labels[api.LabelCluster] != c.Name
 	if planned == nil && foreign {
-		return set, nil // it is not in the cache: the apply fails with an error that names the other owner
+		return set, nil // never cached; the apply will fail and report that it has another owner
 	}
 	if planned == nil || !hasSize(set, planned) {
 		return nil, fmt.Errorf("%w: the size of the StatefulSet has changed", ErrChanged)
@@ -144,8 +144,8 @@ func hasSize(set *appsv1.StatefulSet, planned *plan.StatefulSet) bool {
 	return sameReplicas && planned.Storage.Equal(observe.VolumeSize(set))
 }
 
-// applyOne applies one object with force: it resets fields that others have changed, and removes fields that they have
-// added to its spec (see package ownership). It never changes an object that has another owner.
+// applyOne force-applies o: it resets fields that other managers have changed, and removes fields that they have added
+// to the spec (see package ownership). It never changes an object that has another owner.
 func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object) error {
 	what := o.GetObjectKind().GroupVersionKind().Kind + " " + o.GetName()
 	if err := a.prepareApply(ctx, c, o, what); err != nil {
@@ -162,7 +162,7 @@ func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object
 	return rejected("apply "+what, err)
 }
 
-// apply sends an object by server-side apply, and returns its resulting generation.
+// apply sends o with server-side apply, and returns the object's resulting generation.
 func (a Actor) apply(ctx context.Context, o client.Object, options ...client.ApplyOption) (int64, error) {
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
@@ -176,7 +176,8 @@ func (a Actor) apply(ctx context.Context, o client.Object, options ...client.App
 	return result.GetGeneration(), err
 }
 
-// checkPods returns an error if a StatefulSet must not get a template, because its Pods would be refused.
+// checkPods returns an error if set must not be applied because the API server would reject Pods created from its
+// template.
 func (a Actor) checkPods(ctx context.Context, set *appsv1.StatefulSet) error {
 	live := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(set), live); apierrors.IsNotFound(err) {
@@ -190,15 +191,16 @@ func (a Actor) checkPods(ctx context.Context, set *appsv1.StatefulSet) error {
 		return refusal
 	}
 
-	// The StatefulSet is also applied with an unchanged template, for example after scaling has filled a quota.
+	// Allow an apply that leaves the StatefulSet's spec unchanged. Such an apply may be needed while new Pods would be
+	// rejected, for example after scaling has filled a quota.
 	if generation, err := a.apply(ctx, set, client.DryRunAll); err == nil && generation == live.Generation {
 		return nil
 	}
 	return refusal
 }
 
-// prepareApply checks the owner of an existing object, takes over the fields that others have added to it, and copies
-// the fields that must be kept into want.
+// prepareApply prepares the apply of want if the object already exists. It checks the object's owner, takes over the
+// fields that other managers have added, and copies the fields that must be kept into want.
 func (a Actor) prepareApply(ctx context.Context, c *api.RaftCluster, want client.Object, what string) error {
 	live := resource.Empty(want)
 	err := a.Live.Get(ctx, client.ObjectKeyFromObject(want), live)
@@ -225,8 +227,8 @@ func (a Actor) prepareApply(ctx context.Context, c *api.RaftCluster, want client
 	return nil
 }
 
-// rejected turns a rejection that only a person can resolve into ErrInvalid. A full quota is none: the spec is valid,
-// and another Pod may end at any time.
+// wrapRejected is like wrapChanged, but turns a rejection that only the user can resolve into ErrInvalid. A full quota
+// is not such a rejection, because the spec is valid, and another Pod may end at any time.
 func rejected(what string, err error) error {
 	if apierrors.IsInvalid(err) || (apierrors.IsForbidden(err) && !observe.ExceedsQuota(err)) {
 		return fmt.Errorf("%w: %s: %w", ErrInvalid, what, err)
@@ -234,8 +236,9 @@ func rejected(what string, err error) error {
 	return changed(what, err)
 }
 
-// takeOverFields takes ownership of the fields that others have added to the spec. It changes no values, but removes
-// the checksum: if the operator stops at this point, the next one still applies the object.
+// takeOverFields takes ownership of the fields that other managers have added to the spec, so that the next apply
+// removes them. It changes no values, but it removes the checksum annotation. If the operator stops right after this,
+// the missing checksum makes the next operator apply the object.
 func (a Actor) takeOverFields(ctx context.Context, live client.Object, what string) error {
 	entries, changed, err := ownership.Reclaim(live, resource.FieldOwner)
 	if err != nil || !changed {
@@ -255,7 +258,7 @@ func (a Actor) takeOverFields(ctx context.Context, live client.Object, what stri
 	return rejected("take over fields of "+what, err)
 }
 
-// checkOwner returns an error if this RaftCluster does not own an existing object.
+// checkOwner returns an error if the existing object live does not belong to c, or is being deleted.
 func checkOwner(c *api.RaftCluster, live client.Object, what string) error {
 	if metav1.IsControlledBy(live, c) && live.GetDeletionTimestamp() != nil {
 		return fmt.Errorf("%w: %s is being deleted", ErrTemporary, what)

@@ -20,7 +20,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// unchangedClaim reads the claim on which a step was planned. It returns ErrChanged if the claim was recreated or is
+// unchangedClaim reads the planned claim from the API server. It returns ErrChanged if the claim was recreated or is
 // being deleted.
 func (a Actor) unchangedClaim(
 	ctx context.Context,
@@ -37,7 +37,8 @@ func (a Actor) unchangedClaim(
 	return claim, nil
 }
 
-// setClaimOwner sets the metadata of the observed claim that determines what may delete it, see resource.WithRetention.
+// setClaimOwner sets the owner references and labels that determine what may delete the claim (see
+// resource.WithRetention).
 func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)
 	if err != nil {
@@ -48,7 +49,7 @@ func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned pl
 	return rejected("set the owner and labels of claim "+planned.Name, err)
 }
 
-// createClaim creates the claim of a member. It returns ErrChanged if the claim exists.
+// createClaim creates a member's claim. It returns ErrChanged if the claim already exists.
 func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, step plan.CreateClaim) error {
 	claim := resource.Claim(c, step.Member, step.Size)
 	err := a.Objects.Create(ctx, claim, client.FieldOwner(resource.FieldOwner))
@@ -91,8 +92,8 @@ func (a Actor) modifyClaim(ctx context.Context, c *api.RaftCluster, step plan.Mo
 		return fmt.Errorf("%s: %w", what, err)
 	}
 
-	// An API server without the feature accepts the patch and drops the field. The response is decoded into an empty
-	// claim, because decoding does not clear the fields that it lacks.
+	// An API server without this feature accepts the patch but drops the field. To detect that, decode the response
+	// into an empty claim, because decoding does not clear fields that the response lacks.
 	stored := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: claim.Name}}
 	if err := a.mergePatch(ctx, stored, data); err != nil {
 		return rejected(what, err)
@@ -105,9 +106,10 @@ func (a Actor) modifyClaim(ctx context.Context, c *api.RaftCluster, step plan.Mo
 	return nil
 }
 
-// deleteClaim deletes the claim on which the step was planned, and no other. If the step names the Pod of the claim,
-// the member was removed or its data is not needed, and the Pod may still run. Otherwise the Pod must no longer exist
-// and the StatefulSet must not recreate it.
+// deleteClaim deletes the claim for which the step was planned, and never a newer claim of the same name.
+//
+// If step.Pod is set, the member was removed or its data is not needed, and that Pod may still be running. Otherwise
+// the claim's Pod must no longer exist, and the StatefulSet must not be about to recreate it.
 func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.DeleteClaim) error {
 	claim, err := a.unchangedClaim(ctx, c, step.Claim)
 	if err != nil {
@@ -131,7 +133,7 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 	return changed("delete claim "+step.Claim.Name, err)
 }
 
-// deleteEmptyClaim deletes the claim on which the step was planned, unless it has got a volume since.
+// deleteEmptyClaim deletes the planned claim, unless it has been bound to a volume since it was observed.
 func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)
 	if err != nil {
@@ -145,7 +147,7 @@ func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned
 	return changed("delete claim "+planned.Name, a.Objects.Delete(ctx, claim, only))
 }
 
-// checkUnused returns an error if a Pod uses a claim or is about to.
+// checkUnused returns an error if the claim's Pod exists, or if the StatefulSet is about to create that Pod.
 func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.Claim) error {
 	pod := &corev1.Pod{}
 	err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: claim.Pod}, pod)
@@ -166,7 +168,7 @@ func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.C
 	return nil
 }
 
-// orphanPods deletes the observed StatefulSet without its dependents: its Pods keep running, and the StatefulSet that
+// orphanPods deletes the observed StatefulSet without its dependents. The Pods keep running, and the StatefulSet that
 // is applied next adopts them.
 func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) error {
 	set, err := a.unchangedSize(ctx, c, planned)
@@ -182,8 +184,8 @@ func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *plan
 	return changed("delete the StatefulSet and leave its Pods", err)
 }
 
-// addPodOwner adds the RaftCluster as an owner of its Pods beside the StatefulSet. Pods without any owner could be
-// pruned like the claims, see resource.WithRetention.
+// addPodOwner adds the RaftCluster as a second owner of its Pods, in addition to the StatefulSet. Pods without any
+// owner could be pruned by deployment tools, like claims without an owner (see resource.WithRetention).
 func (a Actor) addPodOwner(ctx context.Context, c *api.RaftCluster) error {
 	pods, err := a.livePods(ctx, c)
 	if err != nil {
