@@ -79,12 +79,15 @@ func kind(action plan.Action) string { return plan.Step{Action: action}.Kind() }
 
 // Each action sends only the expected requests. Deletions carry the UID of the observed object, and requests to members
 // use TLS and carry the cluster ID.
-func TestRequests(t *testing.T) {
+func TestActionsSendExpectedRequests(t *testing.T) {
 	for _, e := range append(examples(), example{action: plan.None{}}, example{action: plan.Wait{}}) {
 		t.Run(kind(e.action), func(t *testing.T) {
 			f := newFixture(t)
-			if err := f.perform(e.action); err != nil || !slices.Equal(f.sent, e.sends) {
-				t.Errorf("got %v after %q, want %q", err, f.sent, e.sends)
+			if err := f.perform(e.action); err != nil {
+				t.Errorf("Perform: %v", err)
+			}
+			if !slices.Equal(f.sent, e.sends) {
+				t.Errorf("requests = %q, want %q", f.sent, e.sends)
 			}
 		})
 	}
@@ -133,7 +136,7 @@ func TestNoStepForAChangedObject(t *testing.T) {
 		refused actions
 		apply   func(*fixture)
 	}{
-		{"claim has got a volume", actions{plan.DeleteEmptyClaim{Claim: plannedClaim(1)}}, func(*fixture) {}},
+		{"claim has been bound", actions{plan.DeleteEmptyClaim{Claim: plannedClaim(1)}}, func(*fixture) {}},
 		{"Pod recreated", needPod, func(f *fixture) { f.recreate("demo-1", &corev1.Pod{}) }},
 		{"Pod deleted", needPod, func(f *fixture) { f.remove("demo-1", &corev1.Pod{}) }},
 		{"Pod terminating", needPod, func(f *fixture) { f.terminate("demo-1", &corev1.Pod{}) }},
@@ -172,8 +175,8 @@ func TestNoStepForAChangedObject(t *testing.T) {
 		{"StatefulSet has larger volumes", needSize, func(f *fixture) {
 			set := &appsv1.StatefulSet{}
 			f.replace("demo", set, func() {
-				set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests[corev1.ResourceStorage] = quantity.MustParse(
-					"2Gi")
+				requests := set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests
+				requests[corev1.ResourceStorage] = quantity.MustParse("2Gi")
 			})
 		}},
 		{"StatefulSet deleted", slices.Concat(needTemplate, needSize, actions{deleteFreeClaim}), func(f *fixture) {
@@ -197,12 +200,14 @@ func TestObjectsOfOtherOwnersStayUnchanged(t *testing.T) {
 	f.replace("demo", set, func() { set.OwnerReferences[0].UID = "uid-other" })
 	f.wantRefused(scaleIn, ErrInvalid)
 
-	err := f.perform(applyObjects)
-	if !errors.Is(err, ErrInvalid) || slices.Contains(f.sent, "apply StatefulSet") {
-		t.Errorf("got %v after %q, want ErrInvalid without a write of the StatefulSet", err, f.sent)
+	if err := f.perform(applyObjects); !errors.Is(err, ErrInvalid) {
+		t.Errorf("ApplyObjects: error = %v, want ErrInvalid", err)
+	}
+	if slices.Contains(f.sent, "apply StatefulSet") {
+		t.Errorf("requests = %q, want no apply of the StatefulSet", f.sent)
 	}
 	if !slices.Contains(f.sent, "apply Service") {
-		t.Errorf("the other objects were not applied: %q", f.sent)
+		t.Errorf("requests = %q, want the other objects to be applied", f.sent)
 	}
 }
 
@@ -226,11 +231,14 @@ func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 	f.wantRefused(run, ErrChanged)
 
 	f.stopPods()
-	if err := f.perform(run); err != nil || !slices.Equal(f.sent, []string{"create Job demo-recovery"}) {
-		t.Errorf("without Pods: %v after %q", err, f.sent)
+	if err := f.perform(run); err != nil {
+		t.Errorf("RunJob without Pods: %v", err)
+	}
+	if want := []string{"create Job demo-recovery"}; !slices.Equal(f.sent, want) {
+		t.Errorf("requests = %q, want %q", f.sent, want)
 	}
 	if err := f.perform(run); !errors.Is(err, ErrChanged) {
-		t.Errorf("with an existing Job: %v, want ErrChanged", err)
+		t.Errorf("RunJob with an existing Job: error = %v, want ErrChanged", err)
 	}
 }
 
@@ -247,8 +255,8 @@ func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 	f.must(f.perform(bootstrap))
 	live := &api.RaftCluster{}
 	f.get("demo", live)
-	if live.Status.ClusterID != plan.ClusterIDFor(string(live.UID), "member-0") {
-		t.Errorf("the status is %+v", live.Status)
+	if want := plan.ClusterIDFor(string(live.UID), "member-0"); live.Status.ClusterID != want {
+		t.Errorf("ClusterID = %q, want %q", live.Status.ClusterID, want)
 	}
 }
 
@@ -263,21 +271,27 @@ func TestRecoveryReplacesTheClusterID(t *testing.T) {
 	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, AbandonedClusterIDs: slices.Clone(earlier)})
 
 	f.must(f.perform(plan.PatchStatus{Recovery: &api.RecoveryStatus{Phase: api.PhaseStopping}}))
-	if s := f.cluster.Status; s.ClusterID != clusterID || s.Recovery.NewClusterID != newClusterID {
-		t.Fatalf("while the Job runs, the cluster is %s and the recovery %+v", s.ClusterID, s.Recovery)
+	if got := f.cluster.Status.ClusterID; got != clusterID {
+		t.Fatalf("ClusterID while stopping = %s, want the old ID %s", got, clusterID)
+	}
+	if got := f.cluster.Status.Recovery.NewClusterID; got != newClusterID {
+		t.Fatalf("Recovery.NewClusterID = %s, want %s", got, newClusterID)
 	}
 
 	starting := f.cluster.Status.Recovery.DeepCopy()
 	starting.Phase = api.PhaseStarting
 	f.must(f.perform(plan.PatchStatus{Recovery: starting}))
+	if got := f.cluster.Status.ClusterID; got != newClusterID {
+		t.Errorf("ClusterID while starting = %s, want the new ID %s", got, newClusterID)
+	}
 	want := append(earlier[1:], clusterID)
-	if s := f.cluster.Status; s.ClusterID != newClusterID || !slices.Equal(s.AbandonedClusterIDs, want) {
-		t.Errorf("the cluster is %s and has abandoned %v, want %v", s.ClusterID, s.AbandonedClusterIDs, want)
+	if got := f.cluster.Status.AbandonedClusterIDs; !slices.Equal(got, want) {
+		t.Errorf("AbandonedClusterIDs = %v, want %v", got, want)
 	}
 }
 
 // Each error wraps its cause, and matches the sentinel from which the reconciler decides how to retry.
-func TestErrorsSayHowToRetry(t *testing.T) {
+func TestErrorsMatchRetrySentinel(t *testing.T) {
 	pods := corev1.Resource("pods")
 	forbidden := apierrors.NewForbidden(pods, "demo", errors.New("quota"))
 	for _, c := range []struct {
@@ -303,11 +317,11 @@ func TestErrorsSayHowToRetry(t *testing.T) {
 
 			_, decoded := errors.AsType[*admin.Error](err)
 			if !decoded && !errors.Is(err, c.cause) {
-				t.Errorf("%v does not wrap %v", err, c.cause)
+				t.Errorf("error = %v, want it to wrap %v", err, c.cause)
 			}
 			for _, sentinel := range []error{ErrChanged, ErrTemporary, ErrInvalid} {
-				if errors.Is(err, sentinel) != errors.Is(c.want, sentinel) {
-					t.Errorf("got %v, want the sentinel %v", err, c.want)
+				if got, want := errors.Is(err, sentinel), errors.Is(c.want, sentinel); got != want {
+					t.Errorf("errors.Is(%q, %q) = %t, want %t", err, sentinel, got, want)
 				}
 			}
 		})

@@ -213,8 +213,11 @@ func (f *fixture) perform(action plan.Action) error {
 // wantRefused checks that action fails with the error want, and that nothing was sent.
 func (f *fixture) wantRefused(action plan.Action, want error) {
 	f.t.Helper()
-	if err := f.perform(action); !errors.Is(err, want) || len(f.sent) > 0 {
-		f.t.Errorf("got %v after %q, want %q and no request", err, f.sent, want)
+	if err := f.perform(action); !errors.Is(err, want) {
+		f.t.Errorf("%T: error = %v, want %q", action, err, want)
+	}
+	if len(f.sent) > 0 {
+		f.t.Errorf("%T: requests = %q, want none", action, f.sent)
 	}
 }
 
