@@ -176,7 +176,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	}
 
 	if err := a.Objects.Status().Update(ctx, next); err != nil {
-		return changed("write the status", err)
+		return wrapChanged("write the status", err)
 	}
 	*c = *next
 	return nil
@@ -184,7 +184,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 
 // wrapChanged adds the description what to err. If err is a conflict or a missing object, the result also matches
 // ErrChanged. It returns nil if err is nil.
-func changed(what string, err error) error {
+func wrapChanged(what string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -280,7 +280,7 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 	if apierrors.IsInvalid(err) {
 		return fmt.Errorf("%w: claim %s was recreated: %w", ErrChanged, step.Claim.Name, err) // the UID is immutable
 	}
-	return changed("annotate claim "+step.Claim.Name, err)
+	return wrapChanged("annotate claim "+step.Claim.Name, err)
 }
 
 // podToStop reads the planned Pod, and checks that neither the Pod nor the StatefulSet has changed. It also returns
@@ -316,7 +316,7 @@ func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step plan.Dele
 	if step.Force {
 		options = append(options, client.GracePeriodSeconds(0))
 	}
-	return changed("delete Pod "+pod.Name, a.Objects.Delete(ctx, pod, options...))
+	return wrapChanged("delete Pod "+pod.Name, a.Objects.Delete(ctx, pod, options...))
 }
 
 // evictPod evicts the Pod for which the step was planned, and never a newer Pod of the same name.
@@ -335,7 +335,7 @@ func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.Evict
 	if apierrors.IsTooManyRequests(err) {
 		return fmt.Errorf("%w: evict Pod %s: %w", ErrTemporary, pod.Name, err)
 	}
-	return changed("evict Pod "+pod.Name, err)
+	return wrapChanged("evict Pod "+pod.Name, err)
 }
 
 // unchangedPod reads the planned Pod from the API server. It returns ErrChanged if this is no longer the Pod whose
@@ -344,7 +344,7 @@ func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.Evict
 func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod) (*corev1.Pod, error) {
 	pod := &corev1.Pod{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, pod); err != nil {
-		return nil, changed("read Pod "+planned.Name, err)
+		return nil, wrapChanged("read Pod "+planned.Name, err)
 	}
 
 	deletedSince := pod.DeletionTimestamp != nil && !planned.Terminating
@@ -360,7 +360,7 @@ func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned pla
 func (a Actor) checkTemplate(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) error {
 	set := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
-		return changed("read the StatefulSet", err)
+		return wrapChanged("read the StatefulSet", err)
 	}
 	if string(set.UID) != planned.UID || set.Generation != planned.Generation {
 		return fmt.Errorf("%w: the StatefulSet has changed: generation %d, not %d",

@@ -46,7 +46,7 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("%w: Job %s exists", ErrChanged, job.Name)
 	}
-	return rejected("create Job "+job.Name, err)
+	return wrapRejected("create Job "+job.Name, err)
 }
 
 // DeleteJob deletes the observed Job j with foreground deletion, so that the Job disappears only after its Pods. A
@@ -55,7 +55,7 @@ func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j p
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
 	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))},
 		client.PropagationPolicy(metav1.DeletePropagationForeground))
-	return changed("delete Job "+j.Name, client.IgnoreNotFound(err))
+	return wrapChanged("delete Job "+j.Name, client.IgnoreNotFound(err))
 }
 
 // SuspendJob suspends the observed Job j, unless it is already suspended. The error matches ErrChanged if the Job is
@@ -68,7 +68,7 @@ func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j 
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
 	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q},"spec":{"suspend":true}}`, j.UID)
 	err := objects.Patch(ctx, job, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
-	return changed("suspend Job "+j.Name, err)
+	return wrapChanged("suspend Job "+j.Name, err)
 }
 
 // maxAbandoned is the maximum number of abandoned cluster IDs in the status and in the Pod template. A cluster ID is

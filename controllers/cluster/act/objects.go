@@ -73,7 +73,7 @@ func (a Actor) deleteUnwantedPolicy(ctx context.Context, c *api.RaftCluster) err
 		UID:             &policy.UID,
 		ResourceVersion: &policy.ResourceVersion,
 	})
-	return rejected("delete NetworkPolicy "+policy.Name, client.IgnoreNotFound(err))
+	return wrapRejected("delete NetworkPolicy "+policy.Name, client.IgnoreNotFound(err))
 }
 
 // setMinAvailable applies only the PodDisruptionBudget.
@@ -99,7 +99,7 @@ func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step pl
 
 	patch := client.MergeFromWithOptions(set.DeepCopy(), client.MergeFromWithOptimisticLock{})
 	set.Spec.Replicas = &step.Replicas
-	return rejected("apply "+what, a.Objects.Patch(ctx, set, patch, client.FieldOwner(resource.FieldOwner)))
+	return wrapRejected("apply "+what, a.Objects.Patch(ctx, set, patch, client.FieldOwner(resource.FieldOwner)))
 }
 
 // RetryCreation makes the StatefulSet controller retry a rejected Pod creation immediately. On its own, the controller
@@ -109,7 +109,7 @@ func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string)
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name}}
 	patch := fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationCreationRetriedAt, at)
 	err := a.mergePatch(ctx, set, []byte(patch))
-	return changed("annotate StatefulSet "+c.Name, err)
+	return wrapChanged("annotate StatefulSet "+c.Name, err)
 }
 
 // unchangedSize reads the StatefulSet from the API server, and returns ErrChanged if its size differs from planned.
@@ -126,7 +126,7 @@ func (a Actor) unchangedSize(
 		return nil, nil
 	}
 	if err != nil {
-		return nil, changed("read the StatefulSet", err)
+		return nil, wrapChanged("read the StatefulSet", err)
 	}
 
 	foreign := !metav1.IsControlledBy(set, c) && set.Labels[api.LabelCluster] != c.Name
@@ -154,12 +154,12 @@ func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object
 
 	if set, ok := o.(*appsv1.StatefulSet); ok {
 		if err := a.checkPods(ctx, set); err != nil {
-			return rejected("apply "+what, err)
+			return wrapRejected("apply "+what, err)
 		}
 	}
 
 	_, err := a.apply(ctx, o)
-	return rejected("apply "+what, err)
+	return wrapRejected("apply "+what, err)
 }
 
 // apply sends o with server-side apply, and returns the object's resulting generation.
@@ -229,11 +229,11 @@ func (a Actor) prepareApply(ctx context.Context, c *api.RaftCluster, want client
 
 // wrapRejected is like wrapChanged, but turns a rejection that only the user can resolve into ErrInvalid. A full quota
 // is not such a rejection, because the spec is valid, and another Pod may end at any time.
-func rejected(what string, err error) error {
+func wrapRejected(what string, err error) error {
 	if apierrors.IsInvalid(err) || (apierrors.IsForbidden(err) && !observe.ExceedsQuota(err)) {
 		return fmt.Errorf("%w: %s: %w", ErrInvalid, what, err)
 	}
-	return changed(what, err)
+	return wrapChanged(what, err)
 }
 
 // takeOverFields takes ownership of the fields that other managers have added to the spec, so that the next apply
@@ -255,7 +255,7 @@ func (a Actor) takeOverFields(ctx context.Context, live client.Object, what stri
 		return fmt.Errorf("encode the field managers of %s: %w", what, err)
 	}
 	err = a.mergePatch(ctx, live, patch)
-	return rejected("take over fields of "+what, err)
+	return wrapRejected("take over fields of "+what, err)
 }
 
 // checkOwner returns an error if the existing object live does not belong to c, or is being deleted.

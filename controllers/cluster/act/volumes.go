@@ -29,7 +29,7 @@ func (a Actor) unchangedClaim(
 ) (*corev1.PersistentVolumeClaim, error) {
 	claim := &corev1.PersistentVolumeClaim{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, claim); err != nil {
-		return nil, changed("read claim "+planned.Name, err)
+		return nil, wrapChanged("read claim "+planned.Name, err)
 	}
 	if string(claim.UID) != planned.UID || claim.DeletionTimestamp != nil {
 		return nil, fmt.Errorf("%w: claim %s was recreated or is being deleted", ErrChanged, planned.Name)
@@ -46,7 +46,7 @@ func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned pl
 	}
 	patch := client.MergeFromWithOptions(claim, client.MergeFromWithOptimisticLock{})
 	err = a.Objects.Patch(ctx, resource.WithRetention(c, claim), patch, client.FieldOwner(resource.FieldOwner))
-	return rejected("set the owner and labels of claim "+planned.Name, err)
+	return wrapRejected("set the owner and labels of claim "+planned.Name, err)
 }
 
 // createClaim creates a member's claim. It returns ErrChanged if the claim already exists.
@@ -56,7 +56,7 @@ func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, step plan.Cr
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("%w: claim %s exists", ErrChanged, claim.Name)
 	}
-	return rejected("create claim "+claim.Name, err)
+	return wrapRejected("create claim "+claim.Name, err)
 }
 
 // expandClaim raises the requested size of the observed claim.
@@ -74,7 +74,7 @@ func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan
 		// A dry run of this request succeeded a moment ago. The next observation finds out why it is rejected now.
 		return fmt.Errorf("%w: expand claim %s: %w", ErrTemporary, planned.Name, err)
 	}
-	return changed("expand claim "+planned.Name, err)
+	return wrapChanged("expand claim "+planned.Name, err)
 }
 
 // modifyClaim sets the VolumeAttributesClass of the observed claim.
@@ -96,7 +96,7 @@ func (a Actor) modifyClaim(ctx context.Context, c *api.RaftCluster, step plan.Mo
 	// into an empty claim, because decoding does not clear fields that the response lacks.
 	stored := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: claim.Name}}
 	if err := a.mergePatch(ctx, stored, data); err != nil {
-		return rejected(what, err)
+		return wrapRejected(what, err)
 	}
 	if ptr.Deref(stored.Spec.VolumeAttributesClassName, "") != step.AttributesClass {
 		return fmt.Errorf("%w: %s: the API server did not store the class: remove storage.volumeAttributesClassName, "+
@@ -130,7 +130,7 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 	}
 
 	err = a.Objects.Delete(ctx, claim, client.Preconditions{UID: &claim.UID})
-	return changed("delete claim "+step.Claim.Name, err)
+	return wrapChanged("delete claim "+step.Claim.Name, err)
 }
 
 // deleteEmptyClaim deletes the planned claim, unless it has been bound to a volume since it was observed.
@@ -144,7 +144,7 @@ func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned
 	}
 
 	only := client.Preconditions{UID: &claim.UID, ResourceVersion: &claim.ResourceVersion}
-	return changed("delete claim "+planned.Name, a.Objects.Delete(ctx, claim, only))
+	return wrapChanged("delete claim "+planned.Name, a.Objects.Delete(ctx, claim, only))
 }
 
 // checkUnused returns an error if the claim's Pod exists, or if the StatefulSet is about to create that Pod.
@@ -160,7 +160,7 @@ func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.C
 
 	set := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
-		return changed("read the StatefulSet", err)
+		return wrapChanged("read the StatefulSet", err)
 	}
 	if set.Spec.Replicas == nil || (plan.Spec{Name: c.Name}).Ordinal(claim.Pod) < *set.Spec.Replicas {
 		return fmt.Errorf("%w: the StatefulSet needs Pod %s", ErrChanged, claim.Pod)
@@ -181,7 +181,7 @@ func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *plan
 
 	only := client.Preconditions(*metav1.NewUIDPreconditions(planned.UID))
 	err = a.Objects.Delete(ctx, set, only, client.PropagationPolicy(metav1.DeletePropagationOrphan))
-	return changed("delete the StatefulSet and leave its Pods", err)
+	return wrapChanged("delete the StatefulSet and leave its Pods", err)
 }
 
 // addPodOwner adds the RaftCluster as a second owner of its Pods, in addition to the StatefulSet. Pods without any
@@ -199,7 +199,7 @@ func (a Actor) addPodOwner(ctx context.Context, c *api.RaftCluster) error {
 		patch := client.MergeFromWithOptions(p.DeepCopy(), client.MergeFromWithOptimisticLock{})
 		p.OwnerReferences = append(p.OwnerReferences, resource.Owner(c))
 		if err := a.Objects.Patch(ctx, &p, patch, client.FieldOwner(resource.FieldOwner)); err != nil {
-			return changed("make the RaftCluster an owner of Pod "+p.Name, err)
+			return wrapChanged("make the RaftCluster an owner of Pod "+p.Name, err)
 		}
 	}
 

@@ -20,7 +20,7 @@ type bundle []trustedCA
 type trustedCA struct {
 	Cert []byte `json:"cert"`
 	// FromUser is true for a CA from a Secret that the user provides.
-	Own bool `json:"own,omitempty"`
+	FromUser bool `json:"own,omitempty"`
 	// Shared is true for a CA whose key is given to another program (see sharedCA).
 	Shared bool `json:"shared,omitempty"`
 	// DeliveredAt is when the CA had reached all members and Secrets. Established is true once certificates signed by
@@ -58,14 +58,14 @@ func (b bundle) isEstablished(ca *pki.CA) bool {
 }
 
 // add adds cas to the bundle. A CA that is already in the bundle is taken into use again.
-func (b *bundle) add(cas []*x509.Certificate, own bool) {
+func (b *bundle) add(cas []*x509.Certificate, fromUser bool) {
 	for _, ca := range cas {
 		cert := pki.EncodeCertificates(ca)
 		if b.index(cert) < 0 {
 			*b = append(*b, trustedCA{Cert: cert})
 		}
 		r := &(*b)[b.index(cert)]
-		r.Own = own
+		r.FromUser = fromUser
 		r.Replaced = false
 		r.UnusedAt = time.Time{}
 	}
@@ -73,13 +73,13 @@ func (b *bundle) add(cas []*x509.Certificate, own bool) {
 
 // setCurrent adds the CAs of the issuer and of the user's Secret to the bundle, and marks all other CAs as replaced.
 // While the user's Secret is unusable, the CAs that it provided earlier are left unchanged.
-func (b *bundle) want(from issuer, own ownSecret) {
+func (b *bundle) setCurrent(from issuer, provided userSecret) {
 	for i, r := range *b {
-		if !r.Own || own.err == nil {
+		if !r.FromUser || provided.err == nil {
 			(*b)[i].Replaced = true
 		}
 	}
-	b.add(own.cas, true)
+	b.add(provided.cas, true)
 	b.add(append(parse(from.CA.Cert), parse(from.Next.Cert)...), false)
 }
 

@@ -35,9 +35,9 @@ func TestPasswordFollowsItsSecret(t *testing.T) {
 	w := newWorld(t)
 	// hashOf replaces the user's password Secret, or deletes it if secret is nil, and returns the resulting hash.
 	hashOf := func(secret Data) string {
-		w.Own["shop"] = secret
+		w.UserSecrets["shop"] = secret
 		if secret == nil {
-			delete(w.Own, "shop")
+			delete(w.UserSecrets, "shop")
 		}
 		w.settle()
 		return w.tls.Passwords.Hashes["shop"]
@@ -79,7 +79,7 @@ func TestManyPasswordsTakeSeveralSteps(t *testing.T) {
 	w := running(t)
 	for i := range hashesPerStep + 1 {
 		w.addUser(fmt.Sprint("u", i))
-		w.Own[fmt.Sprint("u", i)] = Data{"p": []byte("a")}
+		w.UserSecrets[fmt.Sprint("u", i)] = Data{"p": []byte("a")}
 	}
 
 	for _, wantPending := range []bool{true, false} {
@@ -101,7 +101,7 @@ func TestPasswordsAllowDisablingTLSWithAuthenticationEnabled(t *testing.T) {
 
 // issueTenantCert issues a client certificate from the shared CA in the client's Secret. Like Kamaji, it signs with the
 // first certificate in ca.crt.
-func (w *world) tenant() Data {
+func (w *world) issueTenantCert() Data {
 	w.t.Helper()
 	first := pki.EncodeCertificates(parse(w.client[keyCA])[0])
 	ca, err := pki.ParseCA(pki.KeyPair{Cert: first, Key: w.client[keyCAKey]})
@@ -133,12 +133,12 @@ func TestSharedCAIsPublishedRotatedAndRemoved(t *testing.T) {
 	}
 
 	w.settle()
-	first := w.tenant()
+	first := w.issueTenantCert()
 	w.wantAccepted("a tenant", first, true)
 
 	w.rotate()
 	w.settle()
-	second := w.tenant()
+	second := w.issueTenantCert()
 	w.wantAccepted("a tenant of the previous CA", first, true)
 	w.wantAccepted("a tenant of the new CA", second, true)
 
@@ -198,13 +198,13 @@ func TestRevocationListFollowsItsSecret(t *testing.T) {
 	w.settle()
 	w.wantRefusal("cannot use Secret crl: it does not exist")
 
-	w.Own["crl"] = list
+	w.UserSecrets["crl"] = list
 	w.settle()
 	if bytes.Equal(w.client[keyKey], stolen[keyKey]) {
 		t.Error("the revoked certificate was not replaced")
 	}
 
-	w.Own["crl"] = Data{keyCRL: []byte("damaged")}
+	w.UserSecrets["crl"] = Data{keyCRL: []byte("damaged")}
 	w.settle()
 	w.wantRefusal("cannot use Secret crl: ca.crl")
 	if !bytes.Equal(w.members[0][pki.FileClientCRL], list[keyCRL]) {
@@ -249,14 +249,14 @@ func TestRevocationWaitsForMembers(t *testing.T) {
 // again.
 func TestRemovedFieldWithdrawsCAs(t *testing.T) {
 	w := running(t)
-	w.Own["company"] = w.foreignSecret(pki.Leaf{CommonName: "root", Client: true}, day)
+	w.UserSecrets["company"] = w.foreignSecret(pki.Leaf{CommonName: "root", Client: true}, day)
 
 	for i, name := range []string{"company", "", "company"} {
 		w.Cluster.Spec.TLS.ClientCASecretName = name
 		w.settle()
 
 		grants, _ := pki.ParseGrants(w.members[0][pki.FileClientGrants])
-		err := grants.Check(parse(w.Own["company"][keyCA]))
+		err := grants.Check(parse(w.UserSecrets["company"][keyCA]))
 		if wantErr := name == ""; (err != nil) != wantErr {
 			t.Errorf("step %d, clientCASecretName %q: Check error = %v, want an error = %t", i, name, err, wantErr)
 		}

@@ -25,9 +25,9 @@ const maxPlainTextClients = 32
 func Describe(s *State, in Input) plan.TLS {
 	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
 	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
-	own := in.ownSecrets()
+	provided := in.userSecrets()
 	if s == nil {
-		report(&t, own.errs()...)
+		reportSecretErrors(&t, provided.errs()...)
 		return t
 	}
 
@@ -45,18 +45,18 @@ func Describe(s *State, in Input) plan.TLS {
 
 	// Report the change as pending until the members present the user's server certificate, because clients may depend
 	// on it. A user who has set trustDelay, however, expects the old certificate to stay for a while.
-	presented := bytes.Equal(s.Server.Cert, own.server.Cert) && s.delivered(in)
-	if own.server.usable() && !presented && in.Cluster.Spec.TLS.TrustDelay == "" {
+	presented := bytes.Equal(s.Server.Cert, provided.server.Cert) && s.delivered(in)
+	if provided.server.usable() && !presented && in.Cluster.Spec.TLS.TrustDelay == "" {
 		t.Pending = fmt.Sprintf("the members do not present the certificate of Secret %s yet: %s",
-			own.server.name, cmp.Or(t.Status.Message, s.waitingFor(in)))
+			provided.server.name, cmp.Or(t.Status.Message, s.waitingFor(in)))
 	}
 
-	report(&t, own.errs()...)
+	reportSecretErrors(&t, provided.errs()...)
 	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
-	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
+	for _, o := range []userSecret{provided.member, provided.server, provided.clientCA} {
 		if o.usable() && !slices.ContainsFunc(o.cas, notOverdue) {
 			t.Warn(fmt.Sprintf("the CA in Secret %s expires at %s: replace it",
 				o.name, formatTime(o.cas[0].NotAfter)))
@@ -67,7 +67,7 @@ func Describe(s *State, in Input) plan.TLS {
 
 // reportSecretErrors adds the errors from reading user-provided Secrets to t, and skips nil errors. An invalid Secret
 // rejects the spec. A Secret that the API server failed to return may be valid, so it only causes a warning.
-func report(t *plan.TLS, errs ...error) {
+func reportSecretErrors(t *plan.TLS, errs ...error) {
 	for _, err := range errs {
 		switch {
 		case errors.Is(err, errUnreadable):

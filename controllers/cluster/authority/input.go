@@ -62,9 +62,9 @@ type Input struct {
 	TrustBundleOutdated bool
 	// UserSecrets holds the Secrets listed by UserSecretNames that could be read. Unreadable holds the API server's
 	// error for each Secret that could not be read, and that may therefore exist nevertheless.
-	Own        map[string]Data
-	Unreadable map[string]error
-	Now        time.Time
+	UserSecrets map[string]Data
+	Unreadable  map[string]error
+	Now         time.Time
 }
 
 // Name returns the name that identifies the cluster in certificates.
@@ -102,7 +102,7 @@ func (in Input) trustDelay(ca trustedCA) time.Duration {
 	if hasServiceAccounts(c) {
 		delivery = trustBundleDelay
 	}
-	if ca.Own {
+	if ca.FromUser {
 		return delivery
 	}
 	return max(Lifetime(c)/3, delivery)

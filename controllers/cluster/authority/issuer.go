@@ -109,17 +109,19 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 // choose is like renew, for a certificate that may come from a user-provided Secret. If that Secret stays unusable
 // until the last certificate taken from it expires, the issuer takes over, because no peer accepts an expired
 // certificate.
-func (i issuer) choose(in Input, current certificate, leaf pki.Leaf, trust bundle, own ownSecret) (certificate, error) {
+func (i issuer) choose(
+	in Input, current certificate, leaf pki.Leaf, trust bundle, provided userSecret,
+) (certificate, error) {
 	renewable := current.Request != ""
-	if own.usable() {
-		established := own.verify(trust.established().PEM(), in.Now) == nil
+	if provided.usable() {
+		established := provided.verify(trust.established().PEM(), in.Now) == nil
 		urgent := !renewable && !current.canWait(trust, in.Now)
 		if established || urgent {
-			return own.certificate, nil
+			return provided.certificate, nil
 		}
 	}
 
-	if own.name != "" && !renewable && current.verify(trust.PEM(), in.Now.Add(ownMargin)) == nil {
+	if provided.name != "" && !renewable && current.verify(trust.PEM(), in.Now.Add(userCertMargin)) == nil {
 		return current, nil
 	}
 	return i.renew(in, current, leaf, trust)

@@ -15,9 +15,9 @@ import (
 // certificate or a password hash cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
-	own := in.ownSecrets()
+	provided := in.userSecrets()
 	if stored == nil {
-		return first(in, own)
+		return initialState(in, provided)
 	}
 
 	s := stored.clone()
@@ -37,8 +37,8 @@ func Next(stored *State, in Input) (*State, error) {
 	if err := s.rotate(in); err != nil {
 		return nil, err
 	}
-	s.trust(in, own)
-	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
+	s.trust(in, provided)
+	return s, errors.Join(s.issue(in, provided), s.hashPasswords(in))
 }
 
 // initialState returns a state with new CAs, for a new cluster or after the stored state was lost. It keeps the CAs and
@@ -46,14 +46,14 @@ func Next(stored *State, in Input) (*State, error) {
 //
 // If the Secrets were copied from another cluster, it keeps only the client mode. Their certificates identify the other
 // cluster, whose CAs must not give access to this cluster.
-func first(in Input, own ownSecrets) (*State, error) {
+func initialState(in Input, provided userSecrets) (*State, error) {
 	mode := firstMode(in)
 	if in.hasCopiedSecrets() {
 		in.Directory, in.Published = nil, nil
 	}
 
 	isNew := in.Directory == nil && len(in.Published) == 0
-	if isNew && errors.Join(own.errs()...) != nil {
+	if isNew && errors.Join(provided.errs()...) != nil {
 		return nil, nil
 	}
 
@@ -83,13 +83,13 @@ func first(in Input, own ownSecrets) (*State, error) {
 		return nil, err
 	}
 
-	s.trust(in, own)
+	s.trust(in, provided)
 	if in.Directory == nil { // no old certificates can stay in use, so there is nothing to wait for
 		for _, b := range []bundle{s.MemberCA, s.ClientCA, s.ServerCA} {
 			b.establish(in.Now, noDelay)
 		}
 	}
-	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
+	return s, errors.Join(s.issue(in, provided), s.hashPasswords(in))
 }
 
 // hasCopiedSecrets reports whether the member certificate was issued for another cluster. This happens, for example,
@@ -171,21 +171,21 @@ func (s *State) rotate(in Input) error {
 }
 
 // trust adds the signing CAs and their successors to the bundles, and adopts the user's revocation list.
-func (s *State) trust(in Input, own ownSecrets) {
-	s.MemberCA.want(s.MemberIssuer, own.member)
-	s.ServerCA.want(s.ClientIssuer, own.server)
-	s.ClientCA.want(s.ClientIssuer, own.clientCA)
+func (s *State) trust(in Input, provided userSecrets) {
+	s.MemberCA.setCurrent(s.MemberIssuer, provided.member)
+	s.ServerCA.setCurrent(s.ClientIssuer, provided.server)
+	s.ClientCA.setCurrent(s.ClientIssuer, provided.clientCA)
 	s.trustShared()
-	if own.revocationErr == nil {
-		s.RevocationList = own.revocationList
+	if provided.revocationErr == nil {
+		s.RevocationList = provided.revocationList
 	}
-	if own.clientCA.name == "" { // removing the field from the spec revokes access
-		s.withdrawCAs(func(r trustedCA) bool { return r.Own })
+	if provided.clientCA.name == "" { // removing the field from the spec revokes access
+		s.withdrawCAs(func(r trustedCA) bool { return r.FromUser })
 	}
 	s.readmitCAs()
 
 	for i, r := range s.ClientCA {
-		if hasServiceAccounts(in.Cluster) && !r.Own && !r.Shared && r.UnusedAt.IsZero() {
+		if hasServiceAccounts(in.Cluster) && !r.FromUser && !r.Shared && r.UnusedAt.IsZero() {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
 		}
 	}
@@ -193,14 +193,14 @@ func (s *State) trust(in Input, own ownSecrets) {
 
 // issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is
 // deleted, because the operator has no permission to list Secrets and would not find that Secret again.
-func (s *State) issue(in Input, own ownSecrets) (err error) {
+func (s *State) issue(in Input, provided userSecrets) (err error) {
 	member := pki.Leaf{CommonName: string(pki.RoleMember), URI: in.memberIdentity().URI(), Server: true, Client: true}
-	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, own.member); err != nil {
+	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, provided.member); err != nil {
 		return err
 	}
 
 	server := pki.Leaf{CommonName: "raftsman-server", Hosts: in.Hosts, Server: true}
-	if s.Server, err = s.ClientIssuer.choose(in, s.Server, server, s.ServerCA, own.server); err != nil {
+	if s.Server, err = s.ClientIssuer.choose(in, s.Server, server, s.ServerCA, provided.server); err != nil {
 		return err
 	}
 

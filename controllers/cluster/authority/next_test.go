@@ -347,18 +347,18 @@ func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 	// Provide the Secrets, and then replace them with Secrets from different CAs.
 	var clients []Data
 	for _, delay := range []time.Duration{0, day} {
-		w.Own = map[string]Data{
+		w.UserSecrets = map[string]Data{
 			"m": w.foreignSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, 60*day),
 			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day),
 			"c": w.foreignSecret(pki.Leaf{Client: true}, 200*day),
 		}
 
-		clients = append(clients, w.Own["c"])
+		clients = append(clients, w.UserSecrets["c"])
 		w.settle()
 		w.pass(delay)
 		if !Contains(w.Directory, Data{
-			pki.FileMemberCert: w.Own["m"][keyCert],
-			pki.FileServerCert: w.Own["s"][keyCert],
+			pki.FileMemberCert: w.UserSecrets["m"][keyCert],
+			pki.FileServerCert: w.UserSecrets["s"][keyCert],
 		}) {
 			t.Fatal("the members do not use the user's certificates")
 		}
@@ -374,21 +374,21 @@ func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 		}
 	}
 	wantAccepted(true, true)
-	if w.accepts(w.Directory, w.Own["s"]) == nil {
+	if w.accepts(w.Directory, w.UserSecrets["s"]) == nil {
 		t.Error("members accept a client certificate signed by the server CA, want it rejected")
 	}
 
 	// Without the Secrets, the members keep the last certificates until they are about to expire.
-	own := w.Own["s"]
-	w.Own = nil
+	provided := w.UserSecrets["s"]
+	w.UserSecrets = nil
 	w.pass(51 * day)
-	if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) {
+	if !bytes.Equal(w.Directory[pki.FileServerCert], provided[keyCert]) {
 		t.Fatal("the user's server certificate was replaced before its expiry")
 	}
 	if want := "the server certificate expires at"; !strings.Contains(w.tls.Status.Problem, want) {
 		t.Fatalf("Problem = %q, want it to contain %q", w.tls.Status.Problem, want)
 	}
-	w.pass(8*day - ownMargin/2)
+	w.pass(8*day - userCertMargin/2)
 	w.pass(40 * day) // the operator issues the certificates now
 	wantAccepted(false, true)
 	// Removing the fields from the spec ends the trust in the user's CAs.
@@ -411,7 +411,7 @@ func TestUnusableUserSecretsAreRejected(t *testing.T) {
 		"valid only from":        w.foreignSecret(member, time.Second),
 	} {
 		before := w.stored
-		w.Cluster.Spec.TLS.MemberSecretName, w.Own["m"] = "m", data
+		w.Cluster.Spec.TLS.MemberSecretName, w.UserSecrets["m"] = "m", data
 		w.settle()
 		if !strings.Contains(w.tls.Refusal, want) {
 			t.Errorf("Refusal = %q, want it to contain %q", w.tls.Refusal, want)

@@ -43,7 +43,7 @@ func (in Input) passwords() (map[string][]byte, []error) {
 
 	for _, user := range slices.Sorted(maps.Keys(sources)) {
 		name, key := string(sources[user].SecretName), string(sources[user].Key)
-		data, exists := in.Own[name]
+		data, exists := in.UserSecrets[name]
 		field := fmt.Sprintf("the password of %s from spec.access", user)
 
 		text, hasKey := data[key]
@@ -108,7 +108,7 @@ func (s *State) describePasswords(in Input, t *plan.TLS) {
 		t.Passwords.Problem = t.Pending
 	}
 	if len(errs) > 0 {
-		report(t, errs...)
+		reportSecretErrors(t, errs...)
 		t.Passwords.Problem = t.Status.Problem
 	}
 }

@@ -49,11 +49,11 @@ func newWorld(t *testing.T) *world {
 				StatefulSet: &plan.StatefulSet{Replicas: 3},
 				Persisted:   plan.PersistedState{ClusterID: "c"},
 			},
-			Hosts:     []string{"demo"},
-			Clients:   map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
-			Published: map[string]Data{},
-			Own:       map[string]Data{},
-			Now:       time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
+			Hosts:       []string{"demo"},
+			Clients:     map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
+			Published:   map[string]Data{},
+			UserSecrets: map[string]Data{},
+			Now:         time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
 		},
 	}
 }

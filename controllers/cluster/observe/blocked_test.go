@@ -187,7 +187,7 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			reader := &eventReader{byUID: c.events}
 			s := observationOf(c.pods, c.bound)
-			dryRun := answering(t, func(client.Object) error { return c.dryRun })
+			dryRun := dryRunServer(t, func(client.Object) error { return c.dryRun })
 			Observer{Live: reader, DryRun: dryRun}.blockedPods(t.Context(), s)
 
 			got := ""

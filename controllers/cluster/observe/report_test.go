@@ -19,9 +19,9 @@ import (
 )
 
 // fixedStatus is an HTTP transport that acts as a member, and returns the same status for every request.
-type answer admin.Status
+type fixedStatus admin.Status
 
-func (a answer) RoundTrip(*http.Request) (*http.Response, error) {
+func (a fixedStatus) RoundTrip(*http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	err := json.NewEncoder(w).Encode(a)
 	return w.Result(), err
@@ -34,7 +34,7 @@ func TestProblemIsObserved(t *testing.T) {
 		admin.StateUnjoined, admin.StateJoined, admin.StateRemoved, admin.StateCorrupt, admin.StateCopied,
 	} {
 		p := podWith("demo-1", func(s *corev1.PodStatus) { s.PodIP = "10.0.0.1" })
-		members := &http.Client{Transport: answer{Name: "demo-1", State: state, Problem: problem}}
+		members := &http.Client{Transport: fixedStatus{Name: "demo-1", State: state, Problem: problem}}
 		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
 		seen := o.pod(t.Context(), &p)
 		if seen.Report == nil {

@@ -118,7 +118,7 @@ func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1
 
 	err := try(next)
 	switch {
-	case err == nil || namesField(err):
+	case err == nil || isValidationError(err):
 		return err
 	case live == nil:
 		return nil
@@ -130,7 +130,7 @@ func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1
 
 // isValidationError reports whether err comes from object validation instead of admission. Only validation errors
 // specify a field.
-func namesField(err error) bool {
+func isValidationError(err error) bool {
 	answer, ok := errors.AsType[*apierrors.StatusError](err)
 	if !ok || answer.Status().Details == nil {
 		return false

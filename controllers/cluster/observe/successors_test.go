@@ -20,7 +20,7 @@ import (
 )
 
 // dryRunServer returns a fake API server that accepts only dry-run creations, and responds with the result of answer.
-func answering(t *testing.T, answer func(client.Object) error) client.Writer {
+func dryRunServer(t *testing.T, answer func(client.Object) error) client.Writer {
 	create := func(_ context.Context, _ client.WithWatch, o client.Object, with ...client.CreateOption) error {
 		if !slices.Contains(with, client.CreateOption(client.DryRunAll)) {
 			t.Error("the request is not a dry run")
@@ -54,7 +54,7 @@ func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 		{name: "invalid instead of denied", next: invalid, present: denied},
 		{name: "no answer", next: io.ErrUnexpectedEOF, present: taken},
 	} {
-		server := answering(t, func(o client.Object) error {
+		server := dryRunServer(t, func(o client.Object) error {
 			if o.GetAnnotations()["present"] != "" {
 				return c.present
 			}
@@ -92,7 +92,7 @@ func TestNewClaimNeedsItsStorageClass(t *testing.T) {
 		old.Annotations = map[string]string{annotationProvisioner: c.provisioner}
 
 		accept := func(client.Object) error { return nil }
-		o := Observer{DryRun: answering(t, accept), Live: fake.NewFakeClient(), Nodes: &Nodes{}}
+		o := Observer{DryRun: dryRunServer(t, accept), Live: fake.NewFakeClient(), Nodes: &Nodes{}}
 
 		s := &Observation{Cluster: &api.RaftCluster{}, claims: map[string]*corev1.PersistentVolumeClaim{"demo-0": old}}
 		err := o.tryClaim(t.Context(), s, set, "demo-0")

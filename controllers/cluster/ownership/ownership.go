@@ -30,7 +30,7 @@ import (
 // protectedFields returns the fields in set that other managers may not add: all spec fields, except those that
 // controllers allocate for a Service. For example, kube-vip sets the load balancer address, and would set it again
 // whenever the operator reverted it.
-func edits(set *fieldpath.Set) *fieldpath.Set {
+func protectedFields(set *fieldpath.Set) *fieldpath.Set {
 	allocated := fieldpath.NewSet(fieldpath.MakePathOrDie("spec", "loadBalancerIP"),
 		fieldpath.MakePathOrDie("spec", "loadBalancerClass"))
 	return set.FilterIncludeMatches(fieldpath.MakePrefixMatcherOrDie("spec")).RecursiveDifference(allocated)
@@ -64,19 +64,20 @@ func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 	}
 
 	for _, e := range others {
-		if at := beyond(edits(e.set), own.set); at != "" {
+		if at := firstExtraField(protectedFields(e.set), own.set); at != "" {
 			return Change{Manager: e.entry.Manager, Field: at}, nil
 		}
 	}
 
-	at := lacks(own.set, want, "")
+	at := firstMissingField(own.set, want, "")
 	if at == "" {
 		return Change{}, nil
 	}
 
 	field := strings.TrimPrefix(at, ".")
 	for _, e := range others {
-		if lacks(own.set.Union(e.set), want, "") != at { // this manager has taken over the label or annotation
+		if firstMissingField(own.set.Union(e.set), want, "") != at {
+			// this manager has taken over the label or annotation
 			return Change{Manager: e.entry.Manager, Field: field}, nil
 		}
 	}
@@ -93,8 +94,8 @@ func Reclaim(o metav1.Object, owner string) (entries []metav1.ManagedFieldsEntry
 	}
 
 	for i, e := range others {
-		theirs := edits(e.set)
-		changed = changed || beyond(theirs, own.set) != ""
+		theirs := protectedFields(e.set)
+		changed = changed || firstExtraField(theirs, own.set) != ""
 		own.set = own.set.Union(theirs)
 		others[i].set = e.set.Difference(theirs)
 	}
@@ -118,14 +119,14 @@ func Reclaim(o metav1.Object, owner string) (entries []metav1.ManagedFieldsEntry
 }
 
 // managerFields is the set of fields that one manager owns.
-type share struct {
+type managerFields struct {
 	entry metav1.ManagedFieldsEntry
 	set   *fieldpath.Set
 }
 
 // split decodes entries, and separates the owner's fields from the fields of other managers. The owner's set includes
 // all fields that the owner wrote, whether by server-side apply or by a patch.
-func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others []share, err error) {
+func split(entries []metav1.ManagedFieldsEntry, owner string) (own managerFields, others []managerFields, err error) {
 	own.entry = metav1.ManagedFieldsEntry{
 		Manager:    owner,
 		Operation:  metav1.ManagedFieldsOperationApply,
@@ -147,7 +148,7 @@ func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others
 		if e.Manager == owner {
 			own.set = own.set.Union(set)
 		} else {
-			others = append(others, share{e, set})
+			others = append(others, managerFields{e, set})
 		}
 	}
 
@@ -156,7 +157,7 @@ func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others
 
 // firstExtraField returns the path of the first field that is in theirs but not in ours, or "" if there is none. The
 // parents of the fields in ours count as being in ours.
-func beyond(theirs, ours *fieldpath.Set) string {
+func firstExtraField(theirs, ours *fieldpath.Set) string {
 	known := fieldpath.NewSet()
 	for path := range ours.All() {
 		for n := range path {
@@ -169,7 +170,7 @@ func beyond(theirs, ours *fieldpath.Set) string {
 
 // firstMissingField returns the path of the first field in want that set does not contain, or "" if there is none. path
 // is the location of want in the object. Fields that managedFields never lists are skipped.
-func lacks(set *fieldpath.Set, want any, path string) string {
+func firstMissingField(set *fieldpath.Set, want any, path string) string {
 	uncovered := []string{".apiVersion", ".kind", ".metadata.name", ".metadata.namespace", ".status"}
 	switch w := want.(type) {
 	case map[string]any:
@@ -178,14 +179,14 @@ func lacks(set *fieldpath.Set, want any, path string) string {
 				continue
 			}
 			named := func(e fieldpath.PathElement) bool { return e.FieldName != nil && *e.FieldName == key }
-			if at := lacksElement(set, named, w[key], path+"."+key); at != "" {
+			if at := firstMissingIn(set, named, w[key], path+"."+key); at != "" {
 				return at
 			}
 		}
 	case []any:
 		for i, item := range w {
 			identified := func(e fieldpath.PathElement) bool { return identifies(e, item) }
-			if at := lacksElement(set, identified, item, fmt.Sprintf("%s[%d]", path, i)); at != "" {
+			if at := firstMissingIn(set, identified, item, fmt.Sprintf("%s[%d]", path, i)); at != "" {
 				return at
 			}
 		}
@@ -195,7 +196,7 @@ func lacks(set *fieldpath.Set, want any, path string) string {
 
 // firstMissingIn is like firstMissingField for the one element of set that the function is selects. An element without
 // children in set covers its whole value, because the API server treats that value as atomic.
-func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want any, path string) string {
+func firstMissingIn(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want any, path string) string {
 	var below *fieldpath.Set
 	find := func(e fieldpath.PathElement) {
 		if is(e) {
@@ -212,7 +213,7 @@ func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want 
 		return ""
 	}
 
-	return lacks(below, want, path)
+	return firstMissingField(below, want, path)
 }
 
 // identifies reports whether the path element e selects the list item, either by value or by the item's keys. A key

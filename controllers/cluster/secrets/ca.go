@@ -59,7 +59,7 @@ func getCASecret(
 ) (*corev1.Secret, error) {
 	secret, err := get(ctx, from, namespace, CASecretName(cluster))
 	if secret != nil && secret.Labels[labelNamespace] != cluster.Namespace && authority.Decode(secret.Data) == nil {
-		return nil, foreign(namespace+"/"+secret.Name, "the RaftCluster")
+		return nil, foreignSecretError(namespace+"/"+secret.Name, "the RaftCluster")
 	}
 	return secret, err
 }

@@ -39,7 +39,7 @@ var errForeign = errors.New("exists but does not belong to this RaftCluster")
 
 // foreignSecretError returns an errForeign for the named Secret. named describes what the user can rename to avoid the
 // collision.
-func foreign(name, named string) error {
+func foreignSecretError(name, named string) error {
 	return fmt.Errorf("a Secret %s %w: delete it, or choose another name for %s", name, errForeign, named)
 }
 
@@ -74,8 +74,8 @@ type Set struct {
 	bundle   trustBundle
 	// found holds the existing Secrets, of any owner, whose names the operator uses. userSecrets holds the data of the
 	// user-provided Secrets.
-	found map[string]*corev1.Secret
-	own   map[string]authority.Data
+	found       map[string]*corev1.Secret
+	userSecrets map[string]authority.Data
 	// unreadable holds the error for each user-provided Secret that could not be read.
 	unreadable map[string]error
 	// caSecret is the Secret that stores state. Either may be nil.
@@ -97,7 +97,7 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 		// selects. Read from the API server to find out.
 		set = s.readState(ctx, c, s.Live)
 	}
-	set.readOwn(ctx)
+	set.readUserSecrets(ctx)
 
 	var err error
 	set.HTTP, err = s.http.client(c, set.state, time.Now())
@@ -107,7 +107,12 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 
 // readState reads the state from the API server, and its copies from the given reader.
 func (s *Store) readState(ctx context.Context, c *api.RaftCluster, copies client.Reader) *Set {
-	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
+	set := &Set{
+		store:       s,
+		cluster:     c,
+		found:       map[string]*corev1.Secret{},
+		userSecrets: map[string]authority.Data{},
+	}
 	set.clients = map[string]pki.Leaf{
 		resource.ClientSecretName(c.Name): userLeaf(api.RootUser),
 		c.Name + "-metrics":               userLeaf("raftsman-metrics"),
@@ -160,12 +165,12 @@ func (s *Set) read(ctx context.Context, from client.Reader, names []string) (err
 }
 
 // readUserSecrets reads the user-provided Secrets that the spec refers to. Package authority reports missing Secrets.
-func (s *Set) readOwn(ctx context.Context) {
+func (s *Set) readUserSecrets(ctx context.Context) {
 	s.unreadable = map[string]error{}
-	for _, name := range authority.OwnSecretNames(s.cluster) {
+	for _, name := range authority.UserSecretNames(s.cluster) {
 		secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
 		if secret != nil {
-			s.own[name] = secret.Data
+			s.userSecrets[name] = secret.Data
 		}
 		s.unreadable[name] = err
 	}
@@ -224,7 +229,7 @@ func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 		Hosts:               resource.Hosts(s.cluster),
 		Clients:             s.clients,
 		Published:           map[string]authority.Data{},
-		Own:                 s.own,
+		UserSecrets:         s.userSecrets,
 		Unreadable:          s.unreadable,
 		Now:                 now,
 		TrustBundleOutdated: s.trustBundleOutdated(),

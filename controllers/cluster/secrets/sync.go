@@ -185,7 +185,7 @@ func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) 
 		owner := metav1.GetControllerOf(have)
 		ofPredecessor := owner != nil && owner.Kind == api.Kind && owner.Name == s.cluster.Name
 		if !ofPredecessor {
-			return foreign(name, named)
+			return foreignSecretError(name, named)
 		}
 	}
 

@@ -78,14 +78,14 @@ func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			own := Data{keyCert: pair.Cert, keyKey: pair.Key}
+			provided := Data{keyCert: pair.Cert, keyKey: pair.Key}
 			if x.chain {
-				own[keyCert] = slices.Concat(pair.Cert, intermediate.Cert)
+				provided[keyCert] = slices.Concat(pair.Cert, intermediate.Cert)
 			}
 			if x.withCA {
-				own[keyCA] = ca.Cert
+				provided[keyCA] = ca.Cert
 			}
-			w.Own = map[string]Data{"s": own, "c": {keyCA: ca.Cert}}
+			w.UserSecrets = map[string]Data{"s": provided, "c": {keyCA: ca.Cert}}
 
 			w.settle()
 			w.rotate()
@@ -93,7 +93,7 @@ func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 			w.stored = nil
 			w.settle()
 			w.pass(10 * day)
-			if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) {
+			if !bytes.Equal(w.Directory[pki.FileServerCert], provided[keyCert]) {
 				t.Error("the members do not use the user's server certificate")
 			}
 			if got := w.tls.Status.Problem; got != "" {
@@ -133,10 +133,12 @@ func TestNewUserCAIsUsedAfterTrustDelay(t *testing.T) {
 			w.Cluster.Spec.Access = x.access
 			w.Cluster.Spec.TLS = api.TLSSpec{ServerSecretName: "s", TrustDelay: x.trustDelay}
 			renew := func() {
-				w.Own["s"] = w.foreignSecret(pki.Leaf{Hosts: w.Hosts, Server: true}, 90*day)
+				w.UserSecrets["s"] = w.foreignSecret(pki.Leaf{Hosts: w.Hosts, Server: true}, 90*day)
 				w.settle()
 			}
-			isPresented := func() bool { return bytes.Equal(w.Directory[pki.FileServerCert], w.Own["s"][keyCert]) }
+			isPresented := func() bool {
+				return bytes.Equal(w.Directory[pki.FileServerCert], w.UserSecrets["s"][keyCert])
+			}
 			renew()
 			renew()
 

@@ -17,10 +17,10 @@ import (
 
 const (
 	// userCertMargin is how long before its expiry a user-provided certificate is taken out of use.
-	ownMargin = time.Minute
+	userCertMargin = time.Minute
 	// maxUserSecretBytes limits the total size of the files in a user-provided Secret. They are copied into the State,
 	// which must itself fit into a Secret.
-	maxOwnBytes = 64 << 10
+	maxUserSecretBytes = 64 << 10
 )
 
 var (
@@ -29,7 +29,7 @@ var (
 )
 
 // userSecret is a validated user-provided Secret. The zero value means that the field in spec.tls is not set.
-type ownSecret struct {
+type userSecret struct {
 	name string
 	certificate
 	cas []*x509.Certificate
@@ -37,11 +37,11 @@ type ownSecret struct {
 	err error
 }
 
-func (o ownSecret) usable() bool { return o.name != "" && o.err == nil }
+func (o userSecret) usable() bool { return o.name != "" && o.err == nil }
 
 // userSecrets are the Secrets that spec.tls refers to.
-type ownSecrets struct {
-	member, server, clientCA ownSecret
+type userSecrets struct {
+	member, server, clientCA userSecret
 	// revocationList is nil if the spec configures no list, or if the list is unusable, which revocationErr then
 	// explains.
 	revocationList []byte
@@ -49,12 +49,12 @@ type ownSecrets struct {
 }
 
 // errs returns one error for each Secret, which is nil if the Secret is usable or not configured.
-func (o ownSecrets) errs() []error {
+func (o userSecrets) errs() []error {
 	return []error{o.member.err, o.server.err, o.clientCA.err, o.revocationErr}
 }
 
 // UserSecretNames returns the names of the user-provided Secrets that must be read into Input.UserSecrets.
-func OwnSecretNames(c *api.RaftCluster) []string {
+func UserSecretNames(c *api.RaftCluster) []string {
 	spec := c.Spec.TLS
 	names := []string{
 		spec.MemberSecretName, spec.ServerSecretName, spec.ClientCASecretName, string(spec.RevocationListSecretName),
@@ -67,13 +67,13 @@ func OwnSecretNames(c *api.RaftCluster) []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }
 
-func (in Input) ownSecrets() ownSecrets {
+func (in Input) userSecrets() userSecrets {
 	spec := in.Cluster.Spec.TLS
 	server := func(c certificate, ca []byte) error {
 		// Check the validity period here. The error from crypto/x509 contains the current time, and would therefore
 		// change the status at every reconcile.
 		for _, cert := range parse(c.Cert) {
-			if in.Now.Before(cert.NotBefore) || in.Now.Add(ownMargin).After(cert.NotAfter) {
+			if in.Now.Before(cert.NotBefore) || in.Now.Add(userCertMargin).After(cert.NotAfter) {
 				return fmt.Errorf("the certificate is valid only from %s to %s",
 					formatTime(cert.NotBefore), formatTime(cert.NotAfter))
 			}
@@ -93,15 +93,16 @@ func (in Input) ownSecrets() ownSecrets {
 		return pki.Verify(parse(c.Cert), parse(ca), in.Now, in.memberIdentity())
 	}
 
-	own := ownSecrets{
-		member: in.readOwn("memberSecretName", spec.MemberSecretName, in.Own[spec.MemberSecretName], member),
-		server: in.readOwn("serverSecretName", spec.ServerSecretName, withCACert(in.Own[spec.ServerSecretName]),
-			server),
-		clientCA: in.readOwn("clientCASecretName", spec.ClientCASecretName, in.Own[spec.ClientCASecretName],
-			func(certificate, []byte) error { return nil }),
+	provided := userSecrets{
+		member: in.readUserSecret("memberSecretName", spec.MemberSecretName,
+			in.UserSecrets[spec.MemberSecretName], member),
+		server: in.readUserSecret("serverSecretName", spec.ServerSecretName,
+			withCACert(in.UserSecrets[spec.ServerSecretName]), server),
+		clientCA: in.readUserSecret("clientCASecretName", spec.ClientCASecretName,
+			in.UserSecrets[spec.ClientCASecretName], func(certificate, []byte) error { return nil }),
 	}
-	own.revocationList, own.revocationErr = in.revocationList()
-	return own
+	provided.revocationList, provided.revocationErr = in.revocationList()
+	return provided
 }
 
 // revocationList returns the certificate revocation list that the spec refers to, or nil if none is configured.
@@ -111,13 +112,13 @@ func (in Input) revocationList() ([]byte, error) {
 		return nil, nil
 	}
 
-	data, exists := in.Own[name]
+	data, exists := in.UserSecrets[name]
 	_, err := pki.ParseRevoked(data[keyCRL])
 	switch {
 	case !exists:
 		err = errMissing
-	case len(data[keyCRL]) > maxOwnBytes:
-		err = fmt.Errorf("%s is larger than %d bytes", keyCRL, maxOwnBytes)
+	case len(data[keyCRL]) > maxUserSecretBytes:
+		err = fmt.Errorf("%s is larger than %d bytes", keyCRL, maxUserSecretBytes)
 	case err != nil:
 		err = fmt.Errorf("%s: %w", keyCRL, err)
 	default:
@@ -152,9 +153,9 @@ func withCACert(data Data) Data {
 
 // readUserSecret validates the named Secret, to which the given field of spec.tls refers. data is nil if the Secret is
 // missing or empty.
-func (in Input) readOwn(field, name string, data Data, check func(c certificate, ca []byte) error) ownSecret {
+func (in Input) readUserSecret(field, name string, data Data, check func(c certificate, ca []byte) error) userSecret {
 	if name == "" {
-		return ownSecret{}
+		return userSecret{}
 	}
 
 	c := certificate{Cert: data[keyCert], Key: data[keyKey]}
@@ -162,8 +163,8 @@ func (in Input) readOwn(field, name string, data Data, check func(c certificate,
 	switch {
 	case data == nil:
 		err = errMissing
-	case len(c.Cert)+len(c.Key)+len(data[keyCA]) > maxOwnBytes:
-		err = fmt.Errorf("it is larger than %d bytes", maxOwnBytes)
+	case len(c.Cert)+len(c.Key)+len(data[keyCA]) > maxUserSecretBytes:
+		err = fmt.Errorf("it is larger than %d bytes", maxUserSecretBytes)
 	case err != nil:
 		err = fmt.Errorf("%s: %w", keyCA, err)
 	default:
@@ -171,10 +172,10 @@ func (in Input) readOwn(field, name string, data Data, check func(c certificate,
 	}
 
 	if err != nil {
-		return ownSecret{name: name, err: in.unusable(name, "spec.tls."+field, err)}
+		return userSecret{name: name, err: in.unusable(name, "spec.tls."+field, err)}
 	}
 
-	return ownSecret{name: name, certificate: c, cas: cas}
+	return userSecret{name: name, certificate: c, cas: cas}
 }
 
 func (in Input) memberIdentity() pki.Identity {
