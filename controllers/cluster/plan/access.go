@@ -12,8 +12,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Users returns the users for the entries of spec.access: one for each ServiceAccount and each named user, with one
-// permission for each prefix.
+// This file keeps the members' users, permissions and authentication setting in line with spec.access. The operator
+// sends the whole desired state to one member in a SetAccess request, and compares digests to see whether it is in
+// force.
+
+// Users converts the entries of spec.access into users: one user for each ServiceAccount and each named user, with one
+// permission for each key prefix.
 func Users(entries []api.AccessEntry) (users []admin.User) {
 	for _, e := range entries {
 		name := cmp.Or(e.User, pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.User())
@@ -28,8 +32,8 @@ func Users(entries []api.AccessEntry) (users []admin.User) {
 	return users
 }
 
-// WithPasswords returns the users with their hashes. It leaves out root without a password: nothing else of that user
-// is managed.
+// WithPasswords returns users with their password hashes filled in. It omits root if root has no password, because the
+// operator manages nothing else about that user.
 func WithPasswords(users []admin.User, hashes map[string]string) (all []admin.User) {
 	for _, u := range users {
 		u.PasswordHash = hashes[u.Name]
@@ -40,6 +44,8 @@ func WithPasswords(users []admin.User, hashes map[string]string) (all []admin.Us
 	return all
 }
 
+// findOrAdd returns a pointer to the first element of list for which is returns true. If there is none, it first
+// appends added.
 func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
 	i := slices.IndexFunc(*list, is)
 	if i < 0 {
@@ -49,8 +55,9 @@ func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
 	return &(*list)[i]
 }
 
-// updateAccess sets the members' users and enables or disables authentication. It comes before all rules that may wait,
-// because it revokes access. It is housekeeping, so its failure does not stop them.
+// updateAccess is the rule that sets the members' users and enables or disables authentication. It precedes the rules
+// that may wait, because it may revoke access. It is a housekeeping step (see Step.Housekeeping), so its failure does
+// not block the later rules.
 func updateAccess(want Spec, seen Observation) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
@@ -75,13 +82,14 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// wantedAccess returns the request that describes the desired state, and the member for it: one that has just reached a
-// quorum, so that its report is current. known is false if there is none, or if the request would remove passwords only
-// because their hashes cannot be read.
+// wantedAccess returns the SetAccess action for the desired users. The action is addressed to a member that has just
+// reached a quorum, so that the member's report is current. known is false if there is no such member, or if the action
+// would remove passwords merely because their hashes cannot be read.
 //
-// Passwords enable authentication in every client mode. Without them it changes only while the members' Secret has the
-// mode Require, which package authority leaves only after authentication is disabled. In the other modes it stays as it
-// is, so that removing the last password does not give everyone full access.
+// Passwords enable authentication in every client TLS mode. Without passwords, authentication is switched only while
+// the members' Secret has the mode Require, and package authority leaves that mode only after authentication has been
+// disabled. In the other modes the setting is kept, so that removing the last password does not give everyone full
+// access.
 func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	p, known := seen.Leader()
 	if !known {
@@ -101,16 +109,18 @@ func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	return SetAccess{Pod: p, Access: access}, true
 }
 
+// lacksHashes reports whether the spec has passwords whose hashes could not be read.
 func lacksHashes(want Spec, seen Observation) bool {
 	return want.HasPasswords && seen.TLS.Passwords.Hashes == nil
 }
 
-// needsAuthentication reports whether the spec asks for permissions to be checked. While the Secrets cannot be read,
-// the client mode is unknown and counts as Require.
+// needsAuthentication reports whether the spec requires permissions to be enforced. While the Secrets cannot be read,
+// the client mode is unknown and is treated as Require.
 func needsAuthentication(want Spec, seen Observation) bool {
 	return want.HasPasswords || !seen.TLS.wantsPlainText()
 }
 
+// inForce reports whether the addressed member already has the users and the authentication setting of a.
 func (a SetAccess) inForce() bool {
 	return *a.Pod.Report.Access == admin.AccessStatus{
 		Enabled:     a.Access.Enabled,
@@ -118,12 +128,12 @@ func (a SetAccess) inForce() bool {
 	}
 }
 
-// wantsPlainText reports whether the spec is known to admit clients without a certificate.
+// wantsPlainText reports whether the spec is known to allow clients without a certificate.
 func (t TLS) wantsPlainText() bool {
 	return t.WantedClients == api.TLSAllow || t.WantedClients == api.TLSDisable
 }
 
-// deferredAccess returns the SetAccess step that waits for its retry.
+// deferredAccess returns the SetAccess step that is waiting for its retry, if there is one.
 func (o Observation) deferredAccess() (DeferredStep, bool) {
 	return find(o.Deferred, func(d DeferredStep) bool {
 		_, is := d.Step.Action.(SetAccess)
@@ -131,8 +141,8 @@ func (o Observation) deferredAccess() (DeferredStep, bool) {
 	})
 }
 
-// exceedsAccess reports whether opening the cluster could give a client more access than the spec does: authentication
-// is disabled, or a restore has brought back the users of an earlier spec.
+// exceedsAccess reports whether opening the cluster to clients could give a client more access than the spec allows.
+// That is the case if authentication is still disabled, or if a restore has brought back the users of an earlier spec.
 func exceedsAccess(want Spec, seen Observation, leader Pod) bool {
 	enabled := leader.Report.Access != nil && leader.Report.Access.Enabled
 	if !enabled {
@@ -142,7 +152,7 @@ func exceedsAccess(want Spec, seen Observation, leader Pod) bool {
 	return !known || !action.inForce()
 }
 
-// accessControl returns the condition AccessControlled.
+// accessControl computes the AccessControlled condition.
 func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	action, known := wantedAccess(want, seen)
 	switch {

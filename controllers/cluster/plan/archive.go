@@ -12,7 +12,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// describeArchive sets status.archive and the condition Archiving. Without a report the archive keeps its last state.
+// The leader continuously uploads the cluster's changes to the backup archive, which enables point-in-time recovery.
+// This file turns the leader's report about the archive into status.archive and the Archiving condition.
+
+// describeArchive sets status.archive and the Archiving condition. Without a report from the leader, status.archive
+// keeps its last values.
 func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, now time.Time) {
 	if !want.Archive {
 		status.Archive = nil
@@ -38,12 +42,12 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 	meta.SetStatusCondition(&status.Conditions, c)
 }
 
-// uploadSlack is how long an upload may be overdue before the archive no longer counts as working. The leader records
-// the time also without writes.
+// uploadSlack is how long an upload may be overdue before the archive no longer counts as working. The leader advances
+// the archived time even when there are no writes.
 const uploadSlack = 2 * time.Minute
 
-// archiveStatus returns status.archive for the leader's report. It stays the same while the cluster is idle, so that
-// the status need not be written.
+// archiveStatus computes status.archive from the leader's report and the previous value before. The result stays the
+// same while the cluster is idle, so that the status need not be written.
 func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, now time.Time) *api.ArchiveStatus {
 	reported := leader.Archive
 	a := &api.ArchiveStatus{
@@ -73,7 +77,8 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 	return a
 }
 
-// replaySize rounds up, so that the quantity is written with a unit. An unknown size stays nil.
+// replaySize converts bytes to a quantity, rounded up to whole MiB so that it is printed with a unit. It returns nil if
+// the size is unknown.
 func replaySize(bytes *int64) *resource.Quantity {
 	if bytes == nil {
 		return nil
@@ -82,7 +87,7 @@ func replaySize(bytes *int64) *resource.Quantity {
 	return resource.NewQuantity((*bytes+unit-1)/unit*unit, resource.BinarySI)
 }
 
-// archiving returns the condition Archiving.
+// archiving computes the Archiving condition.
 func archiving(seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	const unreported = "waiting for a leader with the current spec.backup to report the archive status"
 	leader, ok := seen.Leader()
@@ -98,7 +103,7 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 			message = fmt.Sprintf("the Secret %s does not exist: create it, or correct spec.backup; %s", name, message)
 		}
 		return metav1.ConditionFalse, api.ReasonArchiveFailing, message
-	case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
+	case seen.outdated(leader) || len(seen.Outdated) > 0: // the leader may still archive to an old target
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
 	case reported.NeedsBackup:
 		message = leader.Name + " is taking the base backup that is required to restore from the archive"

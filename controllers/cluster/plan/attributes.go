@@ -8,32 +8,34 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A new VolumeAttributesClass takes the same way as a larger size:
+// A change of the VolumeAttributesClass proceeds in the same order as a volume expansion:
 //
 //	modifyVolumes          requests the class on each bound claim
-//	checkVolumeAttributes  reports what the storage driver has made of the request
+//	checkVolumeAttributes  reports how far the storage driver has come with the request
 //	changeTemplateClass    puts the class into the claim template, once all volumes have it
 //
-// The template comes last, because a claim with a class that does not exist gets no volume. In the other order, a typo
-// in the spec would keep a lost member from being replaced.
+// The template comes last, because a claim with a nonexistent class gets no volume. In the opposite order, a typo in
+// the spec would keep a lost member from being replaced.
 
-// VolumeAttributes is the state of the VolumeAttributesClass of a claim. An empty name means no class.
+// VolumeAttributes is the state of a claim's VolumeAttributesClass. An empty name means no class.
 type VolumeAttributes struct {
-	// Requested is the class in the claim's spec, and Current is the class that the volume has.
+	// Requested is the class in the claim's spec, and Current is the class that is in effect on the volume.
 	Requested, Current string
 	// Initial is the class with which the operator created the claim.
 	Initial string
-	// Status is the claim's modifyVolumeStatus for Requested, such as InProgress; empty if it has none.
+	// Status is the claim's modifyVolumeStatus for Requested, such as InProgress. It is empty if there is none.
 	Status string
-	// Infeasible reports that the storage driver has rejected Requested.
+	// Infeasible is true if the storage driver has rejected Requested.
 	Infeasible bool
-	// Error is the last error of the storage driver, quoted; empty if there is none.
+	// Error is the storage driver's last error message, if any.
 	Error string
 }
 
-// unmodifiedClaims returns the claims whose volumes have yet to get the VolumeAttributesClass of the spec. If the spec
-// specifies none, all volumes keep what they have. The spec of an unbound claim is immutable, and a volume of another
-// StorageClass may belong to a driver that does not know the class.
+// unmodifiedClaims returns the claims whose volumes do not have the spec's VolumeAttributesClass yet. If the spec
+// specifies no class, all volumes keep their current class.
+//
+// Unbound claims are skipped, because their spec is immutable. Claims of another StorageClass are skipped, because
+// their storage driver may not know the class.
 func (o Observation) unmodifiedClaims(want Spec) []Claim {
 	if want.AttributesClass == "" {
 		return nil
@@ -46,8 +48,8 @@ func (o Observation) unmodifiedClaims(want Spec) []Claim {
 	})
 }
 
-// modifyVolumes requests the VolumeAttributesClass of the spec for one claim after the other. It does not wait for the
-// volumes, so lost members are replaced in the meantime.
+// modifyVolumes is the rule that requests the spec's VolumeAttributesClass, for one claim per step. It does not wait
+// for the volumes to be modified, so that lost members can be replaced in the meantime.
 func modifyVolumes(want Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.unmodifiedClaims(want) {
 		if c.Attributes.Requested == want.AttributesClass {
@@ -63,25 +65,27 @@ func modifyVolumes(want Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// changesTemplateAttributes reports whether it is time to change the VolumeAttributesClass in the claim template.
+// changesTemplateAttributes reports whether the claim template needs a different VolumeAttributesClass, and all volumes
+// already have that class.
 func (o Observation) changesTemplateAttributes(want Spec) bool {
 	return o.StatefulSet.OtherAttributesClass && len(o.unmodifiedClaims(want)) == 0
 }
 
-// awaitsAttributes reports whether it is too early to change the VolumeAttributesClass in the claim template. A larger
-// size must then wait too, because a new StatefulSet gets the whole template from the spec.
+// awaitsAttributes reports whether the claim template needs a different VolumeAttributesClass, but some volumes do not
+// have that class yet. A larger size in the template must then wait too, because a new StatefulSet takes its whole
+// template from the spec.
 func (o Observation) awaitsAttributes(want Spec) bool {
 	return o.StatefulSet.OtherAttributesClass && len(o.unmodifiedClaims(want)) > 0
 }
 
-// hasEarlierAttributes reports whether a claim was created with a VolumeAttributesClass that the spec no longer
-// specifies. If the claim is unbound, that class may be the cause.
+// hasEarlierAttributes reports whether c was created with a VolumeAttributesClass that the spec no longer specifies. If
+// the claim is unbound, that class may be the cause.
 func (c Claim) hasEarlierAttributes(want Spec) bool {
 	return c.Attributes.Initial != "" && c.Attributes.Initial != want.AttributesClass
 }
 
-// checkVolumeAttributes keeps the cluster from being reported as ready until all volumes have the VolumeAttributesClass
-// of the spec.
+// checkVolumeAttributes keeps the cluster from being reported as ready until all volumes have the spec's
+// VolumeAttributesClass, and reports a class that the storage driver rejects.
 func checkVolumeAttributes(s *situation) finding {
 	claims := s.seen.unmodifiedClaims(s.want)
 	class := s.want.AttributesClass

@@ -9,9 +9,20 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// awaitGarbageCollection waits until Kubernetes has deleted the objects of a deleted RaftCluster of the same name.
-// Its members may still answer, but they and their volumes are about to disappear. Adopting them would persist the ID
-// of a cluster that is being deleted.
+// This file has the rules that create a cluster, or find an existing cluster, while the status has no cluster ID. The
+// danger is to bootstrap an empty cluster although the data still exists, for example after the status was lost. A new
+// cluster is therefore created only in this order:
+//
+//  1. Every desired member reports an empty volume.
+//  2. The operator stores a cluster ID in the status, derived from the first member's ID (bootstrap).
+//  3. The operator asks exactly that member to bootstrap the cluster (requestBootstrap).
+//
+// The other members then join like in a scale-out. If members already belong to a cluster, the operator adopts its ID
+// instead (adoptCluster). The file also has awaitQuorum, which explains why there is no leader.
+
+// awaitGarbageCollection is the rule that waits until Kubernetes has deleted the objects of a deleted RaftCluster of
+// the same name. The old members may still respond, but they and their volumes are about to disappear. Adopting them
+// would persist the ID of a cluster that is being deleted.
 func awaitGarbageCollection(_ Spec, seen Observation) (Step, bool) {
 	return Step{
 		Action:    Wait{},
@@ -22,10 +33,10 @@ func awaitGarbageCollection(_ Spec, seen Observation) (Step, bool) {
 	}, len(seen.Garbage) > 0 && seen.Persisted.ClusterID == ""
 }
 
-// foreignMembers stops all changes if a member belongs to another cluster than the one in status, or if two Pods
-// report the same member. Only a person can decide which data is the right one.
+// foreignMembers is the rule that stops all changes if a member belongs to a different cluster than the status
+// specifies, or if two Pods report the same member ID. Only the user can decide which data to keep.
 func foreignMembers(_ Spec, seen Observation) (Step, bool) {
-	replacing := seen.Persisted.Recovery.InProgress() || seen.Persisted.InPlace.InProgress() // they stop all Pods
+	replacing := seen.Persisted.Recovery.InProgress() || seen.Persisted.InPlace.InProgress() // both stop all Pods
 	if seen.Persisted.ClusterID == "" || replacing {
 		return Step{}, false
 	}
@@ -47,15 +58,16 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// mismatch returns a step that changes nothing, because the members belong to different clusters or are copies.
+// mismatchStep returns a step that changes nothing and reports the cluster as stalled, because the members belong to
+// different clusters or are copies of each other.
 func mismatch(format string, args ...any) Step {
 	reason := api.ReasonClusterIDMismatch
 	return Step{Action: None{}, Reason: reason, Stalled: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// otherClusterMessage returns what to do about a member of another cluster. The message suggests deleting its volume
-// only while a quorum of the RaftCluster's own members has the data. Otherwise this may be the last copy, for example
-// after raftsman new-cluster.
+// otherClusterMessage tells the user what to do about Pod p, whose member belongs to another cluster. It suggests
+// deleting the member's volume only while a quorum of the RaftCluster's own members has the data. Otherwise the volume
+// may hold the last copy, for example after "raftsman new-cluster".
 func otherClusterMessage(seen Observation, p Pod) string {
 	own, other := seen.Persisted.ClusterID, p.Report.ClusterID
 	claim, _ := seen.claim(p.Name)
@@ -70,10 +82,11 @@ func otherClusterMessage(seen Observation, p Pod) string {
 		text, other, own)
 }
 
-// joined reports whether the member in a Pod answers, belongs to a cluster and has usable data.
+// joined reports whether the Pod's member responds, belongs to some cluster and has usable data.
 func (p Pod) joined() bool { return p.Report != nil && p.Report.State == admin.StateJoined }
 
-// adoptCluster persists the ID of an existing cluster if status has none and the members already belong to one.
+// adoptCluster is the rule that persists the ID of an existing cluster, if the status has no cluster ID but the members
+// already belong to a cluster.
 func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
@@ -106,9 +119,9 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// scaleBeforeBootstrap scales the StatefulSet to the size in the spec while status has no cluster ID. It removes a
-// Pod only if its member reports an empty volume. It also starts the Pods whose volumes hold the data of a member:
-// the cluster may exist already, and only its status was lost.
+// scaleBeforeBootstrap is the rule that scales the StatefulSet to the size in the spec while the status has no cluster
+// ID. It removes a Pod only if the Pod's member reports an empty volume. It also starts every Pod whose volume holds a
+// member's data, because the cluster may already exist and have lost only its status.
 func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
@@ -140,8 +153,8 @@ func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// abandonCluster gives up a cluster that has lost its first member before it ever served clients. It first deletes the
-// volumes of the members that joined it, one by one.
+// abandonCluster is the rule that gives up a cluster that lost its first member before it ever served clients, so that
+// a new cluster can be bootstrapped. It first deletes the volumes of the members that have joined, one at a time.
 func abandonCluster(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID == "" || seen.Persisted.Initialized || seen.Available() || !cannotRecover(want, seen) {
 		return Step{}, false
@@ -165,11 +178,11 @@ func abandonCluster(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// deleteVolumeThenPod returns the next action that deletes the volume claim of a Pod and then the Pod, so that the
+// deleteVolumeThenPod returns the next action toward deleting the claim of Pod p and then the Pod itself, so that the
 // member restarts with an empty volume.
 func deleteVolumeThenPod(seen Observation, p Pod) Action {
-	// The kubelet of a lost node never confirms a deletion. The process may still run, but it is no member any more,
-	// and the next Pod of this name gets another volume.
+	// The kubelet of a lost node never confirms a deletion, so force it. This is safe even if the process is still
+	// running, because it is no longer a member, and the next Pod of this name gets a new volume.
 	force := p.NodeLostFor > 0 && p.Report == nil && !p.ForceDeleted
 
 	c, ok := seen.claim(p.Name)
@@ -182,8 +195,8 @@ func deleteVolumeThenPod(seen Observation, p Pod) Action {
 	return DeletePod{Pod: p, StatefulSet: seen.StatefulSet, Force: force}
 }
 
-// cannotRecover reports whether every Pod has answered and the members of the cluster among them can never form a
-// quorum again.
+// cannotRecover reports whether all Pods have responded, and the cluster's members among them can never form a quorum
+// again.
 func cannotRecover(want Spec, seen Observation) bool {
 	if seen.StatefulSet.Replicas == 0 || !allAnswered(want, seen) {
 		return false
@@ -202,7 +215,7 @@ func cannotRecover(want Spec, seen Observation) bool {
 	return m == nil || !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters())
 }
 
-// haveQuorumOfData reports whether the voters that still have their data are a quorum.
+// haveQuorumOfData reports whether a majority of voters respond and still have their data.
 func haveQuorumOfData(seen Observation, voters []string) bool {
 	var n int32
 	for _, id := range voters {
@@ -213,15 +226,15 @@ func haveQuorumOfData(seen Observation, voters []string) bool {
 	return n >= quorum(len(voters))
 }
 
-// ClusterIDFor returns the ID of the cluster that a member bootstraps for the RaftCluster with a UID. Both inputs are
-// random, and a member ID is never reused. The ID in status therefore names the only disk that may bootstrap it: if
-// that disk is lost, its successor cannot create a second cluster with the same ID.
+// ClusterIDFor returns the ID of the cluster that member bootstraps for the RaftCluster with the given UID. Both inputs
+// are random, and a member ID is never reused. The cluster ID in the status therefore identifies the only disk that may
+// bootstrap the cluster: if that disk is lost, its replacement cannot create a second cluster with the same ID.
 func ClusterIDFor(uid, member string) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(uid+"/"+member)))
 }
 
-// bootstrap waits until every desired Pod reports an empty volume. It then persists the ID of a new cluster, which is
-// bound to the first member.
+// bootstrap is the rule that waits until every desired member reports an empty volume. It then persists the ID of a new
+// cluster, derived from the first member's ID.
 func bootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
@@ -267,6 +280,7 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
+// withReason returns ": " followed by reason, for appending to a message. It returns "" if reason is empty.
 func withReason(reason string) string {
 	if reason == "" {
 		return ""
@@ -274,8 +288,9 @@ func withReason(reason string) string {
 	return ": " + reason
 }
 
-// requestBootstrap requests the member to which the cluster ID is bound to bootstrap the cluster, or begins a restore
-// or a migration on it. It never does so after the cluster has been initialized.
+// requestBootstrap is the rule that asks the member from which the cluster ID was derived to bootstrap the cluster. If
+// the spec requests a restore or a migration, it starts that instead. It never applies once the cluster has been
+// initialized.
 func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == "" {
 		return Step{}, false
@@ -300,8 +315,8 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	}, true
 }
 
-// awaitQuorum applies while no leader with a quorum answers. It repairs nothing: Pods come back by themselves, and lost
-// data needs the decision of a person.
+// awaitQuorum returns the step for a cluster in which no leader with a quorum responds. It repairs nothing, because
+// Kubernetes restarts Pods by itself, and the user must decide what to do about lost data.
 func awaitQuorum(want Spec, seen Observation) Step {
 	s := Step{Action: Wait{}}
 	s.Reason, s.Message = leaderless(seen)
@@ -347,11 +362,11 @@ func awaitQuorum(want Spec, seen Observation) Step {
 	return s
 }
 
-// isCorrupt reports whether the member of a Pod cannot use its data.
+// isCorrupt reports whether the Pod's member reports that its data is corrupt.
 func isCorrupt(p Pod) bool { return p.Report != nil && p.Report.State == admin.StateCorrupt }
 
-// leaderless returns the reason and the message while no leader answers the operator. Other members may still serve
-// clients.
+// describeNoLeader returns the reason and the message for a cluster whose leader does not respond to the operator. The
+// cluster may still be serving clients.
 func leaderless(seen Observation) (reason, why string) {
 	switch seen.verdict().Quorum {
 	case admin.QuorumPresent:
@@ -363,10 +378,10 @@ func leaderless(seen Observation) (reason, why string) {
 	return api.ReasonQuorumLost, "no leader with a quorum answers"
 }
 
-// allAnswered reports whether the member of every Pod of the StatefulSet has answered.
+// allAnswered reports whether every Pod of the StatefulSet exists and its member has responded.
 func allAnswered(want Spec, seen Observation) bool { return len(silentMembers(want, seen)) == 0 }
 
-// silentMembers returns the names of the StatefulSet's Pods that are missing, or whose member has not answered.
+// silentMembers returns the names of the StatefulSet's Pods that are missing, or whose member has not responded.
 func silentMembers(want Spec, seen Observation) (names []string) {
 	for n := range seen.StatefulSet.Replicas {
 		if p, ok := seen.pod(want.Pod(n)); !ok || p.Report == nil {

@@ -7,13 +7,16 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// ChangesClass reports whether the StatefulSet or a claim has yet to get the StorageClass of the spec.
+// The StorageClass of a claim is immutable. To change the class, the operator first recreates the StatefulSet with the
+// new claim template, and then replaces the members one at a time, so that each gets a new volume (see replace.go).
+
+// ChangesClass reports whether the StatefulSet or any claim does not have the spec's StorageClass yet.
 func (o Observation) ChangesClass(want Spec) bool {
 	return (o.StatefulSet != nil && o.StatefulSet.OtherClass) || slices.ContainsFunc(o.Claims, want.changesClassOf)
 }
 
-// changesClassOf reports whether a claim must give way to one of another StorageClass. An existing volume stays if the
-// spec names no class, or if its member is about to be removed anyway.
+// changesClassOf reports whether claim c must be replaced by a claim with the spec's StorageClass. An existing volume
+// is kept if the spec specifies no class, or if its member is about to be removed anyway.
 func (s Spec) changesClassOf(c Claim) bool {
 	if c.Empty {
 		return c.OtherClass
@@ -21,31 +24,32 @@ func (s Spec) changesClassOf(c Claim) bool {
 	return c.OtherClass && s.Class != "" && s.isDesired(c.Pod)
 }
 
-// discardsClassOf is changesClassOf for a Pod without a voter. A new volume may be what keeps it from becoming one, so
-// that volume also goes if its class was removed from the spec.
+// discardsClassOf is like changesClassOf, for the claim of a Pod that has no voter. The class of a newly created volume
+// may be what keeps the member from becoming a voter, so such a volume is also replaced if its class was merely removed
+// from the spec.
 func (o Observation) discardsClassOf(want Spec, c Claim) bool {
 	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
 }
 
-// providesClass reports whether new claims get the StorageClass of the spec.
+// providesClass reports whether new claims would get the spec's StorageClass.
 func (o Observation) providesClass() bool {
 	return !o.StatefulSet.OtherClass && !o.StatefulSet.Terminating && o.ClassProblem == ""
 }
 
-// changeTemplateClass recreates the StatefulSet around its Pods, because the classes in its template are immutable.
-// It does not wait for missing members: they may be missing because the present class provides no volumes. Nor does it
-// wait for the expansion of volumes that are about to be replaced.
+// changeTemplateClass is the rule that recreates the StatefulSet, leaving its Pods running, because the classes and the
+// size in its claim template are immutable. It does not wait for missing members, which may be missing because the
+// current class provides no volumes. Nor does it wait for the expansion of volumes that are about to be replaced.
 func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.changesClassOf)
-	tooLarge := set.Storage.Cmp(seen.templateSize(want)) > 0 // a size that no volume has was corrected in the spec
+	tooLarge := set.Storage.Cmp(seen.templateSize(want)) > 0 // the user has corrected a size that no volume has
 	otherVolumes := set.OtherClass || tooSmall || tooLarge
 	outdated := otherVolumes || seen.changesTemplateAttributes(want)
 	if !outdated || set.Terminating || seen.quorumLost(want) || !seen.canApplyStatefulSet(want) {
 		return Step{}, false
 	}
 
-	// Other attributes need no new volume, so a quota need not have room for one.
+	// A different VolumeAttributesClass needs no new volume, so a quota need not have room for another claim.
 	recreates := Recreation{StatefulSet: true}
 	if otherVolumes {
 		recreates.Member, recreates.Claim = want.Pod(0), true
@@ -60,8 +64,8 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	}, true
 }
 
-// deleteEmptyClaims deletes claims that still wait for a volume of an earlier class, so that a wrong class can be
-// corrected. They have no data, so this needs no quorum.
+// deleteEmptyClaims is the rule that deletes claims that are still waiting for a volume of a previous class, so that
+// the user can correct a wrong class. These claims hold no data, so the rule needs no quorum.
 func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 	if !seen.providesClass() {
 		return Step{}, false
@@ -89,7 +93,8 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// changeLearnerClass begins to replace a learner whose volume has an earlier class. It may never catch up there.
+// changeLearnerClass is the rule that starts to replace a lagging learner whose volume has a previous StorageClass,
+// because the learner may never catch up on that volume.
 func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, e := range m.Members {
 		if isVoter(e) || keepsUp(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
@@ -102,8 +107,8 @@ func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) 
 	return Step{}, false
 }
 
-// changeMemberClass begins to replace one member whose volume has another class. The rules before it have made sure
-// that all members vote, so the previous replacement is complete.
+// changeMemberClass is the rule that starts to replace one member whose volume has a different StorageClass than the
+// spec. The earlier rules have ensured that all members are voters, so the previous replacement is complete.
 func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	var pending []Pod
 	for _, c := range seen.Claims {
@@ -122,7 +127,8 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 		return keepClass("replacing a member requires at least three members: set replicas to 3 for this change, " +
 			"or revert storage.storageClassName"), true
 	case leader.Report.StoreBytes > seen.StatefulSet.Storage.Value()/4*3:
-		// Some classes do not enforce the requested size. The last quarter is for the log and the reserve.
+		// Some classes do not enforce the requested size, so the data may be larger. A quarter of the volume must stay
+		// free for the log and the free-space reserve.
 		return keepClass(fmt.Sprintf("the data does not fit on a new volume of %s: raise storage.size",
 			seen.StatefulSet.Storage.String())), true
 	}
@@ -131,7 +137,7 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 	return beginReplacement(want, seen, leader, e, causeClass)
 }
 
-// keepClass returns a step that waits for a person.
+// rejectClassChange returns a step that keeps the current StorageClass, and asks the user to resolve problem.
 func keepClass(problem string) Step {
 	return Step{
 		Action:  None{},

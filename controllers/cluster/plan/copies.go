@@ -8,10 +8,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// onlyCopies applies if all data is on copies of another cluster's volumes, as after the restore of a namespace under
-// another name. A copy is never the member that it was copied from, and only a person can decide that it becomes a new
-// cluster. The step names the copy with the newest log, and the commands for it. They delete no volume:
-// checkCopiedVolumes asks for that once the new cluster runs.
+// onlyCopies is the rule for a cluster whose only data is on copies of another cluster's volumes, for example after a
+// namespace was restored under another name. A copied volume must never act as the member that it was copied from, and
+// only the user can decide to turn it into a new cluster.
+//
+// The step changes nothing. Its message identifies the copy with the newest log, and gives the commands that turn it
+// into a new cluster. Those commands delete no volume. Once the new cluster runs, checkCopiedVolumes asks the user to
+// delete the remaining copies.
 func onlyCopies(want Spec, seen Observation) (Step, bool) {
 	if !allAnswered(want, seen) || slices.ContainsFunc(seen.Pods, Pod.joined) {
 		return Step{}, false

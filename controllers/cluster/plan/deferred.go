@@ -8,27 +8,33 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// DeferredStep is a housekeeping step that was performed recently and is needed again. It is retried later.
+// The planner returns only the first step that is needed. If the API server kept rejecting that step, or another
+// controller kept reverting it, all later rules would be starved, including those that replace lost members. To prevent
+// that, the reconciler defers a housekeeping step that is needed again soon after it was performed: it plans once more
+// with an observation that pretends that the step has succeeded (AssumeDone), and retries the step later.
+
+// DeferredStep is a housekeeping step that was performed recently, is needed again, and will be retried later.
 type DeferredStep struct {
 	Step Step
-	// Refusal is why the API server, or the operator itself, rejects the step. It is empty if the step succeeded and
-	// another manager has reverted it, or if the cache does not show the change yet. Permanent reports that only a
-	// person can resolve it.
+	// Refusal explains why the API server, or the operator itself, rejected the step. It is empty if the step succeeded
+	// but another field manager has reverted it, or if the cache does not show the change yet. Permanent is true if
+	// only the user can resolve the rejection.
 	Refusal   string
 	Permanent bool
-	// ByQuota reports that the Refusal is a quota's.
+	// ByQuota is true if a ResourceQuota caused the rejection.
 	ByQuota bool
 }
 
-// Housekeeping reports whether a step only updates Kubernetes objects or users and disrupts no member. If such a step
-// is rejected, or reverted by another manager, it is deferred: it must not delay the replacement of lost members.
+// Housekeeping reports whether s only updates Kubernetes objects or users, and disrupts no member. If such a step is
+// rejected, or reverted by another field manager, it is deferred, so that it does not delay the replacement of lost
+// members.
 func (s Step) Housekeeping() bool {
 	_, scales := s.Action.(ScaleStatefulSet)
 	return s.RetryKey() != "" && !scales
 }
 
-// RetryKey identifies the change that a step makes to objects or users, whatever its reason: the same change is
-// repeated only after a delay. It is empty for steps whose repetition is not delayed.
+// RetryKey identifies the change that s makes to objects or users, regardless of the step's reason. A step with the
+// same key is repeated only after a delay. The key is empty for steps that may be repeated immediately.
 func (s Step) RetryKey() string {
 	switch a := s.Action.(type) {
 	case ApplyObjects:
@@ -50,14 +56,15 @@ func (s Step) RetryKey() string {
 	case ModifyClaim:
 		return fmt.Sprint(s.Kind(), a.Claim.UID, a.AttributesClass)
 	case CreateClaim:
-		if !a.ForJob { // a Job cannot do without its claim
+		if !a.ForJob { // a Job cannot proceed without its claim
 			return fmt.Sprint(s.Kind(), a.Member)
 		}
 	}
 	return ""
 }
 
-// AssumeDone returns the observation as if a deferred housekeeping step had succeeded.
+// AssumeDone returns a copy of the observation that looks as if the deferred step p had succeeded, and that lists p in
+// Deferred.
 func (o Observation) AssumeDone(p DeferredStep) Observation {
 	o.Claims = slices.Clone(o.Claims)
 	claim := func(uid string) *Claim {
@@ -89,8 +96,8 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 	return o
 }
 
-// awaitStatefulSet waits for a StatefulSet that has been applied and does not exist yet. All rules after this one need
-// it.
+// awaitStatefulSet is the rule that waits for a StatefulSet that has been applied but does not exist yet. All later
+// rules rely on seen.StatefulSet being non-nil.
 func awaitStatefulSet(_ Spec, seen Observation) (Step, bool) {
 	if seen.StatefulSet != nil {
 		return Step{}, false

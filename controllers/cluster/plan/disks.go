@@ -10,8 +10,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// diskState returns the state of a disk, given its previous state. A disk that was not ok needs 50 % more free space to
-// become ok again (hysteresis), so that the state does not flap.
+// This file describes the members' disks for the status: how full they are, and which data they hold. After quorum
+// loss, the user needs this information to choose the member to recover from.
+
+// diskState classifies the free space of disk d, given its previous state. A disk that was not OK needs 50 % more free
+// space to become OK again. This hysteresis keeps the state from flapping.
 func diskState(d *admin.Disk, before api.DiskState) api.DiskState {
 	bound := 2 * d.LowBytes
 	if before != "" && before != api.DiskOK {
@@ -30,13 +33,14 @@ func diskState(d *admin.Disk, before api.DiskState) api.DiskState {
 	return api.DiskOK
 }
 
-// previous returns the status of the same member in the last status; zero if there was none.
+// previousStatus returns the entry in before for the same member as m, or the zero value if there is none.
 func previous(before []api.MemberStatus, m *api.MemberStatus) api.MemberStatus {
 	was, _ := find(before, func(b api.MemberStatus) bool { return b.Name == m.Name && b.ID == m.ID })
 	return was
 }
 
-// describeShortage returns which disks are filling up and what to do; empty if none is.
+// describeShortage returns a message that lists the disks that are filling up, with the remedy. It returns "" if there
+// is enough space.
 func describeShortage(want Spec, list []api.MemberStatus, seen Observation) string {
 	var short []string
 	for _, m := range list {
@@ -73,8 +77,8 @@ func (o Observation) quorumLost(want Spec) bool {
 	return o.Persisted.Initialized && !hasLeader && want.Replicas > 0 && !want.Deleting
 }
 
-// setLastKnownStates records the last known state of the members' disks. A member that does not answer has the state
-// of its last report, or keeps its previous record.
+// setLastKnownStates records the last known log position of each member in list. For a member that does not respond, it
+// uses the member's last report or, failing that, the member's entry in the previous status before.
 func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 	for i := range list {
 		m := &list[i]
@@ -110,7 +114,8 @@ func describeLog(r *admin.Status) string {
 		r.LastTerm, r.Last, r.Commit, r.Revision)
 }
 
-// describeVolumes returns what is known about every disk, for the person who must decide how to recover the quorum.
+// describeVolumes describes what is known about every member's disk, for the user who must decide how to recover from
+// quorum loss.
 func describeVolumes(want Spec, seen Observation) string {
 	size := seen.StatefulSet.Replicas
 	if m := seen.Membership(); m != nil {
@@ -123,7 +128,8 @@ func describeVolumes(want Spec, seen Observation) string {
 	return strings.Join(known, "; ")
 }
 
-// describeDamage names the members whose stores are damaged, with the report of the first; empty if there are none.
+// describeDamage lists the members whose stores are damaged, and quotes the first member's report. It returns "" if
+// there are none.
 func describeDamage(seen Observation) string {
 	var names []string
 	var first string
@@ -140,8 +146,8 @@ func describeDamage(seen Observation) string {
 	return fmt.Sprintf("damaged stores: %s; %s reports%s", strings.Join(names, ", "), names[0], withReason(first))
 }
 
-// describeVolume returns what is known about the disk of one Pod: from its member, otherwise from the annotation of its
-// volume claim.
+// describeVolume describes what is known about the named Pod's disk. It uses the member's report if there is one, and
+// otherwise the annotation on the Pod's claim.
 func describeVolume(seen Observation, name string) string {
 	p, exists := seen.pod(name)
 	if exists && p.Report != nil {
@@ -151,7 +157,7 @@ func describeVolume(seen Observation, name string) string {
 		case admin.StateUnjoined:
 			return fmt.Sprintf("%s has an empty volume and the new member ID %s", name, r.MemberID)
 		case admin.StateJoined:
-			if u := r.Unhealthy; u != nil { // without a leader, nothing else shows the cause
+			if u := r.Unhealthy; u != nil { // without a leader, no other message shows the cause
 				at += fmt.Sprintf(", unhealthy (%s): %s", u.Cause, u.Message)
 			}
 			return fmt.Sprintf("%s is member %s: %s", name, r.MemberID, at)

@@ -10,8 +10,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Members of a new release behave like the previous one until the cluster version is raised. That cannot be taken back,
-// and the answer to the request may be lost. So the status records the decision first:
+// After an upgrade, members behave like the previous release until the cluster version is raised. Raising it finalizes
+// the upgrade and cannot be undone. Because the response to that request may be lost, the operator first records the
+// decision in the status. For an upgrade from 0.2 to 0.3:
 //
 //	step               status.version   clusterVersion   status.upgrade        allowed images
 //	before             0.2.0            0.2                                    0.2, 0.3
@@ -21,17 +22,20 @@ import (
 //
 // Invariants:
 //
-//  1. FinalizeUpgrade is sent only while the stored status says finalizing.
-//  2. That is written only while all members are healthy and the spec asks for no earlier image. The write fails if the
-//     spec has changed since, so a rollback either comes first and prevents it, or comes second and is refused.
-//  3. The same write sets status.image, so the image that replaces a refused one supports the cluster version.
-//  4. The operator that writes it is not older than the new cluster version, so it can still manage the members.
+//  1. FinalizeUpgrade is sent only while the stored status has the finalizing flag.
+//  2. The flag is written only while all members are healthy and the spec requests no earlier image. The write fails if
+//     the spec has changed in the meantime, so a rollback either comes first and prevents the finalization, or comes
+//     second and is rejected.
+//  3. The same write sets status.image, so the image that is used instead of a rejected image supports the new cluster
+//     version.
+//  4. The operator that writes the flag is not older than the new cluster version, so it can still manage the members.
 
-// maxInterruption is how long members may be unhealthy before the time until the finalization begins again. It covers
-// the drain of a node, which may happen every day.
+// maxInterruption is how long members may be unhealthy before the waiting period for automatic finalization restarts.
+// It is long enough for a node drain, which may happen every day.
 const maxInterruption = 10 * time.Minute
 
-// finalize returns the next step of a finalization that is due. No rule may have anything else to do.
+// finalize returns the next step of the finalization, if it has been requested or is due. Call it only if no rule has
+// anything else to do.
 func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	upgrade := upgradeStatus(want, seen, now)
 	if upgrade == nil || upgrade.Problem != "" || !seen.isRolledOut(want) {
@@ -49,7 +53,8 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 		return s, true
 	}
 
-	// The request is the remedy for a second upgrade that is refused, so a later version in the spec permits it.
+	// A second upgrade is rejected until the first is finalized, and the user's request is the remedy for that. A later
+	// version in the spec therefore does not prevent a requested finalization.
 	wanted := minorOf(want.Version)
 	staysUpgraded := seen.Image(want) == want.Image ||
 		(wanted != nil && !isLater(upgrade.TargetVersion, wanted.String()))
@@ -66,7 +71,7 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	return s, requested || (due && seen.Blocking.Name == "")
 }
 
-// upgradeStatus returns a new status.upgrade; nil if there is nothing to finalize.
+// upgradeStatus computes the new status.upgrade. It returns nil if there is no upgrade to finalize.
 func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatus {
 	var upgrade api.UpgradeStatus
 	if last := seen.Persisted.Upgrade; last != nil {
@@ -90,7 +95,8 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 		return &upgrade
 	}
 
-	// The time begins only under the new operator. Otherwise its upgrade would end the way back at once.
+	// The waiting period starts only once the operator supports the new version. Otherwise, upgrading the operator
+	// would finalize the upgrade immediately and make a rollback impossible.
 	upgrade.Problem = want.tooNew(upgrade.TargetVersion)
 	if upgrade.Problem != "" {
 		return &api.UpgradeStatus{TargetVersion: upgrade.TargetVersion, Problem: upgrade.Problem}
@@ -100,7 +106,7 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 	return &upgrade
 }
 
-// tooNew returns why the operator does not support a cluster version; empty if it does.
+// tooNew returns a message if clusterVersion is newer than the operator, and "" otherwise.
 func (s Spec) tooNew(clusterVersion string) string {
 	if !isLater(clusterVersion, s.OperatorVersion) {
 		return ""
@@ -109,7 +115,9 @@ func (s Spec) tooNew(clusterVersion string) string {
 		s.OperatorVersion, clusterVersion)
 }
 
-// measureHealth updates the times of an upgrade. A crash counts even if the operator never saw the member down.
+// measureHealth updates the times in u: since when the members have been healthy, since when that has been interrupted,
+// and when the upgrade will be finalized. A crash restarts the waiting period even if the operator never saw the member
+// down.
 func measureHealth(u *api.UpgradeStatus, want Spec, seen Observation, now time.Time) {
 	failed := func(p Pod) bool { return p.CrashedAt.After(u.HealthyStartTime.Time) || isCorrupt(p) }
 	tooLong := !u.InterruptionTime.IsZero() && now.Sub(u.InterruptionTime.Time) > maxInterruption
@@ -132,7 +140,7 @@ func measureHealth(u *api.UpgradeStatus, want Spec, seen Observation, now time.T
 	}
 }
 
-// allMembersHealthy reports whether every member serves clients and is healthy, and every Pod has a member.
+// allMembersHealthy reports whether every member is healthy and serves clients, and every Pod runs a member.
 func (o Observation) allMembersHealthy() bool {
 	leader, ok := o.Leader()
 	if !ok || len(leader.membership().Members) != len(o.Pods) {
@@ -145,8 +153,8 @@ func (o Observation) allMembersHealthy() bool {
 	})
 }
 
-// isRolledOut reports whether all desired members are healthy with the result of Image. It compares revisions, because
-// admission may rewrite the name of an image.
+// isRolledOut reports whether all desired members are healthy and run the image that Observation.Image returns. It
+// compares Pod revisions instead of image names, because admission may rewrite an image name.
 func (o Observation) isRolledOut(want Spec) bool {
 	applies := func(d DeferredStep) bool {
 		_, is := d.Step.Action.(ApplyObjects)
@@ -168,13 +176,13 @@ func (o Observation) supportedByAll() string {
 	return lowest
 }
 
-// checkNewerMembers finds that the members are newer than the operator. They work, so the cluster stays ready.
+// checkNewerMembers reports members that are newer than the operator. They work, so the cluster stays ready.
 func checkNewerMembers(s *situation) finding {
 	if !s.ready() {
 		return finding{}
 	}
 
-	problem := s.want.tooNew(s.seen.clusterVersion()) // as in a cluster that was created with such an image
+	problem := s.want.tooNew(s.seen.clusterVersion()) // for example, if the cluster was created with a newer image
 	if upgrade := upgradeStatus(s.want, s.seen, s.now); upgrade != nil && upgrade.Problem != "" {
 		problem = "the upgrade is not finalized, because " + upgrade.Problem + ", or roll back to the previous image"
 	}
@@ -184,7 +192,7 @@ func checkNewerMembers(s *situation) finding {
 	return finding{reason: api.ReasonUnsupportedUpgradePath, message: "all members are healthy; " + problem}
 }
 
-// checkUnfinalizedUpgrade finds until when an upgrade can be taken back.
+// checkUnfinalizedUpgrade tells the user until when an upgrade can be rolled back.
 func checkUnfinalizedUpgrade(s *situation) finding {
 	if !s.ready() {
 		return finding{}

@@ -9,8 +9,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// addLearners adds all desired members that have an empty volume and are not in the membership yet, in one change, as
-// learners.
+// This file has the rules that change the number of members. A scale-out creates the Pods (scaleOut), adds their
+// members as learners (addLearners), and promotes them once they have caught up (promoteLearners). A member whose data
+// is lost returns with a new ID, and joins in the same way (replaceLostMembers). A scale-in goes in the opposite order:
+// it removes the members (removeMembers in members.go), then their Pods (scaleIn), and then their volumes
+// (deleteVolumes).
+
+// addLearners is the rule that adds all desired members that have an empty volume and are not in the membership yet. It
+// adds them as learners, in one membership change.
 func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	s := Step{
 		Reason:    api.ReasonAddingLearner,
@@ -46,15 +52,15 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 	return s, len(names) > 0
 }
 
-// votersOfSameName returns the other voters with the name of a learner. The learner was added because its Pod
-// reported the learner's ID and an empty volume. So the data of these voters is lost, whether or not the Pod answers
+// votersOfSameName returns the IDs of the other voters that have the same name as member e. A learner is added when its
+// Pod reports a new ID and an empty volume. The data of these voters is therefore lost, whether or not the Pod responds
 // now.
 func votersOfSameName(m *Membership, e admin.Member) []string {
 	return m.ids(func(o admin.Member) bool { return isVoter(o) && o.Name == e.Name && o.ID != e.ID })
 }
 
-// newLearners returns the learners with desired names: those that replace a voter whose data is lost, and those that
-// enlarge the cluster.
+// newLearners returns the IDs of the learners that the spec wants, in two groups: learners that replace a voter whose
+// data is lost, and learners that enlarge the cluster.
 func newLearners(want Spec, seen Observation, m *Membership) (replacing, additional []string) {
 	for _, e := range m.Members {
 		if e.Suffrage != admin.SuffrageLearner || !want.isDesired(e.Name) || seen.superseded(e) {
@@ -69,8 +75,8 @@ func newLearners(want Spec, seen Observation, m *Membership) (replacing, additio
 	return replacing, additional
 }
 
-// replaceLostMembers promotes the learners that have caught up in place of the voters whose data is lost. One joint
-// change removes the old IDs and promotes the new ones.
+// replaceLostMembers is the rule that promotes learners that have caught up, in place of the voters whose data is lost.
+// One joint consensus change removes the old IDs and promotes the new IDs.
 func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	replacing, _ := newLearners(want, seen, m)
 	if len(replacing) == 0 {
@@ -101,8 +107,8 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 	return s, true
 }
 
-// scaleOut scales the StatefulSet up to the size in the spec, once the volume claims of earlier members with the same
-// names are deleted.
+// scaleOut is the rule that scales the StatefulSet up to the size in the spec. It first waits for claims of earlier
+// members with the same names that are still being deleted.
 func scaleOut(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	if seen.StatefulSet.Replicas >= want.Replicas {
 		return Step{}, false
@@ -126,8 +132,8 @@ func scaleOut(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	return s, true
 }
 
-// promoteLearners promotes all new learners in one joint change, once all of them have caught up and there are as
-// many as the spec needs. The cluster never has an intermediate size.
+// promoteLearners is the rule that promotes all new learners in one joint consensus change, once there are as many as
+// the spec needs and all have caught up. The cluster therefore never has an intermediate number of voters.
 func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	before := m.Voters()
 	staying := m.ids(func(e admin.Member) bool { return isVoter(e) && want.isDesired(e.Name) })
@@ -164,7 +170,8 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	return s, true
 }
 
-// scaleIn scales the StatefulSet down after the members of the surplus Pods have been removed from the membership.
+// scaleIn is the rule that scales the StatefulSet down, after the members in the surplus Pods have been removed from
+// the membership.
 func scaleIn(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	if seen.StatefulSet.Replicas <= want.Replicas {
 		return Step{}, false
@@ -188,8 +195,7 @@ func scaleIn(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	}, true
 }
 
-// deleteVolumes deletes the volume claims of members that were removed by scaling in. The order is membership, Pod,
-// volume.
+// deleteVolumes is the rule that deletes the claims of members that a scale-in has removed, once their Pods are gone.
 func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	for _, c := range seen.Claims {
 		if want.Ordinal(c.Pod) < max(want.Replicas, seen.StatefulSet.Replicas) {
@@ -214,7 +220,8 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 	return Step{}, false
 }
 
-// relaxDisruptionBudget sets minAvailable of the PodDisruptionBudget to what the current voters need.
+// relaxDisruptionBudget is the rule that sets minAvailable of the PodDisruptionBudget to the value that the current
+// voters need.
 func relaxDisruptionBudget(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	need := budgetFor(m)
 	if *seen.MinAvailable == need {

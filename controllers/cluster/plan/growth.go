@@ -8,12 +8,16 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// If spec.storage.maxSize is set, the operator grows the volumes automatically when they fill up. This file computes
+// the sizes, and the rules in volumes.go apply them.
+
 // growthUnit is the unit to which grown sizes are rounded up. Most storage systems allocate whole GiB.
 const growthUnit = 1 << 30
 
-// NeededStorage returns the size that all volumes should have: want.Storage, or up to want.MaxStorage if a volume
-// fills, is too small for a restore, or has grown already. All members hold the same data, so the volumes grow
-// together. The claims are the only record of the growth. The result is never below the size that all volumes have.
+// NeededStorage returns the size that all volumes should have. That is want.Storage, or more, up to want.MaxStorage, if
+// a volume is filling up, is too small for a restore, or has already grown. All members hold the same data, so their
+// volumes grow together. The claims are the only record of earlier growth. The result is never smaller than the size
+// that all volumes already have.
 func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	var needed resource.Quantity
 	for _, c := range o.Claims {
@@ -29,7 +33,8 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 		}
 	}
 
-	// The size of a restore is unknown in advance, and each attempt starts from the beginning. Doubling saves attempts.
+	// The size of a restore is unknown in advance, and each attempt starts from the beginning. Doubling the size keeps
+	// the number of attempts low.
 	if o.Job != nil && !o.Job.Succeeded {
 		needed = larger(needed, inGrowthUnits(2*o.Job.FullVolumeBytes))
 	}
@@ -40,9 +45,11 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	return larger(larger(want.Storage, needed), o.commonSize(want))
 }
 
-// commonSize returns the size that all volumes in use have requested and received. The data may fill it, so new members
-// need it too, also after storage.size was lowered. It is the smallest of the sizes: a rollback from 2Gi to 1Gi then
-// also ends an expansion that a quota has stopped at 2Gi, 2Gi and 1Gi, or that the storage cannot provide.
+// commonSize returns the smallest size that any volume in use has requested or received. The data may fill that size,
+// so new members need it too, even after storage.size was lowered.
+//
+// Using the smallest size lets the user cancel an expansion. For example, if a quota stops an expansion from 1Gi at
+// 2Gi, 2Gi and 1Gi, or the storage cannot provide 2Gi, setting storage.size back to 1Gi ends the expansion.
 func (o Observation) commonSize(want Spec) resource.Quantity {
 	var sizes []resource.Quantity
 	for _, c := range o.claimsInUse(want) {
@@ -56,31 +63,33 @@ func (o Observation) commonSize(want Spec) resource.Quantity {
 	return slices.MinFunc(sizes, func(a, b resource.Quantity) int { return a.Cmp(b) })
 }
 
-// templateSize returns the volume size of a new StatefulSet. The volume of a new member must hold the data of the
-// others, also if theirs have grown beyond the size in the spec.
+// templateSize returns the volume size for the claim template of a new StatefulSet. A new member's volume must hold the
+// other members' data, even if their volumes have grown beyond the size in the spec.
 //
-// A StatefulSet is recreated for its size only if that is below want.Storage or above templateSize. A new one is
-// neither, because the result does not depend on the StatefulSet: commonSize does, but never exceeds the largest claim
-// that counts here.
+// This does not cause a loop of recreations. A StatefulSet is recreated for its size only if that size is below
+// want.Storage or above templateSize. Neither is true for the new StatefulSet, because templateSize does not depend on
+// the StatefulSet. (want.Storage does, through commonSize, but commonSize never exceeds the largest claim that is
+// counted here.)
 func (o Observation) templateSize(want Spec) resource.Quantity {
 	size := want.Storage
 	for _, c := range o.Claims {
-		if o.mayHoldData(c) { // also of a member that is about to leave: it may be the only one with data
+		if o.mayHoldData(c) { // including a member that is about to leave, which may have the only copy
 			size = larger(size, c.Size)
 		}
 	}
 	return size
 }
 
-// mayHoldData reports whether the size of a claim counts for new volumes. A deleted claim keeps its data until its Pod
-// ends. Before the cluster is initialized, that is the data of an earlier cluster of the same name.
+// mayHoldData reports whether claim c may hold the cluster's data, so that its size matters for new volumes. A deleted
+// claim keeps its data until its Pod ends. Before the cluster is initialized, however, that data belongs to an earlier
+// cluster of the same name.
 func (o Observation) mayHoldData(c Claim) bool {
 	return !c.Empty && (!c.Terminating || o.Persisted.Initialized)
 }
 
-// grownSize returns the size that a disk needs; zero if it has enough room, or if it has reached the limit. It starts
-// from the size of the file system, not the size of the claim: a report from before an expansion then does not cause
-// another one.
+// grownSize returns the size to which disk d should grow, or zero if it has enough free space or has reached limit. The
+// result is based on the size of the file system instead of the size of the claim, so that a report from before an
+// expansion does not cause a second expansion.
 func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
 	hasRoom := d.FreeBytes >= d.SizeBytes/4 && d.UnfitSnapshotBytes == 0
 	if hasRoom || d.SizeBytes >= limit.Value() {
@@ -89,7 +98,7 @@ func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
 	return inGrowthUnits(d.SizeBytes + d.SizeBytes/2)
 }
 
-// inGrowthUnits rounds a size up.
+// inGrowthUnits rounds bytes up to a multiple of growthUnit.
 func inGrowthUnits(bytes int64) resource.Quantity {
 	units := (bytes + growthUnit - 1) / growthUnit
 	return *resource.NewQuantity(units*growthUnit, resource.BinarySI)
@@ -103,7 +112,8 @@ func larger(a, b resource.Quantity) resource.Quantity {
 	return a
 }
 
-// dataSize returns status.dataSize. It is rounded up, so that the status does not change with every write of a client.
+// dataSize returns the value for status.dataSize. It is rounded up, so that the status does not change with every
+// client write.
 func dataSize(bytes int64) *resource.Quantity {
 	const unit = 64 << 20
 	return resource.NewQuantity((bytes+unit-1)/unit*unit, resource.BinarySI)

@@ -9,11 +9,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Each member judges its own health, see admin.Unhealthy. The leader cannot: a follower with a frozen disk still
-// answers its heartbeats.
+// Each member reports its own health (see admin.Unhealthy). The leader cannot judge it, because a follower with a
+// frozen disk still responds to heartbeats.
 //
-// While a member is unhealthy, no healthy one is disrupted. But a change of the spec may be the remedy, so it must
-// reach the unhealthy members. With three voters and their causes:
+// While any member is unhealthy, the operator disrupts no healthy member. However, a spec change may be the remedy, so
+// it must be able to reach the unhealthy members. The table shows which of three voters may be restarted, depending on
+// the causes that they report:
 //
 //	db-0     db-1     db-2     may be restarted
 //	healthy  healthy  Disk     db-2
@@ -21,7 +22,7 @@ import (
 //	Lagging  Lagging  healthy  db-0 or db-1: both may send their clients to db-2, but still keep the log
 //	Lagging  Disk     healthy  none: without db-0, every commit would wait for the disk of db-1
 
-// unhealthy returns why the member of a Pod is unhealthy; nil if it is healthy or does not answer.
+// unhealthy returns why the Pod's member is unhealthy, or nil if it is healthy or does not respond.
 func (p Pod) unhealthy() *admin.Unhealthy {
 	if !p.joined() {
 		return nil
@@ -29,30 +30,31 @@ func (p Pod) unhealthy() *admin.Unhealthy {
 	return p.Report.Unhealthy
 }
 
-// isImpaired reports whether the member of a Pod is unhealthy for another cause than its start.
+// isImpaired reports whether the Pod's member is unhealthy for a reason other than that it is still starting.
 func (p Pod) isImpaired() bool {
 	return p.unhealthy() != nil && p.unhealthy().Cause != admin.CauseStarting
 }
 
-// isHealthy reports whether a member keeps up with the leader, and does not report that it is unhealthy.
+// isHealthy reports whether the member with the given ID keeps up with the leader and does not report itself as
+// unhealthy.
 func (o Observation) isHealthy(leader Pod, id string) bool {
 	p, _ := o.podOfMember(id)
 	return keepsUp(leader, id) && p.unhealthy() == nil
 }
 
-// isFailing reports whether the member of a Pod serves no clients because it is unhealthy.
+// isFailing reports whether the Pod's member has stopped serving clients because it is unhealthy.
 func (p Pod) isFailing() bool {
 	return p.unhealthy() != nil && !p.Report.Ready && p.Report.Open && p.Report.Role != admin.RoleLearner
 }
 
-// unavailableMembers returns the IDs of the members that may answer the leader, but do not count for the
-// PodDisruptionBudget.
+// unavailableMembers returns the IDs of the members whose Pods the PodDisruptionBudget does not count as available,
+// although the members may still respond to the leader.
 func (o Observation) unavailableMembers() []string {
 	return o.memberIDs(func(p Pod) bool { return p.Terminating || p.isFailing() })
 }
 
-// sharesBottleneck reports whether two members lack the same resource. A quorum is then no slower with one than with
-// the other.
+// sharesBottleneck reports whether the members in a and b are short of the same resource. A quorum is then no slower
+// with one of them than with the other.
 func sharesBottleneck(a, b Pod) bool {
 	if !a.isImpaired() || !b.isImpaired() {
 		return false
@@ -62,8 +64,8 @@ func sharesBottleneck(a, b Pod) bool {
 	return lacksResource && cause == b.unhealthy().Cause
 }
 
-// healthObstacle returns the unhealthy members that forbid the disruption of a Pod, with their causes; empty if none
-// does. disrupted are the IDs of that Pod.
+// healthObstacle describes the unhealthy members that forbid disrupting a Pod, or returns "" if the Pod may be
+// disrupted. disrupted are the member IDs that belong to that Pod.
 func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	m := leader.membership()
 	voters := m.Voters()
@@ -72,6 +74,7 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 
 	failed := o.memberIDs(func(p Pod) bool { return p.Terminating || (p.isFailing() && !sharesBottleneck(p, target)) })
 	remaining := countKeepingUp(leader, voters, append(failed, disrupted...))
+	// If the target is itself unhealthy and enough other voters remain, the other impaired members are tolerated.
 	dispensable := !healthy && remaining >= budget(len(voters))
 
 	var obstacles []Pod
@@ -85,8 +88,8 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	return describeUnhealthy(obstacles...)
 }
 
-// firstToDisrupt returns the Pod that a change reaches first: unhealthy members before healthy ones, then followers
-// before the leader, then the highest ordinal. It returns the zero Pod if there is none.
+// firstToDisrupt chooses which of pods to disrupt first: unhealthy members before healthy members, then followers
+// before the leader, then the highest ordinal. It returns the zero Pod if pods is empty.
 func firstToDisrupt(pods []Pod, leader Pod) (first Pod) {
 	anyImpaired := slices.ContainsFunc(pods, Pod.isImpaired)
 	for _, p := range slices.Backward(pods) {
@@ -97,8 +100,9 @@ func firstToDisrupt(pods []Pod, leader Pod) (first Pod) {
 	return first
 }
 
-// orUpdateOfUnhealthy replaces a step that waits for healthy members by the update of an unhealthy member, if that is
-// safe now. The new template may be the remedy, and the step would keep the rollout from ever beginning.
+// orUpdateOfUnhealthy returns s, unless s is waiting and an unhealthy member can safely be updated now. In that case it
+// returns the update instead. The new Pod template may be the remedy, and waiting for healthy members would keep the
+// rollout from ever starting.
 func orUpdateOfUnhealthy(want Spec, seen Observation, leader Pod, s Step) Step {
 	if next, _ := nextToUpdate(seen, leader); !s.Waiting() || !next.isImpaired() {
 		return s
@@ -109,20 +113,20 @@ func orUpdateOfUnhealthy(want Spec, seen Observation, leader Pod, s Step) Step {
 		return s
 	}
 
-	// The budget may still be meant for a larger cluster, and would refuse the eviction.
+	// The PodDisruptionBudget may still be set for a larger cluster, and would then reject the eviction.
 	if relax, ok := relaxDisruptionBudget(want, seen, leader, leader.membership()); ok {
 		return relax
 	}
 	return update
 }
 
-// awaitHealth waits for unhealthy members. It follows the rules that may bring the remedy.
+// awaitHealth is the rule that waits for unhealthy members. It comes after the rules that may fix them.
 func awaitHealth(_ Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	why := describeUnhealthy(seen.Pods...)
 	return Step{Action: Wait{}, Reason: api.ReasonMemberUnhealthy, Message: why}, why != ""
 }
 
-// describeUnhealthy names the unhealthy members of some Pods with their causes; empty if there are none.
+// describeUnhealthy lists the unhealthy members among pods, with their causes. It returns "" if there are none.
 func describeUnhealthy(pods ...Pod) string {
 	var all []string
 	for _, p := range pods {

@@ -10,8 +10,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A restore in place replaces the data of an initialized cluster. The Job writes a standby beside the old data on the
-// first member's volume. A member uses whichever of the two is not abandoned in its Pod's template:
+// An in-place restore replaces the data of an initialized cluster with a backup. The operator first shows a plan in the
+// status, and the user confirms it by copying the plan's ID into the spec. The operator then stops all Pods, and runs a
+// Job that writes the restored data into a standby directory on the first member's volume, next to the old data. The
+// restored data has a new cluster ID. The Pod template lists the abandoned cluster IDs, and a member starts with
+// whichever data is not abandoned. The restore can therefore be canceled until the old data is deleted:
 //
 //	phase        cluster ID  abandoned  Pods             the old data
 //	Running      old                    none             stays
@@ -23,29 +26,32 @@ import (
 //
 // Invariants:
 //
-//   - All old Pods are gone before the Job runs, and the restored cluster is opened only after Complete. So there are
-//     never two clusters that accept writes.
-//   - A confirmation acts once. The plan covers the RaftCluster's UID and the abandoned clusters, and every attempt
-//     ends with another abandoned cluster.
-//   - The restore does not begin while a silent node would keep it waiting, see checkPodsStop.
-//   - A cluster that may serve is stopped only if nothing is known to keep it down, see checkRestart.
-//   - From Running on, the steps follow from the status alone. Of the request, only cancel is read.
+//   - All old Pods are gone before the Job runs, and the restored cluster is opened to clients only after Complete.
+//     There are therefore never two clusters that accept writes.
+//   - A confirmation takes effect only once. The plan's ID is a hash that covers the RaftCluster's UID and the
+//     abandoned clusters, and every attempt ends by abandoning another cluster.
+//   - The restore does not start while an unresponsive node would block it (see checkPodsStop).
+//   - A cluster that may be serving clients is stopped only if nothing is known that would keep it from starting again
+//     (see checkRestart).
+//   - From Running on, the steps depend only on the status. The only field of the request that is still read is cancel.
 
-// RestoreInPlace is spec.restoreInPlace.
+// RestoreInPlace is spec.restoreInPlace, together with the backup that it resolves to.
 type RestoreInPlace struct {
 	Request api.RestoreInPlaceSpec
-	// Restore is the state that the request selects or, while a restore is in progress, the state in the status.
+	// Restore is the backup state that the request selects. While a restore is in progress, it is the state recorded in
+	// the status.
 	Restore Restore
 }
 
-// requestedRestore returns the plan for the request in the spec; nil if there is none, or if it has been performed.
+// requestedRestore returns the plan for the request in the spec, in phase Planned or Refused. It returns nil if there
+// is no request, or if the request has already been performed.
 func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
 	request := want.InPlace.Request
 	if request.ClusterID == "" || slices.Contains(seen.Persisted.AbandonedClusters, string(request.ClusterID)) {
 		return nil
 	}
 
-	// API types can always be encoded.
+	// Encoding API types cannot fail.
 	abandoned := seen.Persisted.AbandonedClusters
 	facts, _ := json.Marshal([]any{want.UID, request.ClusterID, request.RestoreOptions, abandoned})
 	hash := sha256.Sum256(facts)
@@ -71,7 +77,8 @@ func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
 	return p
 }
 
-// checkRestoreInPlace returns why the request must not be performed now; empty if it may.
+// checkRestoreInPlace explains why the requested restore must not be performed now. It returns "" if the restore may
+// start.
 func checkRestoreInPlace(want Spec, seen Observation) string {
 	named := string(want.InPlace.Request.ClusterID)
 	switch {
@@ -105,7 +112,7 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	return checkDiscarded(discardedByRestore(want, seen), want.InPlace.Request.AcceptDataLoss, "restoreInPlace")
 }
 
-// beginRestoreInPlace begins a confirmed restore.
+// beginRestoreInPlace is the rule that starts an in-place restore once the user has confirmed its plan.
 func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	p, request := requestedRestore(want, seen), want.InPlace.Request
 	if p == nil || p.Phase != api.PhasePlanned || request.Confirm != p.Plan || request.Cancel == p.Plan {
@@ -113,7 +120,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	}
 
 	if seen.StatefulSet.Revision == "" {
-		return Step{}, false // checkTemplate cannot tell yet whether the template has changed
+		return Step{}, false // checkTemplate cannot determine yet whether the template has changed
 	}
 
 	p.Phase, p.Message = api.PhaseRunning, ""
@@ -133,7 +140,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	}, true
 }
 
-// continueRestoreInPlace performs a restore that has begun.
+// continueRestoreInPlace is the rule that returns the next step of an in-place restore that is in progress.
 func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	status := seen.Persisted.InPlace
 	if !status.InProgress() {
@@ -158,7 +165,7 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	return writeStandby(want, seen, s), true
 }
 
-// enterPhase turns s into the step that records the next phase.
+// enterPhase turns s into the step that records phase and message in the restore's status.
 func enterPhase(s Step, status *api.RestoreInPlaceStatus, phase api.Phase, message string) Step {
 	next := *status
 	next.Phase, next.Message = phase, message
@@ -166,7 +173,8 @@ func enterPhase(s Step, status *api.RestoreInPlaceStatus, phase api.Phase, messa
 	return s
 }
 
-// writeStandby stops the Pods, runs the Job, and records its result.
+// writeStandby returns the next step of the phase Running: it stops the Pods, runs the Job that writes the standby
+// directory, and records the Job's result.
 func writeStandby(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.InPlace, seen.Job
 	claim, _ := seen.claim(want.Pod(0))
@@ -177,12 +185,13 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		Restore: &api.RestoreSpec{RestoreOptions: *status.Request},
 	}
 
-	// A Pod that another client has started may have changed the volume, and a Job's Pod keeps a deleted claim.
 	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
 	unsuccessful := j != nil && j.Key == run.key(want, claim) && !j.Succeeded
 	tooSmall := unsuccessful && j.FullVolumeBytes > 0
 	lacksState := unsuccessful && j.NoSuchState && !j.Terminating
 	switch {
+	// Discard the Job if another client has started a Pod, which may have changed the volume. Also discard it if the
+	// claim is being deleted, because the Job's Pod blocks that deletion.
 	case j != nil && !j.Terminating && (!stopped || claim.Terminating):
 		return deleteJob(j, s)
 	case stopped && claim.Terminating:
@@ -202,7 +211,7 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to discard the old data of %s, delete claim %s",
 			j.Problem, claim.Pod, claim.Name))
 	case lacksState:
-		// The request is fixed, and no member is running that could upload the state.
+		// Waiting cannot help: the request is fixed, and no member is running that could still upload the state.
 		return failedRestore(s, "the backups do not have the requested state, so cancel the restore instead of "+
 			"waiting; Job "+j.Name+" reports: "+j.Problem)
 	}
@@ -217,7 +226,7 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, status.OldClusterID))
 }
 
-// othersHoldQuorum reports whether the old cluster could start again without the volume of its first member.
+// othersHoldQuorum reports whether the old cluster could start again without its first member's volume.
 func othersHoldQuorum(want Spec, seen Observation) bool {
 	voters := seen.Persisted.InPlace.OldVoters
 	var others int32
@@ -229,12 +238,14 @@ func othersHoldQuorum(want Spec, seen Observation) bool {
 	return others >= quorum(int(voters))
 }
 
-// isReplaceable reports whether a claim holds an old member, and Kubernetes would provide another volume in its place.
+// isReplaceable reports whether claim c holds an old member's data, and Kubernetes would provide a new volume if it
+// were deleted.
 func isReplaceable(seen Observation, c Claim) bool {
 	return c.MemberID != "" && !c.Terminating && !c.Static && seen.Refused[newMember(c.Pod)] == ""
 }
 
-// startRestoredMember starts the first Pod alone. Any other would move its old data aside, and end the way back.
+// startRestoredMember returns the next step of the phase Starting, which starts only the first Pod. Starting any other
+// Pod would make a rollback impossible, because its member would move its old data aside.
 func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	status, set := seen.Persisted.InPlace, seen.StatefulSet
 	first, _ := seen.pod(want.Pod(0))
@@ -271,12 +282,13 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// templateAbandons reports whether new Pods get a template that names a cluster as abandoned.
+// templateAbandons reports whether new Pods get a template that lists the given cluster ID as abandoned.
 func (o Observation) templateAbandons(cluster string) bool {
 	return o.StatefulSet.Revision != "" && slices.Contains(o.StatefulSet.AbandonedClusters, cluster)
 }
 
-// deleteOldVolumes deletes the claims of the other old members. The member on a claim that stays moves its data aside.
+// deleteOldVolumes returns the next step of the phase CleaningUp, which deletes the claims of the other old members. If
+// a claim cannot be replaced, it is kept, and its member later moves the old data aside.
 func deleteOldVolumes(want Spec, seen Observation, s Step) Step {
 	for _, c := range seen.Claims {
 		_, hasPod := seen.pod(c.Pod)
@@ -290,13 +302,14 @@ func deleteOldVolumes(want Spec, seen Observation, s Step) Step {
 
 	status := seen.Persisted.InPlace
 	result := status.RestoreStatus
-	result.Unused = nil // giving up newer data is the purpose
+	result.Unused = nil // discarding newer data is the purpose of an in-place restore, so do not warn about it
 
 	s.Event = api.EventRestored
 	return enterPhase(s, status, api.PhaseComplete, restoredMessage(result))
 }
 
-// cancelRestore stops the Job and the restored member. It does not wait for old Pods, whose node may be lost.
+// cancelRestore returns the next step of the phase Canceling, which stops the Job and the restored member. It does not
+// wait for terminating Pods that no longer respond, because their node may be lost.
 func cancelRestore(seen Observation, s Step) Step {
 	status, set := seen.Persisted.InPlace, seen.StatefulSet
 	stopping := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return !p.Terminating || p.Report != nil })
@@ -318,7 +331,7 @@ func cancelRestore(seen Observation, s Step) Step {
 	return s
 }
 
-// checkWayBack says how to cancel a restore in place that waits.
+// checkCancelableRestore tells the user how to cancel an in-place restore that is stuck.
 func checkWayBack(s *situation) finding {
 	status := s.seen.Persisted.InPlace
 	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || s.want.Paused {
@@ -337,17 +350,19 @@ func checkWayBack(s *situation) finding {
 	}
 }
 
-// awaitsVoters reports whether a cluster that an in-place restore has created is still too small to be opened. With one
-// voter, an acknowledged write would be on one volume only: the archive is of no use until its first backup has ended.
+// awaitsVoters reports whether a cluster created by an in-place restore still has too few voters to be opened to
+// clients. With a single voter, an acknowledged write would exist on only one volume, because the archive is useless
+// until its first backup has finished.
 //
-// The next request replaces status.restoreInPlace, so the abandoned clusters show that there was a restore. They also
-// survive the loss of the status.
+// The restore is recognized by the abandoned clusters instead of status.restoreInPlace. The next request replaces that
+// field, whereas the abandoned clusters even survive the loss of the status.
 func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
 	restored := len(seen.Persisted.AbandonedClusters) > 0 && !seen.isRecovered()
 	return restored && len(m.Voters()) < int(want.Replicas)
 }
 
-// checkClosedAfterRestore says how to open a restored cluster that waits for its other members.
+// checkClosedAfterRestore tells the user when a restored cluster that is waiting for its other members will open to
+// clients, and how to open it if they cannot join.
 func checkClosedAfterRestore(s *situation) finding {
 	leader, ok := s.seen.Leader()
 	if !ok || leader.Report.Open || !s.step.Waiting() || s.seen.Persisted.stoppedForJob() {
@@ -364,7 +379,7 @@ func checkClosedAfterRestore(s *situation) finding {
 		return finding{detail: "the restored cluster will then open to clients"}
 	}
 
-	// Scaling in keeps the lowest ordinals, so the first missing member limits the size.
+	// Scaling in keeps the lowest ordinals, so the first missing member determines the size to suggest.
 	for n := int32(1); n < s.want.Replicas; n++ {
 		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report == nil || !keepsUp(leader, p.Report.MemberID) {
 			return finding{detail: fmt.Sprintf("the restored cluster opens to clients once %d members have joined; "+
@@ -374,8 +389,8 @@ func checkClosedAfterRestore(s *situation) finding {
 	return finding{}
 }
 
-// restoreInPlaceStatus returns status.restoreInPlace: the restore in progress, or else the plan for the request, or
-// else the result of the last restore.
+// restoreInPlaceStatus computes status.restoreInPlace. It is the restore in progress if there is one, otherwise the
+// plan for the current request, and otherwise the result of the last restore.
 func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreInPlaceStatus {
 	status := seen.Persisted.InPlace.DeepCopy()
 	if status.InProgress() {
@@ -389,8 +404,8 @@ func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreIn
 		return p
 	}
 
-	// The request of a canceled restore usually stays in the spec. A new plan for it would hide the cancellation, and
-	// a script that waits for the plan of its next request would take that plan for its own.
+	// The request for a canceled restore usually stays in the spec, and gets no new plan. A new plan would hide the
+	// cancellation, and a script that is waiting for the plan of its next request would mistake it for that plan.
 	request := want.InPlace.Request
 	if p == nil || request.Confirm == status.Plan || request.Cancel == status.Plan {
 		return status

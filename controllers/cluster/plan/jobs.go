@@ -8,36 +8,41 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Job is the Job of a restore, a recovery or a backup.
+// A restore and a recovery both rewrite a member's volume with a Kubernetes Job, and no member may run in the meantime.
+// This file has the steps that they share: stop all Pods, run the Job, delete the Job, and start the Pods again. Each
+// function takes a partly filled Step s with the caller's reason and message, and completes it.
+
+// Job is the observed state of the Kubernetes Job for a restore, a recovery or a backup.
 type Job struct {
 	Name, UID string
-	// Key is RunJob.Key.
+	// Key is the RunJob.Key with which the Job was created.
 	Key string
-	// PublicKey verifies what the Job of a backup signs.
+	// PublicKey verifies the signatures that a backup Job creates.
 	PublicKey api.PublicKey
-	// Foreign reports that it has another owner. Terminating is true while it is being deleted with its Pods.
+	// Foreign is true if the Job has another owner. Terminating is true while the Job and its Pods are being deleted.
 	Foreign, Terminating bool
-	// Suspended reports that Kubernetes starts no Pod for it.
+	// Suspended is true if Kubernetes starts no Pod for the Job.
 	Suspended bool
-	// Failed is true once Kubernetes has given up, or the last attempt says that another one would fail too.
+	// Failed is true once Kubernetes has given up, or the last attempt has reported that a retry would fail too.
 	Succeeded, Failed bool
-	// Running reports that the container of an attempt runs now.
+	// Running is true while the container of an attempt is running.
 	Running bool
 	// Problem is the error of the last attempt.
 	Problem string
-	// Unreachable reports that the last attempt could not list the backups.
+	// Unreachable is true if the last attempt could not list the backups.
 	Unreachable bool
-	// NoSuchState reports that the backups do not have exactly one state that matches the request.
+	// NoSuchState is true if the backups do not contain exactly one state that matches the request.
 	NoSuchState bool
-	// FullVolumeBytes is the size of a file system that was too small for the last attempt; otherwise 0.
+	// FullVolumeBytes is the size of the file system if it was too small for the last attempt, and 0 otherwise.
 	FullVolumeBytes int64
-	// Blocked says why Kubernetes does not run a Pod of the unfinished Job; empty if one runs or is about to.
+	// Blocked explains why Kubernetes runs no Pod for the unfinished Job. It is empty if a Pod is running or about to
+	// run.
 	Blocked string
 	Result  admin.JobResult
 }
 
-// stopForJob returns the steps that stop all Pods and run a Job on a member's volume, as changes of s. It returns false
-// once that Job has succeeded or failed.
+// advanceJob returns the next step toward finishing the Job that run describes: it stops all Pods, deletes any Job for
+// a different task, starts the Job, and waits for it. Call it only while the outcome is jobUnfinished.
 func stopForJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
 	j := seen.Job
 	switch {
@@ -61,7 +66,7 @@ func stopForJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
 	return s, true
 }
 
-// blockedRemedy returns what to do about a Job that Kubernetes does not run.
+// blockedRemedy tells the user what to do about a Job whose Pod Kubernetes cannot run.
 func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 	claim, _ := seen.claim(run.Member)
 	boundElsewhere := claim.Bound && strings.Contains(seen.Job.Blocked, "node affinity")
@@ -83,8 +88,8 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 	return "the restore continues once that is corrected"
 }
 
-// describeUnfinished says what is known about a Job that has not ended. Kubernetes repeats a failed attempt several
-// times, also if it can never succeed, so the failure comes first.
+// describeUnfinished describes a Job that has not ended. A failed attempt is reported in preference to a running
+// attempt, because Kubernetes retries several times even if the Job can never succeed.
 func (j *Job) describeUnfinished() string {
 	switch {
 	case j.Problem != "":
@@ -95,7 +100,7 @@ func (j *Job) describeUnfinished() string {
 	return fmt.Sprintf("Job %s has no running Pod yet", j.Name)
 }
 
-// deleteJob turns s into the next step that deletes a Job. Its Pod must be gone before a member uses the volume.
+// deleteJob turns s into the next step toward deleting j. The Job's Pod must be gone before a member uses the volume.
 func deleteJob(j *Job, s Step) Step {
 	switch {
 	case j.Foreign:
@@ -108,8 +113,8 @@ func deleteJob(j *Job, s Step) Step {
 	return s
 }
 
-// startAfterJob returns the steps that delete the Job and start the Pods, as changes of s. It returns false once they
-// are done.
+// startAfterJob returns the next step after the Job has succeeded: it deletes the Job, and then starts the Pods. Call
+// it only while startedAfterJob is false.
 func startAfterJob(seen Observation, s Step, replicas int32) (Step, bool) {
 	switch {
 	case seen.Job != nil:

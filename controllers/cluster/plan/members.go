@@ -8,14 +8,17 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// awaitMembershipChange waits for a membership change in progress. The leader, even a new one, completes a joint
-// change by itself.
+// This file has rules that need a leader with a quorum (see quorumRules in next.go). They complete the creation of a
+// cluster, remove members, and transfer leadership. In all of them, m is the leader's membership.
+
+// awaitMembershipChange is the rule that waits for a membership change in progress. The leader completes a joint
+// consensus change by itself, even if it was elected in the middle of the change.
 func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	if !m.Joint && m.Committed {
 		return Step{}, false
 	}
 
-	// A membership that is not joint does not show which change has led to it.
+	// A membership that is not joint does not show which change led to it, so infer the reason from the operation.
 	grows := !seen.Persisted.Initialized || seen.Persisted.Operation.Name() == api.OperationScaleOut
 	isIncoming := func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }
 
@@ -35,8 +38,9 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 	}, true
 }
 
-// initialize persists that the cluster has reached the desired number of voters for the first time. After a migration
-// one voter is enough, because clients wait from the moment that the source is frozen.
+// initialize is the rule that records in the status that the cluster has reached the desired number of voters for the
+// first time. After a migration one voter is enough, because clients are waiting from the moment that the source
+// cluster is frozen.
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if want.Migration != nil && !seen.Persisted.Initialized {
 		return Step{
@@ -63,12 +67,12 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	}, true
 }
 
-// openToClients requests the members to serve clients, only after initialize.
+// openToClients is the rule that tells the members to start serving clients, once the cluster is initialized.
 func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized || leader.Report.Open || awaitsVoters(want, seen, m) {
 		return Step{}, false
 	}
-	// updateAccess corrects that; until then the later rules still replace lost members
+	// updateAccess will correct the permissions. Until then, let the later rules replace lost members.
 	if exceedsAccess(want, seen, leader) {
 		return Step{}, false
 	}
@@ -80,7 +84,7 @@ func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	}, true
 }
 
-// annotateClaims records on each volume claim the ID of the member whose data it holds, once the cluster is
+// annotateClaims is the rule that records on each claim the ID of the member whose data it holds, once the cluster is
 // initialized.
 func annotateClaims(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized {
@@ -102,8 +106,8 @@ func annotateClaims(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool)
 	return Step{}, false
 }
 
-// superseded reports whether the Pod with a member's name runs a member with another ID. The data of this member is
-// then lost.
+// superseded reports whether the Pod named after member e now runs a member with a different ID, which means that the
+// data of e is lost.
 func (o Observation) superseded(e admin.Member) bool {
 	p, ok := o.pod(e.Name)
 	if !ok || p.Report == nil || p.Report.MemberID == "" || p.Report.MemberID == e.ID {
@@ -112,7 +116,8 @@ func (o Observation) superseded(e admin.Member) bool {
 	return p.Report.State == admin.StateUnjoined || o.isMember(p)
 }
 
-// removeLostMembers removes members whose data is lost: learners, and voters whose name already has another voter.
+// removeLostMembers is the rule that removes members whose data is lost, if they are learners, or voters that another
+// voter of the same name has already replaced.
 func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	var lost []string
 	for _, e := range m.Members {
@@ -134,8 +139,8 @@ func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (
 	}, true
 }
 
-// replaceCorruptMember replaces a member with corrupt data: it is removed from the membership first, then its volume
-// claim and its Pod are deleted.
+// replaceCorruptMember is the rule that replaces a member whose data is corrupt. It first removes the member from the
+// membership, and then deletes the member's claim and Pod.
 func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
 		if !isCorrupt(p) || !want.isDesired(p.Name) {
@@ -148,7 +153,9 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			Message:   fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
 			Recreates: recreationOfVolume(seen, p),
 		}
-		if leader.Report.Damage != "" { // it cannot send a snapshot, and this volume may have the data that it lacks
+		if leader.Report.Damage != "" {
+			// A damaged leader cannot send a snapshot, and the corrupt member's volume may hold the data that the
+			// leader lacks.
 			return Step{}, false
 		}
 
@@ -168,7 +175,8 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 	return Step{}, false
 }
 
-// restartRemovedMember restarts a desired member that was removed from the cluster and has not chosen a new ID yet.
+// restartRemovedMember is the rule that restarts a desired member that was removed from the cluster, so that it
+// generates a new ID.
 func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
 		if p.Report != nil && p.Report.State == admin.StateRemoved && want.isDesired(p.Name) && !p.Terminating {
@@ -183,8 +191,9 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 	return Step{}, false
 }
 
-// removeMembers removes the members with the highest ordinals, by ID, in one change. If one of them is the leader, it
-// transfers leadership first. Learners that stay and have caught up become voters in the same change.
+// removeMembers is the rule that starts a scale-in. It removes the members with the highest ordinals in one membership
+// change. If one of them is the leader, it transfers leadership first. Remaining learners that have caught up are
+// promoted in the same change.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
 	_, additional := newLearners(want, seen, m)
@@ -203,7 +212,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	enoughRemain := countKeepingUp(leader, after, unreliable) >= quorum(len(after))
 	if !enoughRemain || !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
 		s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters among the remaining members"
-		// The remaining members may need the others to recover.
+		// If the StatefulSet was already scaled down, restore its Pods: the remaining members may need them to recover.
 		if n := m.requiredPods(want); seen.StatefulSet.Replicas < n {
 			s.Action, s.Reason = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: n}, api.ReasonMemberUnhealthy
 			s.Message = fmt.Sprintf("the StatefulSet was scaled down to %d replicas, "+
@@ -228,9 +237,11 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	return s, true
 }
 
-// transferLeadership turns s into a transfer of leadership to the best candidate: preferably one with the newest
-// revision, then the one with the lowest ordinal. A slow member is chosen only if no candidate is healthy, and no
-// client loses by it: the leader is unhealthy too, or the cluster is not open yet.
+// transferLeadership turns s into a leadership transfer to the best of the candidates, or into a wait if none is
+// suitable. It prefers a Pod with the newest revision, and then the lowest ordinal.
+//
+// A slow member is chosen only if no candidate is healthy and clients lose nothing by it, because the current leader is
+// unhealthy too or the cluster is not open to clients yet.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
 	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
 	if len(healthy) > 0 || (!leader.isImpaired() && leader.Report.Open) {

@@ -5,24 +5,28 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Migration is spec.bootstrap.migration of a cluster that is not initialized.
+// A migration creates the cluster as a copy of another running cluster, the source. The first member copies the
+// source's data and follows its changes. At the cut-over, which the user requests in the spec, the member freezes the
+// source and becomes the first voter of the new cluster.
+
+// Migration is spec.bootstrap.migration, for a cluster that is not initialized yet.
 type Migration struct {
-	// Source is nil if its credentials cannot be read. Problem then says why.
+	// Source is nil if the credentials cannot be read, in which case Problem explains why.
 	Source  *admin.Source
 	Problem string
 	CutOver bool
 }
 
-// migrate takes the place of requestBootstrap. The first member performs the migration, and this step keeps its request
-// equal to the spec. After the cut-over that member is the only voter, and the cluster is initialized at once, because
-// the source is frozen.
+// migrate returns the next step of a migration, and is used instead of a normal bootstrap. The first member performs
+// the migration, and migrate keeps the request that the member has in line with the spec. After the cut-over that
+// member is the only voter, and the cluster is initialized immediately, because the source is frozen.
 //
-// The cut-over is requested only when the member is ready for it. Only the operator can open the new cluster, so a
-// member must not freeze the source hours after the request, when no operator may run.
+// The cut-over is requested only once the member has caught up. Otherwise the member could freeze the source hours
+// after the request, when the operator, which alone can open the new cluster, may not be running.
 func migrate(want Spec, seen Observation, first Pod) Step {
 	s := Step{Reason: api.ReasonMigrating, Operation: api.OperationMigrate}
 	spec, report := want.Migration, first.Report.Migration
-	if spec == nil { // the RaftCluster was created again without it
+	if spec == nil { // the RaftCluster was recreated without the migration
 		s.Action = RequestMigration{Pod: first}
 		s.Message = "spec.bootstrap.migration is not set: canceling the migration"
 		return s
@@ -54,7 +58,7 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 	return s
 }
 
-// migrationStatus returns status.migration, given its previous value.
+// migrationStatus computes status.migration, given its previous value before.
 func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *api.MigrationStatus {
 	first, answers := seen.podOfMember(seen.Persisted.BootstrapMember)
 	complete := before != nil && before.Phase == api.PhaseComplete

@@ -10,18 +10,18 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// DefaultDeadline is how long an operation may go without progress before the cluster is reported as stalled, if the
-// spec does not set it. The operator continues to try.
+// DefaultDeadline is how long an operation may make no progress before the cluster is reported as stalled, unless the
+// spec sets another deadline. The operator keeps trying after the deadline.
 const DefaultDeadline = 10 * time.Minute
 
-// rule returns the next step, or false to leave the decision to the rules after it.
+// rule returns the next step and true if it applies. If it returns false, the step is ignored and the next rule is
+// tried.
 type rule func(want Spec, seen Observation) (Step, bool)
 
-// quorumRule is a rule that needs a leader with a quorum. m is the leader's membership.
+// quorumRule is a rule that runs only if there is a leader with a quorum. m is the leader's membership.
 type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool)
 
-// rules in order of priority: the first rule that returns a step wins. First come the reasons to change nothing, then
-// what restores members without a quorum.
+// rules are the rules that need no quorum, in order of priority. The first rule that applies determines the step.
 var rules = []rule{
 	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
 	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, modifyVolumes, continueRestoreInPlace, hibernate,
@@ -30,13 +30,11 @@ var rules = []rule{
 	abandonCluster, bootstrap, requestBootstrap, restorePods,
 }
 
-// quorumRules follow the rules above in order of priority: pending membership changes before new changes, replacement
-// of lost members before scaling, scaling before rolling updates. annotateClaims comes before openToClients: every
-// volume must name its member before the first client is served, because a cluster whose status is lost is found again
-// by these annotations.
+// quorumRules are tried after rules, also in order of priority: pending membership changes come before new changes,
+// replacing lost members before scaling, and scaling before rolling updates.
 //
-// No rule calls the next. Each removes its own cause, so a later reconcile gets further down the list. From five
-// members to three:
+// No rule calls the next rule. Instead, each step removes the reason why its rule applied, so that a later reconcile
+// gets further down the list. For example, a scale-in from five members to three goes through these rules:
 //
 //	observed                      rule             if it came earlier
 //	demo-3 and demo-4 vote        removeMembers
@@ -51,7 +49,8 @@ var quorumRules = []quorumRule{
 	awaitMembers, pendingReplacement, changeMemberClass, awaitHealth, awaitExpansion,
 }
 
-// Next returns the step to perform now. Its action is None if the cluster is as desired or nothing may be done.
+// Next returns the step to perform now. The step's action is None if the cluster matches the spec, or if nothing may be
+// changed.
 func Next(want Spec, seen Observation, now time.Time) Step {
 	withheld := withholding{refused: seen.Refused}
 	step := firstStep(want, seen.withoutRollout(want), now, &withheld)
@@ -72,8 +71,8 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	return orStartOfRollout(want, seen, s.step)
 }
 
-// firstStep returns the first step of the rules that is not withheld. A step is withheld if it deletes an object that
-// Kubernetes would refuse to create again.
+// firstStep returns the step of the first rule that applies and is not withheld. A step is withheld if it deletes an
+// object that Kubernetes would refuse to create again (see Recreation).
 func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding) Step {
 	for _, r := range rules {
 		if s, ok := r(want, seen); ok && withheld.allows(s) {
@@ -99,8 +98,8 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 	return Step{Action: None{}, Reason: api.ReasonQuorumHealthy, Message: "all members are healthy and up to date"}
 }
 
-// CreationRetry returns the value of api.AnnotationCreationRetriedAt that makes Kubernetes retry the creation of a Pod
-// that it has refused, for example because of a quota. A retry is due once a minute; due is false at other times.
+// CreationRetry returns the value for api.AnnotationCreationRetriedAt that makes Kubernetes retry creating a Pod that
+// it has rejected, for example because of a quota. A retry is due once a minute, and due is false at other times.
 func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 	if len(seen.Blocked) == 0 {
 		return "", false
@@ -126,7 +125,8 @@ func paused(want Spec, _ Observation) (Step, bool) {
 	}, want.Paused
 }
 
-// applyObjects applies the objects that are outdated, without changing their sizes.
+// applyObjects is the rule that applies the Kubernetes objects if any of them is outdated. It does not change the
+// replica count or the volume size.
 func applyObjects(want Spec, seen Observation) (Step, bool) {
 	if len(seen.Outdated) == 0 {
 		return Step{}, false
@@ -153,9 +153,9 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 	return finishExpansion(want, seen, s), true
 }
 
-// appliedReplicas returns the size with which the StatefulSet is applied. A deleted StatefulSet is recreated with the
-// size that its members need, not with the size in the spec. With five voters and a spec that was just changed to one
-// replica, a single Pod would never have the quorum to remove the other four.
+// appliedReplicas returns the replica count with which the StatefulSet is applied. A deleted StatefulSet is recreated
+// with the count that its members need, instead of the count in the spec. For example, if there are five voters and the
+// spec was just changed to one replica, a single Pod would never have the quorum to remove the other four.
 func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
 	case seen.StatefulSet != nil:
@@ -168,9 +168,8 @@ func appliedReplicas(want Spec, seen Observation) int32 {
 	return want.Replicas
 }
 
-// appliedMinAvailable returns minAvailable with which the disruption budget is applied. Before the cluster is
-// bootstrapped, the budget protects no Pod: they hold no data, and the budget would only block the drain of their
-// nodes.
+// appliedMinAvailable returns the minAvailable with which the PodDisruptionBudget is applied. Before the cluster is
+// bootstrapped, the budget protects no Pod, because the Pods hold no data and the budget would only block node drains.
 func appliedMinAvailable(want Spec, seen Observation) int32 {
 	var current int32
 	if seen.MinAvailable != nil {
@@ -178,7 +177,7 @@ func appliedMinAvailable(want Spec, seen Observation) int32 {
 	}
 
 	if m := seen.Membership(); m != nil {
-		// Raising the budget is always safe. Lowering it is left to relaxDisruptionBudget, which has a leader's
+		// Raising the budget is always safe. Lowering it is left to relaxDisruptionBudget, which uses the leader's
 		// membership.
 		return max(current, budgetFor(m))
 	}
@@ -195,9 +194,10 @@ func podsBeforeDeletion(want Spec, seen Observation) int32 {
 	}
 
 	var n int32
-	if leader, ok := seen.Leader(); ok { // the membership is known, and kept volumes of removed members must not count
+	if leader, ok := seen.Leader(); ok {
+		// With a leader the membership is known, so retained volumes of removed members do not count.
 		n = leader.membership().requiredPods(want)
-	} else if len(seen.Claims) > 0 { // annotated or not: a new claim has no annotation yet
+	} else if len(seen.Claims) > 0 { // count all claims, because a new claim has no annotation yet
 		n = want.Ordinal(seen.Claims[len(seen.Claims)-1].Pod) + 1
 	}
 	if len(seen.Pods) > 0 {
@@ -210,7 +210,7 @@ func podsBeforeDeletion(want Spec, seen Observation) int32 {
 	return n
 }
 
-// hibernate stops all Pods and keeps the membership and the volumes.
+// hibernate is the rule for zero replicas. It stops all Pods, and keeps the membership and the volumes.
 func hibernate(want Spec, seen Observation) (Step, bool) {
 	if want.Replicas != 0 {
 		return Step{}, false
@@ -222,7 +222,7 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 		Message:   "replicas is 0: stopping all Pods",
 	}
 
-	// The size is saved before the Pods stop. Afterwards no member can be asked how many Pods a quorum needs.
+	// Save the size before the Pods stop, because afterwards no member can be asked how many Pods a quorum needs.
 	switch {
 	case seen.StatefulSet.Replicas > 0 && seen.Persisted.HibernatedReplicas == 0:
 		s.Action = PatchStatus{Hibernated: new(seen.StatefulSet.Replicas)}
@@ -239,7 +239,8 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// resume starts as many Pods as there were before hibernation. Another size in the spec takes effect afterwards.
+// resume is the rule that ends hibernation. It starts as many Pods as there were before. If the spec has a different
+// size, later rules scale the cluster afterwards.
 func resume(_ Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.HibernatedReplicas == 0 {
 		return Step{}, false
@@ -259,9 +260,9 @@ func resume(_ Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// restorePods brings back the Pods of members after another client has scaled the StatefulSet down. Without a quorum
-// every member is needed, otherwise only those that the spec keeps. Pods in excess of that cause no problem and are
-// deleted later.
+// restorePods is the rule that brings back the members' Pods after another client has scaled the StatefulSet down.
+// Without a quorum it restores the Pods of all members, and otherwise only the Pods of members that the spec keeps.
+// Surplus Pods do no harm, and are deleted later.
 func restorePods(want Spec, seen Observation) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
@@ -294,14 +295,16 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// deleteDeadPods deletes Pods with an outdated revision and no running member, so that a bad template can be
-// reverted. If the container runs, the member may only be unreachable for the operator and still be part of the
-// quorum, so a missing report alone is not enough. Before a cluster exists there is no quorum to protect.
+// deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member, so that the user can
+// revert a bad template. A missing report alone is not enough: if the container is running, the member may be
+// unreachable only for the operator, and still be part of the quorum. Before a cluster exists, there is no quorum to
+// protect.
 //
-// A full quota refuses the dry run of a new Pod for as long as the dead Pod takes its place, so the step asks for none.
-// The exception is a member that may only be restarting, if its successor needs more than its deletion frees.
+// The step normally requests no dry run of the new Pod (Step.Recreates), because a full quota would reject the dry run
+// as long as the dead Pod counts against it. The exception is a member that may merely be restarting, if the new Pod
+// needs more resources than the deletion frees.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
-	// After the status was lost, only claims and ready Pods may show that a cluster exists.
+	// After the status was lost, claims and ready Pods may be the only evidence that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
 	serves := func(p Pod) bool { return p.Ready }
 	clusterExists := seen.Persisted.ClusterID != "" ||
@@ -321,7 +324,8 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// deleteOutdatedPod returns the step that deletes a Pod without an eviction, because its member cannot serve clients.
+// deleteOutdatedPod returns a step that deletes p instead of evicting it, because its member cannot serve clients
+// anyway.
 func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 	return Step{
 		Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
@@ -332,7 +336,7 @@ func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 	}
 }
 
-// outdated reports whether a Pod was created from an older template than the StatefulSet has now.
+// outdated reports whether p was created from an older template than the StatefulSet's current template.
 func (o Observation) outdated(p Pod) bool {
 	return o.StatefulSet != nil && o.StatefulSet.Revision != "" && p.Revision != o.StatefulSet.Revision
 }

@@ -7,32 +7,36 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// Absences measures how long members have been awaited after the loss of their nodes. The zero value has seen nothing.
+// Absences measures how long the operator has been waiting for members whose nodes are lost. A member is replaced once
+// that time exceeds spec.replaceAfterNodeLoss. The zero value is ready to use.
 //
-// The time since a node was lost says too little. After a power cut, all nodes have been lost for an hour, and the
-// slowest of them is two seconds behind the others:
+// The time since the node was lost is not a safe measure. For example, after a one-hour power cut all nodes have been
+// lost for an hour, but the slowest node returns only two seconds after the others, and its member must not be
+// replaced:
 //
 //	db-1      off-----------------on
 //	db-2      off--------------------on
 //	quorum    lost----------------back
 //	counted                       |--|
 //
-// So time counts only while the operator sees that this member alone is missing. The rest says nothing about its node.
+// Time therefore counts only while the operator observes that this member is the only one missing. An outage of several
+// members is no evidence that this member's node is gone for good.
 type Absences struct {
 	// at is the time of the last observation.
 	at time.Time
-	// members are those without a node at that time, by name.
+	// members holds, by name, the members whose nodes were lost at that time.
 	members map[string]absence
 }
 
 type absence struct {
 	total time.Duration
-	// counting reports that the member alone was missing at the last observation.
+	// counting is true if the member was the only one missing at the last observation.
 	counting bool
 }
 
-// Record sets Pod.AwaitedFor in the Pods of an observation, and returns the state for the next one. The time since the
-// last observation counts up to maxGap: if more has passed, the operator was not looking.
+// Record sets AwaitedFor in the Pods of seen, and returns the Absences to use for the next observation. At most maxGap
+// of the time since the last observation is counted, because a longer gap means that the operator was not observing the
+// cluster.
 func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) Absences {
 	next := Absences{at: now}
 	for i := range seen.Pods {
@@ -46,7 +50,7 @@ func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) 
 		if last.counting && counting {
 			total += min(now.Sub(a.at), maxGap)
 		}
-		p.AwaitedFor = min(total, p.NodeLostFor) // the node may have been back in between
+		p.AwaitedFor = min(total, p.NodeLostFor) // the node may have returned in between
 
 		if next.members == nil {
 			next.members = map[string]absence{}
@@ -56,7 +60,8 @@ func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) 
 	return next
 }
 
-// missesOnly reports whether only the member of this Pod is unreachable, and the leader reaches all other voters.
+// isOnlyMissingMember reports whether neither the operator nor the leader can reach the member in p, while the leader
+// reaches all other voters.
 func (o Observation) missesOnly(p Pod) bool {
 	leader, ok := o.Leader()
 	if !ok || p.Report != nil {
@@ -72,7 +77,8 @@ func (o Observation) missesOnly(p Pod) bool {
 	})
 }
 
-// givesUpNode reports whether a Pod does not answer, and has waited long enough for its node.
+// nodeLossExpired reports whether the member in p does not respond, and the operator has waited for its node as long as
+// the spec allows.
 func (s Spec) givesUpNode(p Pod) bool {
 	return s.ReplaceAfterNodeLoss > 0 && p.AwaitedFor >= s.ReplaceAfterNodeLoss && p.Report == nil
 }

@@ -13,54 +13,55 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Spec is the desired state of the members, taken from the spec of a RaftCluster.
+// Spec is the desired state of the cluster, taken from the RaftCluster's spec.
 type Spec struct {
-	// Name of the RaftCluster; members are Name-0, Name-1 and so on.
+	// Name is the RaftCluster's name. Its members are named Name-0, Name-1 and so on.
 	Name      string
 	Namespace string
 	UID       string
-	// Replicas is the number of voters; 0 hibernates.
+	// Replicas is the desired number of voters. Zero hibernates the cluster.
 	Replicas int32
 	// Paused forbids all steps.
 	Paused bool
-	// Deleting reports that the RaftCluster is being deleted. Kubernetes deletes its objects.
+	// Deleting is true if the RaftCluster is being deleted. Kubernetes then deletes its objects.
 	Deleting bool
-	// KeepVolumes keeps the volumes of members that are removed by scaling in.
+	// KeepVolumes retains the volumes of members that a scale-in removes.
 	KeepVolumes bool
-	// ReplaceMember is the ID of the member to replace, see api.AnnotationReplaceMember; empty for none.
+	// ReplaceMember is the ID of the member that the user wants replaced, if any (see api.AnnotationReplaceMember).
 	ReplaceMember string
-	// ReplaceAfterNodeLoss is how long a member may be without its node before it is replaced; 0 means for ever.
+	// ReplaceAfterNodeLoss is how long a member's node may be lost before the member is replaced. Zero means never.
 	ReplaceAfterNodeLoss time.Duration
-	// ContinuesBackups is api.RaftCluster.ContinuesBackups.
+	// ContinuesBackups is the result of api.RaftCluster.ContinuesBackups.
 	ContinuesBackups bool
-	// Storage is the size of each member's volume, including growth: see Observation.NeededStorage. MaxStorage limits
-	// that growth; zero allows none.
+	// Storage is the size of each member's volume, including automatic growth (see Observation.NeededStorage).
+	// MaxStorage limits that growth, and zero disables it.
 	Storage, MaxStorage resource.Quantity
-	// Class is the name of the StorageClass; empty if the spec names none.
+	// Class is the name of the StorageClass. It is empty if the spec specifies none.
 	Class string
-	// AttributesClass is the name of the VolumeAttributesClass; empty if the spec specifies none.
+	// AttributesClass is the name of the VolumeAttributesClass. It is empty if the spec specifies none.
 	AttributesClass string
-	// Image is the members' image. Version is its tag; empty if it has none.
+	// Image is the members' image. Version is the image's tag, if it has one.
 	Image, Version string
-	// FollowsOperator reports that Image is the operator's, because the spec names none.
+	// FollowsOperator is true if the spec specifies no image, so that Image is the operator's default.
 	FollowsOperator bool
 	// OperatorVersion is the release of the operator itself, such as 0.2.0.
 	OperatorVersion string
-	// FinalizeAfter is how long the members must be healthy before an upgrade is finalized; 0 means for ever.
+	// FinalizeAfter is how long the members must be healthy before an upgrade is finalized automatically. Zero means
+	// never.
 	FinalizeAfter time.Duration
 	// FinalizeUpgrade is the value of api.AnnotationFinalizeUpgrade.
 	FinalizeUpgrade string
-	// ProgressDeadline is how long an operation may go without progress; 0 means DefaultDeadline.
+	// ProgressDeadline is how long an operation may make no progress. Zero means DefaultDeadline.
 	ProgressDeadline time.Duration
-	// Users come from spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do
-	// not.
+	// Users are the users from spec.access. NoSigner explains why ServiceAccounts get Secrets instead of Pod
+	// certificates, and is empty if they get Pod certificates.
 	Users    []admin.User
 	NoSigner string
-	// HasPasswords reports that a user has a password. The hashes are not part of Users, see TLS.Passwords.
+	// HasPasswords is true if any user has a password. The hashes are in TLS.Passwords instead of Users.
 	HasPasswords bool
 	// ElectionTimeout is the members' election timeout.
 	ElectionTimeout time.Duration
-	// Archive reports that the members archive their changes, with ArchiveInterval between two uploads.
+	// Archive is true if the members archive their changes. ArchiveInterval is the time between two uploads.
 	Archive         bool
 	ArchiveInterval time.Duration
 	// Restore and Migration are nil once the cluster is initialized.
@@ -70,7 +71,8 @@ type Spec struct {
 	InPlace   RestoreInPlace
 }
 
-// Ordinal returns the ordinal in the name of a member; -1 for a name that this cluster does not use.
+// Ordinal returns the ordinal in a member's name, such as 2 for "db-2". It returns -1 if name is not a member name of
+// this cluster.
 func (s Spec) Ordinal(name string) int32 {
 	tail, found := strings.CutPrefix(name, s.Name+"-")
 	n, err := strconv.ParseUint(tail, 10, 16)
@@ -80,183 +82,189 @@ func (s Spec) Ordinal(name string) int32 {
 	return int32(n)
 }
 
-// Pod returns the name of the Pod and member with an ordinal.
+// Pod returns the name of the Pod with the given ordinal, which is also the name of its member.
 func (s Spec) Pod(ordinal int32) string { return s.Name + "-" + strconv.Itoa(int(ordinal)) }
 
-// Compare orders the names of two members by ordinal.
+// Compare orders two member names by ordinal.
 func (s Spec) Compare(a, b string) int { return cmp.Compare(s.Ordinal(a), s.Ordinal(b)) }
 
-// isDesired reports whether a name belongs to one of the desired members.
+// isDesired reports whether name is the name of one of the Replicas members that the spec asks for.
 func (s Spec) isDesired(name string) bool {
 	n := s.Ordinal(name)
 	return n >= 0 && n < s.Replicas
 }
 
-// Observation is the state of one RaftCluster at one moment.
+// Observation is the actual state of one RaftCluster at one moment. Package observe collects it.
 type Observation struct {
 	Persisted PersistedState
-	// Outdated are the objects that are missing or differ from the spec, each with the reason. Differences in size do
-	// not count. A missing StatefulSet or PodDisruptionBudget is always among them.
+	// Outdated are the objects that are missing or differ from the spec, each with the reason. A different replica
+	// count or volume size does not make an object outdated. A missing StatefulSet or PodDisruptionBudget is always
+	// listed.
 	Outdated []OutdatedObject
-	// ChangedByAdmission are the fields that admission has changed in what the operator applied. The operator does
-	// not revert them.
+	// ChangedByAdmission are the fields that admission changed when the operator applied them. The operator does not
+	// revert these changes.
 	ChangedByAdmission []string
-	// Deferred are the housekeeping steps that are not retried yet, see AssumeDone.
+	// Deferred are the housekeeping steps that are waiting for their retry (see AssumeDone).
 	Deferred []DeferredStep
-	// Refused says for some renewals why Kubernetes would not create the new objects.
+	// Refused holds the API server's error for each Recreation whose dry run has failed.
 	Refused map[Recreation]string
-	// StatefulSet is the StatefulSet; nil if there is none.
+	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
-	// MinAvailable is minAvailable of the PodDisruptionBudget; nil if there is none.
+	// MinAvailable is the PodDisruptionBudget's minAvailable. It is nil if the budget does not exist.
 	MinAvailable *int32
-	// Pods by ordinal, each with the report of its member. The names of Pods and claims are always member names.
+	// Pods are sorted by ordinal. Pods and Claims contain only objects whose names belong to members.
 	Pods []Pod
-	// Zones is the number of zones that are known to have a node on which a member may run.
+	// Zones is the number of zones that are known to have a node on which a member can run.
 	Zones int
-	// Claims by ordinal.
+	// Claims are sorted by ordinal.
 	Claims []Claim
-	// ClassProblem says why volumes cannot be moved to the StorageClass of the spec; empty if no reason is known.
+	// ClassProblem explains why volumes cannot be moved to the spec's StorageClass. It is empty if no obstacle is
+	// known.
 	ClassProblem string
 	// Garbage are the objects of a deleted RaftCluster of the same name. Kubernetes' garbage collector is about to
 	// delete them.
 	Garbage []string
-	// Blocked are the Pods that Kubernetes refuses to create or cannot run, by ordinal.
+	// Blocked are the Pods that Kubernetes refuses to create or cannot run, sorted by ordinal.
 	Blocked []BlockedPod
 	TLS     TLS
 	Signing api.SigningStatus
-	// MissingArchiveSecret names a Secret that the failing archive needs and that does not exist.
+	// MissingArchiveSecret is set if archiving fails and a Secret that it needs does not exist.
 	MissingArchiveSecret string
-	// Job runs a restore or a recovery in progress; nil if there is none.
+	// Job is the Job of the restore or recovery in progress, or nil if there is none.
 	Job *Job
-	// VolumeNodes is observed for an in-place restore and for a recovery.
+	// VolumeNodes is set only for an in-place restore or a recovery (see NeedsVolumeNodes).
 	VolumeNodes VolumeNodes
-	// Blocking is set only if DependsOnOthers holds.
+	// Blocking is another cluster whose rollout must finish first. It is set only if DependsOnOthers is true.
 	Blocking BlockingCluster
-	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
+	// LastReports are the newest reports that this operator process has received from the members, keyed by name.
 	LastReports map[string]LastReport
 }
 
-// OutdatedObject is an object of the cluster that must be applied or deleted. Reason is a text for people.
+// OutdatedObject is a Kubernetes object that must be applied or deleted. Reason is a human-readable explanation.
 type OutdatedObject struct{ Kind, Name, Reason string }
 
-// LastReport is the IDs and the position of the log from a member's report, and when it was received.
+// LastReport holds the IDs and the log position from a member's report, and the time when it was received.
 type LastReport struct {
 	*admin.Status
 	At time.Time
 }
 
-// BlockedPod is a Pod that should run and does not. Reason quotes Kubernetes.
+// BlockedPod is a Pod that should be running but is not. Reason quotes Kubernetes.
 type BlockedPod struct{ Name, Reason string }
 
-// PersistedState is the state that is persisted in status from one reconcile to the next.
+// PersistedState is the planner's memory: the state that is kept in the status from one reconcile to the next.
 type PersistedState struct {
 	ClusterID string
-	// BootstrapMember is the ID of the member to which ClusterID is bound, see ClusterIDFor. It may be empty while that
-	// member does not answer.
+	// BootstrapMember is the ID of the member from which ClusterID was derived (see ClusterIDFor). It may be empty
+	// while that member does not respond.
 	BootstrapMember string
-	Initialized     bool
-	// Version is the last one that all members ran; empty if it is not known.
+	// Initialized is true once the cluster has had all its voters, or has served clients.
+	Initialized bool
+	// Version is the last release that all members ran. It is empty if that is unknown.
 	Version string
-	// ClusterVersion, Upgrade, Image, DeferredImage and Rollout are these fields of the status.
+	// ClusterVersion, Upgrade, Image, DeferredImage and Rollout are the status fields of the same names.
 	ClusterVersion string
 	Upgrade        *api.UpgradeStatus
 	Image          string
 	DeferredImage  string
 	Rollout        *api.RolloutStatus
-	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
+	// HibernatedReplicas is the number of Pods before hibernation, or 0 if the cluster is not hibernated.
 	HibernatedReplicas int32
 	Operation          *api.Operation
-	// Counts come from the status that has Operation.
+	// Counts were written to the status together with Operation.
 	Counts   Counts
 	Restore  *api.RestoreStatus
 	InPlace  *api.RestoreInPlaceStatus
 	Recovery *api.RecoveryStatus
-	// AbandonedClusters are the IDs of the clusters that recoveries and restores in place have replaced.
+	// AbandonedClusters are the IDs of the clusters that recoveries and in-place restores have replaced.
 	AbandonedClusters []string
 }
 
-// stoppedForJob reports whether a restore or a recovery decides which Pods run.
+// stoppedForJob reports whether a restore or a recovery is in progress, and therefore controls which Pods run.
 func (p PersistedState) stoppedForJob() bool {
 	return p.Restore.InProgress() || p.InPlace.InProgress() || p.Recovery.InProgress()
 }
 
-// StatefulSet is the relevant state of the StatefulSet.
+// StatefulSet is the part of the StatefulSet's state that the planner needs.
 type StatefulSet struct {
 	Replicas int32
-	// Revision is the revision that Pods should have; empty until the StatefulSet controller has observed the newest
-	// template.
+	// Revision is the revision that Pods should have. It is empty until the StatefulSet controller has observed the
+	// newest template.
 	Revision string
 	UID      string
-	// Generation increases with every change of its spec.
+	// Generation increases with every change to the StatefulSet's spec.
 	Generation int64
-	// Storage is the volume size in its template. To change it, the StatefulSet must be recreated.
+	// Storage is the volume size in the claim template. Changing it requires recreating the StatefulSet.
 	Storage resource.Quantity
-	// OtherClass reports that its template does not request the StorageClass of the spec. That is immutable, too.
+	// OtherClass is true if the claim template does not request the spec's StorageClass, which is also immutable.
 	OtherClass bool
-	// OtherAttributesClass reports that its claim template was not created for the VolumeAttributesClass of the spec.
+	// OtherAttributesClass is true if the claim template was not created for the spec's VolumeAttributesClass.
 	OtherAttributesClass bool
-	// OtherClaimMetadata reports that its claim template does not have the labels and annotations of the spec.
+	// OtherClaimMetadata is true if the claim template lacks the labels and annotations from the spec.
 	OtherClaimMetadata bool
-	// Terminating is true while it is being deleted.
+	// Terminating is true while the StatefulSet is being deleted.
 	Terminating bool
-	// Image is the members' image in its template. Version is the tag of the image; empty if it has none.
+	// Image is the members' image in the Pod template. Version is the image's tag, if it has one.
 	Image, Version string
-	// CreationRetriedAt is its annotation api.AnnotationCreationRetriedAt.
+	// CreationRetriedAt is the value of the annotation api.AnnotationCreationRetriedAt.
 	CreationRetriedAt string
-	// Edited reports that another field manager has changed it. No Pod is updated to its template then.
+	// Edited is true if another field manager has changed the StatefulSet. Its template is then not rolled out.
 	Edited bool
-	// AbandonedClusters are those that its template names.
+	// AbandonedClusters are the abandoned cluster IDs that the Pod template lists.
 	AbandonedClusters []string
 }
 
-// Pod is one Pod of the cluster with the report of its member.
+// Pod is one Pod of the cluster, together with the status report of the member that runs in it.
 type Pod struct {
 	Name string
 	UID  string
 	// IP is the address at which the operator reaches the member.
 	IP string
-	// Node and Zone say where it runs; each is empty if it is not known.
+	// Node and Zone are where the Pod runs. Each is empty if it is unknown.
 	Node, Zone string
-	// Unscheduled reports that it has no node yet.
+	// Unscheduled is true if the Pod has no node yet.
 	Unscheduled bool
-	// NodeNotReady reports that Kubernetes has lost contact with the node.
+	// NodeNotReady is true if Kubernetes has lost contact with the node.
 	NodeNotReady bool
-	// NodeOutOfService reports that this node also has the out-of-service taint. Kubernetes then removes the Pod
-	// without waiting for the kubelet.
+	// NodeOutOfService is true if the node also has the out-of-service taint. Kubernetes then removes the Pod without
+	// waiting for the kubelet.
 	NodeOutOfService bool
-	// NodeLostFor is how long it has had a node that is gone or not ready; 0 if that is not known to be so. The node of
-	// a Pod that is not scheduled is the one that has its local volume.
+	// NodeLostFor is how long the Pod's node has been deleted or not ready, or 0 if it is not known to be lost. For an
+	// unscheduled Pod, the node that holds its local volume counts.
 	NodeLostFor time.Duration
-	// AwaitedFor is the part of that time which counts towards a replacement, see Absences.
+	// AwaitedFor is the part of NodeLostFor that counts toward replacing the member (see Absences).
 	AwaitedFor time.Duration
-	// Revision is the controller-revision-hash of the template from which it was created.
+	// Revision is the controller-revision-hash of the template from which the Pod was created.
 	Revision string
-	// SuccessorIsLarger reports that the StatefulSet's template asks for more of some resource for the member.
+	// SuccessorIsLarger is true if the StatefulSet's current template gives the member a higher request or limit for
+	// any resource.
 	SuccessorIsLarger bool
-	// Image is the member's image. Version is its tag; empty if it has none.
+	// Image is the member's image. Version is the image's tag, if it has one.
 	Image, Version string
-	// TLSAnnotation is its annotation api.AnnotationTLSDigest.
+	// TLSAnnotation is the value of the annotation api.AnnotationTLSDigest.
 	TLSAnnotation string
 	Ready         bool
-	// NotReadyReason names the sidecar, the init container or the readiness gate that keeps it from being ready.
+	// NotReadyReason describes the sidecar, init container or readiness gate that keeps the Pod from being ready.
 	NotReadyReason string
-	// Running reports that the kubelet runs the member's container, whether or not the member answers.
+	// Running is true if the member's container is running, whether or not the member responds.
 	Running bool
-	// CrashedAt is when the member's container last ended in this Pod, unless its node did; zero if it never has.
+	// CrashedAt is when the member's container last terminated in this Pod, other than by a node reboot. It is zero if
+	// that never happened.
 	CrashedAt time.Time
-	// Terminating is true while it is being deleted.
+	// Terminating is true while the Pod is being deleted.
 	Terminating bool
-	// ForceDeleted reports that its deletion does not wait for the kubelet, but only for finalizers.
+	// ForceDeleted is true if the deletion waits only for finalizers, and not for the kubelet.
 	ForceDeleted bool
-	// TerminatingReason says why it still exists after its grace period, and what to do.
+	// TerminatingReason explains why the Pod still exists after its grace period, and what to do about it.
 	TerminatingReason string
-	// PeerAddress and ClientURL are the addresses of the member for other members and for clients.
+	// PeerAddress is the address that other members use, and ClientURL is the address that clients use.
 	PeerAddress string
 	ClientURL   string
 	// DataDir is the member's data directory in its container.
 	DataDir string
-	// Report is nil if the member did not answer; UnreachableReason is then the reason. It is empty if a finding
-	// reports the reason: for a node that is not ready, and for the first of Observation.Blocked.
+	// Report is the member's status. It is nil if the member did not respond, and UnreachableReason then explains why.
+	// UnreachableReason is left empty if a finding already gives the reason: for a node that is not ready, and for the
+	// first Pod in Observation.Blocked.
 	Report            *admin.Status
 	UnreachableReason string
 }
@@ -265,59 +273,60 @@ type Pod struct {
 type Claim struct {
 	Name string
 	UID  string
-	// Pod is the name of the Pod that uses it.
+	// Pod is the name of the Pod that uses the claim.
 	Pod string
-	// MemberID is the annotated ID of the member whose data it holds; empty if it has no annotation, or one that was
-	// copied from another claim.
+	// MemberID is the ID of the member whose data the claim holds, according to its annotation. It is empty if the
+	// annotation is missing or was copied from another claim.
 	MemberID string
-	// AbandonedClusters are those that were abandoned when the claim was annotated.
+	// AbandonedClusters are the cluster IDs that had been abandoned when the claim was annotated.
 	AbandonedClusters []string
 	Terminating       bool
-	// WrongMetadata reports that its labels or owner references are wrong: something may delete the claim that must
-	// not, or it is not deleted with the RaftCluster although it should be.
+	// WrongMetadata is true if the claim's labels or owner references do not match the retention policy. The claim
+	// might then be deleted when it must be kept, or be kept when it should be deleted with the RaftCluster.
 	WrongMetadata bool
-	// Foreign reports that it may hold the data of another program: it was not created for this cluster, and no member
-	// has started on it. The operator does not change it.
+	// Foreign is true if the claim may hold another program's data: it was not created for this cluster, and no member
+	// has started on it. The operator does not modify such a claim.
 	Foreign bool
-	// Size is the requested size and Capacity the size of the volume. Bound reports that a volume exists.
-	// FileSystemResizePending reports that the volume has been expanded and its file system has not: the kubelet does
-	// this later, or when the volume is mounted again.
+	// Size is the requested size, and Capacity is the volume's actual size. Bound is true if the claim has a volume.
+	// FileSystemResizePending is true if the volume has been expanded but its file system has not. The kubelet resizes
+	// the file system later, or when the volume is mounted again.
 	Size, Capacity                 resource.Quantity
 	Bound, FileSystemResizePending bool
-	// Static reports that a person has provided its volume, so a new claim may get none.
+	// Static is true if the volume was provisioned statically, so that a new claim may not get a volume.
 	Static bool
-	// OtherClass reports that it was not created for the StorageClass of the spec.
+	// OtherClass is true if the claim was not created for the spec's StorageClass.
 	OtherClass bool
-	// Empty reports that it cannot have data: it has no volume, and names neither a volume nor a source.
+	// Empty is true if the claim cannot hold data: it is not bound, and specifies neither a volume nor a data source.
 	Empty bool
-	// CreatedEmpty reports that it was created without a source after the cluster was initialized, so it has no other
-	// data than the cluster's.
+	// CreatedEmpty is true if the claim was created without a data source after the cluster was initialized, so that it
+	// can hold only this cluster's data.
 	CreatedEmpty bool
-	// Refusal is why the API server rejects the desired size, quoted; empty if it does not.
+	// Refusal is the API server's error if it rejects expanding the claim to the desired size.
 	Refusal string
-	// RefusedByQuota reports that the Refusal is a quota's.
+	// RefusedByQuota is true if a ResourceQuota caused that rejection.
 	RefusedByQuota bool
-	// Attributes is the state of its VolumeAttributesClass.
+	// Attributes is the state of the claim's VolumeAttributesClass.
 	Attributes VolumeAttributes
 }
 
-// Membership is a Raft configuration as a member reports it.
+// Membership is a Raft configuration as reported by a member. During a joint consensus change, it contains both the old
+// and the new configuration.
 type Membership admin.Membership
 
-// membership returns the configuration that the member of a Pod uses; nil if it has none.
+// membership returns the configuration that the Pod's member uses, or nil if it has none. p.Report must not be nil.
 func (p Pod) membership() *Membership { return (*Membership)(p.Report.Membership) }
 
-// isVoter reports whether a member votes in the new configuration.
+// isVoter reports whether e votes in the new configuration.
 func isVoter(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
 }
 
-// Voters returns the IDs of the voters of the new configuration.
+// Voters returns the IDs of the voters in the new configuration.
 func (m *Membership) Voters() []string {
 	return m.ids(isVoter)
 }
 
-// OldVoters returns the IDs of the voters of the old configuration while the membership is joint, otherwise the same as
+// OldVoters returns the IDs of the voters in the old configuration. Outside a joint consensus change, the result equals
 // Voters.
 func (m *Membership) OldVoters() []string {
 	return m.ids(func(e admin.Member) bool {
@@ -325,11 +334,12 @@ func (m *Membership) OldVoters() []string {
 	})
 }
 
-// Learners returns the IDs of the members that receive the log and do not vote.
+// Learners returns the IDs of the members that receive the log but do not vote.
 func (m *Membership) Learners() []string {
 	return m.ids(func(e admin.Member) bool { return e.Suffrage == admin.SuffrageLearner })
 }
 
+// ids returns the IDs of the members for which the function which returns true.
 func (m *Membership) ids(which func(admin.Member) bool) []string {
 	var ids []string
 	for _, e := range m.Members {
@@ -340,7 +350,7 @@ func (m *Membership) ids(which func(admin.Member) bool) []string {
 	return ids
 }
 
-// names returns the names of the members with these IDs as a list without duplicates.
+// names returns the names of the members with the given IDs, separated by commas and without duplicates.
 func (m *Membership) names(ids []string) string {
 	var names []string
 	for _, id := range ids {
@@ -351,7 +361,7 @@ func (m *Membership) names(ids []string) string {
 	return strings.Join(names, ", ")
 }
 
-// requiredPods returns the number of Pods that the StatefulSet needs for every member to have one.
+// requiredPods returns the number of replicas that the StatefulSet needs so that every member has a Pod.
 func (m *Membership) requiredPods(want Spec) (n int32) {
 	for _, e := range m.Members {
 		n = max(n, want.Ordinal(e.Name)+1)
@@ -359,23 +369,23 @@ func (m *Membership) requiredPods(want Spec) (n int32) {
 	return n
 }
 
-// has reports whether the membership has a member with an ID.
+// has reports whether the membership includes the given ID.
 func (m *Membership) has(id string) bool {
 	_, ok := m.Find(id)
 	return ok
 }
 
-// Find returns the member with an ID.
+// Find returns the member with the given ID.
 func (m *Membership) Find(id string) (admin.Member, bool) {
 	return find(m.Members, func(e admin.Member) bool { return e.ID == id })
 }
 
-// pod returns the Pod with a name.
+// pod returns the named Pod.
 func (o Observation) pod(name string) (Pod, bool) {
 	return find(o.Pods, func(p Pod) bool { return p.Name == name })
 }
 
-// claim returns the volume claim of a Pod.
+// claim returns the claim of the named Pod.
 func (o Observation) claim(pod string) (Claim, bool) {
 	return find(o.Claims, func(c Claim) bool { return c.Pod == pod })
 }
@@ -388,17 +398,17 @@ func find[T any](list []T, is func(T) bool) (found T, ok bool) {
 	return list[i], true
 }
 
-// podOfMember returns the Pod whose member reports an ID.
+// podOfMember returns the Pod whose member reports the given ID.
 func (o Observation) podOfMember(id string) (Pod, bool) {
 	return find(o.Pods, func(p Pod) bool { return p.Report != nil && p.Report.MemberID == id })
 }
 
-// isMember reports whether the member of a Pod belongs to the cluster whose ID is in status.
+// isMember reports whether the member in p has joined the cluster whose ID is in the status.
 func (o Observation) isMember(p Pod) bool {
 	return p.joined() && o.Persisted.ClusterID != "" && p.Report.ClusterID == o.Persisted.ClusterID
 }
 
-// observedMembers returns the input of the verdict on the quorum.
+// observedMembers converts the Pods into the input from which package admin determines the leader and the quorum state.
 func (o Observation) observedMembers() admin.Observation {
 	members := make([]admin.ObservedMember, len(o.Pods))
 	for i := range o.Pods {
@@ -411,32 +421,34 @@ func (o Observation) observedMembers() admin.Observation {
 	return admin.Observation{ClusterID: o.Persisted.ClusterID, Members: members, Complete: true}
 }
 
-// probe returns what Kubernetes reports about the member of a Pod.
+// probe summarizes what Kubernetes reports about the Pod's member.
 func (p Pod) probe() admin.Probe {
 	switch {
 	case !p.Running || p.NodeNotReady:
 		return admin.ProbeStopped
 	case p.Ready:
 		return admin.ProbeReady
-	case p.NotReadyReason != "": // the cause is not the member
+	case p.NotReadyReason != "": // something other than the member is not ready
 		return admin.ProbeUnknown
 	}
 	return admin.ProbeNotReady
 }
 
+// verdict returns whether the cluster's quorum is present, lost or unknown.
 func (o Observation) verdict() admin.Verdict { return o.observedMembers().Verdict() }
 
-// Leader returns the Pod of the leader: the member that reports to be leader and has just reached a quorum.
+// Leader returns the Pod whose member reports that it is the leader and has just reached a quorum.
 func (o Observation) Leader() (Pod, bool) {
 	leader := o.observedMembers().Leader()
 	return find(o.Pods, func(p Pod) bool { return leader != nil && p.Report == leader })
 }
 
-// Membership returns the leader's membership or, without a leader, the newest that any member of the cluster reports.
-// It is nil if none reports one.
+// Membership returns the leader's membership or, without a leader, the newest membership that any member of the cluster
+// reports. It returns nil if no member reports a membership.
 func (o Observation) Membership() *Membership { return (*Membership)(o.observedMembers().Membership()) }
 
-// Available reports whether a quorum has just answered a linearizable read. If not, the cluster may still have one.
+// Available reports whether a quorum has just answered a linearizable read. If it returns false, the cluster may still
+// have a quorum.
 func (o Observation) Available() bool { return o.verdict().Quorum == admin.QuorumPresent }
 
 // Counts are the numbers in the status that change when an operation makes progress.
@@ -452,8 +464,8 @@ func (o Observation) counts() Counts {
 	return c
 }
 
-// hasProgressed reports whether a Pod was updated or the membership has changed since the status was written. It is
-// no progress that the members of an initialized cluster stop answering, or answer again.
+// hasProgressed reports whether a Pod was updated or the membership has changed since the status was written. It does
+// not count as progress if the members of an initialized cluster merely stop or resume responding.
 func (o Observation) hasProgressed() bool {
 	before, now := o.Persisted.Counts, o.counts()
 	wasKnown := before.Voters > 0 || !o.Persisted.Initialized

@@ -8,7 +8,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// describeLostNodes names the members whose nodes are not ready; empty if there are none.
+// describeLostNodes lists the nodes that are not ready, with the members that run on them. It returns "" if there are
+// none.
 func (o Observation) describeLostNodes() string {
 	var lost []string
 	for _, p := range o.Pods {
@@ -19,8 +20,9 @@ func (o Observation) describeLostNodes() string {
 	return strings.Join(lost, "; ")
 }
 
-// concentration returns a reason and a message if the failure of one node or one zone would take the quorum, and empty
-// strings otherwise. A cluster that survives no failure at all is not meant to survive these.
+// describeConcentration returns a condition reason and a message if so many voters share one node or one zone that its
+// failure would cause quorum loss. Otherwise it returns empty strings. A cluster that is too small to tolerate any
+// failure is not reported.
 func concentration(seen Observation, voters []string) (reason, message string) {
 	tolerated := len(voters) - int(quorum(len(voters)))
 	if tolerated == 0 {
@@ -42,11 +44,12 @@ func concentration(seen Observation, voters []string) (reason, message string) {
 	return "", ""
 }
 
-// largestGroup returns the place with the most voters, and their names. Voters in an unknown place do not count.
+// largestGroup groups the voters by the node or zone that placeOf returns. It returns the place with the most voters,
+// and the names of those voters. Voters whose place is unknown are ignored.
 func largestGroup(seen Observation, voters []string, placeOf func(Pod) string) (place string, names []string) {
 	groups := map[string][]string{}
 	for _, p := range seen.Pods {
-		ids := seen.memberIDs(func(other Pod) bool { return other.Name == p.Name }) // also if it does not answer
+		ids := seen.memberIDs(func(other Pod) bool { return other.Name == p.Name }) // works even without a report
 		votes := slices.ContainsFunc(ids, func(id string) bool { return slices.Contains(voters, id) })
 
 		here := placeOf(p)

@@ -9,26 +9,28 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// A restore in place and a recovery both stop all Pods. Neither begins while a Pod is known not to stop, see
-// checkPodsStop.
+// This file has the preflight checks for an in-place restore and a recovery. Both operations stop all Pods, so neither
+// starts while a Pod is known to be unable to stop (see checkPodsStop).
 //
-// A restore may also interrupt clients that are being served. A running Pod proves little about its successor: it keeps
-// running on a cordoned node, and with a template that has since been replaced by a broken one. So checkRestart looks
-// for anything that Kubernetes already reports against the new Pods. It does not predict the scheduler. If a new Pod
-// gets no node after all, the status quotes the scheduler, and says how to cancel the restore.
+// An in-place restore may also stop a cluster that is serving clients, so it must be able to start the Pods again. A
+// running Pod proves little about its successor, because it keeps running on a cordoned node, or after its template has
+// been replaced by a broken one. checkRestart therefore looks for any obstacle to the new Pods that Kubernetes already
+// reports. It does not try to predict the scheduler. If a new Pod gets no node after all, the status quotes the
+// scheduler and explains how to cancel the restore.
 
-// NodeProblem is what a Node object reports against new Pods. A higher value is harder to fix.
+// NodeProblem is the reason why a node cannot run new Pods, according to its Node object. A higher value is harder to
+// fix.
 type NodeProblem int
 
-// The problems of a node.
+// These are the possible node problems.
 const (
 	NodeUsable NodeProblem = iota
 	NodeCordoned
 	NodeNotReady
-	// NodeOutOfService means that the node is not ready, and that a person has declared with the taint
-	// node.kubernetes.io/out-of-service that it is powered off.
+	// NodeOutOfService means that the node is not ready, and that an administrator has declared it powered off with the
+	// taint node.kubernetes.io/out-of-service.
 	NodeOutOfService
-	// NodeMissing means that no node matches the node affinity of a volume.
+	// NodeMissing means that no node matches the volume's node affinity.
 	NodeMissing
 )
 
@@ -39,12 +41,12 @@ type UnusableNode struct {
 	Name string
 }
 
-// VolumeNodes is the state of the nodes that can reach the members' volumes. It is observed only if NeedsVolumeNodes
-// holds and the operator may read nodes. The zero value has no known obstacle.
+// VolumeNodes is the state of the nodes that can reach the members' volumes. It is observed only if NeedsVolumeNodes is
+// true and the operator has permission to read nodes. The zero value means that no obstacle is known.
 type VolumeNodes struct {
-	// Stranded has the members whose volume no usable node reaches, each with the node that is easiest to fix.
+	// Stranded lists the members whose volume no usable node can reach, each with the node that is easiest to fix.
 	Stranded map[string]UnusableNode
-	// BackupsElsewhere reports that no usable node reaches both the backup volume and the first member's volume.
+	// BackupsElsewhere is true if no usable node can reach both the backup volume and the first member's volume.
 	BackupsElsewhere bool
 	// Problem is the error if the nodes or volumes could not be read.
 	Problem string
@@ -63,7 +65,7 @@ func (n UnusableNode) describe() string {
 	return "no node matches the volume's node affinity: add such a node"
 }
 
-// describeStranded returns why no new Pod can use a claim, and the remedy; empty if no reason is known.
+// describeStranded explains why no new Pod can use claim c, and how to fix that. It returns "" if no obstacle is known.
 func (o Observation) describeStranded(want Spec, c Claim) string {
 	node, stranded := o.VolumeNodes.Stranded[c.Pod]
 	if !stranded || c.Terminating {
@@ -78,7 +80,7 @@ func (o Observation) describeStranded(want Spec, c Claim) string {
 	return text
 }
 
-// describeBackupsElsewhere explains VolumeNodes.BackupsElsewhere.
+// describeBackupsElsewhere returns the message for VolumeNodes.BackupsElsewhere.
 func describeBackupsElsewhere(want Spec) string {
 	return fmt.Sprintf("no schedulable node reaches both the backup volume and the volume of %s: "+
 		"copy the backups to a bucket or a shared volume, or restore them into a new cluster", want.Pod(0))
@@ -91,19 +93,20 @@ func (o Observation) NeedsVolumeNodes(want Spec) bool {
 	return o.StatefulSet != nil && (hasRequest || jobIsBlocked || o.isBlockedAfterRecovery(want))
 }
 
-// hasRestoreRequest reports whether the spec requests an in-place restore of this cluster that has not begun.
+// hasRestoreRequest reports whether the spec requests an in-place restore of this cluster that has not started yet.
 func (o Observation) hasRestoreRequest(want Spec) bool {
 	named := string(want.InPlace.Request.ClusterID)
 	return named != "" && named == o.Persisted.ClusterID && !o.Persisted.InPlace.InProgress()
 }
 
-// RestoreRecreation returns the dry run that decides whether a request for an in-place restore is refused, if there is
-// such a request. The dry run cannot wait for a step, because a request gets its answer before it is confirmed.
+// RestoreRecreation returns the Pod creation that must be tried with a dry run if an in-place restore is requested.
+// Other dry runs happen just before their step. This one must happen earlier, because the request is accepted or
+// rejected before the user confirms it.
 func (o Observation) RestoreRecreation(want Spec) (_ Recreation, needed bool) {
 	return newPod(want.Pod(0)), o.StatefulSet != nil && o.hasRestoreRequest(want)
 }
 
-// mayServe reports whether the cluster serves clients, or the operator cannot rule that out.
+// mayServe reports whether the cluster is serving clients, or the operator cannot rule that out.
 func (o Observation) mayServe() bool {
 	if leader, ok := o.Leader(); ok {
 		return leader.Report.Open
@@ -111,11 +114,11 @@ func (o Observation) mayServe() bool {
 	return o.verdict().Quorum != admin.QuorumLost
 }
 
-// checkPodsStop returns why a Pod would not stop; empty if no reason is known.
+// checkPodsStop returns a message if some Pod would not stop because its node is not ready, and "" otherwise.
 //
-// Waiting for such a Pod would be worse than refusing. Its member may have newer data, and may even be serving clients
-// beyond a partition. The return of its node would end the wait, so the operation would discard that data at the very
-// moment at which it is available again.
+// Rejecting the operation is better than waiting for such a Pod. The Pod's member may have newer data, and may even be
+// serving clients on the other side of a partition. The wait would end when the node returns, so the operation would
+// discard that data at the very moment when it becomes available again.
 func checkPodsStop(seen Observation) string {
 	var members, nodes []string
 	for _, p := range seen.Pods {
@@ -135,8 +138,8 @@ func checkPodsStop(seen Observation) string {
 		strings.Join(members, ", "), strings.Join(slices.Compact(nodes), " "))
 }
 
-// checkRestart returns why a cluster would stay down once its Pods are stopped for a restore; empty if no reason is
-// known.
+// checkRestart explains why the cluster would stay down once its Pods are stopped for a restore. It returns "" if no
+// obstacle is known, and so do the functions that it calls.
 func checkRestart(want Spec, seen Observation) string {
 	return cmp.Or(
 		checkOldPods(want, seen),
@@ -146,7 +149,8 @@ func checkRestart(want Spec, seen Observation) string {
 	)
 }
 
-// checkOldPods finds a Pod whose deletion is stuck, or whose successor the operator could not add to the cluster.
+// checkOldPods reports a Pod whose deletion is stuck, or a ready Pod that the operator cannot reach, because the
+// operator could not add that Pod's successor to the cluster either.
 func checkOldPods(want Spec, seen Observation) string {
 	for _, p := range seen.Pods {
 		switch {
@@ -160,7 +164,7 @@ func checkOldPods(want Spec, seen Observation) string {
 	return ""
 }
 
-// checkTemplate finds that no member has served with the template that all new Pods would get.
+// checkTemplate reports that no member has become ready with the template that all new Pods would get.
 func checkTemplate(want Spec, seen Observation) string {
 	proves := func(p Pod) bool { return p.Ready && !seen.outdated(p) }
 	if !slices.ContainsFunc(seen.Pods, seen.outdated) || slices.ContainsFunc(seen.Pods, proves) {
@@ -176,8 +180,8 @@ func checkTemplate(want Spec, seen Observation) string {
 		image, want.Namespace, want.Name, proven)
 }
 
-// checkVolumes finds a member's volume that no new Pod could use. The restore needs the first volume, and its
-// cancellation needs the others.
+// checkVolumes reports a member's volume that no new Pod could use. The restore needs the first volume, and canceling
+// it needs the other volumes.
 func checkVolumes(want Spec, seen Observation) string {
 	for _, c := range seen.Claims {
 		inUse := want.Ordinal(c.Pod) < max(want.Replicas, seen.StatefulSet.Replicas)
@@ -192,8 +196,8 @@ func checkVolumes(want Spec, seen Observation) string {
 	return seen.VolumeNodes.Problem
 }
 
-// checkPendingPods finds a desired member whose Pod Kubernetes does not create or does not schedule. A Pod that has a
-// node may fail because of its data, for which the restore is the remedy.
+// checkPendingPods reports a desired member whose Pod Kubernetes does not create or does not schedule. A failing Pod
+// that has a node is no obstacle, because it may be failing due to its data, which the restore replaces.
 func checkPendingPods(want Spec, seen Observation) string {
 	for _, blocked := range seen.Blocked {
 		p, exists := seen.pod(blocked.Name)
@@ -210,7 +214,8 @@ func checkPendingPods(want Spec, seen Observation) string {
 	return ""
 }
 
-// scaleCommand returns the command that sets the largest odd number of replicas up to a positive limit.
+// scaleCommand returns the kubectl command that scales the cluster to the largest odd number of replicas that does not
+// exceed limit. limit must be positive.
 func scaleCommand(want Spec, limit int32) string {
 	if limit%2 == 0 {
 		limit--

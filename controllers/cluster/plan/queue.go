@@ -6,8 +6,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A new operator brings a new image for all clusters without spec.image. A bad image must not reach them all, so each
-// keeps its image until it has written status.rollout, which it may do while no other cluster blocks:
+// Upgrading the operator changes the default image of all clusters that do not set spec.image. To keep a bad image from
+// reaching all of them, the clusters take turns. A cluster keeps its old image until it has written status.rollout, and
+// it may write that field only while no other cluster's rollout is blocking. For example, with four clusters:
 //
 //	cluster   state before   status.image   status.rollout
 //	a         healthy        new                               done
@@ -15,19 +16,20 @@ import (
 //	c         healthy        old            new, blocking      rolls, or has failed
 //	d         any            old                               waits for c, and is managed as usual
 //
-// A rollout blocks only the rollouts of the same image. So c delays neither a rollback nor a corrected release. It
-// does delay the automatic finalization of a, because the remedy for c may be a rollback of the operator.
+// A rollout blocks only rollouts of the same image, so c delays neither a rollback nor a corrected release. However, c
+// does delay the automatic finalization of the upgrade of a, because the remedy for c may be to roll back the operator.
 
-// BlockingCluster is another cluster whose rollout of the operator's image must end first. The zero value is none.
+// BlockingCluster is another cluster whose rollout of the operator's image must finish first. The zero value means that
+// there is none.
 type BlockingCluster struct {
 	// Name includes the namespace.
 	Name string
-	// Stalled reports that the rollout will not end by itself.
+	// Stalled is true if the rollout will not finish without intervention.
 	Stalled bool
 }
 
-// IsQueued reports whether the cluster keeps its image only because its rollout has not begun. A rollback is never
-// queued, because it may end an outage.
+// IsQueued reports whether the cluster keeps its old image only because its rollout has not started yet. A rollback is
+// never queued, because it may end an outage.
 func (o Observation) IsQueued(want Spec) bool {
 	if !want.FollowsOperator || o.Persisted.Image == "" || o.Persisted.Image == want.Image {
 		return false
@@ -44,15 +46,17 @@ func (o Observation) DependsOnOthers(want Spec) bool {
 	return o.IsQueued(want) || (want.FollowsOperator && o.Persisted.Upgrade != nil)
 }
 
-// orStartOfRollout replaces a step that changes nothing by the start of the cluster's rollout, if that is possible.
+// orStartOfRollout returns s, unless s changes nothing and the queued cluster may start its rollout now. In that case
+// it returns the step that writes status.rollout.
 func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	stopped := want.Paused || want.Deleting || want.Replicas == 0
 	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) {
 		return s
 	}
 
-	// A busy cluster may be healthy, so it must not start without blocking the others. In one that is down, for
-	// instance while its nodes start, deleteDeadPods would give all members an untried image at once.
+	// A cluster that is busy with another operation may turn out to be healthy, so it must not start a non-blocking
+	// rollout. A cluster that is down, for example while its nodes are starting, must not start either, because
+	// deleteDeadPods would give all its members the untried image at once.
 	busy := s.Operation != "" && s.Stalled == ""
 	if busy || !seen.Available() {
 		return s
@@ -69,7 +73,7 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// rolloutStatus returns status.image and status.rollout.
+// rolloutStatus computes status.image and status.rollout.
 func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 	switch {
 	case seen.isRolledOut(want):
@@ -77,13 +81,14 @@ func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 	case !want.FollowsOperator || want.Deleting:
 		return seen.Persisted.Image, nil
 	case want.Replicas == 0 && seen.Persisted.Rollout != nil && seen.allMembersHealthy():
-		// Once the Pods have stopped, nothing shows whether the image has failed.
+		// The cluster is about to hibernate. Stop blocking now, because once the Pods have stopped, nothing shows
+		// whether the image has failed.
 		return seen.Persisted.Image, &api.RolloutStatus{Image: seen.Persisted.Rollout.Image}
 	}
 	return seen.Persisted.Image, seen.Persisted.Rollout
 }
 
-// checkQueue finds what the change of the image waits for. A healthy cluster stays ready meanwhile.
+// checkQueue reports what a queued image change is waiting for. A healthy cluster stays ready in the meantime.
 func checkQueue(s *situation) finding {
 	if s.step.Acts() || !s.seen.IsQueued(s.want) {
 		return finding{}

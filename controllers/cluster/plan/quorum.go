@@ -9,29 +9,29 @@ import (
 // quorum returns the majority of n voters.
 func quorum(n int) int32 { return int32(admin.Majority(n)) }
 
-// budget returns how many of n voters the PodDisruptionBudget keeps available: a quorum. For one or two voters it is
-// one less than n: such a cluster tolerates no disruption, and a budget of its quorum would block the drain of a node
-// forever. The cluster is unavailable until the evicted member is back.
+// budget returns the PodDisruptionBudget's minAvailable for n voters, which is normally a quorum. For one or two voters
+// it is n-1: such a cluster tolerates no disruption, so requiring a quorum would block a node drain forever. The
+// cluster is then unavailable until the evicted member is back.
 func budget(n int) int32 { return min(quorum(n), int32(max(n-1, 0))) }
 
-// budgetFor returns how many voters the PodDisruptionBudget must keep available for a membership. Both configurations
-// count while it is joint.
+// budgetFor returns the minAvailable that membership m needs. During a joint consensus change, it is the larger of the
+// values for the old and the new configuration.
 func budgetFor(m *Membership) int32 {
 	return max(budget(len(m.Voters())), budget(len(m.OldVoters())))
 }
 
-// keepsUp reports whether a member has answered the leader recently and has caught up. A learner that has not
-// caught up counts as failed, and so does an unreachable member.
+// keepsUp reports whether the member with the given ID has responded to the leader recently and has caught up. Quorum
+// calculations count all other members as failed, including learners that have not caught up.
 func keepsUp(leader Pod, id string) bool { return leader.Report.KeepsUp(id) }
 
-// progress returns the leader's view of another member.
+// progress returns the leader's replication progress for the member with the given ID.
 func progress(leader Pod, id string) admin.Progress {
 	p, _ := leader.Report.ProgressOf(id)
 	return p
 }
 
-// withObstacle returns the end of a message that names the first of some members to which the leader cannot connect,
-// and why; empty if there is none.
+// withObstacle returns a message suffix that explains why the leader cannot connect to a member. It describes the first
+// such member among ids, and returns "" if there is none.
 func withObstacle(leader Pod, ids ...string) string {
 	for _, id := range ids {
 		if why := progress(leader, id).Obstacle; why != "" {
@@ -41,21 +41,21 @@ func withObstacle(leader Pod, ids ...string) string {
 	return ""
 }
 
-// keepsQuorum reports whether the voters before a change and the voters after it both have a quorum without the members
-// that have failed or are to be disrupted.
+// keepsQuorum reports whether the voters before a change and the voters after it both still have a quorum, not counting
+// failed members and the members in disrupted.
 func keepsQuorum(leader Pod, before, after, disrupted []string) bool {
 	return countKeepingUp(leader, before, disrupted) >= quorum(len(before)) &&
 		countKeepingUp(leader, after, disrupted) >= quorum(len(after))
 }
 
-// terminatingMembers returns the IDs of the members whose Pod is being deleted. They still answer the leader, but not
-// for long.
+// terminatingMembers returns the IDs of the members whose Pod is being deleted. They may still respond to the leader,
+// but not for long.
 func (o Observation) terminatingMembers() []string {
 	return o.memberIDs(func(p Pod) bool { return p.Terminating })
 }
 
-// membersBeingDeleted returns the IDs of the members whose Pod or volume claim is being deleted. Kubernetes deletes a
-// claim once its Pod has stopped: such a member votes, but must not be counted on.
+// membersBeingDeleted returns the IDs of the members whose Pod or claim is being deleted. Kubernetes deletes a claim
+// only once its Pod has stopped, so such a member still votes, but cannot be relied on.
 func (o Observation) membersBeingDeleted() []string {
 	return o.memberIDs(func(p Pod) bool {
 		claim, _ := o.claim(p.Name)
@@ -63,8 +63,8 @@ func (o Observation) membersBeingDeleted() []string {
 	})
 }
 
-// memberIDs returns the IDs of the members in the selected Pods, as they report them. If a member does not answer, its
-// ID is taken from the membership, where a name can have two IDs while a member is being replaced.
+// memberIDs returns the IDs that the members report in the Pods that which selects. If a member does not respond, its
+// ID is looked up by name in the membership. That can yield two IDs while the member is being replaced.
 func (o Observation) memberIDs(which func(Pod) bool) []string {
 	var ids []string
 	m := o.Membership()
@@ -81,6 +81,7 @@ func (o Observation) memberIDs(which func(Pod) bool) []string {
 	return ids
 }
 
+// countKeepingUp returns how many of voters keep up with the leader and are not in disrupted.
 func countKeepingUp(leader Pod, voters, disrupted []string) int32 {
 	var n int32
 	for _, id := range voters {
@@ -91,7 +92,7 @@ func countKeepingUp(leader Pod, voters, disrupted []string) int32 {
 	return n
 }
 
-// without returns ids without those in dropped.
+// without returns a copy of ids with the IDs in dropped removed.
 func without(ids, dropped []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(dropped, id) })
 }

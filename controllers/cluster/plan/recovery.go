@@ -12,20 +12,26 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A recovery from a lost quorum has these fences:
+// A recovery resolves a permanent quorum loss. It turns the volume of one member, the survivor, into a new
+// single-member cluster, which the other members then join with empty data. Writes that the survivor lacks are lost, so
+// the operator first shows a plan in status.recovery, and the user confirms it by copying the plan's ID into the spec.
+// The recovery then goes through the phases Stopping, Running, Starting and Complete.
 //
-//   - The disks that answer cannot form a quorum, and the facts are the same in two observations several elections
-//     apart.
-//   - The survivor has the newest log of all usable disks, and a person has confirmed a plan for exactly these facts.
-//   - Writes that may still exist elsewhere are discarded only if that person has accepted it, see discardedCopies.
-//   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old members and
-//     new ones reject each other forever.
-//   - No Pod starts again before its template names the old cluster as abandoned. Otherwise old members that return
+// These safeguards prevent needless data loss and split brain:
+//
+//   - The members that respond cannot form a quorum, and their state is the same in two observations that are several
+//     election timeouts apart.
+//   - The survivor has the newest log of all usable disks, and the user has confirmed a plan for exactly this state.
+//   - Writes that may still exist elsewhere are discarded only if the user has accepted that (see discardedCopies).
+//   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old and new
+//     members reject each other forever.
+//   - No Pod starts again before its template lists the old cluster as abandoned. Otherwise, old members that return
 //     could form their old quorum behind the same Service.
 //
-// Each step follows from status.recovery and the observation, so the operator can be interrupted at any time.
+// Each step depends only on status.recovery and the observation, so the operator can be interrupted at any time.
 
-// minObservationGap is the least time between the two observations, beside three election timeouts.
+// minObservationGap is the minimum time between the two observations. They are also at least three election timeouts
+// apart.
 const minObservationGap = 3 * time.Second
 
 // requestsRecovery reports whether the spec requests a recovery of the current cluster.
@@ -36,13 +42,13 @@ func requestsRecovery(want Spec, seen Observation) bool {
 	return !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
 }
 
-// isRecovered reports whether a recovery has created the present cluster.
+// isRecovered reports whether the current cluster was created by a recovery.
 func (o Observation) isRecovered() bool {
 	return o.Persisted.Recovery != nil && o.Persisted.Recovery.NewClusterID == o.Persisted.ClusterID
 }
 
-// proposeRecovery answers spec.recovery while there is no quorum: with a refusal, with a plan, or by beginning a
-// confirmed one.
+// proposeRecovery returns the step for spec.recovery while there is no quorum. It rejects the request, publishes a
+// plan, or starts the recovery once the plan is confirmed.
 func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	s := Step{Action: None{}, Reason: api.ReasonRecoveryPlanned, Stalled: api.ReasonQuorumLost}
 	status := seen.Persisted.Recovery
@@ -91,7 +97,8 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	}
 }
 
-// checkRecovery returns why spec.recovery must not be performed; empty if it may.
+// checkRecovery explains why spec.recovery must not be performed. It returns "" if the recovery may proceed, and so do
+// the check functions that it calls.
 func checkRecovery(want Spec, seen Observation) string {
 	r, m := want.Recovery, seen.Membership()
 	survivor, _ := seen.pod(string(r.Survivor))
@@ -117,7 +124,7 @@ func checkRecovery(want Spec, seen Observation) string {
 	)
 }
 
-// checkSurvivor returns why the volume of a member cannot become the new cluster; empty if it can.
+// checkSurvivor explains why the survivor's volume cannot become the new cluster.
 func checkSurvivor(seen Observation, survivor Pod) string {
 	claim, _ := seen.claim(survivor.Name)
 	disk := survivor.Report.Disk
@@ -134,7 +141,7 @@ func checkSurvivor(seen Observation, survivor Pod) string {
 	return ""
 }
 
-// checkReadyPods finds a member that may be serving clients although it does not answer the operator.
+// checkReadyPods reports a member that may be serving clients although it does not respond to the operator.
 func checkReadyPods(seen Observation) string {
 	for _, p := range seen.Pods {
 		if p.Report == nil && p.Ready && !p.Terminating {
@@ -145,7 +152,7 @@ func checkReadyPods(seen Observation) string {
 	return ""
 }
 
-// checkNewerLogs finds a member that would be a better survivor.
+// checkNewerLogs reports a usable member that has a newer log than the survivor.
 func checkNewerLogs(seen Observation, survivor Pod) string {
 	for _, p := range seen.Pods {
 		if seen.isMember(p) && unusable(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
@@ -156,8 +163,8 @@ func checkNewerLogs(seen Observation, survivor Pod) string {
 	return ""
 }
 
-// checkAbandon returns how to correct spec.recovery.abandon; empty if it names all members but the survivor. It may
-// also name Pods outside the membership, because the status does not always tell them apart.
+// checkAbandon explains how to correct spec.recovery.abandon, unless it lists all members except the survivor. The list
+// may also include Pods outside the membership, because the user cannot always tell them apart in the status.
 func checkAbandon(want Spec, m *Membership, survivor Pod) string {
 	isKept := func(name string) bool { return !slices.Contains(want.Recovery.Abandon, api.ObjectName(name)) }
 
@@ -168,7 +175,8 @@ func checkAbandon(want Spec, m *Membership, survivor Pod) string {
 	return ""
 }
 
-// unusable returns why a joined member's disk cannot become a cluster by itself; empty if it can.
+// survivorProblem explains why the disk of the joined member with report r cannot become a cluster on its own. It
+// returns "" if it can.
 func unusable(r *admin.Status) string {
 	switch {
 	case r.Lost > 0:
@@ -190,7 +198,7 @@ func compareLogs(a, b *admin.Status) int {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
 }
 
-// otherMembers returns the names of the members except one, by ordinal.
+// otherMembers returns the names of all members other than except, sorted by ordinal.
 func otherMembers(want Spec, m *Membership, except string) (names []string) {
 	for _, e := range m.Members {
 		if e.Name != except && !slices.Contains(names, e.Name) {
@@ -227,9 +235,9 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	return p
 }
 
-// planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, the end
-// of every log that answers, and the discarded copies. It does not cover terms and incarnations, which change while nothing is
-// written.
+// planHash returns the plan's ID, with which the user confirms it. The hash covers the cluster ID, the members with the
+// survivor first, the end of each responding member's log, and the discarded copies. It omits terms and incarnations,
+// which change even while nothing is written.
 func planHash(seen Observation, members []string, copies []discardedCopy) string {
 	facts := []any{seen.Persisted.ClusterID}
 	for _, name := range members {
@@ -242,11 +250,12 @@ func planHash(seen Observation, members []string, copies []discardedCopy) string
 		facts = append(facts, c.name)
 	}
 
-	// With the prefix, YAML never reads it as a number.
+	// The prefix keeps YAML from parsing the ID as a number.
 	return fmt.Sprintf("plan-%.6x", sha256.Sum256(fmt.Appendln(nil, facts...)))
 }
 
-// describeEvidence returns what is known about a member's disk, with its last report if it no longer answers.
+// describeEvidence describes what is known about the named member's disk, including its last report if it no longer
+// responds.
 func describeEvidence(seen Observation, name string) string {
 	text := describeVolume(seen, name)
 	pod, _ := seen.pod(name)
@@ -258,7 +267,8 @@ func describeEvidence(seen Observation, name string) string {
 	return fmt.Sprintf("%s; member %s last answered at %s: %s", text, last.MemberID, at, describeLog(last.Status))
 }
 
-// continueRecovery performs a recovery that has begun, and drops a plan that is no longer needed.
+// continueRecovery is the rule that returns the next step of a recovery in progress. It also drops a plan that is no
+// longer needed.
 func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	status := seen.Persisted.Recovery
 	if status == nil || status.Phase == api.PhaseComplete {
@@ -283,8 +293,8 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	return s, seen.Available() || !requestsRecovery(want, seen)
 }
 
-// runRecovery stops the Pods and runs the Job. It can be canceled only until the Job exists: a survivor that is half
-// changed starts in neither cluster.
+// runRecovery returns the next step toward stopping the Pods and running the recovery Job. The recovery can be canceled
+// only until the Job exists, because a half-converted survivor can start in neither the old nor the new cluster.
 func runRecovery(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.Recovery, seen.Job
 	claim, exists := seen.claim(status.Survivor)
@@ -331,8 +341,8 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// checkStopping returns why a recovery that is stopping the Pods must not go on; empty if it may. The Pods then start
-// again, and a request that is still in the spec gets a new plan or a refusal.
+// checkStopping explains why a recovery that is stopping the Pods must be canceled, or returns "" if it may continue.
+// After a cancellation the Pods start again, and a request that is still in the spec gets a new plan or is rejected.
 func checkStopping(want Spec, seen Observation) string {
 	status := seen.Persisted.Recovery
 	switch {
@@ -342,7 +352,7 @@ func checkStopping(want Spec, seen Observation) string {
 		return "a quorum answers"
 	}
 
-	// A member that returns may be too late for the plan, but early enough to save its writes.
+	// A member may have returned after the plan was made. Its writes can still be saved.
 	survivor, _ := seen.pod(status.Survivor)
 	if seen.isMember(survivor) {
 		if why := checkNewerLogs(seen, survivor); why != "" {
@@ -352,8 +362,8 @@ func checkStopping(want Spec, seen Observation) string {
 	return checkPodsStop(seen)
 }
 
-// adoptAbandonedClusters puts the abandoned clusters back into a status that was lost. It precedes applyObjects, which
-// would remove them from the Pod template.
+// adoptAbandonedClusters is the rule that restores the abandoned cluster IDs after the status was lost, from the Pod
+// template or the claims. It must precede applyObjects, which would remove the IDs from the Pod template.
 func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 	var ids []string
 	if seen.StatefulSet != nil {
@@ -377,7 +387,8 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 	}, true
 }
 
-// finishRecovery starts the Pods. The other rules then add the members to the survivor.
+// finishRecovery returns the next step of the phase Starting, which starts the Pods. Other rules then add the members
+// to the survivor's cluster.
 func finishRecovery(want Spec, seen Observation, s Step) Step {
 	status, set := seen.Persisted.Recovery, seen.StatefulSet
 	if set.Revision == "" || !slices.Equal(set.AbandonedClusters, seen.Persisted.AbandonedClusters) {
@@ -396,14 +407,15 @@ func finishRecovery(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// isBlockedAfterRecovery reports whether a recovered cluster lacks voters, and has a Pod that Kubernetes does not run.
+// isBlockedAfterRecovery reports whether a recovered cluster still lacks voters and has a Pod that Kubernetes cannot
+// run.
 func (o Observation) isBlockedAfterRecovery(want Spec) bool {
 	leader, ok := o.Leader()
 	return ok && o.isRecovered() && len(o.Blocked) > 0 && len(leader.membership().Voters()) < int(want.Replicas)
 }
 
-// checkStrandedAfterRecovery says how an abandoned member can join again if its old volume is on a lost node. The
-// operator does not delete that volume by itself, because it may have writes that the recovery has discarded.
+// checkStrandedAfterRecovery tells the user how an abandoned member can rejoin if its old volume is on a lost node. The
+// operator does not delete that volume itself, because the volume may hold writes that the recovery has discarded.
 func checkStrandedAfterRecovery(s *situation) finding {
 	if !s.step.Waiting() || !s.seen.isBlockedAfterRecovery(s.want) {
 		return finding{}

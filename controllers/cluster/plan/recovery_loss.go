@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// A recovery keeps only what the survivor has. Writes that were only on destroyed volumes are lost in any case. But a
-// write that still exists somewhere must not be discarded merely because its holder is silent. With the survivor db-0
-// at revision 90:
+// A recovery from quorum loss keeps only the data of one member, the survivor. Writes that existed only on destroyed
+// volumes are lost in any case. However, a write that still exists somewhere must not be discarded merely because the
+// member that has it is silent, that is, does not respond to the operator. For a survivor db-0 at revision 90:
 //
 //	other copy                                      the recovery
 //	a volume that is empty, damaged or deleted      proceeds: nothing can return
@@ -17,18 +17,19 @@ import (
 //	any other silent member                         needs spec.recovery.acceptDataLoss
 //	an archive at revision 95, or unreadable        needs spec.recovery.acceptDataLoss
 //
-// A restore in place of the latest state has the same rules for silent members.
+// An in-place restore to the latest state treats silent members in the same way.
 //
-// Invariant: the plan names every silent volume, and the archive if it may be newer, and its hash covers these names.
-// Between the operator's last observation and the end of the Pods, only the members on those volumes can form a quorum.
-// So whatever they acknowledge in that time is a loss that the confirmed plan has stated, too.
+// Invariant: the plan lists every silent volume, and the archive if it may be newer, and the plan's hash covers this
+// list. Between the operator's last observation and the moment when the Pods stop, only the members on those volumes
+// can form a quorum. Any write that they acknowledge in that time is therefore a loss that the confirmed plan has
+// announced.
 
-// discardedCopy is an archive, or a group of volumes, that may have writes which the survivor lacks.
+// discardedCopy is the archive, or a group of volumes, that may hold writes that the survivor lacks.
 type discardedCopy struct {
-	// name identifies the copy in the hash of the plan.
+	// name identifies the copy in the plan's hash.
 	name string
-	// loss says why the copy may be newer. remedy says how to keep its writes; it is empty if a person has declared the
-	// copy as lost.
+	// loss explains why the copy may be newer. remedy explains how to keep its writes, and is empty if an administrator
+	// has declared the copy lost.
 	loss, remedy string
 }
 
@@ -41,7 +42,7 @@ func discardedCopies(want Spec, seen Observation, survivor Pod) []discardedCopy 
 	return copies
 }
 
-// discardedVolumes returns the volumes of the members that do not answer.
+// discardedVolumes returns the volumes of the members that do not respond, as discarded copies.
 func discardedVolumes(want Spec, seen Observation) (copies []discardedCopy) {
 	silent, outOfService := silentVolumes(want, seen)
 	if silent != "" {
@@ -61,9 +62,9 @@ func discardedVolumes(want Spec, seen Observation) (copies []discardedCopy) {
 	return copies
 }
 
-// silentVolumes lists the members that do not answer, and whose volumes may have data. Those whose volumes only
-// out-of-service nodes can reach are listed separately. A network volume is not among them, because its Pod is about
-// to start on another node.
+// silentVolumes returns two comma-separated lists of the members that do not respond and whose volumes may hold data.
+// outOfService lists the members whose volumes only out-of-service nodes can reach, and mayReturn lists the others. A
+// member with a network volume is in mayReturn, because its Pod is about to start on another node.
 func silentVolumes(want Spec, seen Observation) (mayReturn, outOfService string) {
 	pods := seen.StatefulSet.Replicas
 	if m := seen.Membership(); m != nil {
@@ -86,8 +87,9 @@ func silentVolumes(want Spec, seen Observation) (mayReturn, outOfService string)
 	return strings.Join(returning, ", "), strings.Join(lost, ", ")
 }
 
-// newerArchive compares the archive with the survivor. It does not use status.archive, which ends at the last report of
-// a leader: a majority beyond a partition may have archived many writes since.
+// newerArchive reports whether the archive may hold writes that the survivor lacks. It uses the end of the archive as
+// read by the survivor. status.archive would be unsafe, because it shows only the last report from a leader, and a
+// majority on the other side of a partition may have archived many writes since.
 func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 	end := survivor.Report.ArchiveEnd
 	switch {
@@ -123,9 +125,9 @@ func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 		remedy: fmt.Sprintf("restore it with kubectl raft restore -n %s %s", want.Namespace, want.Name),
 	}
 
-	// The recovery also keeps the entries that the survivor does not know to be committed. They may be the archived
-	// writes, but also the empty entry of a new leader, or entries of a deposed one. The archive has no log positions
-	// that would tell.
+	// The recovery also keeps the log entries that the survivor does not know to be committed. These may be the
+	// archived writes, but they may also be a new leader's empty entry, or entries from a deposed leader. The archive
+	// contains no log positions that could decide this.
 	if unapplied := int64(report.Last - report.Applied); missing <= unapplied {
 		archive.loss = fmt.Sprintf("the archive may have later writes: %s, and it is unknown whether its %d "+
 			"further log entries contain those writes", lead, unapplied)
@@ -133,8 +135,8 @@ func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 	return archive, missing > 0
 }
 
-// checkDiscarded returns which writes could still be kept; empty if there are none, or if the request accepts their
-// loss. field is the request's field in the spec.
+// checkDiscarded explains which of the copies could still be saved, and how. It returns "" if none can be saved, or if
+// the user has accepted the loss. field is the name of the request's field in the spec.
 func checkDiscarded(copies []discardedCopy, accepted bool, field string) string {
 	var avoidable []string
 	for _, c := range copies {
@@ -150,8 +152,8 @@ func checkDiscarded(copies []discardedCopy, accepted bool, field string) string 
 		"or set spec.%s.acceptDataLoss", strings.Join(avoidable, "; "), field)
 }
 
-// discardedByRestore returns the volumes that a restore in place would discard although the person may not expect it.
-// That is the case only for the latest state of the cluster's own history. Any other state is older on purpose.
+// discardedByRestore returns the volumes whose loss in an in-place restore the user may not expect. That applies only
+// to a restore of the latest state of the cluster's own history. Any other state is older on purpose.
 func discardedByRestore(want Spec, seen Observation) []discardedCopy {
 	r := want.InPlace.Request
 	namesState := r.Time != "" || r.Revision != 0 || r.BackupName != ""
@@ -162,7 +164,7 @@ func discardedByRestore(want Spec, seen Observation) []discardedCopy {
 	return discardedVolumes(want, seen)
 }
 
-// describeLoss returns which writes a recovery loses, and where they are known to have been or may still be.
+// describeLoss describes which writes a recovery loses, and where those writes were last seen or may still exist.
 func describeLoss(want Spec, seen Observation, survivor Pod, members []string) string {
 	text := fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged",
 		survivor.Report.Last, survivor.Name)

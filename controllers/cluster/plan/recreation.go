@@ -6,32 +6,33 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Recreation names the objects that a step deletes, or begins to delete, so that they are recreated. The zero value
-// names none.
+// Recreation identifies the objects that a step deletes, or starts to delete, in the expectation that they are
+// recreated. The zero value identifies no objects.
 //
-// The caller of Next asks the API server whether it would accept their successors. If not, it adds the answer to
-// Observation.Refused and plans again. The step is then withheld, and the rules after it take their turn: a refused
-// rollout does not keep a learner from being promoted.
+// Before performing such a step, the caller of Next asks the API server with a dry run whether it would accept the new
+// objects. If not, the caller adds the error to Observation.Refused and plans again. The step is then withheld, and the
+// later rules are tried instead. For example, a rejected rollout does not keep a learner from being promoted.
 type Recreation struct {
-	// Member has the Pod and the claim.
+	// Member is the name of the member to which the Pod and the claim belong.
 	Member string
-	// With StatefulSet, the claim is one from the template of the new StatefulSet.
+	// Pod, Claim and StatefulSet select the objects. If StatefulSet is set, Claim refers to a claim created from the
+	// new StatefulSet's template.
 	Pod, Claim, StatefulSet bool
 }
 
-// newPod is the recreation of a member's Pod.
+// newPod returns the Recreation of the member's Pod.
 func newPod(member string) Recreation { return Recreation{Member: member, Pod: true} }
 
-// newMember is the recreation of a member's Pod and claim.
+// newMember returns the Recreation of the member's Pod and claim.
 func newMember(member string) Recreation { return Recreation{Member: member, Pod: true, Claim: true} }
 
-// withholding skips the steps whose recreation is refused, and remembers the first of them.
+// withholding skips the steps whose Recreation the API server has rejected, and remembers the first skipped step.
 type withholding struct {
 	refused map[Recreation]string
 	first   *Step
 }
 
-// allows reports whether a step may be returned.
+// allows reports whether s may be performed. If not, it remembers s for explain.
 func (w *withholding) allows(s Step) bool {
 	if !s.Acts() || w.refused[s.Recreates] == "" {
 		return true
@@ -42,7 +43,8 @@ func (w *withholding) allows(s Step) bool {
 	return false
 }
 
-// explain makes a step that does nothing say what is withheld, and why. What needs a person more urgently stays.
+// explain changes a step that performs no action so that it reports the withheld step and the reason. A step that is
+// already stalled is returned unchanged, because its problem is more urgent.
 func (w *withholding) explain(s Step) Step {
 	if w.first == nil || s.Acts() || s.Stalled != "" {
 		return s

@@ -8,18 +8,19 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A member whose data is not lost is replaced on request, after the loss of its node, or for another StorageClass. The
-// steps are the same: beginReplacement removes it from the membership, deleteReplacedMember deletes its volume claim
-// and its Pod, and a new member with its name joins in the usual way.
+// A member that has not reported its data as lost is replaced for one of three causes: the user requests it, its node
+// is lost, or it needs another StorageClass. The steps are always the same. beginReplacement removes the member from
+// the membership, deleteReplacedMember deletes its claim and its Pod, and a new member with the same name then joins as
+// a learner.
 
-// Causes of a replacement, for messages.
+// These phrases describe the cause of a replacement in messages.
 const (
 	causeRequest  = "as requested by the annotation raftsman.dev/replace-member"
 	causeNodeLoss = "after the loss of its node"
 	causeClass    = "to move it to a different StorageClass"
 )
 
-// replaceMember begins to replace the member that a person has named.
+// replaceMember is the rule that starts to replace the member that the user has specified in an annotation.
 func replaceMember(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	e, member := m.Find(want.ReplaceMember)
 	if !member {
@@ -28,8 +29,9 @@ func replaceMember(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	return beginReplacement(want, seen, leader, e, causeRequest)
 }
 
-// replaceAfterNodeLoss begins to replace a member whose node has been lost for longer than the spec tolerates. A member
-// that still answers the leader stays: its node may have lost only its kubelet, or the way to the control plane.
+// replaceAfterNodeLoss is the rule that starts to replace a member whose node has been lost for longer than the spec
+// allows. A member that still responds to the leader is kept, because its node may have lost only its kubelet, or its
+// connection to the control plane.
 func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if want.ReplaceAfterNodeLoss == 0 {
 		return Step{}, false
@@ -47,8 +49,8 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 	return Step{}, false
 }
 
-// beginReplacement removes a desired member while all others are healthy. If it is the leader, it transfers leadership
-// first.
+// beginReplacement returns the step that removes the desired member e from the membership, or false if that is not safe
+// now (see canReplace). If e is the leader, the step transfers leadership first.
 func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, cause string) (Step, bool) {
 	if !seen.Persisted.Initialized || !want.isDesired(e.Name) || !canReplace(seen, leader, e) {
 		return Step{}, false
@@ -70,8 +72,8 @@ func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, c
 	return s, true
 }
 
-// canReplace reports whether the cluster can do without a member: it does not vote, or at least two others do and all
-// of them are healthy. See healthObstacle for the exception.
+// canReplace reports whether the cluster can do without member e. That is the case if e is not a voter, or if there are
+// at least two other voters and all of them are healthy. healthObstacle describes the exception for unhealthy voters.
 func canReplace(seen Observation, leader Pod, e admin.Member) bool {
 	if !isVoter(e) {
 		return true
@@ -82,8 +84,8 @@ func canReplace(seen Observation, leader Pod, e admin.Member) bool {
 	return len(rest) > 1 && !slices.ContainsFunc(rest, missing) && seen.healthObstacle(leader, e.ID) == ""
 }
 
-// deleteReplacedMember deletes the volume claim and then the Pod of a member that is being replaced, after its removal
-// from the membership.
+// deleteReplacedMember is the rule that deletes the claim and then the Pod of a member that is being replaced, after
+// the member has been removed from the membership.
 func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
@@ -110,8 +112,8 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 	return Step{}, false
 }
 
-// recreationOfVolume returns the renewal that deleteVolumeThenPod begins. Once the claim is being deleted, nothing is
-// left to keep.
+// recreationOfVolume returns the Recreation that deleteVolumeThenPod starts for p. Once the claim is being deleted, it
+// returns the zero value, because withholding the step could no longer save the volume.
 func recreationOfVolume(seen Observation, p Pod) Recreation {
 	if c, _ := seen.claim(p.Name); c.Terminating {
 		return Recreation{}
@@ -119,8 +121,8 @@ func recreationOfVolume(seen Observation, p Pod) Recreation {
 	return newMember(p.Name)
 }
 
-// replacementCause returns why a Pod needs a new volume. It is empty if the Pod needs none, or if the volume may still
-// belong to a member or to another program.
+// replacementCause returns the reason why Pod p needs a new volume. It returns "" if the Pod needs none, or if the
+// volume may still belong to a member or to another program.
 func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) string {
 	m := leader.membership()
 	mayBeMember := slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Name == p.Name })
@@ -139,14 +141,14 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 	return ""
 }
 
-// hasTwoCopies reports whether at least two healthy voters have the data. With fewer, as after a recovery, the volume
-// of a former member may still be needed.
+// hasTwoCopies reports whether at least two voters keep up with the leader, counting the leader itself. With fewer, for
+// example after a recovery, a former member's volume may still be needed.
 func hasTwoCopies(leader Pod) bool {
 	return countKeepingUp(leader, leader.membership().Voters(), nil) >= 2
 }
 
-// hasNoOtherData reports whether a Pod's volume is known to be empty, or to hold data of this cluster. Only a person
-// may delete a copy, or the data of another cluster.
+// hasNoOtherData reports whether the volume of p is known to be empty or to hold this cluster's data. Only the user may
+// delete a copied volume, or another cluster's data.
 func (o Observation) hasNoOtherData(p Pod, c Claim) bool {
 	if p.Report == nil {
 		return c.CreatedEmpty
@@ -154,8 +156,9 @@ func (o Observation) hasNoOtherData(p Pod, c Claim) bool {
 	return p.Report.State == admin.StateUnjoined || p.Report.State == admin.StateRemoved || o.isMember(p)
 }
 
-// deletePodsWithoutClaim deletes Pods that are not scheduled and have lost their claim. Such a Pod does not delay the
-// deletion of its claim, and the StatefulSet controller does not notice that until the Pod changes.
+// deletePodsWithoutClaim is the rule that deletes unscheduled Pods that have lost their claim. An unscheduled Pod does
+// not block the deletion of its claim, and the StatefulSet controller does not notice the missing claim until the Pod
+// changes.
 func deletePodsWithoutClaim(_ Spec, seen Observation) (Step, bool) {
 	for _, p := range seen.Pods {
 		if !p.Unscheduled || p.Terminating {
@@ -173,7 +176,7 @@ func deletePodsWithoutClaim(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// pendingReplacement reports why the member to replace is still in the membership.
+// pendingReplacement is the rule that explains why the member that the user wants replaced is still in the membership.
 func pendingReplacement(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	e, member := m.Find(want.ReplaceMember)
 	return Step{

@@ -12,18 +12,34 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Restore is the restore with which a cluster that is not initialized begins, see api.RaftCluster.InitialRestore.
+// This file has the rules that create a new cluster from a backup. status.restore.phase records the progress:
+//
+//	Running   All Pods are stopped, and a Job restores the backup onto the first member's volume.
+//	Failed    The Job has failed. The restore continues once the user corrects the spec or deletes the Job.
+//	Starting  The Job has succeeded. The operator deletes it and starts the Pods.
+//	Complete  The other rules add the remaining members, and then open the cluster to clients.
+//
+// A restore never overwrites data. It starts either after all members have reported empty volumes (beginRestore), or
+// while no member has a volume at all (restoreBeforePods). An in-place restore (inplace.go) runs its Job with the same
+// functions.
+
+// Restore describes the backup to restore (see api.RaftCluster.InitialRestore).
 type Restore struct {
-	// Spec has the location, also if the RaftCluster names only a RaftBackup. Problem says why it is unknown.
+	// Spec always includes the backup location, even if the RaftCluster refers only to a RaftBackup. If the restore
+	// cannot be resolved, Problem explains why.
 	Spec    api.RestoreSpec
 	Problem string
-	// Digest changes with everything in the RaftCluster that may make a failed restore succeed.
+	// Digest is a hash of all RaftCluster fields whose change could make a failed restore succeed. A new digest leads
+	// to a new Job.
 	Digest string
 }
 
-// restoreGoesFirst reports whether the Pods must not start before the restore. Kubernetes binds a new volume to the
-// node or zone of its first Pod. If the backups are on a volume, only the Job's Pod is sure to run where they are.
-// Without claims there is no data to keep, so no member needs to report an empty volume.
+// restoreGoesFirst reports whether the restore Job must run before any member's Pod is created.
+//
+// Kubernetes binds a new volume to the node or zone of the first Pod that uses it. If the backups are on a volume, only
+// the Job's Pod is certain to be scheduled where it can reach them, so the Job must come first. The same applies while
+// the backup location is still unknown. Skipping the members' reports is safe only if there are no claims, and
+// therefore no data to keep.
 func restoreGoesFirst(want Spec, seen Observation) bool {
 	if want.Restore == nil || seen.Persisted.ClusterID != "" || len(seen.Claims) > 0 || len(seen.Pods) > 0 {
 		return false
@@ -33,7 +49,7 @@ func restoreGoesFirst(want Spec, seen Observation) bool {
 
 func restoresFromVolume(r *api.RestoreSpec) bool { return r.From != nil && r.From.Volume != nil }
 
-// restoreBeforePods begins a restore that must precede the Pods.
+// restoreBeforePods is the rule that starts a restore that must run before the Pods are created.
 func restoreBeforePods(want Spec, seen Observation) (Step, bool) {
 	if !restoreGoesFirst(want, seen) || seen.StatefulSet.Replicas > 0 {
 		return Step{}, false
@@ -51,8 +67,9 @@ func restoreBeforePods(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// beginRestore takes the place of requestBootstrap. So a restore begins only when all volumes are empty, and a
-// RaftCluster that is applied again to its old volumes keeps their data.
+// beginRestore returns the step that starts a restore. requestBootstrap calls it instead of bootstrapping, after all
+// members have reported empty volumes. A RaftCluster that is recreated on top of its old volumes therefore keeps their
+// data.
 func beginRestore(want Spec) Step {
 	s := Step{
 		Reason:    api.ReasonRestoring,
@@ -66,7 +83,7 @@ func beginRestore(want Spec) Step {
 	return s
 }
 
-// failedRestore turns s into a step that waits for a person.
+// failedRestore turns s into a step that changes nothing, and asks the user to resolve problem.
 func failedRestore(s Step, problem string) Step {
 	s.Action = None{}
 	s.Reason = api.ReasonRestoreFailed
@@ -75,8 +92,9 @@ func failedRestore(s Step, problem string) Step {
 	return s
 }
 
-// continueRestore performs a restore that has begun. The restored member is closed to clients. The cluster then grows
-// like a new one, and is restored again if it loses that member before it is initialized.
+// continueRestore is the rule that returns the next step of a restore in progress. The restored member starts closed to
+// clients, and the cluster then grows like any new cluster. If it loses that member before it is initialized, the
+// backup is restored again.
 func continueRestore(want Spec, seen Observation) (Step, bool) {
 	status := seen.Persisted.Restore
 	if !status.InProgress() {
@@ -98,7 +116,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// restoredMessage says which state a restore has returned, and what the user should know about it.
+// restoredMessage describes the state that a restore has produced, including any warnings for the user.
 func restoredMessage(r api.RestoreStatus) string {
 	if r.StartedEmpty {
 		return "spec.backup.target has no backups of this cluster, so it starts empty"
@@ -116,7 +134,7 @@ func restoredMessage(r api.RestoreStatus) string {
 		fmt.Sprint("the cluster continues at revision ", r.NewRevision),
 	}
 
-	if r.Salvage != "" { // it comes first, because an event may cut off the end of the message
+	if r.Salvage != "" { // put this first, because an event may truncate the message
 		parts = slices.Insert(parts, 0, r.Salvage)
 	}
 	if r.SignaturesVerified == nil || !*r.SignaturesVerified {
@@ -128,9 +146,10 @@ func restoredMessage(r api.RestoreStatus) string {
 	return strings.Join(append(parts, r.Warnings...), "; ")
 }
 
-// runRestore stops the Pods, runs the Job on the volume of the first member, and records its result.
+// runRestore returns the next step in the phases Running and Failed. Once the Job has succeeded, that step records the
+// Job's result and enters the phase Starting.
 func runRestore(want Spec, seen Observation, s Step) Step {
-	if want.Restore == nil { // the API server rejects its removal
+	if want.Restore == nil { // the API server rejects removing the field, so this should not happen
 		return failedRestore(s, "spec.bootstrap.restore is missing: delete the RaftCluster")
 	}
 	if seen.Job == nil && want.Restore.Problem != "" {
@@ -150,8 +169,8 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// runRestoreJob returns the steps that stop all Pods, prepare a member's volume and run a restore on it, as changes of
-// s. It returns false once that Job has succeeded.
+// advanceRestoreJob returns the next step for a restore Job that has not succeeded yet. It prepares the member's
+// volume, runs the Job, and handles the Job's failure.
 func runRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
 	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
 	claim, hasClaim := seen.claim(run.Member)
@@ -168,7 +187,9 @@ func runRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool)
 	return followRestoreJob(want, seen, s, run)
 }
 
-// key returns the key of the Job on a claim. A volume that has grown gets a new Job.
+// restoreJobKey returns the RunJob.Key for a restore onto claim. task identifies what is restored. If volumes grow
+// automatically, the key includes the claim's size, so that a Job that ran out of space is replaced once the volume has
+// grown.
 func (r RunJob) key(want Spec, claim Claim) string {
 	if want.MaxStorage.IsZero() {
 		return r.Key
@@ -176,7 +197,8 @@ func (r RunJob) key(want Spec, claim Claim) string {
 	return r.Key + "-" + claim.Size.String()
 }
 
-// restoredSize returns the size of a new volume for a restore. The volumes of an initialized cluster may have grown.
+// restoredSize returns the size of a new volume for a restore. In an initialized cluster, the volumes may have grown
+// beyond the size in the spec.
 func (o Observation) restoredSize(want Spec) resource.Quantity {
 	if !o.Persisted.Initialized {
 		return want.Storage
@@ -184,7 +206,7 @@ func (o Observation) restoredSize(want Spec) resource.Quantity {
 	return larger(want.Storage, o.StatefulSet.Storage)
 }
 
-// awaitsExpansion reports whether a Pod that starts now would get less than the requested size.
+// awaitsExpansion reports whether a Pod that started now would get a smaller volume than the claim requests.
 func (c Claim) awaitsExpansion() bool {
 	return c.Bound && c.Capacity.Cmp(c.Size) < 0 && !c.FileSystemResizePending
 }
@@ -215,8 +237,8 @@ func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bo
 	return s, false
 }
 
-// restoredStatus returns the status after a Job has succeeded. The result is empty if its Pod was deleted before it was
-// read.
+// restoredStatus converts the result of a successful Job into status.restore. The result r is empty if the Job's Pod
+// was deleted before the operator could read it.
 func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 	status := &api.RestoreStatus{
 		Phase:        api.PhaseStarting,
@@ -238,8 +260,9 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 	return status
 }
 
-// jobPhase returns the phase of a restore or a recovery after a step. failed reports that the step waits for a person
-// to correct it. A step of another kind, such as a pause, says nothing about the Job.
+// jobPhase returns the phase to show for a restore or a recovery, given its previous phase and the current step. It
+// switches only between Running and Failed. failed is true if the step waits for the user to fix the Job's failure. An
+// unrelated step, such as a pause, leaves the phase unchanged.
 func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
 	continues := slices.Contains([]string{api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering,
 		api.ReasonPodBlocked}, step.Reason)
@@ -253,7 +276,7 @@ func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
 	return before
 }
 
-// describeRecovery shows whether the Job of a recovery has failed.
+// describeRecovery updates the phase in status, which may be nil, to show whether the recovery Job has failed.
 func describeRecovery(status *api.RecoveryStatus, step Step) {
 	if status != nil {
 		failed := step.Operation == api.OperationRecover && step.Stalled == api.ReasonQuorumLost
@@ -261,7 +284,7 @@ func describeRecovery(status *api.RecoveryStatus, step Step) {
 	}
 }
 
-// describeRestore shows whether a restore has failed, and sets its message.
+// describeRestore updates the phase, the Job error and the message in status, which may be nil.
 func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) {
 	if status == nil {
 		return

@@ -7,9 +7,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// rollingUpdate replaces Pods with an outdated revision one by one: unready Pods first, then in the order of
-// firstToDisrupt, and the leader only after it has transferred leadership. The next Pod is replaced only when all other
-// members are healthy, or healthObstacle tolerates them.
+// rollingUpdate is the rule that replaces Pods with an outdated revision, one at a time. Pods that are not ready go
+// first, and the rest follow in the order of firstToDisrupt. The leader transfers leadership before it is replaced. The
+// next Pod is replaced only when all other members are healthy, or healthObstacle tolerates them.
 func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	next, ok := nextToUpdate(seen, leader)
 	if !ok {
@@ -44,7 +44,7 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		budgetMissesMember = budgetMissesMember || heldBack
 
 		serves := !p.Terminating && (p.Ready || heldBack) && p.Report != nil && keepsUp(leader, p.Report.MemberID)
-		tolerated := !p.Terminating && p.isImpaired() // by healthObstacle
+		tolerated := !p.Terminating && p.isImpaired() // healthObstacle has accepted it above
 		if p.Name != next.Name && !serves && !tolerated {
 			return s.wait("waiting for %s to be healthy before %s is updated%s",
 				p.Name, next.Name, withReason(p.NotReadyReason))
@@ -57,32 +57,34 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	if next.Name == leader.Name && len(voters) > 1 {
 		return transferLeadership(seen, leader, without(voters, []string{leader.Report.MemberID}), s), true
 	}
-	// A cluster of one or two members tolerates no disruption, so the budget would always refuse the eviction. This
-	// disruption is intended, because a person has changed the template. The budget also misses the members of Pods
-	// that are held back, and those that send their clients away but keep the log.
+	// Delete the Pod instead of evicting it if the PodDisruptionBudget would wrongly block the update. A cluster with
+	// one or two members tolerates no disruption, but this disruption is intended, because the user has changed the
+	// template. The budget also fails to count members that do take part in the quorum although their Pods are not
+	// ready: members that are held back (see isHeldBack), and members that turn clients away but still replicate the
+	// log.
 	if len(voters) <= 2 || budgetMissesMember {
 		s.Action = DeletePod{Pod: next, StatefulSet: seen.StatefulSet}
 	}
 	return s, true
 }
 
-// isHeldBack reports whether an outdated Pod is not ready although its member is. A sidecar or a readiness gate of its
-// template can cause that in all Pods at once, and only the update ends it.
+// isHeldBack reports whether p is outdated and not ready, although its member is ready. A sidecar or a readiness gate
+// in the old template can cause that in all Pods at once, and only the update fixes it.
 func (o Observation) isHeldBack(p Pod) bool {
 	return !p.Ready && o.outdated(p) && p.Report != nil && p.Report.Ready
 }
 
-// evictBeforeDataLoss evicts the Pod of a desired member whose volume claim is being deleted, while the others have a
-// quorum without it. Its data is lost at the next restart anyway, which could come at a worse moment. The member is
-// then replaced.
+// evictBeforeDataLoss is the rule that evicts the Pod of a desired member whose claim is being deleted, provided that
+// the other members have a quorum without it. The member loses its data at the next restart anyway, and that restart
+// could come at a worse moment. Other rules then replace the member.
 func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	voters := m.Voters()
 	if !seen.Persisted.Initialized || len(voters) < 3 {
 		return Step{}, false
 	}
 
-	// No Pod of a closed cluster is ready, so the disruption budget would refuse the eviction. Retrying it would keep
-	// the later rules from adding the voters for which a restored cluster waits.
+	// While the cluster is closed to clients, no Pod is ready, so the PodDisruptionBudget would reject the eviction.
+	// Retrying it would keep the later rules from adding the voters that a restored cluster is waiting for.
 	if !leader.Report.Open {
 		return Step{}, false
 	}
@@ -109,12 +111,12 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 			Recreates: newMember(p.Name),
 		}
 
-		// The transfer comes first. While it has to wait, promoteLearners takes its turn and raises the budget, which
-		// must not be lowered here again.
+		// Transfer leadership before lowering the budget. While the transfer has to wait, promoteLearners runs and
+		// raises the budget, and lowering it here again would start a loop.
 		if p.Name == leader.Name {
 			s = transferLeadership(seen, leader, without(voters, []string{p.Report.MemberID}), s)
 		} else if need := budgetFor(m); *seen.MinAvailable > need {
-			// It was raised for voters that have not joined yet, and would always refuse the eviction.
+			// The budget was raised for voters that have not joined yet, and would reject the eviction forever.
 			s.Action, s.Event = SetMinAvailable{need}, ""
 		}
 		return s, !s.Waiting()
@@ -123,7 +125,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 	return Step{}, false
 }
 
-// nextToUpdate returns the next Pod with an outdated revision to replace.
+// nextToUpdate returns the Pod with an outdated revision that should be replaced next.
 func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	outdated := slices.DeleteFunc(slices.Clone(seen.Pods), func(p Pod) bool { return !seen.outdated(p) })
 	anyImpaired := slices.ContainsFunc(outdated, Pod.isImpaired)
@@ -138,7 +140,7 @@ func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	return next, next.Name != ""
 }
 
-// claimDeletion returns a message if the volume claim of a Pod is being deleted; empty otherwise.
+// claimDeletion returns a warning if the named Pod's claim is being deleted, and "" otherwise.
 func (o Observation) claimDeletion(pod string) string {
 	claim, _ := o.claim(pod)
 	if !claim.Terminating {
@@ -147,7 +149,7 @@ func (o Observation) claimDeletion(pod string) string {
 	return fmt.Sprintf("volume claim %s is being deleted: the data of %s is lost when its Pod stops", claim.Name, pod)
 }
 
-// awaitMembers waits for desired members that are missing, lag behind or are not ready.
+// awaitMembers is the rule that waits for desired members that are missing, lagging or not ready.
 func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if seen.StatefulSet.Revision == "" {
 		return Step{Reason: api.ReasonRollingUpdate}.wait(

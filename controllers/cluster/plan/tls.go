@@ -10,49 +10,52 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TLS is the state of encryption. Package authority computes it, and takes its own steps beside the steps of this
-// package, because certificates must be renewed whatever the members wait for.
+// TLS is the state of the cluster's certificates and client TLS mode. Package authority computes it, and makes its
+// changes independently of the planner's steps, because certificates must be renewed no matter what the planner is
+// waiting for.
 type TLS struct {
-	// WantedClients is the client mode of the spec or its default, PublishedClients the mode in the members' Secret,
-	// and Clients the last one that all members have reported. Each is empty if it is unknown.
+	// These are the client TLS modes: WantedClients from the spec or its default, PublishedClients from the members'
+	// Secret, and Clients as last reported by all members. Each is empty if it is unknown.
 	WantedClients, PublishedClients, Clients api.TLSMode
-	// Pending says why the spec is not in force yet. Refusal says so if a person must act.
+	// Pending explains why the spec is not in force yet. Refusal does the same if the user must intervene.
 	Pending, Refusal string
 	Status           api.TLSStatus
 	Passwords        Passwords
-	// Revoking says why members may still accept a certificate that the spec revokes; empty if none does.
+	// Revoking explains why members may still accept a certificate that the spec revokes. It is empty if no member
+	// does.
 	Revoking string
-	// Unreadable reports that the Secrets could not be read, so that Revoking is unknown.
+	// Unreadable is true if the Secrets could not be read, so that Revoking is unknown.
 	Unreadable bool
 }
 
-// Passwords is the state of the passwords of spec.access.
+// Passwords is the state of the passwords in spec.access.
 type Passwords struct {
-	// Hashes are the hashes by user; nil if they cannot be read. A hash is empty until its Secret has been usable.
+	// Hashes are the password hashes, keyed by user. The map is nil if they cannot be read. A user's hash is empty
+	// until the password's Secret has been usable once.
 	Hashes map[string]string
-	// Problem says why a hash does not match the password in its Secret.
+	// Problem explains why a hash does not match the password in its Secret.
 	Problem string
 }
 
-// Warn adds a problem to the status.
+// Warn appends problem to status.tls.problem.
 func (t *TLS) Warn(problem string) {
 	const maxBytes = 2000
 	all := strings.TrimPrefix(t.Status.Problem+"; "+strings.ReplaceAll(problem, "\n", "; "), "; ")
 	t.Status.Problem = admin.Shorten(all, maxBytes)
 }
 
-// Refuse adds a problem that keeps the spec from taking effect until a person acts.
+// Refuse is like Warn, for a problem that keeps the spec from taking effect until the user intervenes.
 func (t *TLS) Refuse(problem string) {
 	t.Warn(problem)
 	t.Refusal = t.Status.Problem
 }
 
-// PolicyOutdated reports whether the NetworkPolicy has yet to be applied or deleted.
+// PolicyOutdated reports whether the NetworkPolicy still has to be applied or deleted.
 func (o Observation) PolicyOutdated() bool {
 	return slices.ContainsFunc(o.Outdated, func(object OutdatedObject) bool { return object.Kind == "NetworkPolicy" })
 }
 
-// encryption returns the condition Encrypted.
+// encryption computes the Encrypted condition.
 func encryption(seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	status, published := seen.TLS.Status, seen.TLS.PublishedClients
 	if status.Clients == "" {

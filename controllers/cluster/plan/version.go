@@ -11,9 +11,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// minorOf returns the minor version of a version with three numbers, 1.2 of v1.2.3-rc_1, and nil for anything else.
-// Tags of images need not be semantic versions. Patch versions of the same minor version are compatible in both
-// directions.
+// This file decides which image the members run, and rejects unsupported upgrades and rollbacks. It distinguishes the
+// release version of a member, such as 0.3.1, from the cluster version, such as 0.2, which is the minor version whose
+// behavior all members follow. The cluster version rises only when an upgrade is finalized (see finalize.go).
+
+// minorOf returns the minor version of a three-part version, for example 1.2 for v1.2.3-rc_1. It returns nil for any
+// other text, because image tags need not be semantic versions. Patch releases of the same minor version are compatible
+// in both directions.
 func minorOf(text string) *version.Version {
 	numbers, _, _ := strings.Cut(text, "+")
 	numbers, _, _ = strings.Cut(numbers, "-")
@@ -24,13 +28,13 @@ func minorOf(text string) *version.Version {
 	return version.MajorMinor(v.Major(), v.Minor())
 }
 
-// follows reports whether a minor version is the one right after another: the next one, or the first of the next major
-// version.
+// follows reports whether the minor version to directly follows from: it is either the next minor version, or the first
+// minor version of the next major version.
 func follows(to, from *version.Version) bool {
 	return to.EqualTo(from.AddMinor(1)) || to.EqualTo(version.MajorMinor(from.Major()+1, 0))
 }
 
-// isLater reports whether version a is later than b. It is false if one of them is not a version.
+// isLater reports whether version a is later than b. It returns false if either is not a version.
 func isLater(a, b string) bool {
 	if a == b || a == "" || b == "" {
 		return false // the usual case, without parsing
@@ -40,8 +44,8 @@ func isLater(a, b string) bool {
 	return errFirst == nil && errSecond == nil && first.GreaterThan(second)
 }
 
-// clusterVersion returns the highest cluster version that a member has reported; empty if none has. A new cluster gets
-// its version when it is opened.
+// clusterVersion returns the highest cluster version that a member has reported, or "" if none has. A new cluster gets
+// its version when it is opened to clients.
 func (o Observation) clusterVersion() string {
 	reported := ""
 	for _, p := range o.Pods {
@@ -51,7 +55,8 @@ func (o Observation) clusterVersion() string {
 		}
 	}
 
-	// The members that answer may lag behind. If all of them contradict the status, their volumes were rolled back.
+	// The responding members may be lagging, so a higher version in the status wins. Only if all members are healthy
+	// and contradict the status have their volumes been rolled back.
 	known := o.Persisted.ClusterVersion
 	if reported == "" || (isLater(known, reported) && !o.allMembersHealthy()) {
 		return known
@@ -59,10 +64,12 @@ func (o Observation) clusterVersion() string {
 	return reported
 }
 
-// UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. They may run the
-// cluster version and the minor version after it, see finalize.go. A later version that a member already runs is
-// allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked, and
-// custom tags may skip numbers. The spec only supplies the names for a suggested command.
+// UnsupportedUpgrade explains why the members must not be updated to the version wanted, or returns "" if they may.
+// want is used only for the names in a suggested command.
+//
+// Members may run the cluster version or the next minor version (see finalize.go). A later version that some member
+// already runs is allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked,
+// and custom tags may skip numbers.
 func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 	current := seen.clusterVersion()
 	least := current
@@ -85,7 +92,7 @@ func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 	running := seen.runningVersions()
 	from := minorOf(current + ".0")
 	if from == nil && len(running) > 0 {
-		from = running[0] // the status was lost, and no member answers
+		from = running[0] // the status was lost, and no member reports the cluster version
 	}
 	if from == nil || slices.ContainsFunc(running, to.EqualTo) || seen.hasCustomTags() {
 		return ""
@@ -107,7 +114,8 @@ func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 	return ""
 }
 
-// hasCustomTags reports whether a member contradicts the tag of its image, such as 2026.12.1.
+// hasCustomTags reports whether any member reports a different minor version than its image tag suggests, as with a tag
+// like 2026.12.1.
 func (o Observation) hasCustomTags() bool {
 	return slices.ContainsFunc(o.Pods, func(p Pod) bool {
 		if p.Report == nil {
@@ -118,9 +126,10 @@ func (o Observation) hasCustomTags() bool {
 	})
 }
 
-// Image returns the image that the members should have: the image in the spec or, while that is refused, queued or
-// deferred, the last one with which all were healthy. So everything else in the spec takes effect. The StatefulSet's
-// image comes second, because it may be an edit or a failed release.
+// Image returns the image that the members should run. That is the image in the spec, unless it is rejected, queued or
+// deferred. In those cases it is the last image with which all members were healthy, so that the rest of the spec can
+// still take effect. The StatefulSet's image is only the second choice, because it may be a manual edit or a failed
+// release.
 func (o Observation) Image(want Spec) string {
 	if UnsupportedUpgrade(want, want.Version, o) != "" || o.IsQueued(want) || o.deferredImage(want) != "" {
 		return cmp.Or(o.Persisted.Image, o.templateImage(), want.Image)
@@ -128,7 +137,8 @@ func (o Observation) Image(want Spec) string {
 	return want.Image
 }
 
-// unprovenImage returns the image in the spec if the members were last healthy with another one; otherwise empty.
+// unprovenImage returns the image in the spec if the members were last healthy with a different image, and ""
+// otherwise.
 func (o Observation) unprovenImage(want Spec) string {
 	if o.Persisted.Image == "" || o.Persisted.Image == want.Image {
 		return ""
@@ -136,9 +146,10 @@ func (o Observation) unprovenImage(want Spec) string {
 	return want.Image
 }
 
-// deferredImage returns status.deferredImage. A recovery, an in-place restore and its cancellation start all members at
-// once, so they defer an unproven image until the cluster serves, and a rolling update can try it on one member. A
-// later change of the image takes effect at once, because it may be the remedy for a restore that fails.
+// deferredImage computes status.deferredImage. A recovery, an in-place restore and its cancellation start all members
+// at once. They therefore defer an untried image until the cluster serves clients, so that a rolling update can try it
+// on one member first. If the user changes the image again, the change takes effect immediately, because it may be the
+// fix for a failing restore.
 func (o Observation) deferredImage(want Spec) string {
 	if o.Persisted.DeferredImage != want.Image {
 		return ""
@@ -149,14 +160,15 @@ func (o Observation) deferredImage(want Spec) string {
 		return want.Image
 	}
 
-	// A recovered cluster serves before its other members have joined, and they need a working image too.
+	// A recovered cluster serves clients before its other members have joined, and they need a working image too.
 	if o.isRecovered() && len(leader.membership().Voters()) < int(want.Replicas) {
 		return want.Image
 	}
 	return ""
 }
 
-// checkDeferredImage explains why a Pod that is in trouble does not have the image in the spec.
+// checkDeferredImage explains why the members do not use the image in the spec, if a Pod is blocked or the cluster is
+// stalled.
 func checkDeferredImage(s *situation) finding {
 	inTrouble := len(s.seen.Blocked) > 0 || s.step.Reason == api.ReasonPodBlocked || s.step.Stalled != ""
 	if !inTrouble || s.seen.deferredImage(s.want) == "" {
@@ -166,7 +178,7 @@ func checkDeferredImage(s *situation) finding {
 		s.seen.Image(s.want))}
 }
 
-// templateImage returns the image in the StatefulSet; empty if there is none.
+// templateImage returns the image in the StatefulSet's template, or "" if there is no StatefulSet.
 func (o Observation) templateImage() string {
 	if o.StatefulSet == nil {
 		return ""
@@ -174,8 +186,9 @@ func (o Observation) templateImage() string {
 	return o.StatefulSet.Image
 }
 
-// lacksClusterVersion reports whether the member of a Pod runs a release that cannot work with the leader. Only an
-// image whose tag is not its version gets that far.
+// lacksClusterVersion reports whether the member in p runs a release that does not support the leader's cluster
+// version. This happens only if the image tag does not reveal the version, because UnsupportedUpgrade rejects such an
+// image otherwise.
 func lacksClusterVersion(p, leader Pod) bool {
 	if p.Report == nil {
 		return false
@@ -184,8 +197,8 @@ func lacksClusterVersion(p, leader Pod) bool {
 	return isLater(needed, supports.Highest) || isLater(supports.Lowest, needed)
 }
 
-// deleteUnsupportedPods gives a corrected image to the members that cannot join with theirs. rollingUpdate would come
-// too late, because the rules before it wait for these members.
+// deleteUnsupportedPods is the rule that restarts members whose image keeps them from joining, once the template has
+// been corrected. rollingUpdate would never get to them, because the rules before it wait for these members.
 func deleteUnsupportedPods(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
 		if seen.outdated(p) && !p.Terminating && lacksClusterVersion(p, leader) {
@@ -197,7 +210,7 @@ func deleteUnsupportedPods(_ Spec, seen Observation, leader Pod, _ *Membership) 
 	return Step{}, false
 }
 
-// checkUnsupportedMember finds a member that cannot join with the image of the template.
+// checkUnsupportedMember reports a member that cannot join with the image in the current template.
 func checkUnsupportedMember(s *situation) finding {
 	leader, ok := s.seen.Leader()
 	if !ok {
@@ -213,10 +226,12 @@ func checkUnsupportedMember(s *situation) finding {
 		p.Name, p.Report.Version, leader.Report.ClusterVersion))
 }
 
-// runningVersions returns the minor versions that have written the cluster's data, the lowest first: those that the
-// members report, and the image tags of ready Pods whose members do not answer. A Pod that has never served clients
-// does not count, so that a bad image can be reverted. Neither does a cluster that was never opened to clients. While
-// no member runs, the version in the status counts.
+// runningVersions returns the minor versions that have written the cluster's data, in ascending order. These are the
+// versions that the members report, and the image tags of ready Pods whose members do not respond. If no member is
+// running, the version in the status is used.
+//
+// A Pod that has never served clients is ignored, so that a bad image can be reverted. So is a cluster that was never
+// opened to clients.
 func (o Observation) runningVersions() []*version.Version {
 	var texts []string
 	for _, p := range o.Pods {
@@ -241,8 +256,8 @@ func (o Observation) runningVersions() []*version.Version {
 	return all
 }
 
-// commonVersion returns the version that all answering members run. While none answers, or their versions differ, the
-// previous one stays.
+// commonVersion returns the version that all responding members run. If no member responds, or their versions differ,
+// it returns the version from the status.
 func commonVersion(seen Observation) string {
 	common := ""
 	for _, p := range seen.Pods {
@@ -257,8 +272,8 @@ func commonVersion(seen Observation) string {
 	return cmp.Or(common, seen.Persisted.Version)
 }
 
-// withoutRollout returns the observation as if no Pod had an outdated revision, while the StatefulSet's template must
-// not be rolled out: its version is refused, or another manager has changed it.
+// withoutRollout hides outdated Pod revisions from the rules while the StatefulSet's template must not be rolled out,
+// because its version is rejected or another field manager has edited it. Otherwise it returns o unchanged.
 func (o Observation) withoutRollout(want Spec) Observation {
 	set := o.StatefulSet
 	withheld := set != nil && (set.Edited || UnsupportedUpgrade(want, set.Version, o) != "")

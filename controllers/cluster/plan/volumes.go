@@ -9,8 +9,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// claimsInUse returns the volume claims of existing Pods and of Pods that hibernation or a Job has stopped. Claims of
-// removed members that the retention policy keeps are not in use.
+// This file has the rules that maintain and expand the members' claims. An expansion first raises the size of every
+// claim (expandVolumes). Once all volumes have grown, it recreates the StatefulSet, because the size in its claim
+// template is immutable (recreateStatefulSet).
+
+// claimsInUse returns the claims of the StatefulSet's Pods, including Pods that are stopped for hibernation or for a
+// Job. Retained claims of removed members are not in use.
 func (o Observation) claimsInUse(want Spec) []Claim {
 	return slices.DeleteFunc(slices.Clone(o.Claims), func(c Claim) bool { return !o.isInUse(want, c) })
 }
@@ -23,7 +27,8 @@ func (o Observation) isInUse(want Spec, c Claim) bool {
 	return o.StatefulSet != nil && !c.Terminating && want.Ordinal(c.Pod) < max(o.StatefulSet.Replicas, stopped)
 }
 
-// setClaimOwners makes sure that nothing can delete a volume claim by mistake, before any other change to the claim.
+// setClaimOwners is the rule that corrects the owner references and labels of claims, so that nothing deletes a claim
+// by mistake. It comes before any other change to a claim.
 func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		if c.WrongMetadata && !c.Terminating && !c.Foreign {
@@ -39,9 +44,9 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// createClaims creates missing claims in place of the StatefulSet, while its immutable claim template has the metadata
-// of an earlier spec. A policy that demands a newer label rejects the claims of that template. If the StatefulSet is
-// faster, setClaimOwners corrects its claim.
+// createClaims is the rule that creates missing claims instead of the StatefulSet, while the immutable claim template
+// has the metadata of an earlier spec. An admission policy that requires a newer label would reject claims from that
+// template. If the StatefulSet creates the claim first, setClaimOwners corrects it.
 func createClaims(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	if !set.OtherClaimMetadata || !seen.providesClass() {
@@ -64,8 +69,7 @@ func createClaims(want Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// Enlarges reports whether a claim is in use and must request a larger size. A claim without a volume cannot be
-// expanded yet.
+// Enlarges reports whether claim c is in use and must request a larger size. An unbound claim cannot be expanded yet.
 func (o Observation) Enlarges(want Spec, c Claim) bool {
 	mayChange := !want.Paused && !want.Deleting && !c.Foreign
 	return mayChange && o.isInUse(want, c) && c.Bound && c.Size.Cmp(want.Storage) < 0
@@ -76,9 +80,11 @@ func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
 	return find(o.claimsInUse(want), func(c Claim) bool { return c.Refusal != "" })
 }
 
-// expandVolumes raises the requested size of the claims, one after the other, or of none if the API server rejects
-// one. It does not wait for the volumes: lost members are replaced while volumes grow, and a full disk may be the
-// cause of the problem. A claim that a change of StorageClass will replace does not block the others.
+// expandVolumes is the rule that raises the requested size of the claims, one claim per step. If the API server rejects
+// the size for any claim, no claim is expanded, unless a StorageClass change is about to replace that claim anyway.
+//
+// The rule does not wait for the volumes to grow, so that lost members can be replaced in the meantime. It needs no
+// quorum, because a full disk may be the cause of an outage.
 func expandVolumes(want Spec, seen Observation) (Step, bool) {
 	staysSmall := func(c Claim) bool { return c.Refusal != "" && !want.changesClassOf(c) }
 	if slices.ContainsFunc(seen.claimsInUse(want), staysSmall) {
@@ -99,8 +105,8 @@ func expandVolumes(want Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// recreateStatefulSet recreates the StatefulSet after all volumes have been expanded, because the volume size in its
-// template is immutable. Its Pods keep running, and the new StatefulSet adopts them.
+// recreateStatefulSet is the rule that recreates the StatefulSet after all volumes have been expanded, because the
+// volume size in its template is immutable. The Pods keep running, and the new StatefulSet adopts them.
 func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := !set.Terminating && set.Storage.Cmp(want.Storage) < 0
@@ -130,8 +136,9 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 	}, true
 }
 
-// canApplyStatefulSet reports whether a StatefulSet from the spec could take the place of the present one. Only the
-// present one has a usable template while the version, the StorageClass or an object of the spec is refused.
+// canApplyStatefulSet reports whether a StatefulSet built from the spec could replace the existing StatefulSet. While
+// the spec's version, its StorageClass or one of its objects is rejected, only the existing StatefulSet has a usable
+// template.
 func (o Observation) canApplyStatefulSet(want Spec) bool {
 	return !o.objectsRejected() && o.ClassProblem == "" && UnsupportedUpgrade(want, want.Version, o) == ""
 }
@@ -144,7 +151,8 @@ func (o Observation) objectsRejected() bool {
 	})
 }
 
-// appliedStorage returns the volume size with which the StatefulSet is applied. It is immutable in an existing one.
+// appliedStorage returns the volume size with which the StatefulSet is applied. An existing StatefulSet keeps its size,
+// which is immutable.
 func appliedStorage(want Spec, seen Observation) resource.Quantity {
 	if seen.StatefulSet != nil {
 		return seen.StatefulSet.Storage
@@ -152,8 +160,8 @@ func appliedStorage(want Spec, seen Observation) resource.Quantity {
 	return seen.templateSize(want)
 }
 
-// finishExpansion marks the step that applies the StatefulSet which recreateStatefulSet has deleted as the end of the
-// expansion.
+// finishExpansion reports the ApplyObjects step s as the end of a volume expansion, if s recreates the StatefulSet that
+// recreateStatefulSet has deleted. Otherwise it returns s unchanged.
 func finishExpansion(want Spec, seen Observation, s Step) Step {
 	if seen.StatefulSet == nil && seen.Persisted.Operation.Name() == api.OperationExpandVolumes {
 		s.Operation = api.OperationExpandVolumes
@@ -166,8 +174,8 @@ func finishExpansion(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// awaitExpansion waits for volumes that are being expanded, after all other rules. If they cannot be expanded, it
-// reports what to do.
+// awaitExpansion is the last rule. It waits for volumes that are being expanded, or tells the user what to do if they
+// cannot be expanded.
 func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	if c, refused := seen.rejectedExpansion(want); refused {
 		has := c.Size
@@ -207,14 +215,14 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 	}
 
 	s.Message = "waiting for the deletion of the old StatefulSet before recreating it; its Pods keep running"
-	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 { // it is not deleted for an expansion
+	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 { // any deletion has another cause than an expansion
 		s.Reason, s.Operation = api.ReasonApplyingObjects, ""
 		return s, seen.StatefulSet.Terminating
 	}
 	return s, true
 }
 
-// volumeSize returns the largest size that a claim in use requests; zero if none has a volume.
+// volumeSize returns the largest size that a claim in use requests, or zero if no claim has a volume.
 func (o Observation) volumeSize(want Spec) resource.Quantity {
 	var largest resource.Quantity
 	for _, c := range o.claimsInUse(want) {
