@@ -181,12 +181,12 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 	run := RunJob{
 		Member:  want.Pod(0),
 		Image:   seen.Image(want),
-		Key:     status.NewClusterID + "-" + want.InPlace.Restore.Digest + "-" + claim.UID,
+		Key:     restoreJobKey(want, claim, status.NewClusterID+"-"+want.InPlace.Restore.Digest+"-"+claim.UID),
 		Restore: &api.RestoreSpec{RestoreOptions: *status.Request},
 	}
 
-	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
-	unsuccessful := j != nil && j.Key == run.key(want, claim) && !j.Succeeded
+	stopped := seen.allPodsStopped()
+	unsuccessful := j != nil && j.Key == run.Key && !j.Succeeded
 	tooSmall := unsuccessful && j.FullVolumeBytes > 0
 	lacksState := unsuccessful && j.NoSuchState && !j.Terminating
 	switch {
@@ -195,8 +195,7 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 	case j != nil && !j.Terminating && (!stopped || claim.Terminating):
 		return deleteJob(j, s)
 	case stopped && claim.Terminating:
-		s, _ = s.wait("%s: waiting until claim %s is gone", s.Message, claim.Name)
-		return s
+		return s.withWait("%s: waiting until claim %s is gone", s.Message, claim.Name)
 	case stopped && claim.Empty && (claim.OtherClass || claim.hasEarlierAttributes(want)):
 		s.Action = DeleteEmptyClaim{claim}
 		return s
@@ -216,8 +215,8 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 			"waiting; Job "+j.Name+" reports: "+j.Problem)
 	}
 
-	if s, ok := runRestoreJob(want, seen, s, run); ok {
-		return s
+	if !seen.restoreJobSucceeded(run) {
+		return advanceRestoreJob(want, seen, s, run)
 	}
 
 	restored := *status
@@ -269,13 +268,13 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 		s.Action = ScaleStatefulSet{StatefulSet: set, Replicas: replicas}
 		s.Message += ": starting only the restored member"
 	case replicas == 0:
-		s, _ = s.wait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
+		return s.withWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
 	case isOutdated && !first.Running && first.Report == nil: // as in deleteDeadPods
 		s.Action = DeletePod{Pod: first, StatefulSet: set}
 	case isOutdated && !seen.isMember(first) && seen.Refused[newPod(first.Name)] == "":
 		s.Action, s.Recreates = DeletePod{Pod: first, StatefulSet: set}, newPod(first.Name)
 	case !hasLeader || len(seen.Pods) > 1:
-		s, _ = s.wait("%s: waiting for the restored member: %s", s.Message, describeVolumes(want, seen))
+		return s.withWait("%s: waiting for the restored member: %s", s.Message, describeVolumes(want, seen))
 	default:
 		return enterPhase(s, status, api.PhaseCleaningUp, "the restored member has started")
 	}
@@ -321,9 +320,9 @@ func cancelRestore(seen Observation, s Step) Step {
 	case set.Replicas > 0:
 		s.Action = ScaleStatefulSet{StatefulSet: set}
 	case !seen.templateAbandons(status.NewClusterID):
-		s, _ = s.wait("%s: waiting until the StatefulSet's template marks the new cluster as abandoned", s.Message)
+		return s.withWait("%s: waiting until the StatefulSet's template marks the new cluster as abandoned", s.Message)
 	case stopping:
-		s, _ = s.wait("%s: waiting for the Pods to stop", s.Message)
+		return s.withWait("%s: waiting for the Pods to stop", s.Message)
 	default:
 		return enterPhase(s, status, api.PhaseCanceled, "the restore is canceled, and the old members start again; "+
 			"another attempt needs a new request")

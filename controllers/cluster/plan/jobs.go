@@ -41,29 +41,58 @@ type Job struct {
 	Result  admin.JobResult
 }
 
+// jobOutcome is the result of the Job that the planner wants to run.
+type jobOutcome int
+
+const (
+	// jobUnfinished means that there is no result yet. The Job may not even exist.
+	jobUnfinished jobOutcome = iota
+	jobFailed
+	jobSucceeded
+)
+
+// outcomeOf returns the result of the Job that run describes. A result counts only while all Pods are stopped, and only
+// if the observed Job was created for the same task.
+func (o Observation) outcomeOf(run RunJob) jobOutcome {
+	j := o.Job
+	switch {
+	case !o.allPodsStopped() || j == nil || !j.performs(run) || j.Blocked != "":
+		return jobUnfinished
+	case j.Failed:
+		return jobFailed
+	case j.Succeeded:
+		return jobSucceeded
+	}
+	return jobUnfinished
+}
+
+// allPodsStopped reports whether no member's Pod exists or is about to be created.
+func (o Observation) allPodsStopped() bool { return o.StatefulSet.Replicas == 0 && len(o.Pods) == 0 }
+
+// performs reports whether j is the operator's Job for the task of run, and is not being deleted.
+func (j *Job) performs(run RunJob) bool { return !j.Foreign && !j.Terminating && j.Key == run.Key }
+
 // advanceJob returns the next step toward finishing the Job that run describes: it stops all Pods, deletes any Job for
 // a different task, starts the Job, and waits for it. Call it only while the outcome is jobUnfinished.
-func stopForJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
+func advanceJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	j := seen.Job
 	switch {
 	case seen.StatefulSet.Replicas > 0:
 		s.Action, s.Message = ScaleStatefulSet{StatefulSet: seen.StatefulSet}, s.Message+": stopping all Pods"
+		return s
 	case len(seen.Pods) > 0:
-		return s.wait("%s: waiting until Pod %s is gone%s",
+		return s.withWait("%s: waiting until Pod %s is gone%s",
 			s.Message, seen.Pods[0].Name, withReason(seen.Pods[0].TerminatingReason))
 	case j == nil:
 		s.Action, s.Message = run, fmt.Sprintf("%s: starting a Job on the volume of %s", s.Message, run.Member)
-	case j.Foreign || j.Terminating || j.Key != run.Key:
-		return deleteJob(j, s), true
+		return s
+	case !j.performs(run):
+		return deleteJob(j, s)
 	case j.Blocked != "":
 		s.Reason = api.ReasonPodBlocked
-		return s.wait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(want, seen, run))
-	case !j.Succeeded && !j.Failed:
-		return s.wait("%s: %s", s.Message, j.describeUnfinished())
-	default:
-		return s, false
+		return s.withWait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(want, seen, run))
 	}
-	return s, true
+	return s.withWait("%s: %s", s.Message, j.describeUnfinished())
 }
 
 // blockedRemedy tells the user what to do about a Job whose Pod Kubernetes cannot run.
@@ -104,25 +133,26 @@ func (j *Job) describeUnfinished() string {
 func deleteJob(j *Job, s Step) Step {
 	switch {
 	case j.Foreign:
-		s, _ = s.wait("%s: %s", s.Message, j.Problem)
+		return s.withWait("%s: %s", s.Message, j.Problem)
 	case j.Terminating:
-		s, _ = s.wait("%s: waiting until Job %s is gone", s.Message, j.Name)
-	default:
-		s.Action, s.Message = DeleteJob{Job: *j}, fmt.Sprintf("%s: deleting Job %s", s.Message, j.Name)
+		return s.withWait("%s: waiting until Job %s is gone", s.Message, j.Name)
 	}
+	s.Action, s.Message = DeleteJob{Job: *j}, fmt.Sprintf("%s: deleting Job %s", s.Message, j.Name)
 	return s
+}
+
+// startedAfterJob reports whether the Job is gone and the StatefulSet has at least the given number of replicas again.
+func (o Observation) startedAfterJob(replicas int32) bool {
+	return o.Job == nil && o.StatefulSet.Replicas >= replicas
 }
 
 // startAfterJob returns the next step after the Job has succeeded: it deletes the Job, and then starts the Pods. Call
 // it only while startedAfterJob is false.
-func startAfterJob(seen Observation, s Step, replicas int32) (Step, bool) {
-	switch {
-	case seen.Job != nil:
-		return deleteJob(seen.Job, s), true
-	case seen.StatefulSet.Replicas < replicas:
-		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: replicas}
-		s.Message = s.Message + ": starting the Pods"
-		return s, true
+func startAfterJob(seen Observation, s Step, replicas int32) Step {
+	if seen.Job != nil {
+		return deleteJob(seen.Job, s)
 	}
-	return s, false
+	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: replicas}
+	s.Message += ": starting the Pods"
+	return s
 }

@@ -23,11 +23,57 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 
 // rules are the rules that need no quorum, in order of priority. The first rule that applies determines the step.
 var rules = []rule{
-	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
-	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, modifyVolumes, continueRestoreInPlace, hibernate,
-	resume, continueRecovery, beginRestoreInPlace, changeTemplateClass, deleteEmptyClaims, continueRestore,
-	restoreBeforePods, deleteDeadPods, deletePodsWithoutClaim, createClaims, scaleBeforeBootstrap, onlyCopies,
-	abandonCluster, bootstrap, requestBootstrap, restorePods,
+	// Change nothing while the RaftCluster is deleted or paused, or its predecessor is being garbage-collected.
+	deleting,
+	paused,
+	awaitGarbageCollection,
+
+	// Recover the abandoned cluster IDs after the status was lost, before applyObjects drops them from the template.
+	adoptAbandonedClusters,
+
+	// Update users before the rules that may wait, so that revoking access is not delayed.
+	updateAccess,
+
+	// Establish which cluster the members belong to, and stop if they disagree.
+	foreignMembers,
+	adoptCluster,
+
+	// Update the Kubernetes objects, which disrupts no member. After awaitStatefulSet, the StatefulSet exists.
+	applyObjects,
+	awaitStatefulSet,
+	setClaimOwners,
+	expandVolumes,
+	modifyVolumes,
+
+	// Run the operations that stop all Pods, before a later rule starts the Pods again.
+	continueRestoreInPlace,
+	hibernate,
+	resume,
+	continueRecovery,
+	beginRestoreInPlace,
+
+	// Correct the claim template and unbound claims, because a wrong storage class keeps Pods and Jobs from starting.
+	changeTemplateClass,
+	deleteEmptyClaims,
+
+	// Restore a backup into a new cluster.
+	continueRestore,
+	restoreBeforePods,
+
+	// Unblock Pods that cannot start. A quorum may depend on them.
+	deleteDeadPods,
+	deletePodsWithoutClaim,
+	createClaims,
+
+	// Create the cluster, unless some volume may still hold its data.
+	scaleBeforeBootstrap,
+	onlyCopies,
+	abandonCluster,
+	bootstrap,
+	requestBootstrap,
+
+	// Bring back members' Pods after another client has scaled the StatefulSet down.
+	restorePods,
 }
 
 // quorumRules are tried after rules, also in order of priority: pending membership changes come before new changes,
@@ -41,12 +87,54 @@ var rules = []rule{
 //	their Pods still exist        scaleIn          three of five voters would run: one more failure ends the quorum
 //	their volumes still exist     deleteVolumes    voters would lose entries that they have acknowledged
 var quorumRules = []quorumRule{
-	awaitMembershipChange, initialize, annotateClaims, openToClients,
-	removeLostMembers, replaceCorruptMember, replaceAfterNodeLoss, changeLearnerClass, deleteReplacedMember,
-	restartRemovedMember, deleteUnsupportedPods, addLearners, replaceLostMembers,
-	evictBeforeDataLoss, removeMembers, scaleOut, promoteLearners, scaleIn, deleteVolumes,
-	relaxDisruptionBudget, replaceMember, recreateStatefulSet, rollingUpdate,
-	awaitMembers, pendingReplacement, changeMemberClass, awaitHealth, awaitExpansion,
+	// Let a pending membership change complete before starting another.
+	awaitMembershipChange,
+
+	// Finish creating the cluster. Every claim must record its member before the first client is served, because these
+	// annotations are how the cluster is found again if its status is lost.
+	initialize,
+	annotateClaims,
+	openToClients,
+
+	// Remove members that are lost or cannot work, and give their Pods a fresh start.
+	removeLostMembers,
+	replaceCorruptMember,
+	replaceAfterNodeLoss,
+	changeLearnerClass,
+	deleteReplacedMember,
+	restartRemovedMember,
+	deleteUnsupportedPods,
+
+	// Add members with empty volumes as learners, and promote those that replace a lost voter.
+	addLearners,
+	replaceLostMembers,
+
+	// Replace a member whose claim is being deleted, before its Pod restarts at a worse moment.
+	evictBeforeDataLoss,
+
+	// Scale. A scale-in removes the members, then their Pods, then their volumes.
+	removeMembers,
+	scaleOut,
+	promoteLearners,
+	scaleIn,
+	deleteVolumes,
+	relaxDisruptionBudget,
+
+	// Make planned changes to a cluster that has the desired size.
+	replaceMember,
+	recreateStatefulSet,
+	rollingUpdate,
+
+	// Wait for members that are missing or behind, and report a requested replacement that cannot start yet.
+	awaitMembers,
+	pendingReplacement,
+
+	// Move the next member to a new StorageClass only after the previous member is back.
+	changeMemberClass,
+
+	// Report what is left to wait for. This comes last, because an earlier rule may be the remedy.
+	awaitHealth,
+	awaitExpansion,
 }
 
 // Next returns the step to perform now. The step's action is None if the cluster matches the spec, or if nothing may be

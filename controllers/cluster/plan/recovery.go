@@ -324,10 +324,10 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	}
 
 	run := RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}
-	if s, ok := stopForJob(want, seen, s, run); ok {
-		return s
-	}
-	if j.Failed {
+	switch seen.outcomeOf(run) {
+	case jobUnfinished:
+		return advanceJob(want, seen, s, run)
+	case jobFailed:
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
 		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; "+
 			"to discard the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
@@ -392,11 +392,12 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 func finishRecovery(want Spec, seen Observation, s Step) Step {
 	status, set := seen.Persisted.Recovery, seen.StatefulSet
 	if set.Revision == "" || !slices.Equal(set.AbandonedClusters, seen.Persisted.AbandonedClusters) {
-		s, _ = s.wait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
-		return s
+		return s.withWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
 	}
-	if s, ok := startAfterJob(seen, s, max(want.Replicas, want.Ordinal(status.Survivor)+1)); ok {
-		return s
+
+	replicas := max(want.Replicas, want.Ordinal(status.Survivor)+1)
+	if !seen.startedAfterJob(replicas) {
+		return startAfterJob(seen, s, replicas)
 	}
 
 	done := status.DeepCopy()

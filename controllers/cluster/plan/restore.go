@@ -105,8 +105,8 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	if status.Phase.AwaitsJob() {
 		return runRestore(want, seen, s), true
 	}
-	if s, ok := startAfterJob(seen, s, want.Replicas); ok {
-		return s, true
+	if !seen.startedAfterJob(want.Replicas) {
+		return startAfterJob(seen, s, want.Replicas), true
 	}
 
 	done := *status
@@ -156,45 +156,76 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		return failedRestore(s, want.Restore.Problem)
 	}
 
+	claim, _ := seen.claim(want.Pod(0))
 	run := RunJob{
 		Member:  want.Pod(0),
 		Image:   seen.Image(want),
-		Key:     seen.Persisted.ClusterID + "-" + want.Restore.Digest,
+		Key:     restoreJobKey(want, claim, seen.Persisted.ClusterID+"-"+want.Restore.Digest),
 		Restore: &want.Restore.Spec,
 	}
-	if s, ok := runRestoreJob(want, seen, s, run); ok {
-		return s
+	if !seen.restoreJobSucceeded(run) {
+		return advanceRestoreJob(want, seen, s, run)
 	}
+
 	s.Action = PatchStatus{Restore: restoredStatus(seen.Job.Result)}
 	return s
 }
 
+// restoreJobSucceeded reports whether the Job that run describes has succeeded, and the restored claim still exists.
+func (o Observation) restoreJobSucceeded(run RunJob) bool {
+	_, hasClaim := o.claim(run.Member)
+	return hasClaim && o.outcomeOf(run) == jobSucceeded
+}
+
 // advanceRestoreJob returns the next step for a restore Job that has not succeeded yet. It prepares the member's
 // volume, runs the Job, and handles the Job's failure.
-func runRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
-	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
+func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
+	j := seen.Job
 	claim, hasClaim := seen.claim(run.Member)
-	if stopped && !hasClaim {
-		s.Action = CreateClaim{Member: run.Member, Size: seen.restoredSize(want), ForJob: true}
-		s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
-		return s, true
-	}
-	if !want.MaxStorage.IsZero() && stopped && seen.Job == nil && claim.awaitsExpansion() {
-		return s.wait("%s: waiting for the expansion of volume %s to %s", s.Message, claim.Name, &claim.Size)
+	growsAutomatically := !want.MaxStorage.IsZero()
+
+	// Prepare the volume once the Pods are gone. Until then, advanceJob below stops them.
+	if seen.allPodsStopped() {
+		if !hasClaim {
+			s.Action = CreateClaim{Member: run.Member, Size: seen.restoredSize(want), ForJob: true}
+			s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
+			return s
+		}
+		if growsAutomatically && j == nil && claim.awaitsExpansion() {
+			return s.withWait("%s: waiting for the expansion of volume %s to %s", s.Message, claim.Name, &claim.Size)
+		}
 	}
 
-	run.Key = run.key(want, claim)
-	return followRestoreJob(want, seen, s, run)
+	backupsUnreachable := j != nil && j.Key == run.Key && j.Unreachable && !j.Succeeded
+	if backupsUnreachable {
+		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
+	}
+	if seen.outcomeOf(run) == jobUnfinished {
+		return advanceJob(want, seen, s, run)
+	}
+
+	// The Job has failed. If it could not reach the backups, delete it so that a new Job tries again. The delays
+	// between a Job's attempts limit the rate of these retries. Any other failure needs the user.
+	if backupsUnreachable {
+		s.Message += ": " + j.Problem
+		return deleteJob(j, s)
+	}
+	if c, rejected := seen.rejectedExpansion(want); rejected && j.FullVolumeBytes > 0 {
+		return failedRestore(s, fmt.Sprintf("%s; %s cannot be expanded (%s): "+
+			"delete the RaftCluster and its volume claims, and apply it with a larger storage.size",
+			j.Problem, c.Name, c.Refusal))
+	}
+	return failedRestore(s, j.Problem+"; to try again, correct the spec or delete Job "+j.Name)
 }
 
 // restoreJobKey returns the RunJob.Key for a restore onto claim. task identifies what is restored. If volumes grow
 // automatically, the key includes the claim's size, so that a Job that ran out of space is replaced once the volume has
 // grown.
-func (r RunJob) key(want Spec, claim Claim) string {
+func restoreJobKey(want Spec, claim Claim, task string) string {
 	if want.MaxStorage.IsZero() {
-		return r.Key
+		return task
 	}
-	return r.Key + "-" + claim.Size.String()
+	return task + "-" + claim.Size.String()
 }
 
 // restoredSize returns the size of a new volume for a restore. In an initialized cluster, the volumes may have grown
@@ -209,32 +240,6 @@ func (o Observation) restoredSize(want Spec) resource.Quantity {
 // awaitsExpansion reports whether a Pod that started now would get a smaller volume than the claim requests.
 func (c Claim) awaitsExpansion() bool {
 	return c.Bound && c.Capacity.Cmp(c.Size) < 0 && !c.FileSystemResizePending
-}
-
-// followRestoreJob is runRestoreJob once the volume is ready.
-func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
-	j := seen.Job
-	unreachable := j != nil && j.Key == run.Key && j.Unreachable && !j.Succeeded
-	if unreachable {
-		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
-	}
-	if s, ok := stopForJob(want, seen, s, run); ok {
-		return s, true
-	}
-
-	if unreachable { // the next Job tries again; the delays between a Job's attempts limit the rate
-		s.Message += ": " + j.Problem
-		return deleteJob(j, s), true
-	}
-	if c, refused := seen.rejectedExpansion(want); refused && j.Failed && j.FullVolumeBytes > 0 {
-		return failedRestore(s, fmt.Sprintf("%s; %s cannot be expanded (%s): "+
-			"delete the RaftCluster and its volume claims, and apply it with a larger storage.size",
-			j.Problem, c.Name, c.Refusal)), true
-	}
-	if j.Failed {
-		return failedRestore(s, j.Problem+"; to try again, correct the spec or delete Job "+j.Name), true
-	}
-	return s, false
 }
 
 // restoredStatus converts the result of a successful Job into status.restore. The result r is empty if the Job's Pod

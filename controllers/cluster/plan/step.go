@@ -211,14 +211,16 @@ func (s Step) Waiting() bool {
 	return ok
 }
 
-// wait returns the step with Wait as its action. The second result is always true, so that a rule can return both. The
-// rules after it then do not run.
-func (s Step) wait(format string, args ...any) (Step, bool) {
+// withWait returns a copy of s that waits instead of acting, with the given message and no event.
+func (s Step) withWait(format string, args ...any) Step {
 	s.Action = Wait{s.Member()}
 	s.Event = ""
 	s.Message = fmt.Sprintf(format, args...)
-	return s, true
+	return s
 }
+
+// wait is withWait for the return statement of a rule. The second result is always true, so the later rules do not run.
+func (s Step) wait(format string, args ...any) (Step, bool) { return s.withWait(format, args...), true }
 
 // Acts reports whether the step changes something outside the operator.
 func (s Step) Acts() bool { return !s.Done() && !s.Waiting() }
