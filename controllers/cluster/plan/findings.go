@@ -11,34 +11,36 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// finding is something that the status must report, whichever rule has chosen the step. Empty fields change nothing.
+// finding is information that a check adds to the step, whichever rule has chosen that step. Empty fields change
+// nothing.
 //
-// A rule knows what it waits for, but seldom why that does not happen. During a scale-out, for example:
+// A rule knows what it is waiting for, but seldom why that is not happening. The checks supply the cause. During a
+// scale-out, for example, the step is built up like this:
 //
 //	source            reason        stalled            message
 //	the rule          its own                          waiting for db-3
 //	checkBlockedPod   PodBlocked                       Pod db-3 cannot run: exceeded quota; waiting for db-3
 //	checkDeadline     PodBlocked    DeadlineExceeded   ...; operation ScaleOut has made no progress for 10m0s
 //
-// Invariants, which Step.add keeps:
+// Step.add maintains these invariants:
 //
-//   - A finding neither starts nor prevents an action. It can only change None into Wait. So the safety of the
-//     cluster depends on the rules alone.
-//   - The first reason for Stalled stays, together with its refusal.
+//   - A finding neither starts nor prevents an action. It can only change None into Wait. The safety of the cluster
+//     therefore depends on the rules alone.
+//   - Once Stalled is set, later findings change neither Stalled nor Refusal.
 type finding struct {
-	// pending makes a step that is done wait instead.
+	// pending turns the action None into Wait, so that the cluster is not reported as ready.
 	pending bool
 	// reason, operation and message replace these fields of the step.
 	reason    string
 	operation api.OperationType
 	message   string
-	// cause goes before the step's message, and detail after it.
+	// cause is prepended to the step's message, and detail is appended.
 	cause, detail string
-	// stalled and refusal say that a person must act. See Step.
+	// stalled and refusal mean that the user must intervene. See the fields of the same names in Step.
 	stalled, refusal string
 }
 
-// situation is the input of a check, which must not change it. step includes the findings of the earlier checks.
+// situation is the input of a check, which must not modify it. step includes the findings of the earlier checks.
 type situation struct {
 	want Spec
 	seen Observation
@@ -46,8 +48,9 @@ type situation struct {
 	now  time.Time
 }
 
-// checks all run, in this order. Of several causes of a wait, the last one leads the message. Of several findings that
-// need a person, or that keep a healthy cluster from being ready, the first one is reported.
+// checks are all run, in this order. If several checks find a cause for a wait, the last cause comes first in the
+// message. If several find that the user must intervene, or that a healthy cluster is not ready, the first finding is
+// reported.
 var checks = []func(*situation) finding{
 	checkRolloutProgress,
 	checkAdmissionChanges,
@@ -72,7 +75,7 @@ var checks = []func(*situation) finding{
 	checkStrandedAfterRecovery,
 }
 
-// add makes the step report a finding.
+// add merges finding f into the step.
 func (s *Step) add(f finding) {
 	if f.pending && s.Done() {
 		s.Action = Wait{}
@@ -92,11 +95,11 @@ func (s *Step) add(f finding) {
 	}
 }
 
-// ready reports whether the cluster is running and as desired, according to the rules and the earlier checks.
+// ready reports whether the cluster is running and matches its spec, according to the rules and the earlier checks.
 func (s *situation) ready() bool { return s.step.healthy() && s.step.Stalled == "" }
 
-// refusedSpec returns the finding that a part of the spec is refused. The rest of the spec still takes effect, so a
-// step that works on it keeps its message.
+// refusedSpec returns a finding that a part of the spec is rejected, or no finding if why is empty. The rest of the
+// spec still takes effect, so a step that is working on the rest keeps its message.
 func (s *situation) refusedSpec(reason, why string) finding {
 	if why == "" || s.want.Paused || s.want.Deleting {
 		return finding{}
@@ -109,7 +112,7 @@ func (s *situation) refusedSpec(reason, why string) finding {
 	return f
 }
 
-// checkRolloutProgress counts the Pods that a rolling update has replaced.
+// checkRolloutProgress reports how many Pods a rolling update has replaced.
 func checkRolloutProgress(s *situation) finding {
 	set := s.seen.StatefulSet
 	if s.step.Operation != api.OperationRollingUpdate || set == nil || set.Revision == "" {
@@ -118,7 +121,7 @@ func checkRolloutProgress(s *situation) finding {
 	return finding{detail: fmt.Sprintf("%d of %d Pods run the new revision", s.seen.updatedPods(), len(s.seen.Pods))}
 }
 
-// checkAdmissionChanges finds what admission has changed in a cluster that is otherwise as desired.
+// checkAdmissionChanges reports the fields that admission has changed, if the cluster is otherwise ready.
 func checkAdmissionChanges(s *situation) finding {
 	changed := s.seen.ChangedByAdmission
 	if len(changed) == 0 || !s.ready() {
@@ -146,7 +149,7 @@ func checkDeferredSteps(s *situation) finding {
 	}
 }
 
-// checkRefusedSteps finds the first deferred step for which a retry does not help.
+// checkRefusedSteps reports the first deferred step that a retry cannot fix.
 func checkRefusedSteps(s *situation) finding {
 	for _, d := range s.seen.Deferred {
 		if d.Permanent {
@@ -156,15 +159,15 @@ func checkRefusedSteps(s *situation) finding {
 	return finding{}
 }
 
-// checkCopiedVolumes finds the desired members whose volumes are copies of other members' volumes. Such members never
-// join by themselves, and only a person can decide whether a copy may be deleted.
+// checkCopiedVolumes reports desired members whose volumes are copies of other members' volumes. Such members never
+// join by themselves, and only the user can decide whether a copy may be deleted.
 func checkCopiedVolumes(s *situation) finding {
 	if !s.step.Waiting() {
 		return finding{}
 	}
 
-	// Without a leader the copies may be the only remaining data, so the message must not suggest deleting them. The
-	// list of all volumes then quotes what each member reports.
+	// Without a leader the copies may be the only remaining data, so the message must not suggest deleting them. In
+	// that case the step's message already lists what each member reports.
 	if _, hasLeader := s.seen.Leader(); !hasLeader {
 		return finding{}
 	}
@@ -195,7 +198,7 @@ func checkCopiedVolumes(s *situation) finding {
 	}
 }
 
-// checkLostNodes names the nodes that are not ready as the cause of a wait.
+// checkLostNodes reports nodes that are not ready as the cause of a wait.
 func checkLostNodes(s *situation) finding {
 	if !s.step.Waiting() {
 		return finding{}
@@ -216,7 +219,8 @@ func checkLostNodes(s *situation) finding {
 	return f
 }
 
-// checkBlockedPod finds the first Pod that Kubernetes does not run: whatever the step waits for needs this Pod.
+// checkBlockedPod reports the first Pod that Kubernetes cannot run as the cause of a wait, because whatever the step is
+// waiting for needs that Pod.
 func checkBlockedPod(s *situation) finding {
 	if !s.step.Waiting() || len(s.seen.Blocked) == 0 || s.seen.StatefulSet.Terminating {
 		return finding{}
@@ -230,17 +234,17 @@ func checkBlockedPod(s *situation) finding {
 	return finding{reason: api.ReasonPodBlocked, cause: blocked}
 }
 
-// checkUpgradePath finds that the version in the spec is refused.
+// checkUpgradePath reports that the version in the spec is rejected.
 func checkUpgradePath(s *situation) finding {
 	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, UnsupportedUpgrade(s.want, s.want.Version, s.seen))
 }
 
-// checkDeadline finds that the step's operation has made no progress for too long.
+// checkDeadline reports the cluster as stalled if the step's operation has made no progress for too long.
 func checkDeadline(s *situation) finding {
 	op := s.step.Operation
 	restoring := op == api.OperationRestore && s.step.Reason != api.ReasonPodBlocked
 	if restoring || op == api.OperationMigrate {
-		return finding{} // their time depends on the data, and they report their own failures
+		return finding{} // their duration depends on the data size, and they report their own failures
 	}
 
 	limit := cmp.Or(s.want.ProgressDeadline, DefaultDeadline)
@@ -250,7 +254,7 @@ func checkDeadline(s *situation) finding {
 		return finding{}
 	}
 	if s.seen.hasProgressed() {
-		return finding{} // the status of this step records the progress
+		return finding{} // this step's status write will record the progress
 	}
 
 	return finding{
@@ -259,8 +263,8 @@ func checkDeadline(s *situation) finding {
 	}
 }
 
-// checkWithheldTemplate finds why the Pods with an outdated revision are not replaced in a cluster that is otherwise
-// ready. The rules do not see these Pods, because withoutRollout hides them.
+// checkWithheldTemplate explains why Pods with an outdated revision are not replaced in a cluster that is otherwise
+// ready. The rules do not see these Pods as outdated, because withoutRollout hides that.
 func checkWithheldTemplate(s *situation) finding {
 	if !s.ready() || !slices.ContainsFunc(s.seen.Pods, s.seen.outdated) {
 		return finding{}

@@ -11,12 +11,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// maxMessage is the length in bytes up to which a condition has its whole message. The operator's own sentences fit
-// with a quoted error. With the markers it stays below the 1024 bytes of an event.
+// maxMessage is the maximum length, in bytes, of a condition's message before it is shortened. The operator's own
+// sentences fit together with one quoted error. Including the appended markers, a message stays below the 1024-byte
+// limit for events.
 const maxMessage = 900
 
-// brief returns a message as a condition shows it, with the runbook of its reason. If it has to leave out the middle of
-// the message, it adds the whole to status.details.
+// brief returns the message to show for condition c, with a link to the runbook for its reason if there is one. If the
+// message is too long, brief cuts out the middle and adds the full text to status.details.
 func brief(status *api.RaftClusterStatus, c metav1.Condition) string {
 	message := c.Message
 	if len(message) > maxMessage {
@@ -33,18 +34,20 @@ func brief(status *api.RaftClusterStatus, c metav1.Condition) string {
 	return message
 }
 
-// shortenMessages applies brief to conditions that have just been set.
+// shortenMessages applies brief to the conditions that have just been set, and rebuilds status.details.
 func shortenMessages(status *api.RaftClusterStatus) {
 	status.Details = nil
 	for i := range status.Conditions {
 		c := &status.Conditions[i]
-		if !strings.Contains(c.Message, api.RunbookMarker) { // a condition of another controller stays
+		if !strings.Contains(c.Message, api.RunbookMarker) {
+			// Already shortened, for example if another controller set it.
 			c.Message = brief(status, *c)
 		}
 	}
 }
 
-// reasons returns status.reason: what the operator does or waits for, and the problems that do not show in that.
+// reasons computes status.reason, a comma-separated list of condition reasons. It starts with what the operator is
+// doing or waiting for, followed by any other problems that need the user's attention.
 func reasons(conditions []metav1.Condition) string {
 	var all []string
 	add := func(kind string, applies func(reason string) bool) {

@@ -114,8 +114,8 @@ func (o Observation) hasFailedToStart(name string) bool {
 	return !o.isMember(p) || (p.isImpaired() && p.Report.Role != admin.RoleLearner)
 }
 
-// checkStartingMembers finds that the step waits only for members that its operation is starting. The status then shows
-// the reason of the operation instead of a failure.
+// checkStartingMembers detects that the step is waiting only for members that its operation is starting. The status
+// then shows the operation's reason instead of a failure.
 func checkStartingMembers(s *situation) finding {
 	blamesMember := s.step.Reason == api.ReasonMemberUnhealthy || s.step.Reason == api.ReasonMemberUnreachable
 	reason := startReason(s.step.Operation)

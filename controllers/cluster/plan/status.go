@@ -14,8 +14,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Describe computes the status from an observation and the step that was planned on it. Of the given status it keeps
-// only the persisted fields. generation is the generation of the observed spec.
+// Describe updates status from the observation and the step that was planned from it. It recomputes everything except
+// the fields that are persisted between reconciles. generation is the generation of the observed spec.
 func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, step Step, now time.Time) {
 	status.ObservedGeneration = generation
 	countMembers(status, seen)
@@ -36,7 +36,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 
 	status.TLS = seen.TLS.Status
 	status.Signing = seen.Signing
-	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
+	if size := seen.volumeSize(want); !size.IsZero() { // keep the previous size while the StatefulSet is recreated
 		status.VolumeSize = &size
 	}
 	if leader.Report != nil {
@@ -63,7 +63,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	status.Reason = reasons(status.Conditions)
 }
 
-// countMembers sets the numbers of Pods and members.
+// countMembers sets the Pod and member counts in status.
 func countMembers(status *api.RaftClusterStatus, seen Observation) {
 	status.Replicas = int32(len(seen.Pods))
 	status.ReadyReplicas = 0
@@ -84,11 +84,11 @@ func countMembers(status *api.RaftClusterStatus, seen Observation) {
 	}
 }
 
-// statusTime returns a time as the API server stores it, so that an unchanged status compares equal.
+// statusTime truncates t to whole seconds, as the API server does, so that an unchanged status compares equal.
 func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time.Second)) }
 
-// operation returns the operation of a step. It keeps the start time and the progress of the same operation from the
-// previous status.
+// operation computes status.operation for step. If the step continues the operation in the previous status, the start
+// time is kept, and so is the time of the last progress unless there is new progress.
 func operation(want Spec, seen Observation, step Step, now time.Time) *api.Operation {
 	if step.Operation == "" {
 		return nil
@@ -116,7 +116,8 @@ func operation(want Spec, seen Observation, step Step, now time.Time) *api.Opera
 	return op
 }
 
-// members lists the Pods and the members without a Pod, by ordinal. before is the previous list.
+// members computes status.members: one entry for each Pod, and one for each member without a Pod, sorted by ordinal.
+// before is the previous list.
 func members(want Spec, seen Observation, before []api.MemberStatus) []api.MemberStatus {
 	var list []api.MemberStatus
 	m := seen.Membership()
@@ -144,7 +145,7 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 	return list
 }
 
-// addSilentMembers adds the members of a membership whose ID no Pod reports.
+// addSilentMembers adds the members of m whose ID no Pod reports to list.
 func addSilentMembers(list []api.MemberStatus, m *Membership) []api.MemberStatus {
 	for _, e := range m.Members {
 		if slices.ContainsFunc(list, func(s api.MemberStatus) bool { return s.ID == e.ID }) {
@@ -157,7 +158,7 @@ func addSilentMembers(list []api.MemberStatus, m *Membership) []api.MemberStatus
 	return list
 }
 
-// roleOutsideCluster returns the role of a member that does not take part in this cluster.
+// roleOutsideCluster returns the role to show for a member in the given state that is not part of this cluster.
 func roleOutsideCluster(state admin.State) api.MemberRole {
 	switch state {
 	case admin.StateUnjoined:
@@ -172,6 +173,7 @@ func roleOutsideCluster(state admin.State) api.MemberRole {
 	return api.RoleForeign
 }
 
+// role returns the role to show for the member of this cluster with the given ID.
 func role(seen Observation, m *Membership, id string) api.MemberRole {
 	if m == nil {
 		return api.RoleUnknown
@@ -191,8 +193,8 @@ func role(seen Observation, m *Membership, id string) api.MemberRole {
 	return api.RoleVoter
 }
 
-// lag returns a word instead of a number of entries. A number would change under any load, and each poll would write
-// the status.
+// lag classifies how far the member is behind the leader. It returns a category instead of a number of entries, because
+// a number would change under any load, and every poll would then write the status.
 func lag(seen Observation, id string) api.MemberLag {
 	leader, ok := seen.Leader()
 	if !ok {
@@ -210,7 +212,8 @@ func lag(seen Observation, id string) api.MemberLag {
 	return api.LagBehind
 }
 
-// conditions sets all conditions. Reconciling and Stalled are present only while they are True.
+// conditions sets all conditions except Archiving and AccessControlled. Reconciling and Stalled are present only while
+// they are True.
 func conditions(
 	status *api.RaftClusterStatus,
 	generation int64,
@@ -240,8 +243,8 @@ func conditions(
 	ready, message := isInEffect(want, seen, step, now)
 	set(api.ConditionReady, ready, step.Reason, message)
 
-	// Members that the operator cannot reach may still serve clients. Available is Unknown then: QuorumLost could lead
-	// a person to recover a cluster that works.
+	// Members that the operator cannot reach may still be serving clients. Available is then Unknown, because
+	// QuorumLost could mislead the user into recovering a cluster that works.
 	unknown := seen.verdict().Quorum == admin.QuorumUnknown
 	stopped := want.Deleting || step.Reason == api.ReasonHibernated || seen.Persisted.InPlace.InProgress()
 	shouldServe := seen.Persisted.Initialized && !stopped
@@ -293,8 +296,8 @@ func conditions(
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
 }
 
-// isInEffect returns the status and the message of the condition Ready: the cluster is as its spec says. A pause is
-// part of the spec, so it counts only if the cluster would not be ready without it.
+// isInEffect computes the Ready condition, which is true if the cluster matches its spec. Pausing is part of the spec,
+// so a paused cluster is ready if it would be ready without the pause.
 func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bool, message string) {
 	if want.Paused && !want.Deleting {
 		want.Paused = false
@@ -309,8 +312,9 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 	return resting && (seen.Available() || step.Reason == api.ReasonHibernated), step.Message
 }
 
-// degradedCondition combines all problems into the condition Degraded. It has room for only one reason, which is the
-// first of: an alarm, a damaged store, failed or missing voters, low disk space, too many voters in one place.
+// degradedCondition combines all problems into the Degraded condition. The condition has only one reason, which is the
+// first that applies of: an alarm, a damaged store, failed or missing voters, low disk space, and too many voters on
+// one node or in one zone.
 func degradedCondition(
 	want Spec, seen Observation, step Step, listed []api.MemberStatus,
 ) (degraded bool, reason, message string) {
@@ -325,7 +329,7 @@ func degradedCondition(
 		degraded = true
 		reason = api.ReasonLowDiskSpace
 		message = short
-	case noKnownFailure: // a placement lasts, and must not hide a new problem
+	case noKnownFailure: // bad placement is long-lasting, so it must not hide a new problem
 		if crowded, where := concentration(seen, seen.Membership().Voters()); crowded != "" {
 			degraded = true
 			reason = crowded
@@ -353,8 +357,8 @@ func degradedCondition(
 	return degraded, reason, message
 }
 
-// describeAlarms returns which alarms block writes, and what to do; empty if none does. Only a member with a quorum is
-// sure to have applied the last change of them.
+// describeAlarms describes the alarms that block writes, with the remedy, or returns "" if there are none. It asks only
+// members that have a quorum, because other members may not have applied the latest alarm change.
 func describeAlarms(seen Observation) string {
 	for _, p := range seen.Pods {
 		if seen.isMember(p) && p.Report.Quorate && len(p.Report.Alarms) > 0 {
@@ -364,9 +368,10 @@ func describeAlarms(seen Observation) string {
 	return ""
 }
 
-// degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters
-// are down, unhealthy or lag behind, or desired members do not vote. With ReasonMemberUnreachable that is unknown.
-// The members in starting are expected to be absent, so they alone do not degrade the cluster.
+// degradation reports whether the cluster tolerates fewer failures than its replica count should allow, and returns the
+// reason and the message. That is the case if voters are down, unhealthy or lagging, or if desired members are not
+// voters. The reason ReasonMemberUnreachable means that the answer is unknown. The members in starting are expected to
+// be absent, so they alone do not degrade the cluster.
 func degradation(want Spec, seen Observation, starting []string) (bool, string, string) {
 	leader, ok := seen.Leader()
 	switch {
@@ -416,7 +421,8 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
 }
 
-// describeFailures returns how many of the given voters do not keep up with the leader, and which are unhealthy.
+// describeFailures describes how many of the given voters do not keep up with the leader, and which of them are
+// unhealthy. why is empty if there is no failure.
 func describeFailures(seen Observation, leader Pod, voters []string) (reason, why string) {
 	reason = api.ReasonMemberUnhealthy
 	down := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return keepsUp(leader, id) })
@@ -432,14 +438,14 @@ func describeFailures(seen Observation, leader Pod, voters []string) (reason, wh
 	}
 
 	for _, p := range seen.Pods {
-		// A new learner is unhealthy until it has caught up, which is no failure.
+		// Only voters count. A new learner is unhealthy until it has caught up, which is not a failure.
 		if p.unhealthy() != nil && slices.Contains(voters, p.Report.MemberID) {
 			failures = append(failures, describeUnhealthy(p))
 		}
 	}
 
-	// Kubernetes may notice a failure before the leader does, and also notices a frozen disk. A node that is not ready
-	// may have lost only its kubelet.
+	// Kubernetes may notice a failure before the leader does, and it also notices a frozen disk. Ignore Pods on a node
+	// that is not ready, because that node may have lost only its kubelet.
 	for _, e := range leader.membership().Members {
 		p, _ := seen.pod(e.Name)
 		failsSilently := p.Report == nil && !p.probe().MayServe() && !p.NodeNotReady && leader.Report.Open

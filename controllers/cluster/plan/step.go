@@ -11,37 +11,39 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Step is the next action of the operator, with its reason.
+// Step is the operator's next action, together with the reason for it and the text that the status shows.
 type Step struct {
 	Action Action
-	// Reason is one of the reasons of package v1beta1. Message is the text for the log, the event and the condition.
+	// Reason is one of the condition reasons in package v1beta1. Message is the text for the log, the event and the
+	// conditions.
 	Reason, Message string
-	// Stalled is the reason of the Stalled condition if a person must act; empty otherwise.
+	// Stalled is the reason for the Stalled condition. It is set only if the user must intervene.
 	Stalled string
-	// Refusal is why the version in the spec is not rolled out or an object cannot be applied; empty otherwise. The
-	// step itself may concern something else.
+	// Refusal explains why a part of the spec is rejected, for example an unsupported version or an object that cannot
+	// be applied. The step's action may concern something else.
 	Refusal string
-	// Operation is the operation that this step belongs to; empty for none.
+	// Operation is the multi-step operation that this step belongs to, if any.
 	Operation api.OperationType
-	// Event is the reason of the event to record after the step; empty for none.
+	// Event is the reason of the Kubernetes event to record after the step, if any.
 	Event string
-	// Recreates is what must be possible to create before the action may be performed.
+	// Recreates lists the objects that the action deletes. The action is performed only if they can be created again.
 	Recreates Recreation
 }
 
-// Action is one of the types below. Each of them changes one thing. Fields of type Pod, Claim and StatefulSet are the
-// objects on which the action was planned: package act performs it only if they have not changed.
+// Action is one of the types below, each of which changes one thing. Fields of type Pod, Claim and StatefulSet hold the
+// objects as the planner saw them. Package act performs the action only if these objects have not changed.
 type Action any
 
-// None does nothing: everything is as it should be, or nothing may be changed.
+// None does nothing, either because the cluster matches the spec or because nothing may be changed.
 type None struct{}
 
 // Wait does nothing while something is in progress that needs no action. Member is the member that the next action will
-// concern; empty if there is none.
+// affect, if any.
 type Wait struct{ Member string }
 
-// ApplyObjects applies all objects of the RaftCluster with the given image and sizes. StatefulSet is nil if there is
-// none. Outdated are the objects that need it, each with the reason. Storage is the volume size in the template.
+// ApplyObjects applies all objects of the RaftCluster with the given image and sizes. StatefulSet is nil if it does not
+// exist. Storage is the volume size in the claim template. Outdated lists the objects that need to be applied, each
+// with the reason.
 type ApplyObjects struct {
 	StatefulSet            *StatefulSet
 	Image                  string
@@ -50,70 +52,74 @@ type ApplyObjects struct {
 	Outdated               []OutdatedObject
 }
 
-// ScaleStatefulSet sets only the replicas of the StatefulSet.
+// ScaleStatefulSet sets only the StatefulSet's replica count.
 type ScaleStatefulSet struct {
 	StatefulSet *StatefulSet
 	Replicas    int32
 }
 
-// SetMinAvailable sets minAvailable of the PodDisruptionBudget.
+// SetMinAvailable sets the PodDisruptionBudget's minAvailable.
 type SetMinAvailable struct{ MinAvailable int32 }
 
-// PatchStatus changes only the state that is persisted in status. Zero fields stay as they are.
+// PatchStatus changes only the state that is persisted in the status. Fields with a zero value change nothing.
 type PatchStatus struct {
-	// BootstrapMember is the ID of the member on which a new cluster will be bootstrapped. The ID of that cluster
-	// follows from it, see ClusterIDFor.
+	// BootstrapMember is the ID of the member on which a new cluster will be bootstrapped. The cluster ID is derived
+	// from it (see ClusterIDFor).
 	BootstrapMember string
-	// NewCluster draws the ID of a cluster that a restore creates before any member has started.
+	// NewCluster generates a random cluster ID, for a restore that runs before any member has started.
 	NewCluster bool
-	// AdoptCluster is the ID of an existing cluster to which the members already belong. A restore or a
-	// migration is skipped then.
+	// AdoptCluster is the ID of an existing cluster to which the members already belong. Any restore or migration is
+	// then skipped.
 	AdoptCluster string
 	// AbandonCluster removes the ID of a cluster that has never served clients, so that a new cluster is bootstrapped.
 	AbandonCluster bool
-	// Initialized persists that the cluster once had all its voters or, when it is adopted, that it has served clients.
+	// Initialized records that the cluster has had all its voters or, for an adopted cluster, that it has served
+	// clients.
 	Initialized bool
-	// Hibernated is the number of Pods before hibernation; 0 ends the hibernation.
+	// Hibernated is the number of Pods before hibernation. A pointer to 0 ends the hibernation.
 	Hibernated *int32
-	// Restore and Recovery replace these parts of the status, or remove them if they have no phase. A recovery that
-	// enters the phase Stopping gets a new random cluster ID, which replaces the old ID when it enters Starting.
+	// Restore and Recovery replace these parts of the status, or remove them if their phase is empty. A recovery that
+	// enters the phase Stopping gets a new random cluster ID, which replaces the old ID when the recovery enters the
+	// phase Starting.
 	Restore  *api.RestoreStatus
 	Recovery *api.RecoveryStatus
-	// InPlace replaces status.restoreInPlace. The cluster ID follows it, see api.RestoreInPlaceStatus.Clusters.
+	// InPlace replaces status.restoreInPlace, and switches the cluster ID accordingly (see
+	// api.RestoreInPlaceStatus.Clusters).
 	InPlace *api.RestoreInPlaceStatus
-	// AbandonedClusters are the IDs that a lost status had.
+	// AbandonedClusters restores the abandoned cluster IDs after the status was lost.
 	AbandonedClusters []string
 	// Image, DeferredImage, Upgrade and Rollout replace these parts of the status.
 	Image         string
 	DeferredImage string
 	Upgrade       *api.UpgradeStatus
 	Rollout       *api.RolloutStatus
-	// UnlessBlocked permits the write only while no rollout of another cluster blocks, see queue.go.
+	// UnlessBlocked allows the write only while no other cluster's rollout is blocking (see queue.go).
 	UnlessBlocked bool
 }
 
-// RunJob creates a Job on the volume of a stopped member: for a restore, or without Restore for the recovery in
-// status. Key identifies its task.
+// RunJob creates a Job on the volume of a stopped member. The Job performs Restore if it is set, and otherwise the
+// recovery in the status. Key identifies the task, so that an existing Job for a different task is not mistaken for
+// this Job.
 type RunJob struct {
 	Member, Image, Key string
 	Restore            *api.RestoreSpec
 }
 
-// DeleteJob deletes a Job with its Pods.
+// DeleteJob deletes a Job and its Pods.
 type DeleteJob struct{ Job Job }
 
-// RequestMigration requests the member in Pod to copy another cluster. Without a Source it cancels that.
+// RequestMigration asks the member in Pod to copy the cluster Source. If Source is nil, it cancels the migration.
 type RequestMigration struct {
 	Pod     Pod
 	Source  *admin.Source
 	CutOver bool
 }
 
-// BootstrapCluster requests the member in Pod to bootstrap the cluster.
+// BootstrapCluster asks the member in Pod to bootstrap the cluster.
 type BootstrapCluster struct{ Pod Pod }
 
-// ChangeMembership requests one membership change from the leader, based on the configuration at Index. It adds
-// learners, promotes learners and removes members, the last two by ID.
+// ChangeMembership asks the leader for one membership change, which succeeds only if the current configuration is still
+// the configuration at Index. Add lists new learners. Promote and Remove list member IDs.
 type ChangeMembership struct {
 	Leader          Pod
 	Index           uint64
@@ -121,32 +127,32 @@ type ChangeMembership struct {
 	Promote, Remove []string
 }
 
-// TransferLeadership requests the leader to transfer leadership to the member in the Pod To.
+// TransferLeadership asks the leader to transfer leadership to the member in Pod To.
 type TransferLeadership struct{ Leader, To Pod }
 
-// OpenToClients requests the leader to open the cluster to clients.
+// OpenToClients asks the leader to open the cluster to clients.
 type OpenToClients struct{ Leader Pod }
 
-// FinalizeUpgrade requests the leader to raise the cluster version.
+// FinalizeUpgrade asks the leader to raise the cluster version.
 type FinalizeUpgrade struct {
 	Leader  Pod
 	Version string
 }
 
-// SetAccess requests the member in Pod to set the users of spec.access, and to enable or disable authentication.
+// SetAccess asks the member in Pod to set the users from spec.access, and to enable or disable authentication.
 type SetAccess struct {
 	Pod    Pod
 	Access admin.Access
 }
 
-// AnnotateClaim records in the annotations of a claim the ID of the member whose data it holds.
+// AnnotateClaim records in a claim's annotations the ID of the member whose data the claim holds.
 type AnnotateClaim struct {
 	Claim    Claim
 	MemberID string
 }
 
-// SetClaimOwner sets the owner and the labels of a claim, so that it is deleted with the RaftCluster or not, as the
-// spec says.
+// SetClaimOwner sets a claim's owner references and labels, so that the claim is either deleted with the RaftCluster or
+// retained, as the spec specifies.
 type SetClaimOwner struct{ Claim Claim }
 
 // EvictPod evicts a Pod, subject to the PodDisruptionBudget.
@@ -155,28 +161,30 @@ type EvictPod struct {
 	StatefulSet *StatefulSet
 }
 
-// DeletePod deletes a Pod that has no healthy member, or whose disruption no budget could allow. With Force it does
-// not wait for the kubelet to confirm that the Pod has stopped.
+// DeletePod deletes a Pod, bypassing the PodDisruptionBudget. It is used if the Pod has no healthy member, or if the
+// budget could never allow the eviction. With Force, it does not wait for the kubelet to confirm that the Pod has
+// stopped.
 type DeletePod struct {
 	Pod         Pod
 	StatefulSet *StatefulSet
 	Force       bool
 }
 
-// DeleteClaim deletes a claim and the data on it. Pod is the Pod that still uses it; nil if no Pod may use it any more.
+// DeleteClaim deletes a claim and its data. Pod is the Pod that still uses the claim. If it is nil, the claim is
+// deleted only if no Pod uses it.
 type DeleteClaim struct {
 	Claim Claim
 	Pod   *Pod
 }
 
-// DeleteEmptyClaim deletes a claim as long as it has no volume.
+// DeleteEmptyClaim deletes a claim, provided that it is still unbound.
 type DeleteEmptyClaim struct{ Claim Claim }
 
 // CreateClaim creates the claim of a member that has no Pod.
 type CreateClaim struct {
 	Member string
 	Size   resource.Quantity
-	// ForJob reports that a Job needs the claim. Otherwise the StatefulSet would create it, too.
+	// ForJob is true if a Job needs the claim. Otherwise the StatefulSet would eventually create the claim too.
 	ForJob bool
 }
 
@@ -192,17 +200,17 @@ type ModifyClaim struct {
 	AttributesClass string
 }
 
-// RecreateStatefulSet deletes the StatefulSet without its Pods and claims. A later ApplyObjects creates it again.
+// RecreateStatefulSet deletes the StatefulSet, but not its Pods and claims. A later ApplyObjects creates it again.
 type RecreateStatefulSet struct{ StatefulSet *StatefulSet }
 
-// Kind returns the name of the action for status, events, logs and metrics: the name of its type.
+// Kind returns the name of the action's type, for use in the status, events, logs and metrics.
 func (s Step) Kind() string { return reflect.TypeOf(s.Action).Name() }
 
-// Done reports whether there is nothing to do and nothing to wait for: the next reconcile may wait for the poll
+// Done reports whether there is nothing to do and nothing to wait for, so that the next reconcile can wait for the poll
 // interval.
 func (s Step) Done() bool { return s.Action == None{} }
 
-// healthy reports whether the step would report the cluster as running and as desired.
+// healthy reports whether the step describes a running cluster that matches its spec.
 func (s Step) healthy() bool { return s.Done() && s.Reason == api.ReasonQuorumHealthy }
 
 // Waiting reports whether the step waits for something in progress.
@@ -225,7 +233,8 @@ func (s Step) wait(format string, args ...any) (Step, bool) { return s.withWait(
 // Acts reports whether the step changes something outside the operator.
 func (s Step) Acts() bool { return !s.Done() && !s.Waiting() }
 
-// Member returns the name of the member that the action concerns, of several the first; empty for none.
+// Member returns the name of the member that the action affects, or "" if there is none. If the action affects several
+// members, it returns the first.
 func (s Step) Member() string {
 	switch a := s.Action.(type) {
 	case Wait:
