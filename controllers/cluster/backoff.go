@@ -17,19 +17,22 @@ import (
 // maxDelay is the maximum delay between two attempts at the same write.
 const maxDelay = time.Minute
 
-// maxRefusal is the maximum length of a kept error, in bytes. The API server lists every invalid field of a template.
+// maxRefusal is the maximum length, in bytes, of a stored error message. Messages can be long, because the API server
+// lists every invalid field of a template.
 const maxRefusal = 4000
 
-// writeBackoff delays repeated writes of Kubernetes objects: the same write is repeated after 1 s, 2 s, 4 s and so on
-// up to maxDelay. The reason for the repetition does not matter: the API server rejected the write, another controller
-// reverted it, or admission changed the object. A change of the spec resets the delay. The state is lost when the
-// process ends, which costs one more attempt. The zero value is ready to use.
+// writeBackoff delays repeated writes of Kubernetes objects. The same write is repeated after 1 s, 2 s, 4 s and so on,
+// up to maxDelay. It does not matter why the write is needed again: the API server may have rejected it, another
+// controller may have reverted it, or admission may have changed the object. A spec change resets the delay.
+//
+// The state is kept only in memory, so a restart of the operator costs one additional attempt. The zero value is ready
+// to use.
 type writeBackoff struct {
 	mu   sync.Mutex
 	last map[string]attempt
 }
 
-// attempt is the last attempt at one write.
+// attempt describes the last attempt at one write. The next attempt must wait for delay, which ends at until.
 type attempt struct {
 	until time.Time
 	delay time.Duration
@@ -39,11 +42,12 @@ type attempt struct {
 	byQuota   bool
 }
 
+// writeKey identifies a write. It includes the generation, so that a spec change resets the delay.
 func writeKey(c *api.RaftCluster, step plan.Step) string {
 	return fmt.Sprintf("%s %d %s", c.UID, c.Generation, step.RetryKey())
 }
 
-// add records an attempt and its result.
+// add records an attempt at step, which ended with err, and doubles the delay before the next attempt.
 func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,7 +70,8 @@ func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now ti
 	b.last[key] = next
 }
 
-// deferred reports whether a step must wait, and the error of its last attempt.
+// deferred reports whether step must still wait for its delay, and returns it together with the error of its last
+// attempt.
 func (b *writeBackoff) deferred(c *api.RaftCluster, step plan.Step, now time.Time) (plan.DeferredStep, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -14,11 +14,11 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// syncAction is the action of the events about certificates.
+// syncAction is the action field of the events about certificates.
 const syncAction = "SyncSecrets"
 
-// syncSecrets renews certificates, advances rotations and modes, and adds the outcome to the observation. It returns
-// the longest delay until its next call.
+// syncSecrets renews certificates, advances CA rotations and client mode changes, and adds the outcome to the
+// observation s. It returns how soon it must be called again at the latest.
 func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) time.Duration {
 	result := s.Secrets.Sync(ctx, s.Want, s.Seen, time.Now())
 	s.Seen.TLS = result.TLS
@@ -26,8 +26,8 @@ func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) ti
 
 	modeChanged := result.TLS.Status.Clients != s.Cluster.Status.TLS.Clients
 	if r.Observer.Defaults.NetworkPolicies && modeChanged && result.TLS.Pending == "" {
-		// The policy follows the status, so only the next reconcile applies it. The cluster must not be Ready in
-		// between.
+		// The NetworkPolicy is derived from the client mode in the status, so only the next reconcile updates it. The
+		// cluster must not be reported as Ready in between.
 		s.Seen.TLS.Pending = "checking the NetworkPolicy for the new client mode"
 	}
 
@@ -46,10 +46,10 @@ func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) ti
 	if result.InProgress {
 		return operationInterval
 	}
-	return authority.Lifetime(s.Cluster) / 12 // four attempts between renewal time and expiry
+	return authority.Lifetime(s.Cluster) / 12 // allows four attempts between the renewal time and the expiry
 }
 
-// recordTLSChanges records events for the steps of a rotation and for new problems.
+// recordTLSChanges records events when a CA rotation enters another step, and when there is a new certificate problem.
 func (r *Reconciler) recordTLSChanges(c *api.RaftCluster, before api.TLSStatus) {
 	now := c.Status.TLS
 	if now.Rotation != before.Rotation {

@@ -15,30 +15,36 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
-// Each installation of the operator keeps the CAs in its own namespace. If two managed one cluster, each would replace
-// the certificates of the other. So an operator first writes its namespace to status.operatorNamespace, and all
-// controllers leave the clusters of other namespaces alone. The write is based on a resource version, so only one of
-// two operators succeeds. For the operator in b:
+// Several installations of the operator can run in one Kubernetes cluster, and each keeps its CAs in its own namespace.
+// If two of them managed the same RaftCluster, each would keep replacing the other's certificates. An operator
+// therefore first adopts a RaftCluster by writing its namespace to status.operatorNamespace, and all controllers ignore
+// RaftClusters that another operator has adopted. The write is conditional on the resource version, so only one of two
+// competing operators succeeds.
 //
-//	status   annotation   it
-//	b        any          manages the cluster; so an annotation that names no operator does no harm
-//	none     none         adopts it, but lets an operator that has the CAs go first
-//	none     b            adopts it
-//	a        b            adopts it with a current copy of the CAs, or if the user requests new CAs
-//	otherwise             leaves it alone, and says so
+// The user can move a RaftCluster to another operator with the annotation api.AnnotationOperatorNamespace. The operator
+// in namespace b acts as follows:
 //
-// The record never expires: an operator that is gone looks like one that is being installed again.
+//	status   annotation   action
+//	b        any          manage the cluster, so that an annotation for a nonexistent operator does no harm
+//	none     none         adopt it, but let an operator that has its CAs go first
+//	none     b            adopt it
+//	a        b            adopt it, if b has a current copy of the CAs or the user requests new CAs
+//	otherwise             ignore it, and record an event
+//
+// An adoption never expires, because an operator that is gone cannot be distinguished from an operator that is being
+// reinstalled.
 
-// pollsBeforeAdoption is how many polls a RaftCluster that has lost its status waits for the operator that has its
-// CAs: 30 s by default. It cannot wait for ever, because after a disaster no operator has them.
+// pollsBeforeAdoption is the number of poll intervals (30 s in total by default) for which an operator without the CAs
+// waits before it adopts a RaftCluster that has lost its status. This lets the operator that has the CAs go first. The
+// wait is limited, because after a disaster no operator may have the CAs.
 const pollsBeforeAdoption = 3
 
-// manages reports whether the status of a cluster names this operator.
+// manages reports whether this operator has adopted cluster c.
 func (r *Reconciler) manages(c *api.RaftCluster) bool {
 	return c.Status.OperatorNamespace == r.Observer.Defaults.OperatorNamespace
 }
 
-// tryAdoption makes this operator the manager of a cluster, if the table above allows it.
+// tryAdoption adopts cluster c if the table at the top of this file allows it.
 func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.Result, error) {
 	own := r.Observer.Defaults.OperatorNamespace
 	previous := c.Status.OperatorNamespace
@@ -65,7 +71,7 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	case !errors.Is(err, secrets.ErrNoCAs):
 		r.recordOtherOperator(c, "Adopt", err.Error())
 		return later, nil
-	case c.Annotations[api.AnnotationRotateCAs] != own: // the copy may only be late, as under GitOps
+	case c.Annotations[api.AnnotationRotateCAs] != own: // the copy may merely be late, for example with GitOps
 		r.recordOtherOperator(c, "AwaitCAs", fmt.Sprintf("copy its CAs or, if they are lost, set the annotation %s=%s",
 			api.AnnotationRotateCAs, own))
 		return later, nil
@@ -93,13 +99,16 @@ func (r *Reconciler) adopt(ctx context.Context, c *api.RaftCluster) error {
 		"the cluster has moved from the operator in namespace %s to the operator in namespace %s",
 		previous, c.Status.OperatorNamespace)
 
-	// The policy admits only the previous operator, so the first observation would find no quorum.
+	// Update the NetworkPolicy now. It admits only the previous operator, so the first observation would find no
+	// quorum.
 	return r.Actor.ApplyNetworkPolicy(ctx, c)
 }
 
-// recordOtherOperator says whose a cluster is. It uses an event, because the status belongs to the other operator.
+// recordOtherOperator records an event that tells the user which operator manages cluster c. It does not use the
+// status, because only the other operator may write that.
 func (r *Reconciler) recordOtherOperator(c *api.RaftCluster, action, advice string) {
-	// With the resource version, each write of the status would begin a new event instead of counting a repetition.
+	// Clear the resource version. Otherwise every status write would start a new event instead of counting a
+	// repetition.
 	regarding := c.DeepCopy()
 	regarding.ResourceVersion = ""
 

@@ -21,7 +21,8 @@ func TestOnlyOwnRolloutsBlock(t *testing.T) {
 	}
 }
 
-// TestAdoptedClusterIsNotReady: the first status has no conditions, so only its generation makes Helm and Flux wait.
+// The status that an adoption writes has no conditions. It must contain observedGeneration 0, because nothing else
+// makes Helm and Flux wait for the cluster.
 func TestAdoptedClusterIsNotReady(t *testing.T) {
 	text, err := json.Marshal(api.RaftClusterStatus{OperatorNamespace: "own"})
 	if err != nil || !strings.Contains(string(text), `"observedGeneration":0`) {

@@ -14,26 +14,29 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// RolloutQueue lets one cluster at a time change to the operator's image; plan/queue.go has the rules. Its state is
-// status.rollout of the RaftClusters, which it never reads from a cache.
+// RolloutQueue lets only one cluster at a time switch to the operator's default image, so that a bad image does not
+// reach all clusters after an operator upgrade. The rules are in plan/queue.go. The queue's state is status.rollout in
+// the RaftClusters, which it always reads from the API server instead of a cache.
 type RolloutQueue struct {
-	// Image is the operator's image.
+	// Image is the operator's default image for members.
 	Image string
-	// Namespace is the operator's own. The rollouts of other operators do not block.
+	// Namespace is the operator's namespace. Rollouts by operators in other namespaces do not block.
 	Namespace string
 	// Live reads from the API server.
 	Live client.Reader
-	// Visit reads every managed RaftCluster from the API server.
+	// Visit reads every managed RaftCluster from the API server, and calls the function for each.
 	Visit func(context.Context, func(*api.RaftCluster)) error
 
-	// starting is held from the search for a blocking cluster to the write of status.rollout.
+	// starting is held from the search for a blocking cluster until status.rollout has been written.
 	starting sync.Mutex
-	// found is the result of the last search. It saves the waiting clusters a search in every reconcile.
+	// found is the blocking cluster that the last search found, if any. It saves the waiting clusters a search in every
+	// reconcile.
 	found atomic.Pointer[client.ObjectKey]
 }
 
-// isBlocking reports whether the other clusters must wait for a cluster. A pause or a full quota may last for weeks,
-// and says nothing about the image unless a member is down.
+// isBlocking reports whether the other clusters must wait for the rollout of c. A rollout that is paused or rejected,
+// for example by a full quota, does not block while all its members are ready, because that state may last for weeks
+// and is no evidence against the image.
 func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
 	refused := shows(c, api.ConditionStalled, api.ReasonInvalidSpec) ||
 		shows(c, api.ConditionProgressing, api.ReasonRequestRefused)
@@ -46,7 +49,8 @@ func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
 	return rollout != nil && rollout.Blocking && rollout.Image == q.Image && !c.HasOtherOperator(q.Namespace)
 }
 
-// blocking returns the cluster of the last search if it still blocks. unlessBlocked finds those that it misses.
+// blocking returns the cluster that the last search found, if it is still blocking. It may miss other blocking
+// clusters, which unlessBlocked finds before any rollout starts.
 func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
 	key, c := q.found.Load(), &api.RaftCluster{}
 	if key == nil || q.Live.Get(ctx, *key, c) != nil || !q.isBlocking(c) {
@@ -61,10 +65,10 @@ func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
 	}
 }
 
-// unlessBlocked calls write, which starts a rollout or a finalization. If a cluster blocks, it returns an error that
-// matches act.ErrChanged instead.
+// unlessBlocked calls write, which starts a rollout or finalizes an upgrade, if no cluster is blocking. Otherwise it
+// returns an error that matches act.ErrChanged.
 func (q *RolloutQueue) unlessBlocked(ctx context.Context, write func() error) error {
-	if !q.starting.TryLock() { // a worker that waited here could not serve other clusters
+	if !q.starting.TryLock() { // do not wait, so that this worker can serve other clusters
 		return fmt.Errorf("%w: another cluster is starting its rollout", act.ErrChanged)
 	}
 	defer q.starting.Unlock()

@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// TestStoppedRollout: a rollout does not continue in a paused or hibernated cluster. The other clusters wait for it
-// only if the image may have failed there.
+// A rollout does not continue in a paused or hibernated cluster. The other clusters wait for such a rollout only if the
+// image may have failed there.
 func TestStoppedRollout(t *testing.T) {
 	const image = "raftsman:1.6.0"
 	scheme := runtime.NewScheme()
@@ -55,7 +55,8 @@ func TestStoppedRollout(t *testing.T) {
 	}
 }
 
-// TestRefusedRollout: a full quota in one namespace does not keep the other namespaces on the old image.
+// A rollout that is rejected, for example by a full quota in its namespace, does not keep the other clusters on the old
+// image, as long as all its members are ready.
 func TestRefusedRollout(t *testing.T) {
 	c := &api.RaftCluster{Status: api.RaftClusterStatus{
 		Replicas:   3,

@@ -17,8 +17,8 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// operationInterval is the delay until the next reconcile while an operation is in progress. retryInterval is the delay
-// after a step of the operator: by then the cache usually shows the change.
+// operationInterval is the delay until the next reconcile while the operator is waiting for something. retryInterval is
+// the delay after the operator has performed a step, by which time the cache usually shows the change.
 const (
 	operationInterval = time.Second
 	retryInterval     = 200 * time.Millisecond
@@ -36,16 +36,16 @@ type Reconciler struct {
 	Poll time.Duration
 
 	backoff writeBackoff
-	// unmanagedSince has, by UID, the time at which this process first saw a cluster without an operator.
+	// unmanagedSince holds, by UID, when this process first saw a cluster that no operator has adopted.
 	unmanagedSince sync.Map
 }
 
-// Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step,
-// and the step is taken even if they cannot be updated. It returns the errors of the observation, the step and the
-// write of the status, except those that an early retry resolves.
+// Reconcile observes the RaftCluster, updates its Secrets and performs one step. The Secrets do not depend on the step,
+// and the step is performed even if the Secrets cannot be updated. Reconcile returns errors from the observation, the
+// step and the status write, except for errors that a quick retry resolves.
 //
-// A step makes the observation outdated, so a second step needs a new reconcile. The operator therefore keeps no list
-// of remaining steps, and continues after a crash as it does after any step.
+// A step makes the observation outdated, so each further step needs a new reconcile. The operator therefore keeps no
+// list of remaining steps, and continues after a crash in the same way as after any step.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	c := &api.RaftCluster{}
 	if err := r.Observer.Objects.Get(ctx, request.NamespacedName, c); err == nil && !r.manages(c) {
@@ -61,7 +61,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	if err != nil {
 		return ctrl.Result{}, err
 	}
-	if !r.manages(observed.Cluster) { // it has changed between the two reads
+	if !r.manages(observed.Cluster) { // the RaftCluster changed between the two reads
 		return ctrl.Result{RequeueAfter: retryInterval}, nil
 	}
 
@@ -69,24 +69,24 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
 
-	// Certificates are not a step of the plan. The plan may wait for a quorum for days, and expired certificates would
-	// then keep that quorum from returning.
+	// Certificate renewal is not one of the planner's steps. The planner may wait for a quorum for days, and expired
+	// certificates would then keep that quorum from returning.
 	nextSync := r.syncSecrets(ctx, observed)
 	result, err := r.takeStep(ctx, observed, r.next(ctx, observed))
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
 	return result, err
 }
 
-// takeStep performs a step and reports the result. It announces an operation in status before the first step.
-// Otherwise it writes status once, at the end, and only if it has changed.
+// takeStep performs step and reports the result. If the step changes something, the status is written beforehand to
+// announce it. The status is written again at the end, but only if it has changed.
 func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation, step plan.Step) (ctrl.Result, error) {
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, withStep(logr.FromContextOrDiscard(ctx), step))
 
 	before := observed.Cluster.Status.DeepCopy()
 
-	// The status comes first. If the operator evicted a Pod and crashed before the write, the RaftCluster would still
-	// say Ready in the middle of a rolling update.
+	// Write the status first. If the operator evicted a Pod and crashed before the write, the RaftCluster would still
+	// be Ready in the middle of a rolling update.
 	if err := r.announce(ctx, observed, step); err != nil {
 		return r.retry(ctx, err)
 	}
@@ -110,7 +110,7 @@ func writesStatus(step plan.Step) bool {
 	return is
 }
 
-// perform performs a step with the cluster's credentials, and records its success.
+// perform performs step with the cluster's credentials. If it succeeds, perform logs it and records its events.
 func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation, step plan.Step) error {
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
@@ -133,14 +133,14 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 	return nil
 }
 
-// handleResult returns the step that the status shows after an attempt. It returns the attempt's error only if neither
-// the backoff of writes nor the status takes care of it.
+// handleResult processes the result err of an attempt at step, and returns the step that the status should show. It
+// returns err only if the error is neither handled by the write backoff nor reported in the status.
 func (r *Reconciler) handleResult(
 	ctx context.Context, observed *observe.Observation, step plan.Step, err error,
 ) (plan.Step, error) {
 	log := logr.FromContextOrDiscard(ctx)
 
-	// A write is delayed after a success, too: another controller may revert it again and again.
+	// Back off after a success, too, because another controller may keep reverting the write.
 	backsOff := step.RetryKey() != "" && !errors.Is(err, act.ErrChanged)
 	if backsOff {
 		r.backoff.add(observed.Cluster, step, err, time.Now())
@@ -160,7 +160,7 @@ func (r *Reconciler) handleResult(
 	return step, err
 }
 
-// retryCreation makes Kubernetes retry the creation of a Pod that it has refused, if that is due.
+// retryCreation makes Kubernetes retry creating a Pod that it has rejected, if a retry is due.
 func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) {
 	at, due := plan.CreationRetry(s.Seen, time.Now())
 	if !due {
@@ -172,10 +172,11 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 	}
 }
 
-// next plans the next step. It skips deferred steps, and those that destroy what Kubernetes would not create again.
+// next plans the next step. It skips steps that are waiting for their backoff delay, and steps that would delete an
+// object that Kubernetes would refuse to create again.
 //
-// One plan is enough unless something is refused. A dry run needs the planned step, and the planner does no I/O, so a
-// refusal enters the observation and the next plan takes it into account.
+// Usually the planner runs once. A dry run needs the planned step, however, and the planner performs no I/O. If the dry
+// run fails, the rejection is therefore added to the observation, and the planner runs again.
 func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step {
 	const maxPlans = 32 // more than the number of steps that can be skipped at the same time
 	now := time.Now()
@@ -193,8 +194,8 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 			return deferred.AwaitRetry()
 		}
 
-		// The first matching rule wins, so a rejected write would hide all later rules, even the replacement of a lost
-		// member. The next plan treats the write as done.
+		// The first rule that applies wins, so a rejected write would starve all later rules, even the replacement of a
+		// lost member. Plan again as if the write had succeeded.
 		s.Seen = s.Seen.AssumeDone(deferred)
 	}
 
@@ -205,8 +206,8 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 	}
 }
 
-// nextReconcile returns the delay until the next reconcile. Any change of a watched object triggers one earlier,
-// including changes of a Pod that Kubernetes did not run.
+// nextReconcile returns the delay until the next reconcile. Any change to a watched object triggers a reconcile
+// earlier, so a blocked Pod needs no fast polling.
 func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
 	switch {
 	case step.Done(), step.Reason == api.ReasonPodBlocked, step.Reason == api.ReasonRequestRefused:
@@ -217,8 +218,8 @@ func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
 	return retryInterval
 }
 
-// retry schedules the next reconcile soon after a temporary error, and with the queue's exponential backoff after any
-// other.
+// retry converts err into the result of Reconcile. After a temporary error it schedules the next reconcile soon. After
+// any other error it leaves that to the work queue's exponential backoff.
 func (r *Reconciler) retry(ctx context.Context, err error) (ctrl.Result, error) {
 	if isOutdated(err) || errors.Is(err, act.ErrTemporary) {
 		logr.FromContextOrDiscard(ctx).V(1).Info("reconciling again", "cause", err.Error())
@@ -227,7 +228,7 @@ func (r *Reconciler) retry(ctx context.Context, err error) (ctrl.Result, error) 
 	return ctrl.Result{}, err
 }
 
-// isOutdated reports whether an error means that an object has changed since it was observed.
+// isOutdated reports whether err means that an object has changed since it was observed.
 func isOutdated(err error) bool {
 	return errors.Is(err, act.ErrChanged) || apierrors.IsConflict(err) || apierrors.IsNotFound(err)
 }

@@ -48,8 +48,8 @@ func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
 	}
 }
 
-// TestOnlyLastingRejectionsReachTheStatus checks which errors of a step the status quotes. The others are returned, so
-// that the step is retried.
+// The status quotes only lasting rejections by the API server. Other errors of a step are returned, so that the step is
+// retried.
 func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 	pods := corev1.Resource("pods")
 	cause := errors.New("the reason")
@@ -81,8 +81,8 @@ func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 	}
 }
 
-// TestPatchOfStatusRecordsEvents: a step that writes the status itself also writes what else has changed. That change
-// gets its event, once.
+// A PatchStatus step also writes all other pending changes to the status. Each of these changes gets its event exactly
+// once.
 func TestPatchOfStatusRecordsEvents(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {

@@ -21,12 +21,12 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// rejectionTolerance is how long a rejection that is usually temporary may last before the status reports it, for
-// example an eviction that the disruption budget does not allow yet.
+// rejectionTolerance is how long a normally temporary rejection may last before the status reports it. An example is an
+// eviction that the PodDisruptionBudget does not allow yet.
 const rejectionTolerance = 10 * time.Second
 
-// withRejection returns the step with the API server's reason for its rejection, for the status. ok is false if the
-// error is not a rejection, or is temporary.
+// withRejection returns step with the API server's reason for rejecting it added, so that the status can show that
+// reason. ok is false if err is not a rejection, or if it is temporary and has lasted less than rejectionTolerance.
 func (r *Reconciler) withRejection(
 	ctx context.Context,
 	s *observe.Observation,
@@ -63,8 +63,9 @@ func isUnavailable(err error) bool {
 	return apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsServiceUnavailable(err)
 }
 
-// otherBudgets names the other PodDisruptionBudgets that select a Pod: Kubernetes does not evict a Pod that has two.
-// On an error it returns an empty string, because only the message depends on it.
+// otherBudgets returns advice for the user if PodDisruptionBudgets other than the operator's select the named Pod,
+// because Kubernetes does not evict a Pod that has more than one budget. It returns "" if there are none, and also on
+// an error, because only a message depends on the result.
 func (r *Reconciler) otherBudgets(ctx context.Context, c *api.RaftCluster, name string) string {
 	pod := &corev1.Pod{}
 	if err := r.Actor.Objects.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: name}, pod); err != nil {

@@ -23,16 +23,16 @@ import (
 // maxNote is the maximum length of an event's note, in bytes. The API server rejects more than 1024.
 const maxNote = 1000
 
-// announce writes the status before a step that starts or advances an operation, and before the very first step, so
-// that the RaftCluster never appears to be ready too early. A PatchStatus writes the status itself.
+// announce writes the status before a step that changes something, so that the RaftCluster never appears ready while an
+// operation is under way. For a PatchStatus step it only computes the status, because the step itself writes it.
 func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step plan.Step) error {
 	if writesStatus(step) {
 		r.describe(s, step)
 		return nil
 	}
 
-	// If the status already says why this spec cannot be applied, or that the API server rejected this step, announcing
-	// the next attempt would remove the message for a moment each time.
+	// Skip the write if the status already reports that this spec cannot be applied, or that the API server rejected
+	// this step. Announcing each new attempt would make that message flicker.
 	last := ptr.Deref(s.Cluster.Status.Operation, api.Operation{})
 	repeated := step.Operation == "" || (last.Step == step.Kind() && last.Member == step.Member())
 	rejected := repeated && shows(s.Cluster, api.ConditionProgressing, api.ReasonRequestRefused)
@@ -43,13 +43,14 @@ func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step 
 	return r.report(ctx, s, step)
 }
 
-// shows reports whether a condition has a reason for the current generation of the spec.
+// shows reports whether the condition of the given kind has the given reason, and refers to the current generation of
+// the spec.
 func shows(c *api.RaftCluster, kind, reason string) bool {
 	s := meta.FindStatusCondition(c.Status.Conditions, kind)
 	return s != nil && s.Reason == reason && s.ObservedGeneration == c.Generation
 }
 
-// describe computes the status for a step.
+// describe updates s.Cluster.Status in memory for step.
 func (r *Reconciler) describe(s *observe.Observation, step plan.Step) {
 	plan.Describe(&s.Cluster.Status, s.Cluster.Generation, s.Want, s.Seen, step, time.Now())
 	s.Cluster.Status.Selector = labels.SelectorFromSet(resource.ClusterLabel(s.Cluster)).String()
@@ -57,8 +58,8 @@ func (r *Reconciler) describe(s *observe.Observation, step plan.Step) {
 	s.Cluster.Status.RequestedRestore = s.Cluster.RequestedRestore()
 }
 
-// report writes the status if it has changed. The write is based on the observed resource version: on a conflict the
-// operator reconciles again.
+// report computes the status for step, and writes it if it has changed. The write is conditional on the observed
+// resource version, and after a conflict the operator reconciles again.
 func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step plan.Step) error {
 	before := s.Cluster.Status.DeepCopy()
 	r.describe(s, step)
@@ -66,7 +67,7 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 		return nil
 	}
 
-	written := s.Cluster.DeepCopy() // the response must not replace the spec, on which the step is based
+	written := s.Cluster.DeepCopy() // keep the response from replacing the spec on which the step is based
 	if err := r.Actor.Objects.Status().Update(ctx, written); err != nil {
 		return fmt.Errorf("write status: %w", err)
 	}
@@ -76,8 +77,9 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	return nil
 }
 
-// recordStatusChanges records the events for a change of the status. It must follow every write: the next reconcile no
-// longer sees the change. It must not precede the write: after a conflict the same change would be recorded twice.
+// recordStatusChanges records the events for the differences between before and the status of c. Call it after every
+// status write, because the next reconcile no longer sees the change. Do not call it before the write, because after a
+// conflict the same change would be recorded twice.
 func (r *Reconciler) recordStatusChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	r.recordOperationChange(c, before, step)
 	r.recordQuorumChange(c, before, step)
@@ -86,7 +88,7 @@ func (r *Reconciler) recordStatusChanges(c *api.RaftCluster, before *api.RaftClu
 	r.recordBackupChanges(c, before, step)
 }
 
-// recordBackupChanges records events for a new notice of the archive, and for the loss of the signing key.
+// recordBackupChanges records events for a new archive notice, and for the loss of the backup signing key.
 func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	if notice := archiveNotice(&c.Status); notice != "" && notice != archiveNotice(before) {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventArchiveNotice, step.Kind(), "%s",
@@ -124,8 +126,9 @@ func (r *Reconciler) recordStep(ctx context.Context, c *api.RaftCluster, step pl
 	}
 }
 
-// podReference returns a reference to the Pod of a member, nil without a name. Events about different Pods are
-// recorded separately. Repeated events about the same object are only counted, and the later messages are lost.
+// podReference returns a reference to the named Pod, or nil if name is empty. It is used as an event's related object,
+// so that events about different Pods are recorded separately. Repeated events about the same objects are only counted,
+// and their later messages are lost.
 func podReference(c *api.RaftCluster, name string) runtime.Object {
 	if name == "" {
 		return nil
@@ -156,9 +159,9 @@ func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftC
 	}
 }
 
-// recordQuorumChange records events for the loss and the return of the quorum.
+// recordQuorumChange records events when the quorum is lost and when it returns.
 func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
-	// The return of a quorum may be unknown before it is proven.
+	// Between QuorumLost and the return of the quorum, Available may be Unknown for a while.
 	was := meta.FindStatusCondition(before.Conditions, api.ConditionAvailable)
 	wasMissing := showsLostQuorum(before) || (was != nil && was.Reason == api.ReasonMemberUnreachable)
 
@@ -177,7 +180,7 @@ func showsLostQuorum(s *api.RaftClusterStatus) bool {
 	return available != nil && available.Status == metav1.ConditionFalse && available.Reason == api.ReasonQuorumLost
 }
 
-// recordArchiveFailure records an event when the archive begins to fail.
+// recordArchiveFailure records an event when archiving starts to fail.
 func (r *Reconciler) recordArchiveFailure(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	fails := func(archiving *metav1.Condition) bool {
 		return archiving != nil && archiving.Reason == api.ReasonArchiveFailing
@@ -189,7 +192,7 @@ func (r *Reconciler) recordArchiveFailure(c *api.RaftCluster, before *api.RaftCl
 	}
 }
 
-// recordRevertedEdits records an event for each object in which a step has reverted a change by others.
+// recordRevertedEdits records an event for each object in which step has reverted another field manager's edit.
 func (r *Reconciler) recordRevertedEdits(s *observe.Observation, step plan.Step) {
 	if _, applies := step.Action.(plan.ApplyObjects); !applies {
 		return
