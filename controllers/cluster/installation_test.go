@@ -16,7 +16,7 @@ func TestOnlyOwnRolloutsBlock(t *testing.T) {
 	for namespace, want := range map[string]bool{"own": true, "other": false} {
 		c.Status.OperatorNamespace = namespace
 		if got := queue.isBlocking(c); got != want {
-			t.Errorf("a rollout of the operator in %s blocks: %v, want %v", namespace, got, want)
+			t.Errorf("isBlocking for a rollout by the operator in %s = %t, want %t", namespace, got, want)
 		}
 	}
 }
@@ -25,7 +25,10 @@ func TestOnlyOwnRolloutsBlock(t *testing.T) {
 // makes Helm and Flux wait for the cluster.
 func TestAdoptedClusterIsNotReady(t *testing.T) {
 	text, err := json.Marshal(api.RaftClusterStatus{OperatorNamespace: "own"})
-	if err != nil || !strings.Contains(string(text), `"observedGeneration":0`) {
-		t.Errorf("the status is %s: %v", text, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := `"observedGeneration":0`; !strings.Contains(string(text), want) {
+		t.Errorf("status = %s, want it to contain %s", text, want)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // A rollout does not continue in a paused or hibernated cluster. The other clusters wait for such a rollout only if the
 // image may have failed there.
-func TestStoppedRollout(t *testing.T) {
+func TestStoppedRolloutBlocksOnlyAfterFailure(t *testing.T) {
 	const image = "raftsman:1.6.0"
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
@@ -57,7 +57,7 @@ func TestStoppedRollout(t *testing.T) {
 
 // A rollout that is rejected, for example by a full quota in its namespace, does not keep the other clusters on the old
 // image, as long as all its members are ready.
-func TestRefusedRollout(t *testing.T) {
+func TestRejectedRolloutBlocksOnlyWhileAMemberIsDown(t *testing.T) {
 	c := &api.RaftCluster{Status: api.RaftClusterStatus{
 		Replicas:   3,
 		Rollout:    &api.RolloutStatus{Image: "new", Blocking: true},
@@ -67,7 +67,7 @@ func TestRefusedRollout(t *testing.T) {
 	for ready, want := range map[int32]bool{2: true, 3: false} {
 		c.Status.ReadyReplicas = ready
 		if got := (&RolloutQueue{Image: "new"}).isBlocking(c); got != want {
-			t.Errorf("with %d ready Pods it blocks: %v", ready, got)
+			t.Errorf("isBlocking with %d ready Pods = %t, want %t", ready, got, want)
 		}
 	}
 }

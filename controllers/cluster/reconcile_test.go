@@ -33,18 +33,21 @@ func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
 	for _, seconds := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
 		b.add(c, step, nil, now)
 		now = now.Add(seconds * time.Second)
-		if !waits(step, now.Add(-time.Millisecond)) || waits(step, now) {
-			t.Fatalf("the delay is not %d s", seconds)
+		if !waits(step, now.Add(-time.Millisecond)) {
+			t.Fatalf("the write may be repeated too early, want a delay of %d s", seconds)
+		}
+		if waits(step, now) {
+			t.Fatalf("the write is delayed for too long, want a delay of %d s", seconds)
 		}
 	}
 
 	b.add(c, step, nil, now)
 	if waits(plan.Step{Action: plan.SetMinAvailable{MinAvailable: 3}}, now) {
-		t.Error("another write waits, too")
+		t.Error("a different write is delayed too, want no delay")
 	}
 	c.Generation++
 	if waits(step, now) {
-		t.Error("the write still waits after a change of the spec")
+		t.Error("the write is still delayed after a spec change, want no delay")
 	}
 }
 
@@ -74,8 +77,12 @@ func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 
 			step, err := (&Reconciler{}).handleResult(t.Context(), observed, plan.Step{Action: plan.DeletePod{}}, c.err)
 			quoted := step.Reason == api.ReasonRequestRefused && strings.Contains(step.Message, cause.Error())
-			if quoted != c.quoted || (err == nil) != c.quoted {
-				t.Errorf("got %s and the error %v", step, err)
+			if quoted != c.quoted {
+				t.Errorf("step has reason %q and message %q, want it to quote the rejection = %t",
+					step.Reason, step.Message, c.quoted)
+			}
+			if wantErr := !c.quoted; (err != nil) != wantErr {
+				t.Errorf("error = %v, want an error = %t", err, wantErr)
 			}
 		})
 	}
@@ -83,7 +90,7 @@ func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 
 // A PatchStatus step also writes all other pending changes to the status. Each of these changes gets its event exactly
 // once.
-func TestPatchOfStatusRecordsEvents(t *testing.T) {
+func TestPatchStatusRecordsEventsOnce(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
@@ -106,7 +113,10 @@ func TestPatchOfStatusRecordsEvents(t *testing.T) {
 		}
 	}
 
-	if n := len(recorder.Events); n != 1 || !strings.Contains(<-recorder.Events, api.EventCertificateProblem) {
-		t.Errorf("got %d events, want one with the reason %s", n, api.EventCertificateProblem)
+	if n := len(recorder.Events); n != 1 {
+		t.Fatalf("got %d events, want 1", n)
+	}
+	if got := <-recorder.Events; !strings.Contains(got, api.EventCertificateProblem) {
+		t.Errorf("event = %q, want the reason %s", got, api.EventCertificateProblem)
 	}
 }
