@@ -47,12 +47,12 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 			continue
 		}
 		if other := first[p.Report.MemberID]; other != "" {
-			return mismatch("Pods %s and %s both run member %s: the volume of one of them is a copy; "+
+			return mismatchStep("Pods %s and %s both run member %s: the volume of one of them is a copy; "+
 				"delete the claim and the Pod of the copy", other, p.Name, p.Report.MemberID), true
 		}
 		first[p.Report.MemberID] = p.Name
 		if p.Report.ClusterID != seen.Persisted.ClusterID {
-			return mismatch("%s", otherClusterMessage(seen, p)), true
+			return mismatchStep("%s", otherClusterMessage(seen, p)), true
 		}
 	}
 	return Step{}, false
@@ -60,7 +60,7 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 
 // mismatchStep returns a step that changes nothing and reports the cluster as stalled, because the members belong to
 // different clusters or are copies of each other.
-func mismatch(format string, args ...any) Step {
+func mismatchStep(format string, args ...any) Step {
 	reason := api.ReasonClusterIDMismatch
 	return Step{Action: None{}, Reason: reason, Stalled: reason, Message: fmt.Sprintf(format, args...)}
 }
@@ -98,7 +98,7 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 			continue
 		}
 		if shared != "" && p.Report.ClusterID != shared {
-			return mismatch("the members belong to different clusters, %s and %s: "+
+			return mismatchStep("the members belong to different clusters, %s and %s: "+
 				"delete the claims and Pods of the cluster that you do not need", shared, p.Report.ClusterID), true
 		}
 		shared, served = p.Report.ClusterID, served || p.Report.Open
@@ -319,7 +319,7 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 // Kubernetes restarts Pods by itself, and the user must decide what to do about lost data.
 func awaitQuorum(want Spec, seen Observation) Step {
 	s := Step{Action: Wait{}}
-	s.Reason, s.Message = leaderless(seen)
+	s.Reason, s.Message = describeNoLeader(seen)
 	if !seen.Persisted.Initialized {
 		s.Reason = api.ReasonForming
 		s.Operation = api.OperationBootstrap
@@ -367,7 +367,7 @@ func isCorrupt(p Pod) bool { return p.Report != nil && p.Report.State == admin.S
 
 // describeNoLeader returns the reason and the message for a cluster whose leader does not respond to the operator. The
 // cluster may still be serving clients.
-func leaderless(seen Observation) (reason, why string) {
+func describeNoLeader(seen Observation) (reason, why string) {
 	switch seen.verdict().Quorum {
 	case admin.QuorumPresent:
 		return api.ReasonMemberUnreachable, "the leader does not answer the operator, but a quorum serves clients"

@@ -120,16 +120,16 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 
 	switch {
 	case seen.ClassProblem != "":
-		return keepClass(seen.ClassProblem), true
+		return rejectClassChange(seen.ClassProblem), true
 	case next.Report == nil || !seen.providesClass():
 		return Step{}, false
 	case len(m.Voters()) < 3:
-		return keepClass("replacing a member requires at least three members: set replicas to 3 for this change, " +
-			"or revert storage.storageClassName"), true
+		return rejectClassChange("replacing a member requires at least three members: " +
+			"set replicas to 3 for this change, or revert storage.storageClassName"), true
 	case leader.Report.StoreBytes > seen.StatefulSet.Storage.Value()/4*3:
 		// Some classes do not enforce the requested size, so the data may be larger. A quarter of the volume must stay
 		// free for the log and the free-space reserve.
-		return keepClass(fmt.Sprintf("the data does not fit on a new volume of %s: raise storage.size",
+		return rejectClassChange(fmt.Sprintf("the data does not fit on a new volume of %s: raise storage.size",
 			seen.StatefulSet.Storage.String())), true
 	}
 
@@ -138,7 +138,7 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 }
 
 // rejectClassChange returns a step that keeps the current StorageClass, and asks the user to resolve problem.
-func keepClass(problem string) Step {
+func rejectClassChange(problem string) Step {
 	return Step{
 		Action:  None{},
 		Reason:  api.ReasonInvalidSpec,

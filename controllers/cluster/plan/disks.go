@@ -34,7 +34,7 @@ func diskState(d *admin.Disk, before api.DiskState) api.DiskState {
 }
 
 // previousStatus returns the entry in before for the same member as m, or the zero value if there is none.
-func previous(before []api.MemberStatus, m *api.MemberStatus) api.MemberStatus {
+func previousStatus(before []api.MemberStatus, m *api.MemberStatus) api.MemberStatus {
 	was, _ := find(before, func(b api.MemberStatus) bool { return b.Name == m.Name && b.ID == m.ID })
 	return was
 }
@@ -90,7 +90,7 @@ func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 			m.ID = c.MemberID
 		}
 
-		m.LastKnownState = previous(before, m).LastKnownState
+		m.LastKnownState = previousStatus(before, m).LastKnownState
 		if last := seen.LastReports[m.Name]; last.Status != nil && last.MemberID == m.ID {
 			m.LastKnownState = lastKnownState(last.Status)
 			m.LastKnownState.LastSeenTime = new(statusTime(last.At))

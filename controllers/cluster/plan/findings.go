@@ -70,7 +70,7 @@ var checks = []func(*situation) finding{
 	checkNewerMembers,
 	checkUnfinalizedUpgrade,
 	checkDeferredImage,
-	checkWayBack,
+	checkCancelableRestore,
 	checkClosedAfterRestore,
 	checkStrandedAfterRecovery,
 }

@@ -331,7 +331,7 @@ func cancelRestore(seen Observation, s Step) Step {
 }
 
 // checkCancelableRestore tells the user how to cancel an in-place restore that is stuck.
-func checkWayBack(s *situation) finding {
+func checkCancelableRestore(s *situation) finding {
 	status := s.seen.Persisted.InPlace
 	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || s.want.Paused {
 		return finding{}

@@ -45,7 +45,7 @@ func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) 
 			continue
 		}
 
-		last, counting := a.members[p.Name], seen.missesOnly(*p)
+		last, counting := a.members[p.Name], seen.isOnlyMissingMember(*p)
 		total := last.total
 		if last.counting && counting {
 			total += min(now.Sub(a.at), maxGap)
@@ -62,7 +62,7 @@ func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) 
 
 // isOnlyMissingMember reports whether neither the operator nor the leader can reach the member in p, while the leader
 // reaches all other voters.
-func (o Observation) missesOnly(p Pod) bool {
+func (o Observation) isOnlyMissingMember(p Pod) bool {
 	leader, ok := o.Leader()
 	if !ok || p.Report != nil {
 		return false
@@ -79,6 +79,6 @@ func (o Observation) missesOnly(p Pod) bool {
 
 // nodeLossExpired reports whether the member in p does not respond, and the operator has waited for its node as long as
 // the spec allows.
-func (s Spec) givesUpNode(p Pod) bool {
+func (s Spec) nodeLossExpired(p Pod) bool {
 	return s.ReplaceAfterNodeLoss > 0 && p.AwaitedFor >= s.ReplaceAfterNodeLoss && p.Report == nil
 }

@@ -23,7 +23,7 @@ func (o Observation) describeLostNodes() string {
 // describeConcentration returns a condition reason and a message if so many voters share one node or one zone that its
 // failure would cause quorum loss. Otherwise it returns empty strings. A cluster that is too small to tolerate any
 // failure is not reported.
-func concentration(seen Observation, voters []string) (reason, message string) {
+func describeConcentration(seen Observation, voters []string) (reason, message string) {
 	tolerated := len(voters) - int(quorum(len(voters)))
 	if tolerated == 0 {
 		return "", ""

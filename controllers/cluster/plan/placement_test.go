@@ -39,7 +39,7 @@ func TestConcentration(t *testing.T) {
 			seen.Pods = append(seen.Pods, Pod{Name: voters[i], Node: node, Zone: zone, Report: report})
 		}
 
-		if got, message := concentration(seen, voters); got != test.want {
+		if got, message := describeConcentration(seen, voters); got != test.want {
 			t.Errorf("%s in %d zones: %q (%s), want %q", test.places, test.zones, got, message, test.want)
 		}
 	}

@@ -55,7 +55,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	planned := status != nil && status.Phase == api.PhasePlanned
 	if refusal := checkRecovery(want, seen); refusal != "" {
 		s.Reason = api.ReasonRecoveryRefused
-		s.Stalled, _ = leaderless(seen)
+		s.Stalled, _ = describeNoLeader(seen)
 		s.Message = fmt.Sprintf("spec.recovery is rejected: %s; members: %s", refusal, describeVolumes(want, seen))
 		if planned {
 			s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
@@ -129,8 +129,8 @@ func checkSurvivor(seen Observation, survivor Pod) string {
 	claim, _ := seen.claim(survivor.Name)
 	disk := survivor.Report.Disk
 	switch {
-	case unusable(survivor.Report) != "":
-		return fmt.Sprintf("%s cannot be the survivor, because %s", survivor.Name, unusable(survivor.Report))
+	case survivorProblem(survivor.Report) != "":
+		return fmt.Sprintf("%s cannot be the survivor, because %s", survivor.Name, survivorProblem(survivor.Report))
 	case survivor.Terminating || claim.Terminating || claim.Name == "":
 		return fmt.Sprintf("the Pod or the volume claim of %s is being deleted: "+
 			"a claim that is being deleted disappears when its Pod stops, so copy the volume first", survivor.Name)
@@ -155,7 +155,7 @@ func checkReadyPods(seen Observation) string {
 // checkNewerLogs reports a usable member that has a newer log than the survivor.
 func checkNewerLogs(seen Observation, survivor Pod) string {
 	for _, p := range seen.Pods {
-		if seen.isMember(p) && unusable(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
+		if seen.isMember(p) && survivorProblem(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
 			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, "+
 				"among equals, the highest lastIndex", p.Name, survivor.Name)
 		}
@@ -177,7 +177,7 @@ func checkAbandon(want Spec, m *Membership, survivor Pod) string {
 
 // survivorProblem explains why the disk of the joined member with report r cannot become a cluster on its own. It
 // returns "" if it can.
-func unusable(r *admin.Status) string {
+func survivorProblem(r *admin.Status) string {
 	switch {
 	case r.Lost > 0:
 		return "its log has lost entries"

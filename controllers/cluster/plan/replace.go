@@ -39,7 +39,7 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 
 	for _, e := range m.Members {
 		p, _ := seen.pod(e.Name)
-		if !want.givesUpNode(p) || progress(leader, e.ID).Active {
+		if !want.nodeLossExpired(p) || progress(leader, e.ID).Active {
 			continue
 		}
 		if s, ok := beginReplacement(want, seen, leader, e, causeNodeLoss); ok {
@@ -133,7 +133,7 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 		return causeRequest
 	case !hasTwoCopies(leader):
 		return ""
-	case want.givesUpNode(p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
+	case want.nodeLossExpired(p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
 		return causeNodeLoss
 	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
 		return causeClass

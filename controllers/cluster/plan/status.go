@@ -132,7 +132,7 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 				s.Role, s.Lag = role(seen, m, r.MemberID), lag(seen, r.MemberID)
 			}
 			if r.Disk != nil {
-				s.Disk = diskState(r.Disk, previous(before, &s).Disk)
+				s.Disk = diskState(r.Disk, previousStatus(before, &s).Disk)
 			}
 		}
 		list = append(list, s)
@@ -255,7 +255,7 @@ func conditions(
 	case seen.Available():
 		set(api.ConditionAvailable, true, api.ReasonQuorumHealthy, "a quorum answered a linearizable read")
 	case unknown && shouldServe:
-		reason, why := leaderless(seen)
+		reason, why := describeNoLeader(seen)
 		setStatus(api.ConditionAvailable, metav1.ConditionUnknown, reason, why)
 	case unknown:
 		setStatus(api.ConditionAvailable, metav1.ConditionUnknown, step.Reason, step.Message)
@@ -330,7 +330,7 @@ func degradedCondition(
 		reason = api.ReasonLowDiskSpace
 		message = short
 	case noKnownFailure: // bad placement is long-lasting, so it must not hide a new problem
-		if crowded, where := concentration(seen, seen.Membership().Voters()); crowded != "" {
+		if crowded, where := describeConcentration(seen, seen.Membership().Voters()); crowded != "" {
 			degraded = true
 			reason = crowded
 			message = where
@@ -384,7 +384,7 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	case !ok && !seen.Persisted.Initialized:
 		return false, api.ReasonForming, "the cluster is still being bootstrapped"
 	case !ok:
-		reason, why := leaderless(seen)
+		reason, why := describeNoLeader(seen)
 		return reason == api.ReasonQuorumLost, reason, why
 	}
 

@@ -347,8 +347,8 @@ func (w *world) switchCluster(current, abandoned string) {
 	w.template(w.id("r"), slices.Contains(w.badRevisions, w.revision))
 }
 
-// checkWayBack checks that the old group keeps the volumes of a quorum without a claim.
-func (w *world) checkWayBack(s Step, deleted *claimState) {
+// checkCancelableRestore checks that the old group keeps the volumes of a quorum without a claim.
+func (w *world) checkCancelableRestore(s Step, deleted *claimState) {
 	var kept ids
 	for _, c := range w.claims {
 		if c != nil && c != deleted && !c.terminating {

@@ -388,7 +388,7 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 		return // package act rejects this, too
 	}
 	if w.persisted.InPlace.Cancelable() {
-		w.checkWayBack(s, c)
+		w.checkCancelableRestore(s, c)
 	} else if g := w.serving; g != nil {
 		if _, member := g.membership.Find(c.member); member {
 			w.violation("%s deletes the data of a member", s)
