@@ -24,7 +24,8 @@ func TestEntriesAddUp(t *testing.T) {
 	}
 }
 
-// observeAccess observes a world as a cluster in the mode Require whose members report an access.
+// observeAccess returns an observation of the simulated cluster in the client TLS mode Require, in which the members
+// report the given authentication setting and users.
 func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	seen := w.observe().seen
 	seen.TLS = TLS{WantedClients: api.TLSRequire, PublishedClients: api.TLSRequire}
@@ -36,6 +37,7 @@ func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	return seen
 }
 
+// readyWorld returns a simulated cluster (see world) with three healthy members.
 func readyWorld(t *testing.T) *world {
 	w := newWorld(rand.New(rand.NewPCG(8, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)
@@ -55,7 +57,8 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 		{api.TLSAllow, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
 		{api.TLSDisable, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
 		{api.TLSAllow, api.TLSAllow, false, false, api.ReasonNotEnforced},
-		{api.TLSAllow, api.TLSAllow, true, true, api.ReasonPodCertificates}, // a user has enabled it
+		// The user has enabled authentication manually.
+		{api.TLSAllow, api.TLSAllow, true, true, api.ReasonPodCertificates},
 		{api.TLSDisable, api.TLSDisable, true, true, api.ReasonUpdatingAccess},
 		{"", "", true, true, api.ReasonPodCertificates}, // the Secrets cannot be read
 	} {
@@ -95,6 +98,7 @@ func TestPasswordsEnableAuthenticationInEveryMode(t *testing.T) {
 	}
 }
 
+// Removing a user takes effect even while the operator is waiting for something else.
 func TestRevocationWaitsForNoOperation(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
@@ -120,7 +124,7 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 	}
 }
 
-// failAccess returns the observation after its SetAccess has failed.
+// failAccess checks that seen leads to a SetAccess step, and returns the observation after that step has failed.
 func (w *world) failAccess(t *testing.T, seen Observation) Observation {
 	t.Helper()
 	step := Next(w.want, seen, w.now)

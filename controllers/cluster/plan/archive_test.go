@@ -11,7 +11,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestIdleArchive: the status of an idle archive stays the same for hours, and shows a lag as soon as there is one.
+// The status of an idle archive stays the same for hours, and shows a lag as soon as there is one.
 func TestIdleArchive(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	report := func() *admin.Status {
@@ -47,7 +47,8 @@ func TestIdleArchive(t *testing.T) {
 	}
 }
 
-// TestArchivingCondition: it names a bootstrap that would bypass the archive, and an ambiguous restore.
+// The Archiving condition warns if spec.bootstrap would bypass the archive after a disaster, and if a restore would be
+// ambiguous.
 func TestArchivingCondition(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen
@@ -68,7 +69,7 @@ func TestArchivingCondition(t *testing.T) {
 	}
 }
 
-// TestReplaySize: an unknown size is absent, and not zero.
+// The replay size is rounded up to whole MiB. An unknown size is omitted instead of being reported as zero.
 func TestReplaySize(t *testing.T) {
 	for want, bytes := range map[string]*int64{"<nil>": nil, "0": new(int64(0)), "2Mi": new(int64(1<<20 + 1))} {
 		leader := &admin.Status{Archive: &admin.Archive{ReplayBytes: bytes}}

@@ -12,9 +12,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestCopiedVolumesStay checks that the operator keeps volumes that are copies of another cluster's members, because
-// they are the user's data, and quotes what their members report. This holds before and after one of them has become a
-// cluster of its own.
+// The operator keeps volumes that are copies of another cluster's volumes, because they are the user's data, and quotes
+// the problem that their members report. This holds both before and after the user has turned one copy into a new
+// cluster.
 func TestCopiedVolumesStay(t *testing.T) {
 	const problem = "run `raftsman new-cluster`"
 	minAvailable := int32(1)
@@ -34,6 +34,7 @@ func TestCopiedVolumesStay(t *testing.T) {
 		t.Errorf("with copies only: %s", step)
 	}
 
+	// The user turns db-0 into a new cluster.
 	seen.Persisted = PersistedState{ClusterID: "new", Initialized: true}
 	seen.Claims[0].MemberID = "new"
 	seen.Pods[0].Ready = true
@@ -61,8 +62,8 @@ func TestCopiedVolumesStay(t *testing.T) {
 	}
 }
 
-// TestNewestCopy checks that the status names the copy with the newest log, also if the RaftCluster was copied with its
-// status, and that no copy is deleted.
+// The status recommends the copy with the newest log, even if the RaftCluster was copied together with its status. No
+// copy is deleted.
 func TestNewestCopy(t *testing.T) {
 	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}}
 	for i, log := range [][2]uint64{{2, 90}, {3, 80}, {3, 70}} {

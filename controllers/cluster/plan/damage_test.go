@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// TestCorruptMemberOutlivesADamagedLeader: a leader with a damaged store cannot fill a new member, so the volume of a
-// corrupt one stays.
+// A leader with a damaged store cannot send its data to a new member, so a corrupt member is not replaced and keeps its
+// volume.
 func TestCorruptMemberOutlivesADamagedLeader(t *testing.T) {
 	w := readyWorld(t)
 	w.claims[1].corrupt = true
@@ -27,7 +27,8 @@ func TestCorruptMemberOutlivesADamagedLeader(t *testing.T) {
 	}
 }
 
-// TestDamageIsNotCalledHealthOrLoss: the status leads to the data that is left.
+// A cluster with damaged data is reported neither as healthy nor as lost. The status points the user to the data that
+// is left.
 func TestDamageIsNotCalledHealthOrLoss(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen

@@ -10,13 +10,16 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// rejectedAttempt is a rejected attempt at a housekeeping step.
+// This file simulates an API server that rejects housekeeping steps (see Step.Housekeeping), and tests that the planner
+// makes progress nevertheless. The simulated cluster is described in world_test.go.
+
+// rejectedAttempt records that a housekeeping step was rejected, and until when it is deferred.
 type rejectedAttempt struct {
 	until   time.Time
 	refusal string
 }
 
-// next plans like the operator: steps that were rejected recently are deferred.
+// next plans a step in the same way as the reconciler, which defers steps that were rejected recently.
 func (w *world) next(s *snapshot) Step {
 	for {
 		step := s.plan(w.now)
@@ -32,7 +35,7 @@ func (w *world) next(s *snapshot) Step {
 	}
 }
 
-// recordRejection records a rejected step, which is deferred for a while.
+// recordRejection records that step s was rejected, so that it is deferred for ten seconds.
 func (w *world) recordRejection(s Step, refusal string) {
 	if w.attempts == nil {
 		w.attempts = map[string]rejectedAttempt{}
@@ -40,7 +43,7 @@ func (w *world) recordRejection(s Step, refusal string) {
 	w.attempts[s.RetryKey()] = rejectedAttempt{until: w.now.Add(10 * time.Second), refusal: refusal}
 }
 
-// rejectWrites makes the API server reject one kind of housekeeping, or accept all of it again.
+// rejectWrites makes the API server reject one random kind of housekeeping step, or accept all steps again.
 func (w *world) rejectWrites(int) bool {
 	if w.rejected != nil {
 		w.rejected = nil
@@ -50,12 +53,12 @@ func (w *world) rejectWrites(int) bool {
 	return true
 }
 
-// isRejected reports whether the API server rejects a step.
+// isRejected reports whether the API server currently rejects step s.
 func (w *world) isRejected(s Step) bool {
 	return w.rejected != nil && reflect.TypeOf(w.rejected) == reflect.TypeOf(s.Action)
 }
 
-// editTemplate is a kubectl patch of the StatefulSet's template.
+// editTemplate simulates a kubectl patch of the StatefulSet's template.
 func (w *world) editTemplate(int) bool {
 	if w.statefulSet == nil {
 		return false
@@ -71,6 +74,7 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 		kind := Step{Action: action}.Kind()
 		w := newWorld(rand.New(rand.NewPCG(5, 1)), Spec{Name: "db", Replicas: 3})
 		w.requireDone(t)
+		// While the API server rejects the action, member 1 loses its disk.
 		w.rejected, w.stale = action, true
 		lost := w.claims[1].member
 		w.pods[1].terminating, w.claims[1].terminating = true, true
@@ -91,7 +95,7 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 			t.Errorf("%d attempts at a refused ApplyObjects within 60 s", applied)
 		}
 
-		w.operate(false) // the latest attempt
+		w.operate(false) // make sure that the last attempt is recent
 		status := w.status()
 		if (kind == "ApplyObjects" && !strings.Contains(status, "Stalled=True InvalidSpec: refused")) ||
 			strings.Contains(status, "Ready=True") != (kind == "SetMinAvailable") {

@@ -9,7 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A half-empty volume is full for a member that needs a larger snapshot to catch up.
+// A half-empty volume counts as full, and is grown, if its member needs a larger snapshot to catch up.
 func TestVolumeWithoutRoomForASnapshot(t *testing.T) {
 	limit := resource.MustParse("10Gi")
 	disk := admin.Disk{FreeBytes: 1 << 29, SizeBytes: 1 << 30, LowBytes: 1 << 27}
@@ -23,7 +23,8 @@ func TestVolumeWithoutRoomForASnapshot(t *testing.T) {
 	}
 }
 
-// A change of the spec must reach one of two full members. But a full member cannot stand in for a slow member.
+// If two members have full disks, one of them may be restarted, so that a spec change can reach it. However, a member
+// with a full disk cannot replace a slow member in the quorum.
 func TestFullDisksShareBottleneck(t *testing.T) {
 	with := func(cause admin.Cause) Pod {
 		return Pod{Report: &admin.Status{State: admin.StateJoined, Unhealthy: &admin.Unhealthy{Cause: cause}}}

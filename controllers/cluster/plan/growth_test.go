@@ -7,7 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TestSizeIsAMinimum rolls storage.size back to 1Gi from a template of 2Gi. A claim is written as REQUEST/CAPACITY.
+// The user sets storage.size back to 1Gi while the claim template has 2Gi. Volumes never shrink, so the needed size
+// depends on how far the expansion has come. Each claim is written as REQUEST/CAPACITY.
 func TestSizeIsAMinimum(t *testing.T) {
 	for _, x := range []struct {
 		name, claims, needed string
@@ -41,7 +42,8 @@ func TestSizeIsAMinimum(t *testing.T) {
 	}
 }
 
-// TestNewStatefulSetIsKept checks for all pairs of claims that a StatefulSet that was just created is not recreated.
+// A StatefulSet that was just created is not recreated because of its volume size. The test tries all pairs of claim
+// states.
 func TestNewStatefulSetIsKept(t *testing.T) {
 	sizes := []resource.Quantity{resource.MustParse("1Gi"), resource.MustParse("3Gi")}
 	var claims []Claim

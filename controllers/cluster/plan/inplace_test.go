@@ -6,8 +6,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestRestoredClaimIsReplacedUnnoticed covers a claim that is deleted and created again between two reconciles. If the
-// new claim never gets a volume, no member can report that it is empty.
+// The restored claim is deleted and recreated between two reconciles. The operator must notice that from the claim
+// itself, because if the new claim never gets a volume, no member can report that it is empty.
 func TestRestoredClaimIsReplacedUnnoticed(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1}
 	seen := Observation{
@@ -23,8 +23,8 @@ func TestRestoredClaimIsReplacedUnnoticed(t *testing.T) {
 	}
 }
 
-// TestRestoreOfLatestStateProtectsSilentMembers checks that only a request for an earlier state, an accepted loss or an
-// out-of-service node lets a restore discard the volume of a member that does not answer.
+// An in-place restore does not discard the volume of an unresponsive member (here db-3), unless the user requests an
+// earlier state, accepts the data loss, or has marked the node as out of service.
 func TestRestoreOfLatestStateProtectsSilentMembers(t *testing.T) {
 	for _, tc := range []struct {
 		name   string

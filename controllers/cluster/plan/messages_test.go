@@ -11,6 +11,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// Long condition messages are shortened in the middle, and the full text can be recovered from status.details.
 func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 	messages := []string{
 		"short",
@@ -27,6 +28,7 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 		}}
 		shortenMessages(status)
 
+		// Only the first condition has a reason with a runbook.
 		needsPerson, other := status.Conditions[0].Message, status.Conditions[1].Message
 		if needsPerson != other+"; runbook: QuorumLost" || len(needsPerson) > 1024 || !utf8.ValidString(other) {
 			t.Errorf("%q has become %q and %q", message, needsPerson, other)
@@ -42,7 +44,7 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 	}
 }
 
-// TestWarningsSurviveTheCut uses names and IDs of a realistic length.
+// With names and IDs of a realistic length, shortening does not remove the advice that protects the user's data.
 func TestWarningsSurviveTheCut(t *testing.T) {
 	seen := Observation{Persisted: PersistedState{ClusterID: "0123456789abcdef"}}
 	stray := Pod{Name: "a-cluster-with-a-long-name-0", Report: &admin.Status{ClusterID: "fedcba9876543210"}}
@@ -58,7 +60,8 @@ func TestWarningsSurviveTheCut(t *testing.T) {
 	}
 }
 
-// TestWaitsNameTheirCause: with DNS down, a cluster neither forms nor regains its quorum.
+// While DNS is down, a cluster can neither form, nor grow, nor regain its quorum. Each of these waits reports the
+// cause.
 func TestWaitsNameTheirCause(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 2}
 	member := Pod{Name: "db-0", Report: &admin.Status{

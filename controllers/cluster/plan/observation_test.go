@@ -6,8 +6,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// TestMembershipIsTheLeaders checks that the leader's membership is used. A leader of an earlier term that is
-// partitioned may have an uncommitted membership with a higher index.
+// The current leader's membership is used even if another member reports a higher index. A partitioned leader from an
+// earlier term may have an uncommitted membership with a higher index.
 func TestMembershipIsTheLeaders(t *testing.T) {
 	membership := func(index uint64, ids ...string) *admin.Membership {
 		m := &admin.Membership{Index: index, Committed: true}
@@ -56,7 +56,8 @@ func TestMembershipIsTheLeaders(t *testing.T) {
 	}
 }
 
-// TestProgress checks which changes since the last status count as progress. The cluster has one updated voter now.
+// In every case the cluster now has one voter with an updated Pod. The cases differ in the counts of the previous
+// status, and in whether the member responds.
 func TestProgress(t *testing.T) {
 	membership := &admin.Membership{Members: []admin.Member{{ID: "m", Suffrage: admin.SuffrageVoter}}}
 	report := &admin.Status{State: admin.StateJoined, ClusterID: "c", Membership: membership}

@@ -9,6 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The status warns if the failure of one node or one zone would cause quorum loss. Learners do not count.
 func TestConcentration(t *testing.T) {
 	tests := []struct {
 		places string // NODE/ZONE of each voter
@@ -22,7 +23,8 @@ func TestConcentration(t *testing.T) {
 		{"a/x b/x c/x", 1, ""},
 		{"a/ b/ c/z", 2, ""},
 		{"a/x a/x b/y b/y c/z", 3, ""},
-		{"a/x a/x b/y c/z", 3, api.ReasonMajorityOnOneNode}, // two of four are no majority, but the quorum needs one
+		// Two of four voters are not a majority, but no quorum is possible without them.
+		{"a/x a/x b/y c/z", 3, api.ReasonMajorityOnOneNode},
 		{"a/x", 3, ""},
 		{"a/x a/x", 3, ""},
 	}

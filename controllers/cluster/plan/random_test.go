@@ -20,15 +20,21 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
+// TestRandomWorlds runs the planner against thousands of simulated clusters, called worlds (see world_test.go). Each
+// run has two phases. In the first phase random faults are injected, and every step is checked for safety. In the
+// second phase all faults are healed, and the cluster must reach the state that its spec describes. A world is
+// determined entirely by its seed.
+
 var (
 	worlds = flag.Int("plan.worlds", seeds.Count(10_000), "how many random worlds to run")
 	seed   = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 draws one")
 )
 
-// maxIterations is the maximum number of iterations until a world without faults is in its desired state.
+// maxIterations is the maximum number of iterations that a world without faults may take to reach its desired state.
 const maxIterations = 400
 
-// runUntilDone runs a world without faults until the planner returns None.
+// runUntilDone runs the world without new faults until the planner has nothing left to do. Where the status asks the
+// user to intervene, it does what the user would do.
 func (w *world) runUntilDone() error {
 	for range maxIterations {
 		w.tick()
@@ -41,7 +47,7 @@ func (w *world) runUntilDone() error {
 		}
 		w.restoreLostData()
 		if s.Waiting() && s.Operation == api.OperationScaleIn {
-			w.slowRevision = "" // scaling in goes before the rollout, and rightly waits for healthy members
+			w.slowRevision = "" // a scale-in precedes the rollout, and correctly waits for healthy members
 		}
 		if s.Refusal != "" || (w.serving != nil && w.minor < w.serving.minor) {
 			w.revertVersion()
@@ -54,7 +60,7 @@ func (w *world) runUntilDone() error {
 	return fmt.Errorf("not at rest after %d iterations, broken %v", maxIterations, w.violations)
 }
 
-// requireDone checks that a world without faults reaches its desired state.
+// requireDone runs the world without new faults, and fails the test unless it reaches its desired state.
 func (w *world) requireDone(t *testing.T) {
 	t.Helper()
 	w.verbose = true
@@ -71,7 +77,7 @@ func (w *world) recentLog() string {
 	return strings.Join(w.log[max(0, len(w.log)-80):], "\n")
 }
 
-// checkDone checks what must be true in the desired state.
+// checkDone returns an error if the world differs from its spec.
 func (w *world) checkDone() error {
 	g := w.group(w.persisted.ClusterID)
 	size := int(w.want.Replicas)
@@ -118,7 +124,7 @@ func (w *world) checkDone() error {
 			return fmt.Errorf("pod %d is no member", n)
 		}
 
-		// The operator does not wait for a size that a rollback has taken out of the spec.
+		// The operator does not wait for an expansion to a size that the user has since removed from the spec.
 		c := w.claims[n]
 		awaited := c.size.Cmp(larger(w.want.Storage, w.want.MaxStorage)) <= 0
 		if c.capacity.Cmp(w.want.Storage) < 0 || (awaited && c.capacity.Cmp(c.size) < 0) {
@@ -142,12 +148,14 @@ func (w *world) checkDone() error {
 	return nil
 }
 
-// runWorld runs one random world with faults and then until it is in its desired state. The seed determines everything.
+// runWorld runs both phases for the world with the given seed. It picks faults from all, and adds its statistics to
+// into.
 func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error) {
 	w := newRandomWorld(seed, into, story)
 	return w, w.runWithFaults(all, func() {})
 }
 
+// newRandomWorld returns a world with a random spec. In two of three cases the cluster is already running.
 func newRandomWorld(seed uint64, into *tally, story bool) *world {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	sizes := []int32{1, 3, 3, 5, 5, 7, 11}
@@ -167,7 +175,8 @@ func newRandomWorld(seed uint64, into *tally, story bool) *world {
 	return w
 }
 
-// runWithFaults calls afterTick while faults occur, whenever the members have reacted to the last fault.
+// runWithFaults runs the world with random faults, then heals it and checks that it reaches its desired state. During
+// the first phase, it calls afterTick whenever the members have reacted to the last fault.
 func (w *world) runWithFaults(all []fault, afterTick func()) error {
 	rng := w.rng
 	iterations, hurry := 15+rng.IntN(30), 3+rng.IntN(8)
@@ -193,13 +202,14 @@ func (w *world) runWithFaults(all []fault, afterTick func()) error {
 	return w.checkDone()
 }
 
-// maxFailures is the number of failed worlds that ends a run. One long run can thus find several rare faults.
+// maxFailures is the number of failed worlds after which a run stops. It is above one, so that a single long run can
+// find several rare bugs.
 const maxFailures = 10
 
-// progressWorlds is the number of worlds between two lines of progress: about a minute on two cores.
+// progressWorlds is the number of worlds between two progress log lines, which takes about a minute on two cores.
 const progressWorlds = 20_000
 
-// runWorlds runs n worlds on all processors. It returns the seeds that failed.
+// runWorlds runs n worlds with consecutive seeds on all CPUs. It returns their statistics and the seeds that failed.
 func runWorlds(t *testing.T, first uint64, n int) (sum *tally, failed []uint64) {
 	sum = newTally()
 	var mu sync.Mutex
@@ -251,7 +261,7 @@ func TestRandomWorlds(t *testing.T) {
 		first = uint64(time.Now().UnixNano()) % 1_000_000_000
 	}
 
-	// The worlds have little live memory and produce much garbage.
+	// The worlds have little live memory but produce a lot of garbage, so collect less often.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 
 	began := time.Now()
@@ -265,7 +275,8 @@ func TestRandomWorlds(t *testing.T) {
 	t.Logf("seed=%d: %d worlds, %d iterations in %.0f s",
 		first, sum.worlds, sum.iterations, time.Since(began).Seconds())
 
-	// The rarest events occur in 3 of 1,000 worlds, so a shorter run would sometimes miss one by chance.
+	// Check that the run has covered every fault, step and event. The rarest events occur in 3 of 1,000 worlds, so a
+	// shorter run would sometimes miss one by chance.
 	if *worlds < 10_000 {
 		return
 	}
@@ -317,7 +328,8 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	}
 }
 
-// checkSeeds runs named worlds. A seed gives the same world only with the list of faults with which it was found.
+// checkSeeds runs the worlds with the given seeds, which are keyed by a description. A seed reproduces its world only
+// with the same list of faults with which it was found.
 func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
 	t.Helper()
 	for name, seed := range named {
@@ -327,7 +339,7 @@ func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
 	}
 }
 
-// TestEarlierFailures repeats the worlds that once failed.
+// TestEarlierFailures repeats the worlds that once revealed a bug.
 func TestEarlierFailures(t *testing.T) {
 	checkSeeds(t, basicFaults(), map[string]uint64{
 		"a learner is evicted while the budget is used up":      167779554,
@@ -336,7 +348,7 @@ func TestEarlierFailures(t *testing.T) {
 	})
 }
 
-// TestEarlierFailuresOfHealth is TestEarlierFailures for worlds that also need healthFaults.
+// TestEarlierFailuresOfHealth is like TestEarlierFailures, for worlds that also need healthFaults.
 func TestEarlierFailuresOfHealth(t *testing.T) {
 	checkSeeds(t, append(basicFaults(), healthFaults()...), map[string]uint64{
 		"a learner is promoted after its node has lost power": 510653996,
@@ -348,7 +360,7 @@ func TestEarlierFailuresOfHealth(t *testing.T) {
 	})
 }
 
-// TestEarlierFailuresOfUpgrades is TestEarlierFailures for worlds that also need upgradeFaults.
+// TestEarlierFailuresOfUpgrades is like TestEarlierFailures, for worlds that also need upgradeFaults.
 func TestEarlierFailuresOfUpgrades(t *testing.T) {
 	checkSeeds(t, faultsWithoutRestores(), map[string]uint64{
 		"new members cannot join, and the corrected image is queued": 166413732,
@@ -357,7 +369,7 @@ func TestEarlierFailuresOfUpgrades(t *testing.T) {
 	})
 }
 
-// TestEarlierFailuresOfRestores is TestEarlierFailures for worlds that also need restoreFaults.
+// TestEarlierFailuresOfRestores is like TestEarlierFailures, for worlds that also need restoreFaults.
 func TestEarlierFailuresOfRestores(t *testing.T) {
 	checkSeeds(t, append(faultsWithoutRestores(), restoreFaults()...), map[string]uint64{
 		"an unfinished restore starts after the RaftCluster was applied again": 37353717,
@@ -366,7 +378,7 @@ func TestEarlierFailuresOfRestores(t *testing.T) {
 	})
 }
 
-// TestEarlierFailuresWithRecoveries is TestEarlierFailures for worlds that also need recoveryFaults.
+// TestEarlierFailuresWithRecoveries is like TestEarlierFailures, for worlds that also need recoveryFaults.
 func TestEarlierFailuresWithRecoveries(t *testing.T) {
 	checkSeeds(t, slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults()),
 		map[string]uint64{
@@ -375,7 +387,7 @@ func TestEarlierFailuresWithRecoveries(t *testing.T) {
 		})
 }
 
-// TestEarlierFailuresWithAttributesClasses is TestEarlierFailures for worlds that also need attributeFaults.
+// TestEarlierFailuresWithAttributesClasses is like TestEarlierFailures, for worlds that also need attributeFaults.
 func TestEarlierFailuresWithAttributesClasses(t *testing.T) {
 	earlier := slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults())
 	checkSeeds(t, append(earlier, attributeFaults()...), map[string]uint64{

@@ -11,15 +11,15 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// recoveryCase is the input of the planner for a cluster of five that has lost its quorum.
+// recoveryCase is the planner's input for a five-member cluster that has lost its quorum.
 type recoveryCase struct {
 	want Spec
 	seen Observation
 	now  time.Time
 }
 
-// newRecoveryCase returns a valid request. Only db-0 and db-1 answer, and the survivor db-1 has the newer log.
-// The nodes of the other members are out of service.
+// newRecoveryCase returns a cluster with a valid recovery request. Only db-0 and db-1 respond, and the survivor db-1
+// has the newer log. The other members' nodes are out of service.
 func newRecoveryCase() *recoveryCase {
 	c := &recoveryCase{
 		want: Spec{
@@ -70,20 +70,20 @@ func newRecoveryCase() *recoveryCase {
 func (c *recoveryCase) report(n int) *admin.Status { return c.seen.Pods[n].Report }
 func (c *recoveryCase) next() Step                 { return Next(c.want, c.seen, c.now) }
 
-// answer makes another member answer with the same log as db-0.
+// answer makes member n respond, with the same log as db-0.
 func (c *recoveryCase) answer(n int) {
 	r := *c.report(0)
 	r.MemberID = fmt.Sprint("m", n)
 	c.seen.Pods[n].Report = &r
 }
 
-// archive gives the cluster an archive, of which the survivor reports the end.
+// archive enables archiving, and makes the survivor report end as the end of the archive.
 func (c *recoveryCase) archive(end *admin.ArchiveEnd) {
 	c.want.Archive = true
 	c.report(1).ArchiveEnd = end
 }
 
-// persist records the next step, which must enter a phase.
+// persist checks that the next step enters the given phase, and applies that step to the status.
 func (c *recoveryCase) persist(t *testing.T, phase api.Phase) *api.RecoveryStatus {
 	t.Helper()
 	p, _ := c.next().Action.(PatchStatus)
@@ -94,7 +94,8 @@ func (c *recoveryCase) persist(t *testing.T, phase api.Phase) *api.RecoveryStatu
 	return p.Recovery
 }
 
-// recoveryIn returns a confirmed recovery that has just entered a phase. In the phase Starting its Job has succeeded.
+// recoveryIn returns a confirmed recovery that has just entered the given phase. In the phase Starting, its Job has
+// succeeded.
 func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 	t.Helper()
 	c := newRecoveryCase()
@@ -117,7 +118,8 @@ func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 	return c
 }
 
-// stop removes all Pods, and sets the Job, which the status has recorded if it is the recovery's.
+// stop removes all Pods and sets the observed Job to j. If j is the recovery's own Job, the status enters the phase
+// Running, as it would in a reconcile.
 func (c *recoveryCase) stop(j *Job) {
 	c.seen.StatefulSet.Replicas = 0
 	c.seen.Pods = nil
@@ -129,6 +131,8 @@ func (c *recoveryCase) stop(j *Job) {
 	}
 }
 
+// Each case makes a confirmed recovery unsafe. The planner must drop the plan, and then reject the request with a
+// message that explains why.
 func TestRecoveryRefusals(t *testing.T) {
 	for _, r := range []struct {
 		name, message string
@@ -200,7 +204,7 @@ func TestRecoveryRefusals(t *testing.T) {
 	}
 }
 
-// TestRecoveryHash checks which changes invalidate a confirmation.
+// A change to the facts on which the plan is based invalidates the confirmation. Other changes do not.
 func TestRecoveryHash(t *testing.T) {
 	for _, r := range []struct {
 		name    string
@@ -249,6 +253,8 @@ func TestRecoveryHash(t *testing.T) {
 	}
 }
 
+// The plan mentions db-2, whose last report had a newer log than the survivor, but not db-3, whose log was longer but
+// older.
 func TestRecoveryNamesLostEntries(t *testing.T) {
 	c := newRecoveryCase()
 	c.seen.LastReports = map[string]LastReport{
@@ -261,7 +267,7 @@ func TestRecoveryNamesLostEntries(t *testing.T) {
 	}
 }
 
-// TestRecoverySteps checks the next step in each phase. want is the beginning of its text.
+// TestRecoverySteps checks the next step in each phase of a recovery. want is a prefix of the step's String.
 func TestRecoverySteps(t *testing.T) {
 	const (
 		planned  = api.PhasePlanned
@@ -404,7 +410,7 @@ func TestRecoverySteps(t *testing.T) {
 	}
 }
 
-// TestRecoveryIsPerformedOnce checks that a request that stays in the spec has no effect on the recovered cluster.
+// A recovery request that stays in the spec has no effect on the recovered cluster.
 func TestRecoveryIsPerformedOnce(t *testing.T) {
 	c := recoveryIn(t, api.PhaseStarting)
 	c.seen.Job, c.seen.StatefulSet.Replicas = nil, 5
@@ -414,8 +420,7 @@ func TestRecoveryIsPerformedOnce(t *testing.T) {
 	}
 }
 
-// TestAbandonedClustersOutliveTheStatus checks that a lost status gets them back before the Pod template is applied
-// without them.
+// After the status is lost, the abandoned cluster IDs are restored before the Pod template is applied without them.
 func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 	for name, keep := range map[string]func(*Observation){
 		"in the StatefulSet": func(o *Observation) { o.StatefulSet.AbandonedClusters = []string{"older"} },
@@ -433,7 +438,8 @@ func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 	}
 }
 
-// TestRecoveryRunsTheProvenImage covers a quorum that is lost while a rolling update is stuck on a bad image.
+// The quorum is lost while a rolling update is stuck on a bad image. The recovery Job must use the last image that
+// worked.
 func TestRecoveryRunsTheProvenImage(t *testing.T) {
 	c := recoveryIn(t, api.PhasePlanned)
 	c.want.Image = "bad"
@@ -449,7 +455,8 @@ func TestRecoveryRunsTheProvenImage(t *testing.T) {
 	}
 }
 
-// TestRecoveryDefersImageUntilMembersJoin checks that a bad image cannot leave a recovered cluster with one member.
+// A recovered cluster keeps the last working image until all members have joined, so that a bad image cannot leave it
+// with a single member.
 func TestRecoveryDefersImageUntilMembersJoin(t *testing.T) {
 	for voters, want := range map[int32]string{1: "proven", 5: "bad"} {
 		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: voters})
@@ -468,8 +475,8 @@ func TestRecoveryDefersImageUntilMembersJoin(t *testing.T) {
 	}
 }
 
-// TestRecoveryExplainsStrandedVolumes checks that the status says how a recovered cluster gets its other members, whose
-// local volumes are on lost nodes.
+// If the other members' local volumes are on lost nodes, the status of a recovered cluster explains how to get those
+// members back.
 func TestRecoveryExplainsStrandedVolumes(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: 3})
 	w.startCluster()

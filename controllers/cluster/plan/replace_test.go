@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestNoAutomaticReplacement begins with a replacement that is due, and adds one reason against it at a time.
+// Each case runs a simulated cluster until a step of an automatic member replacement is due. It then changes the
+// observation so that this step would be unsafe, and checks that the planner does not act.
 func TestNoAutomaticReplacement(t *testing.T) {
 	loseNode := func(w *world) {
 		w.want.ReplaceAfterNodeLoss = time.Second
@@ -55,7 +56,7 @@ func TestNoAutomaticReplacement(t *testing.T) {
 	}
 }
 
-// runUntilDue runs the world, and returns the first observation for which a kind of step is planned.
+// runUntilDue runs the world, and returns the first observation for which a step of the given kind is planned.
 func (w *world) runUntilDue(t *testing.T, kind string) *snapshot {
 	t.Helper()
 	for range maxIterations {

@@ -11,7 +11,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestRestoreJobs checks what a running restore does with a Job. The key of the current spec is c-new.
+// TestRestoreJobs checks the next step of a running restore for each state of its Job. The Job for the current cluster
+// ID and spec has the key "c-new". want is a prefix of the step's String.
 func TestRestoreJobs(t *testing.T) {
 	for _, r := range []struct {
 		name, want string
@@ -47,7 +48,8 @@ func TestRestoreJobs(t *testing.T) {
 	}
 }
 
-// TestRestoreOnFullVolume checks the steps after a restore has not fit on 1Gi.
+// A restore has run out of space on a 1Gi volume. The operator expands the volume and starts a new Job, or reports a
+// failure if the volume cannot grow.
 func TestRestoreOnFullVolume(t *testing.T) {
 	small, large := resource.MustParse("1Gi"), resource.MustParse("2Gi")
 	full := &Job{Key: "c--1Gi", Failed: true, FullVolumeBytes: small.Value()}
@@ -89,8 +91,7 @@ func TestRestoreOnFullVolume(t *testing.T) {
 	}
 }
 
-// TestRestoreGoesFirst checks that the Pods start before a restore unless its source may be a volume and no member has
-// a claim.
+// The restore Job runs before the Pods only if its source may be a volume and no member has a claim.
 func TestRestoreGoesFirst(t *testing.T) {
 	var volume, bucket Restore
 	volume.Spec.From = &api.Location{Volume: &api.VolumeLocation{}}
@@ -114,8 +115,7 @@ func TestRestoreGoesFirst(t *testing.T) {
 	}
 }
 
-// TestBlockedRestoreStalls checks that the progress deadline applies to a Job that cannot run, but not to one that
-// runs.
+// The progress deadline applies to a restore Job that cannot run, but not to a Job that is running.
 func TestBlockedRestoreStalls(t *testing.T) {
 	for blocked, want := range map[string]string{"": "", "Unschedulable": api.ReasonDeadlineExceeded} {
 		seen := Observation{
@@ -135,8 +135,8 @@ func TestBlockedRestoreStalls(t *testing.T) {
 	}
 }
 
-// TestPhaseFollowsTheJob: the phase of a restore or a recovery is Failed from the failure of its Job until the next
-// attempt, also during a pause.
+// The phase of a restore or a recovery is Failed from the failure of its Job until the next attempt, even during a
+// pause. The rows are consecutive reconciles.
 func TestPhaseFollowsTheJob(t *testing.T) {
 	restore := &api.RestoreStatus{Phase: api.PhaseRunning}
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "db-0", NewClusterID: "c-"}
@@ -175,7 +175,8 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 	}
 }
 
-// TestUnfinishedRestoreJob: a Job that has not ended need not be running, and may already have failed.
+// The message for an unfinished Job shows whether it is running, and whether an attempt has failed. Only a failure also
+// appears in status.restore.
 func TestUnfinishedRestoreJob(t *testing.T) {
 	for text, job := range map[string]*Job{
 		"has no running Pod":   {},
@@ -194,7 +195,8 @@ func TestUnfinishedRestoreJob(t *testing.T) {
 	}
 }
 
-// TestRestoreOfASalvagedBackup: the status and the event say what the backup lacks.
+// After restoring a backup that was salvaged from a damaged disk, the status and the event report what the backup
+// lacks.
 func TestRestoreOfASalvagedBackup(t *testing.T) {
 	const salvage = "backup b was salvaged"
 	status := restoredStatus(admin.JobResult{Location: "s3://one/b.db", Salvage: salvage})

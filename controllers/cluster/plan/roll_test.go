@@ -9,7 +9,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// TestMessageForUnhealthyFollower: a follower that lags only needs time. One that does not reply may need a person.
+// The message distinguishes a lagging follower, which only needs time, from a follower that does not reply, which may
+// need the user's attention.
 func TestMessageForUnhealthyFollower(t *testing.T) {
 	for want, active := range map[string]bool{
 		"has not caught up": true,
@@ -33,7 +34,7 @@ func TestMessageForUnhealthyFollower(t *testing.T) {
 	}
 }
 
-// TestSidecarIsNamed: the status names the container that holds up an update, and one that fails after it.
+// The status mentions a failing sidecar, both if it blocks a rolling update and if it fails afterwards.
 func TestSidecarIsNamed(t *testing.T) {
 	for _, updating := range []bool{true, false} {
 		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
@@ -51,8 +52,8 @@ func TestSidecarIsNamed(t *testing.T) {
 	}
 }
 
-// TestDeadPodUnderFullQuota: the deletion of a dead Pod makes room for its successor, unless that is larger. A member
-// that has only crashed must then get the chance to restart.
+// A dead Pod is deleted even if the quota is full, because the deletion makes room for its successor. That does not
+// hold if the successor is larger. In that case, a member that has merely crashed must get the chance to restart.
 func TestDeadPodUnderFullQuota(t *testing.T) {
 	crashedAt := time.Unix(1, 0)
 	for name, x := range map[string]struct {

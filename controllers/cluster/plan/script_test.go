@@ -16,55 +16,57 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestScripts runs the scenarios in testdata against a simulated world and compares the steps of the planner. To update
-// the expected output: go test ./controllers/cluster/plan -args -rewrite.
+// TestScripts runs the scenarios in testdata against a simulated cluster (see world), and compares the planner's steps
+// with the expected output. To update the expected output, run: go test ./controllers/cluster/plan -args -rewrite.
 //
-//	world replicas=N seed=N [keep]   a new, empty world; with started, one with a running cluster
+// The scenarios use these commands:
+//
+//	world replicas=N seed=N [keep]   create an empty world, or with "started" a running cluster; keep retains volumes
 //	settle [iterations=N]            run until the planner returns None, at most N iterations; prints each new step
-//	step [half]                      run one iteration; with half the operator crashes after announcing
+//	step [half]                      run one iteration; with half, the operator crashes after writing the status
 //	want replicas=N [paused]         change the spec
-//	template NAME [bad]              change the Pod template
-//	break-sidecars                   the Pods of the current template are no longer ready, but their members serve
-//	version 1.N.0 NAME [bad]         change the image to another version; with untagged, by its digest
-//	finalize 1.N | finalize-after D  request the finalization, or set autoFinalize.after
-//	operator 1.N.0                   set the release of the operator itself
-//	pass D                           time passes without a reconcile
-//	crash pod=N                      a member crashes and is back at once
-//	queue [NAME [stalled]]           the cluster follows the operator's image, behind another cluster or none
-//	scale-set replicas=N             another client scales the StatefulSet
-//	min-available N                  another client changes the PodDisruptionBudget
-//	delete-claim disk=N              another client deletes the claim, which stays until its Pod stops
-//	delete pod=N | lose disk=N       delete a Pod, without or with its disk
-//	corrupt disk=N                   corrupt the data of a member
-//	freeze disk=N | thaw disk=N      freeze a disk, or make it healthy
-//	slow-disks | starve              members are slow on the present volumes, or with the present template
-//	disconnect pod=N | reconnect pod=N   the member does not answer the operator, or answers again
-//	block pod=N | unblock pod=N      Kubernetes refuses to create the Pod, or accepts it again
-//	refuse [KIND]                    the API server refuses to create every Pod, claim or StatefulSet; or nothing
-//	stray pod=N cluster=ID           the Pod starts with the data of another cluster
-//	restore disk=N                   restore a snapshot of another cluster's member, on the claim if there is one
+//	template NAME [bad]              change the Pod template; the Pods of a bad template never start
+//	break-sidecars                   make the Pods of the current template unready, while their members keep serving
+//	version 1.N.0 NAME [bad]         change the image to another version; with untagged, refer to it by digest
+//	finalize 1.N | finalize-after D  request the finalization of an upgrade, or set autoFinalize.after
+//	operator 1.N.0                   set the operator's own version
+//	pass D                           let time pass without a reconcile
+//	crash pod=N                      crash a member, which restarts immediately
+//	queue [NAME [stalled]]           use the operator's default image; NAME is another cluster whose rollout blocks
+//	scale-set replicas=N             scale the StatefulSet, as another client would
+//	min-available N                  change the PodDisruptionBudget, as another client would
+//	delete-claim disk=N              delete a claim, which remains until its Pod stops
+//	delete pod=N | lose disk=N       delete a Pod, or a Pod and its claim
+//	corrupt disk=N                   corrupt a member's data
+//	freeze disk=N | thaw disk=N      freeze a disk, or make it healthy again
+//	slow-disks | starve              make the members slow on the current volumes, or with the current template
+//	disconnect pod=N | reconnect pod=N   make a member unreachable for the operator, or reachable again
+//	block pod=N | unblock pod=N      make Kubernetes reject the creation of a Pod, or accept it again
+//	refuse [KIND]                    reject the creation of every Pod, claim or StatefulSet; without KIND, of nothing
+//	stray pod=N cluster=ID           give a Pod the data of another cluster
+//	restore disk=N                   put a copy of another cluster's volume on a claim, creating the claim if needed
 //	storage size=N                   change the volume size
-//	disk at=N free=N                 set the free space of a disk whose limit is 100
-//	max-storage SIZE                 let the volumes grow
-//	fill disk=N                      leave a fifth of a disk free
-//	class [NAME]                     change the StorageClass; see missingClass for those that do not work
+//	disk at=N free=N                 set the free space of a disk, which is low below 100
+//	max-storage SIZE                 let the volumes grow automatically
+//	fill disk=N                      fill a disk until a fifth is free
+//	class [NAME]                     change the StorageClass; see missingClass for classes that do not work
 //	attributes-class [NAME]          change the VolumeAttributesClass; see newAttributes
 //	replace-after seconds=N          set replaceAfterNodeLoss
-//	power pod=N                      power the node of a Pod off, or on again
-//	power-cut pod=N                  an hour passes without power, and the node of this Pod stays off
-//	restart-operator                 the operator loses its memory
-//	volumes fixed|expandable         whether volumes can be expanded
+//	power pod=N                      power a Pod's node off, or on again
+//	power-cut pod=N                  cut all power for an hour, after which this Pod's node stays off
+//	restart-operator                 clear the operator's in-memory state
+//	volumes fixed|expandable         set whether volumes can be expanded
 //	copy disk=N from=N               copy the data of one disk to another
-//	replace disk=N                   request the replacement of the member of a disk
+//	replace disk=N                   request the replacement of a disk's member
 //	restore-in-place [HOW]           request and confirm a restore; HOW is unconfirmed, failing, vanished or crowded
-//	cancel-restore                   cancel it
+//	cancel-restore                   cancel the in-place restore
 //	restore-status                   print status.restoreInPlace
-//	cordon pod=N [network]           cordon the node of a Pod, whose volume is local by default
-//	room members=N                   the schedulable nodes take only that many members
-//	bad-image                        change the image to one that cannot be pulled
+//	cordon pod=N [network]           cordon a Pod's node; the volume is local unless network is given
+//	room members=N                   limit the schedulable nodes to that many members
+//	bad-image                        switch to an image that cannot be pulled
 //	clear-status                     clear the status
-//	orphan                           another client deletes the StatefulSet with --cascade=orphan
-//	recreate                         delete the RaftCluster with its volumes and recreate it at once
+//	orphan                           delete the StatefulSet with --cascade=orphan, as another client would
+//	recreate                         delete the RaftCluster with its volumes, and recreate it immediately
 //	status                           print the status
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -97,6 +99,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
+// script runs one command of a scenario, and returns its output.
 func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	at := 0
 	for _, key := range []string{"disk", "pod", "at"} {

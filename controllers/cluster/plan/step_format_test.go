@@ -86,7 +86,7 @@ func (p PatchStatus) describe() string {
 	return b.String()
 }
 
-// describe lists the changes: + adds a learner, ^ promotes and - removes a member.
+// describe lists the changes with a prefix for each: + adds a learner, ^ promotes a learner and - removes a member.
 func (c ChangeMembership) describe() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, " leader=%s index=%d", c.Leader.Name, c.Index)

@@ -9,7 +9,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestUnsupportedUpgrade checks which version the members may be updated to.
+// TestUnsupportedUpgrade checks which versions the members may be updated to, given the cluster version and the
+// versions that they run.
 func TestUnsupportedUpgrade(t *testing.T) {
 	for _, c := range []struct {
 		to      string
@@ -31,7 +32,7 @@ func TestUnsupportedUpgrade(t *testing.T) {
 		{"2.1.0", "1.9", "1.9.3", "upgrade to the minor version after 1.9"},
 		{"3.0.0", "1.9", "1.9.3", "upgrade to the minor version after 1.9"},
 		{"1.9.0", "2.0", "2.0.0", "2.0 is final"},
-		// An upgrade that is not finalized can be completed or reverted, and nothing else.
+		// An upgrade that is not finalized can only be completed or rolled back.
 		{"1.3.0", "1.2", "1.2.0 1.3.0", ""},
 		{"1.2.0", "1.2", "1.3.0 1.3.0", ""},
 		{"v1.2.0", "1.2", "1.3.0 1.3.0", ""},
@@ -61,7 +62,7 @@ func TestUnsupportedUpgrade(t *testing.T) {
 	}
 }
 
-// TestRunningVersions checks that only the versions count that have written the cluster's data.
+// An upgrade from 1.2 to 1.4 is rejected only if version 1.2 has actually written the cluster's data.
 func TestRunningVersions(t *testing.T) {
 	joined := func(v string) *admin.Status { return &admin.Status{State: admin.StateJoined, Open: true, Version: v} }
 	for what, c := range map[string]struct {
@@ -98,7 +99,8 @@ func TestRunningVersions(t *testing.T) {
 	}
 }
 
-// TestVersionDuringOutage sets a version while all members of 1.5 are down. In the second round one of them ran 1.6.
+// The user changes the version while all members of a 1.5 cluster are down. Only 1.5 and 1.6 may reach the template. In
+// the second round, one member was already running 1.6.
 func TestVersionDuringOutage(t *testing.T) {
 	for _, first := range []int{5, 6} {
 		for wanted, applied := range map[int]int{4: 5, 5: 5, 6: 6, 7: 5} {
@@ -124,7 +126,7 @@ func TestVersionDuringOutage(t *testing.T) {
 	}
 }
 
-// TestVersionThatNeverRanIsReverted upgrades the only member to an image that does not start.
+// The only member is upgraded to an image that does not start. The user can then go back to the previous version.
 func TestVersionThatNeverRanIsReverted(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 1})
 	w.requireDone(t)
@@ -172,7 +174,8 @@ func TestEditedImageIsNotAdopted(t *testing.T) {
 	}
 }
 
-// TestHibernationDuringRollout: the other clusters keep waiting only if a member was down before the Pods stopped.
+// If a cluster hibernates during its rollout, the other clusters keep waiting only if a member was down before the Pods
+// stopped.
 func TestHibernationDuringRollout(t *testing.T) {
 	for _, failed := range []bool{false, true} {
 		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})

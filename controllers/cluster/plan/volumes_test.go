@@ -6,7 +6,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TestRefusalOfAnEarlierClass checks that a claim that cannot grow holds back the others only if it is to stay.
+// A claim that cannot be expanded blocks the expansion of the other claims, unless it is about to be replaced because
+// it has a previous StorageClass.
 func TestRefusalOfAnEarlierClass(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 2, Class: "new", Storage: resource.MustParse("2Gi")}
 	for _, earlierClass := range []bool{false, true} {
@@ -25,7 +26,7 @@ func TestRefusalOfAnEarlierClass(t *testing.T) {
 	}
 }
 
-// TestForeignClaimStaysAsItIs: a claim that may belong to another program gets neither an owner nor another size.
+// The operator changes neither the owner nor the size of a claim that may belong to another program.
 func TestForeignClaimStaysAsItIs(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1, Storage: resource.MustParse("1Gi")}
 	for _, foreign := range []bool{false, true} {
@@ -42,7 +43,7 @@ func TestForeignClaimStaysAsItIs(t *testing.T) {
 	}
 }
 
-// TestScalingInKeepsForeignClaim: scaling in deletes no claim that may belong to another program.
+// A scale-in does not delete a claim that may belong to another program.
 func TestScalingInKeepsForeignClaim(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1}
 	for _, foreign := range []bool{false, true} {

@@ -7,8 +7,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestNotReadyWhileTemplateIsWithheld checks a template whose version is refused because admission has changed its
-// image: it is not rolled out, and the cluster is not reported as ready.
+// Admission has changed the image in the StatefulSet's template to an unsupported version. The template is not rolled
+// out, and the cluster is reported as stalled instead of ready.
 func TestNotReadyWhileTemplateIsWithheld(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

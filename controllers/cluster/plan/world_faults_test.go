@@ -8,14 +8,19 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// fault is one event in a simulated world that the planner must handle. A majority keeps its data. do reports whether
-// the fault was possible at this moment.
+// This file has the basic faults that TestRandomWorlds injects into the simulated cluster (see world_test.go), and
+// heal, which ends all faults. A fault is anything that the planner must react to, including spec changes.
+
+// fault is an event in the simulated cluster that the planner must handle. The basic faults never destroy the data of a
+// majority. inject applies the fault, to the Pod with ordinal n if it affects a single Pod, and reports whether the
+// fault was possible at this moment.
 type fault struct {
 	name   string
 	inject func(w *world, n int) bool
 }
 
-// faults are drawn with equal probability. Those that are listed twice are more frequent.
+// faults returns all faults. Each entry is picked with equal probability, so a fault that is listed twice is twice as
+// frequent.
 func faults() []fault {
 	return slices.Concat(
 		faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults(), attributeFaults(),
@@ -26,7 +31,8 @@ func faultsWithoutRestores() []fault {
 	return slices.Concat(basicFaults(), healthFaults(), upgradeFaults())
 }
 
-// basicFaults are the faults for which the seeds of TestEarlierFailures hold.
+// basicFaults are the faults with which the seeds in TestEarlierFailures were found. Changing the list changes the
+// worlds that these seeds produce.
 func basicFaults() []fault {
 	return []fault{
 		{"another size", (*world).changeReplicas}, {"another size", (*world).changeReplicas},
@@ -75,7 +81,7 @@ func basicFaults() []fault {
 	}
 }
 
-// injectFault injects one random fault.
+// injectFault injects one random fault from all.
 func (w *world) injectFault(all []fault) {
 	f := all[w.rng.IntN(len(all))]
 	n := w.rng.IntN(max(1, count(w.pods)))
@@ -91,7 +97,7 @@ func (w *world) changeReplicas(int) bool {
 	return true
 }
 
-// template changes the Pod template in the spec.
+// template changes the Pod template in the spec. The Pods of a bad template never start.
 func (w *world) template(revision string, bad bool) {
 	if bad {
 		w.badRevisions = append(w.badRevisions, revision)
@@ -100,7 +106,8 @@ func (w *world) template(revision string, bad bool) {
 	w.resourceVersion++
 }
 
-// upgrade changes the version in the spec, sometimes to one that is refused.
+// upgrade changes the version in the spec by up to two minor versions in either direction, so the operator must
+// sometimes reject it.
 func (w *world) upgrade(int) bool {
 	at := w.minor
 	if newest, ok := w.newestVersion(); ok {
@@ -167,7 +174,8 @@ func (w *world) hibernate(int) bool {
 	return true
 }
 
-// loseStatus clears the status, as if the RaftCluster was restored from its manifest while the members kept running.
+// loseStatus clears the status, as if the RaftCluster had been recreated from its manifest while the members kept
+// running.
 func (w *world) loseStatus(int) bool {
 	if w.serving == nil || w.needsStatus() {
 		return false
@@ -201,7 +209,7 @@ func (w *world) deleteRaftCluster(int) bool {
 	return true
 }
 
-// canLoseDisk reports whether the group can lose one disk without losing committed data.
+// canLoseDisk reports whether the cluster can lose one disk without losing committed data.
 func (w *world) canLoseDisk() bool {
 	g := w.currentGroup()
 	if g == nil {
@@ -229,7 +237,7 @@ func (w *world) canLoseDisk() bool {
 	return !slices.ContainsFunc(g.membership.Members, func(e admin.Member) bool { return votes(e) && !up.has(e.ID) })
 }
 
-// revertVersion reverts a version in the spec that was refused, as a person would.
+// revertVersion reverts a rejected version in the spec, as the user would.
 func (w *world) revertVersion() {
 	at := 0
 	if w.serving != nil {
@@ -251,7 +259,7 @@ func (w *world) heal() {
 	w.healRestore()
 	w.healIncidents()
 	w.blocking = BlockingCluster{}
-	w.want.OperatorVersion = "" // it supports every version
+	w.want.OperatorVersion = "" // an operator without a version supports every cluster version
 	w.rejected = nil
 	w.refusedKind = ""
 	w.unreachable, w.expansionRejected = [slots]bool{}, false
@@ -280,7 +288,7 @@ func (w *world) heal() {
 		w.want.Replicas = 3
 	}
 	if slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.terminating }) {
-		w.want.Replicas = max(w.want.Replicas, 3) // as the status tells the user
+		w.want.Replicas = max(w.want.Replicas, 3) // the status asks the user to do this
 	}
 	if w.want.Replicas < 3 {
 		w.want.ReplaceMember = "" // no member can be replaced with fewer than three voters

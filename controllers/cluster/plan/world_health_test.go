@@ -6,12 +6,15 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// sickness is a fault of a member that the leader does not notice.
+// This file adds unhealthy members to the simulated cluster (see world_test.go), and checks that the planner disrupts
+// no healthy member while another member is unhealthy.
+
+// impairment is a problem that a member reports about itself, and that the leader does not notice.
 type sickness int
 
 const (
 	notSick sickness = iota
-	slow             // unhealthy, but ready while no voter is healthy
+	slow             // unhealthy, but ready as long as no voter is healthy
 	frozen           // unhealthy and not ready
 )
 
@@ -23,7 +26,7 @@ func healthFaults() []fault {
 	}
 }
 
-// toggleFreeze freezes the disk of a member, or thaws it.
+// toggleFreeze freezes the disk of member n, or thaws it.
 func (w *world) toggleFreeze(n int) bool {
 	c := w.claims[n]
 	switch {
@@ -37,7 +40,7 @@ func (w *world) toggleFreeze(n int) bool {
 	return true
 }
 
-// slowDown makes the members on all present volumes slow.
+// slowDown makes the members on all existing volumes slow.
 func (w *world) slowDown(int) bool {
 	for _, c := range w.claims {
 		if c != nil {
@@ -47,7 +50,8 @@ func (w *world) slowDown(int) bool {
 	return true
 }
 
-// starve makes the Pods of the present template slow. Only a rollout ends that, also after heal.
+// starve makes the members with the current Pod template slow, as if the template had too little CPU. Only a rollout
+// ends that, even after heal.
 func (w *world) starve(int) bool {
 	w.slowRevision = w.revision
 	return true
@@ -64,6 +68,8 @@ func (w *world) sicknessOf(n int) sickness {
 	return w.claims[n].sickness
 }
 
+// sendsClientsAway reports whether member n stops serving clients because it is unhealthy. A slow member does so only
+// if a healthy member can serve them instead.
 func (w *world) sendsClientsAway(n int) bool {
 	if s := w.sicknessOf(n); s != slow {
 		return s == frozen
@@ -76,18 +82,18 @@ func (w *world) sendsClientsAway(n int) bool {
 	return false
 }
 
-// reportHealth adds its health to the report of a joined member.
+// reportHealth adds the health of the joined member n to its report r.
 func (w *world) reportHealth(r *admin.Status, n int) {
 	switch w.sicknessOf(n) {
 	case slow:
 		r.Unhealthy = &admin.Unhealthy{Cause: admin.CauseLagging, Message: "it is slow"}
-		r.Quorate = r.Quorate && !r.Ready // under the load of clients, its reads outlast the status request
+		r.Quorate = r.Quorate && !r.Ready // under client load, its quorum check takes longer than the status request
 	case frozen:
 		r.Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "its disk is frozen"}
 	}
 }
 
-// checkHealth checks a step against the health that the members have reported.
+// checkHealth records a violation if step s ignores the health that the members have reported.
 func (w *world) checkHealth(at *snapshot, s Step) {
 	switch a := s.Action.(type) {
 	case TransferLeadership:
@@ -107,7 +113,7 @@ func (w *world) checkHealth(at *snapshot, s Step) {
 	}
 }
 
-// checkDisruption checks that no healthy member is disrupted while another one is unhealthy.
+// checkDisruption records a violation if s disrupts the healthy member target while another member is unhealthy.
 func (w *world) checkDisruption(at *snapshot, s Step, target Pod) {
 	if target.Report == nil || !target.Report.Ready || target.Report.Unhealthy != nil || target.Terminating {
 		return

@@ -8,12 +8,16 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// brokenRegistry begins the name of an image that cannot be pulled.
+// This file simulates in-place restores during an incident, such as cordoned nodes or a bad image (see world_test.go
+// for the simulated cluster). It checks that the operator never stops a serving cluster that cannot start again, and
+// that it does not reject a restore needlessly.
+
+// brokenRegistry is the name prefix of images that cannot be pulled.
 const brokenRegistry = "broken/"
 
 func isBroken(image string) bool { return strings.HasPrefix(image, brokenRegistry) }
 
-// incidentFaults are the circumstances in which people restore a cluster.
+// incidentFaults are the circumstances in which users typically restore a cluster.
 func incidentFaults() []fault {
 	return []fault{
 		{"a node is cordoned", (*world).cordon},
@@ -22,7 +26,7 @@ func incidentFaults() []fault {
 	}
 }
 
-// obstacles may keep a restore from running, although the cluster serves.
+// obstacles are faults that may keep a restore from running, even though the cluster still serves clients.
 func obstacles() []fault {
 	return []fault{
 		{"a node is cordoned", (*world).cordon},
@@ -36,7 +40,7 @@ func obstacles() []fault {
 	}
 }
 
-// harmlessFaults resemble the obstacles, but one of them must not prevent a restore.
+// harmlessFaults resemble the obstacles, but none of them alone may prevent a restore.
 func harmlessFaults() []fault {
 	return []fault{
 		{"a node with a network volume is cordoned", func(w *world, n int) bool {
@@ -77,7 +81,7 @@ func (w *world) breakImage(int) bool {
 	return true
 }
 
-// healIncidents ends the faults of this file.
+// healIncidents ends the faults that this file injects.
 func (w *world) healIncidents() {
 	w.room = 0
 	clear(w.blocked[:])
@@ -93,15 +97,15 @@ func (w *world) healIncidents() {
 	}
 }
 
-// isStranded reports whether only a cordoned node reaches a volume.
+// isStranded reports whether only a cordoned node can reach the volume.
 func (c *claimState) isStranded() bool { return c.cordoned && !c.onNetwork }
 
-// canSchedule reports whether a new Pod with the claim of an ordinal gets a node.
+// canSchedule reports whether a new Pod with ordinal n would get a node.
 func (w *world) canSchedule(n int) bool {
 	return !w.claims[n].isStranded() && !w.claims[n].outOfService && (w.room == 0 || n < w.room)
 }
 
-// observePreflight adds to a snapshot what package observe finds out for a restore or a recovery.
+// observePreflight adds the results of package observe's preflight checks for a restore or a recovery to s.
 func (w *world) observePreflight(s *snapshot) {
 	if r, needed := s.seen.RestoreRecreation(s.want); needed {
 		s.tryRecreation(r)
@@ -119,7 +123,7 @@ func (w *world) observePreflight(s *snapshot) {
 	s.seen.VolumeNodes.Stranded = stranded
 }
 
-// nodeProblem returns what Kubernetes reports about the node of a volume.
+// nodeProblem returns what Kubernetes reports about the volume's node.
 func (c *claimState) nodeProblem() NodeProblem {
 	switch {
 	case c.outOfService:
@@ -132,7 +136,8 @@ func (c *claimState) nodeProblem() NodeProblem {
 	return NodeUsable
 }
 
-// runUntil runs the world without new faults until a condition holds, and reports whether it did in time.
+// runUntil runs the world without new faults until holds returns true, and reports whether that happened within the
+// given number of iterations. The operator crashes in one of eight reconciles.
 func (w *world) runUntil(iterations int, holds func() bool) bool {
 	for range iterations {
 		w.tick()
@@ -146,8 +151,8 @@ func (w *world) runUntil(iterations int, holds func() bool) bool {
 
 func (w *world) acceptsWrites() bool { return w.serving.openToClients && w.serving.leader != "" }
 
-// restoreDuringIncident requests a restore under faults that are permanent. Either the request is refused before its
-// confirmation, or the cluster serves again.
+// restoreDuringIncident requests an in-place restore under faults that do not heal. The operator must either reject the
+// request before it is confirmed, or get the cluster serving again.
 func (w *world) restoreDuringIncident(int) bool {
 	w.setRequest(api.RestoreInPlaceSpec{})
 	w.heal()
@@ -156,6 +161,7 @@ func (w *world) restoreDuringIncident(int) bool {
 		return false
 	}
 
+	// Start the incident in a healthy cluster.
 	harmless := w.rng.IntN(2) == 0
 	if harmless {
 		w.injectFault(harmlessFaults())
@@ -164,12 +170,13 @@ func (w *world) restoreDuringIncident(int) bool {
 		w.injectFault(obstacles())
 	}
 
-	// What the incident does to a cluster by itself is no fault of the restore.
+	// Let the incident take effect first, so that an outage that it causes by itself is not blamed on the restore.
 	w.want.ReplaceAfterNodeLoss = 0
 	w.runUntil(12, func() bool { return false })
 	w.tick()
 	served := w.acceptsWrites()
 
+	// Get the operator's answer to the unconfirmed request, and then confirm the request.
 	request := w.requestRestore()
 	w.operate(true)
 	answer := w.persisted.InPlace
@@ -177,6 +184,7 @@ func (w *world) restoreDuringIncident(int) bool {
 	w.setRequest(request)
 	begun := w.runUntil(12, func() bool { return w.persisted.InPlace.InProgress() })
 
+	// A rejection must have a reason, and must predict whether the restore starts.
 	refused := answer.Phase == api.PhaseRefused
 	isKnownDown := !served && !slices.Contains(w.unreachable[:], true)
 	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
@@ -196,11 +204,13 @@ func (w *world) restoreDuringIncident(int) bool {
 	return true
 }
 
-// finishRestore completes or cancels a restore that has just begun, and checks that the cluster serves again.
+// finishRestore completes or cancels a restore that has just started, with one of four random complications, and checks
+// that the cluster serves clients again.
 func (w *world) finishRestore() {
 	ended := func() bool { return !w.persisted.InPlace.InProgress() }
 	switch w.rng.IntN(4) {
 	case 0:
+		// The Job fails, and the user cancels the restore.
 		w.jobsFail = true
 		w.runUntil(w.rng.IntN(12), ended)
 		if w.rng.IntN(2) == 0 {
@@ -208,12 +218,14 @@ func (w *world) finishRestore() {
 		}
 		w.cancelRestore(0)
 	case 1:
-		// Only the status knows the image that has worked.
+		// The status is lost after the restore. Skip that if the image is broken, because only the status records the
+		// last working image.
 		if w.runUntil(maxIterations, ended) && !isBroken(w.want.Image) {
 			w.persisted = PersistedState{}
 			w.resourceVersion++
 		}
 	case 2:
+		// There may be too few nodes for all members, so that the user has to scale down.
 		if w.runUntil(maxIterations, ended) {
 			w.room = 1 + w.rng.IntN(int(w.want.Replicas))
 			w.runUntil(30, w.acceptsWrites)
@@ -233,7 +245,8 @@ func (w *world) finishRestore() {
 	}
 }
 
-// followScaleAdvice runs the kubectl scale command in the status of a cluster that is still closed.
+// followScaleAdvice runs the kubectl scale command that the status suggests for a cluster that is still closed to
+// clients.
 func (w *world) followScaleAdvice() {
 	w.runUntil(maxIterations, func() bool {
 		_, advice, found := strings.Cut(w.next(w.observe()).Message, "--replicas=")
@@ -244,7 +257,8 @@ func (w *world) followScaleAdvice() {
 	})
 }
 
-// checkRedundancy checks that the first write to a restored group would survive the loss of any one volume.
+// checkRedundancy checks, when a restored cluster is opened, that its first write would survive the loss of any one
+// volume.
 func (w *world) checkRedundancy(at *snapshot, g *group) {
 	if g.openToClients || len(at.seen.Persisted.AbandonedClusters) == 0 || at.want.Replicas < 3 {
 		return

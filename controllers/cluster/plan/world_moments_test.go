@@ -14,9 +14,13 @@ import (
 	exported "raftsman.dev/hack/worlds"
 )
 
+// A moment is a snapshot of a simulated cluster (see world_test.go): the members' reports, the status that the operator
+// would write, and the true state of the cluster. Tests in other packages use moments to check that what they tell the
+// user about a cluster is true.
+
 var printMoments = flag.Bool("plan.print", false, "print moments of the random worlds, for hack/worlds")
 
-// TestPrintMoments is the source of TestStatementsAreTrue in cmd/internal/page.
+// TestPrintMoments prints random moments as JSON. They are the input for TestStatementsAreTrue in cmd/internal/page.
 func TestPrintMoments(t *testing.T) {
 	if !*printMoments {
 		t.Skip("only hack/worlds runs it")
@@ -27,8 +31,8 @@ func TestPrintMoments(t *testing.T) {
 		w := newRandomWorld(*seed+i, newTally(), false)
 		rng := rand.New(rand.NewPCG(*seed+i, 8))
 
-		_ = w.runWithFaults(faultsWithoutRestores(), func() { // TestRandomWorlds judges the planner's steps
-			if rng.IntN(4) > 0 { // neighbouring moments differ little
+		_ = w.runWithFaults(faultsWithoutRestores(), func() { // TestRandomWorlds checks the result
+			if rng.IntN(4) > 0 { // consecutive moments differ little, so print only one in four
 				return
 			}
 			if err := out.Encode(w.moment(*seed+i, rng)); err != nil {
@@ -38,7 +42,8 @@ func TestPrintMoments(t *testing.T) {
 	}
 }
 
-// moment returns the state of the world, with the status of an operator that reaches all members, some, or none.
+// moment returns the current moment of the world. Its status is computed for an operator that reaches all members, a
+// random subset, or none.
 func (w *world) moment(seed uint64, rng *rand.Rand) exported.Moment {
 	m := exported.Moment{
 		Seed:         seed,
@@ -48,12 +53,14 @@ func (w *world) moment(seed uint64, rng *rand.Rand) exported.Moment {
 	}
 	w.addTruth(&m)
 
+	// Collect the reports from a copy of the world in which every member is reachable.
 	reachable := *w
 	clear(reachable.snapshots[:])
 	clear(reachable.unreachable[:])
 	s := reachable.observe()
 	s.seen.TLS.Status.Clients = api.TLSAllow
 
+	// The operator misses each report with a probability of 0, 1/3, 2/3 or 1.
 	missedThirds := rng.IntN(4)
 	for i, p := range s.seen.Pods {
 		if p.Report != nil {
@@ -73,6 +80,7 @@ func (w *world) moment(seed uint64, rng *rand.Rand) exported.Moment {
 	return m
 }
 
+// addTruth adds the true state of the cluster to m, without using the planner's functions.
 func (w *world) addTruth(m *exported.Moment) {
 	g := w.currentGroup()
 	if g == nil {
@@ -116,7 +124,8 @@ func (w *world) addTruth(m *exported.Moment) {
 	}
 }
 
-// survivedFailures lets the voters of each configuration fail one by one, until the quorum is lost.
+// survivedFailures returns how many more voters can fail before the quorum is lost, given that the members in up are
+// running. It lets the voters of each configuration fail one by one.
 func survivedFailures(m *Membership, up ids) int {
 	survived := func(isVoter func(admin.Member) bool) (n int) {
 		left := slices.Clone(up)

@@ -2,13 +2,16 @@ package plan
 
 import "time"
 
-// node returns the node of a volume. Each has its own.
+// This file adds node failures to the simulated cluster (see world_test.go). Volumes are local, so the state of a node
+// is stored with its volume's claim.
+
+// node returns the name of the volume's node. Every volume has a node of its own.
 func (c *claimState) node() string { return "of-" + c.uid }
 
-// confirmsStop reports whether Kubernetes removes a deleted Pod on the node of a volume.
+// confirmsStop reports whether Kubernetes would finish deleting a Pod on the volume's node.
 func (c *claimState) confirmsStop() bool { return c.outOfService || !(c.isLost() || c.beyondPartition) }
 
-// togglePower powers the node of a Pod off, or on again.
+// togglePower powers the node of Pod n off, or on again.
 func (w *world) togglePower(n int) bool {
 	switch {
 	case w.pods[n] == nil || w.serving == nil:
@@ -23,7 +26,8 @@ func (w *world) togglePower(n int) bool {
 	return true
 }
 
-// cutPower lets an hour pass in which nothing runs, not even the operator. The node of one Pod stays off.
+// cutPower simulates a one-hour power cut in which nothing runs, not even the operator. Afterwards, the node of Pod n
+// stays off.
 func (w *world) cutPower(n int) bool {
 	if w.pods[n] == nil || w.claims[n].isLost() || !w.togglePower(n) {
 		return false
@@ -32,7 +36,8 @@ func (w *world) cutPower(n int) bool {
 	return true
 }
 
-// loseTwoNodes powers two nodes off while the operator runs, for longer than any random world waits. One comes back.
+// loseTwoNodes powers off two nodes while the operator is running, for longer than replaceAfterNodeLoss in any random
+// world. One of the nodes then comes back.
 func (w *world) loseTwoNodes(n int) bool {
 	const iterations = 5
 	runs := func(n int) bool { return w.pods[n] != nil && !w.claims[n].isLost() }
@@ -51,7 +56,8 @@ func (w *world) loseTwoNodes(n int) bool {
 	return true
 }
 
-// observeNodes adds to a snapshot what package observe derives from lost nodes.
+// observeNodes adds to s how long the operator has waited for lost nodes, as package observe does. It also counts that
+// time independently, for mayGiveUpNode.
 func (w *world) observeNodes(s *snapshot) {
 	for n, c := range w.claims {
 		if c != nil && c.isLost() {
@@ -67,8 +73,8 @@ func (w *world) observeNodes(s *snapshot) {
 	w.absences = w.absences.Record(s.seen, w.now, time.Second)
 }
 
-// mayGiveUpNode reports whether the operator has seen a quorum without a member for as long as the spec says, at one
-// iteration a second.
+// mayGiveUpNode reports whether the operator may replace the named member: it must have observed a quorum without the
+// member for as long as the spec requires. One iteration is one second.
 func (s *snapshot) mayGiveUpNode(name string) bool {
 	missed := time.Duration(s.missedIterations[s.want.Ordinal(name)]) * time.Second
 	return s.want.ReplaceAfterNodeLoss > 0 && missed >= s.want.ReplaceAfterNodeLoss

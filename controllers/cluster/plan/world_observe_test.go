@@ -9,28 +9,31 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may use it after
-// the world has changed.
+// This file does for the simulated cluster (see world_test.go) what package observe does for a real cluster.
+
+// snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may act on it after
+// the world has changed. The arrays are the storage for the slices and pointers in seen.
 type snapshot struct {
 	want    Spec
 	seen    Observation
 	version int
-	// revision and image describe the template that this operator applies: the current one while the version in
-	// the spec is refused.
+	// revision and image describe the Pod template that the operator would apply. While the version in the spec is
+	// rejected, that is the current template.
 	revision, image string
 	statefulSet     StatefulSet
 	minAvailable    int32
 	pods            [slots]Pod
 	reports         [slots]admin.Status
 	claims          [slots]Claim
-	// specifiedStorage is storage.size, before NeededStorage has raised want.Storage.
+	// specifiedStorage is storage.size from the spec, before NeededStorage raised want.Storage.
 	specifiedStorage resource.Quantity
-	// The remaining fields are copied from the world, for the checks.
+	// The remaining fields are copied from the world for the invariant checks.
 	missedIterations [slots]int
 	refusedKind      string
 }
 
-// observe returns what the operator sees now. The result is overwritten after a few more calls.
+// observe returns what the operator sees now. Snapshots are reused, so the result is overwritten after a few more
+// calls.
 func (w *world) observe() *snapshot {
 	at := &w.snapshots[w.snapshotCount%len(w.snapshots)]
 	w.snapshotCount++
@@ -68,6 +71,7 @@ func (w *world) observe() *snapshot {
 		}
 	}
 
+	// Determine the template that the operator would apply, and whether the objects differ from it.
 	s.image = s.seen.Image(w.want)
 	if s.image != w.want.Image {
 		s.revision = "with " + s.image
@@ -107,6 +111,7 @@ func (w *world) observe() *snapshot {
 	return s
 }
 
+// pod returns the observation of Pod n, including its member's report.
 func (w *world) pod(s *snapshot, n int) Pod {
 	p, c := w.pods[n], w.claims[n]
 	seen := Pod{
@@ -195,7 +200,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 	return seen
 }
 
-// progress appends what the leader of a group reports about the members.
+// progress appends the replication progress that the leader of g reports for each member to peers.
 func (w *world) progress(g *group, peers []admin.Progress) []admin.Progress {
 	up := w.healthyMembers(g)
 	for _, e := range g.membership.Members {
@@ -209,7 +214,8 @@ func (w *world) progress(g *group, peers []admin.Progress) []admin.Progress {
 	return peers
 }
 
-// hashStatus returns a hash of what the status shows of an observation. If it changes, the operator writes the status.
+// hashStatus returns a hash of the parts of seen that the status shows. The simulation uses it to detect when the
+// operator would write the status.
 func hashStatus(seen Observation) uint64 {
 	face := uint64(len(seen.Pods))
 	mix := func(v uint64) { face = face*1099511628211 ^ v }

@@ -9,21 +9,22 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// The worlds of this file check that no recovery discards an acknowledged write that is on a volume which may return,
-// or in the archive, unless the confirmed plan stated that loss and a person accepted it. Members and nodes return at
-// any step, and both Kubernetes and the operator may notice a failure late.
+// This file adds quorum loss and recovery to the simulated cluster (see world_test.go). It checks one property: a
+// recovery never discards an acknowledged write that is in the archive or on a volume that may return, unless the
+// confirmed plan stated that loss and the user accepted it. Members and nodes may return at any step, and both
+// Kubernetes and the operator may notice a failure late.
 
-// recoveryState is what a world knows about quorum losses and recoveries.
+// recoveryState is the part of a world that tracks quorum losses and recoveries.
 type recoveryState struct {
-	// clientsWrite is true while the serving group acknowledges one write in each iteration.
+	// clientsWrite is true while the serving cluster acknowledges one write in each iteration.
 	clientsWrite bool
 	// archiveUnreadable is true while the members cannot list the archive.
 	archiveUnreadable bool
-	// confirmations are the plans that a person has confirmed, by their hash.
+	// confirmations are the plans that the user has confirmed, keyed by the plan's ID.
 	confirmations map[string]confirmation
 }
 
-// confirmation is what a person has read and decided when confirming a plan.
+// confirmation records what the user read and decided when confirming a plan.
 type confirmation struct {
 	statedLoss     string
 	acceptDataLoss bool
@@ -33,16 +34,16 @@ type confirmation struct {
 	archived int64
 }
 
-// quorumLossState is the part of a claimState that only the worlds of this file use.
+// quorumLossState is the part of a claimState that only this file uses.
 type quorumLossState struct {
 	// revision is the newest acknowledged write on the volume. A lagging member receives no further writes.
 	revision int64
 	lagging  bool
-	// unnoticed is true while the node is off, and Kubernetes still reports it as ready.
+	// unnoticed is true while the node is off but Kubernetes still reports it as ready.
 	unnoticed bool
 	// outOfService is true if the node is off and has the out-of-service taint.
 	outOfService bool
-	// beyondPartition is true if the member runs, but neither Kubernetes nor the operator can reach its node.
+	// beyondPartition is true if the member is running, but neither Kubernetes nor the operator can reach its node.
 	beyondPartition bool
 }
 
@@ -50,7 +51,7 @@ func recoveryFaults() []fault {
 	return []fault{{"a majority fails, and a person recovers the cluster", (*world).recoverUnderFaults}}
 }
 
-// memberFailures are the ways in which one member of a majority fails.
+// memberFailures are the ways in which a member of the failing majority can fail.
 func memberFailures() []fault {
 	return []fault{
 		{"a volume of the majority is deleted", (*world).deleteVolume},
@@ -79,7 +80,7 @@ func eventsDuringRecovery() []fault {
 	}
 }
 
-// eventsWhileStopping occur in the short time in which a recovery has begun, and can still be canceled.
+// eventsWhileStopping occur in the short period in which a recovery has started but can still be canceled.
 func eventsWhileStopping() []fault {
 	return []fault{
 		{"all members return", func(w *world, _ int) bool { w.bringAllBack(); return true }},
@@ -93,7 +94,7 @@ func (w *world) deleteVolume(n int) bool {
 	return w.deletePod(n)
 }
 
-// bringBack ends the failure of one member, unless its data is gone.
+// bringBack ends the failure of member n, unless its data is gone.
 func (w *world) bringBack(n int) bool {
 	w.blocked[n] = false
 	if c := w.claims[n]; c != nil && !c.beyondPartition {
@@ -121,7 +122,7 @@ func (w *world) noticeLostNodes() {
 	}
 }
 
-// taintLostNodes declares the nodes that are off as out of service. Kubernetes then evicts their Pods.
+// taintLostNodes taints the nodes that are off as out of service. Kubernetes then evicts their Pods.
 func (w *world) taintLostNodes() {
 	w.noticeLostNodes()
 	for n, c := range w.claims {
@@ -149,12 +150,13 @@ func (w *world) setRecovery(request *api.RecoverySpec) {
 	w.resourceVersion++
 }
 
-// isPartitioned reports whether a majority runs beyond a partition.
+// isPartitioned reports whether a majority is running on the other side of a network partition.
 func (w *world) isPartitioned() bool {
 	return slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.beyondPartition })
 }
 
-// acknowledgeWrite lets the serving group acknowledge one write if a majority stores it. Its leader also archives.
+// acknowledgeWrite lets the serving cluster acknowledge one write, if a majority stores it. The leader sometimes
+// archives the writes so far.
 func (w *world) acknowledgeWrite() {
 	if !w.clientsWrite || !w.acceptsWrites() {
 		return
@@ -183,7 +185,7 @@ func (w *world) acknowledgeWrite() {
 	}
 }
 
-// reportQuorumLoss adds to a member's report what a recovery is planned on.
+// reportQuorumLoss adds to the report r the log position and the archive state, from which a recovery is planned.
 func (w *world) reportQuorumLoss(r *admin.Status, g *group, c *claimState) {
 	if g.revision > 0 {
 		r.LastTerm = 1
@@ -206,7 +208,8 @@ func (w *world) reportQuorumLoss(r *admin.Status, g *group, c *claimState) {
 	}
 }
 
-// recoverUnderFaults lets a majority fail under load. An impatient person requests a recovery and confirms every plan.
+// recoverUnderFaults lets a majority fail under write load. An impatient user then requests a recovery and confirms
+// every plan, while random events occur.
 func (w *world) recoverUnderFaults(int) bool {
 	w.setRequest(api.RestoreInPlaceSpec{})
 	w.heal()
@@ -232,7 +235,7 @@ func (w *world) recoverUnderFaults(int) bool {
 		if w.rng.IntN(12) == 0 {
 			w.resumeOldOperator()
 		}
-		if w.rng.IntN(4) > 0 { // otherwise the operator is late
+		if w.rng.IntN(4) > 0 { // otherwise the operator skips this iteration
 			w.operate(w.rng.IntN(8) == 0)
 		}
 	}
@@ -245,7 +248,7 @@ func (w *world) recoverUnderFaults(int) bool {
 	return true
 }
 
-// failMajority lets a random majority of the members fail. The other members may have fallen behind before.
+// failMajority lets a random majority of the members fail. The other members may have fallen behind beforehand.
 func (w *world) failMajority() {
 	size := int(w.want.Replicas)
 	ordinals := w.rng.Perm(size)
@@ -259,7 +262,7 @@ func (w *world) failMajority() {
 		w.tick()
 	}
 
-	// A common cause makes all members fail in the same way.
+	// In half of the cases, a common cause makes all members fail in the same way.
 	failures := memberFailures()
 	if w.rng.IntN(2) == 0 {
 		failures = []fault{failures[w.rng.IntN(len(failures))]}
@@ -285,7 +288,8 @@ func (w *world) moveBeyondPartition(n int) bool {
 	return true
 }
 
-// pursueRecovery acts like kubectl raft recover --yes, run again and again while the operator reports no quorum.
+// pursueRecovery acts like a user who runs kubectl raft recover --yes again and again while the operator reports no
+// quorum.
 func (w *world) pursueRecovery() {
 	status := w.persisted.Recovery
 	if status.InProgress() {
@@ -319,7 +323,7 @@ func (w *world) pursueRecovery() {
 	}
 }
 
-// newestMember returns the Pod of the member with the newest log among those that answer.
+// newestMember returns the Pod of the responding member with the newest log.
 func newestMember(seen Observation) (newest Pod) {
 	for _, p := range seen.Pods {
 		if seen.isMember(p) && (newest.Report == nil || p.Report.Last > newest.Report.Last) {
@@ -339,7 +343,7 @@ func (w *world) confirmRecovery(request *api.RecoverySpec) {
 		w.confirmations = map[string]confirmation{}
 	}
 
-	// A taint counts even after it has been removed: the plan that it has permitted is still the same.
+	// A taint counts even after it has been removed, because the plan that it made possible is still the same.
 	decision.declaredLost = w.confirmations[request.Confirm].declaredLost
 	for _, c := range w.claims {
 		if c != nil && c.outOfService {
@@ -351,8 +355,8 @@ func (w *world) confirmRecovery(request *api.RecoverySpec) {
 	w.setRecovery(request)
 }
 
-// finishRecovery removes every reason to refuse a recovery, and checks that the cluster then serves clients again. The
-// person accepts a loss of data only if the archive is newer.
+// finishRecovery removes every reason to reject a recovery, and checks that the cluster then serves clients again. The
+// user accepts data loss only if the archive is newer than the survivor.
 func (w *world) finishRecovery() {
 	w.archiveUnreadable = false
 	clear(w.blocked[:])
@@ -396,7 +400,7 @@ func (w *world) patchRecovery(patch *api.RecoveryStatus) {
 	}
 }
 
-// runRecoveryJob turns the survivor's volume into the only member of a new group.
+// runRecoveryJob turns the survivor's volume into the only member of a new cluster.
 func (w *world) runRecoveryJob(survivor *claimState, cluster string) {
 	w.checkDiscardedWrites(survivor)
 
@@ -414,7 +418,8 @@ func (w *world) runRecoveryJob(survivor *claimState, cluster string) {
 	})
 }
 
-// checkDiscardedWrites checks the property of this file at the moment after which a recovery cannot be canceled.
+// checkDiscardedWrites checks the property described at the top of this file, at the moment after which a recovery can
+// no longer be canceled.
 func (w *world) checkDiscardedWrites(survivor *claimState) {
 	decision, confirmed := w.confirmations[w.persisted.Recovery.Plan]
 	if !confirmed {
@@ -429,7 +434,7 @@ func (w *world) checkDiscardedWrites(survivor *claimState) {
 			survivor.revision, decision.archived)
 	}
 
-	// A write may be on several volumes. Its loss is accepted if the plan has named one of them.
+	// A write may be on several volumes. Its loss counts as accepted if the plan has mentioned any of them.
 	named := strings.FieldsFunc(decision.statedLoss, func(r rune) bool { return strings.ContainsRune(" (),", r) })
 	accepted := survivor.revision
 	newest := survivor
@@ -456,8 +461,8 @@ func (w *world) checkDiscardedWrites(survivor *claimState) {
 	}
 }
 
-// checkSilentNodes checks that a restore or a recovery does not begin while it would have to wait for a node. The
-// return of that node would then make it discard the node's writes.
+// checkSilentNodes checks that a restore or a recovery does not start while it would have to wait for an unresponsive
+// node. If that node returned, the operation would discard the node's writes.
 func (w *world) checkSilentNodes(at *snapshot, s Step, p PatchStatus) {
 	beginsRecovery := p.Recovery != nil && p.Recovery.Phase == api.PhaseStopping
 	beginsRestore := p.InPlace != nil && !w.persisted.InPlace.InProgress()

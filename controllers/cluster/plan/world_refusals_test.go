@@ -2,14 +2,17 @@ package plan
 
 import "time"
 
-// These are the kinds of objects whose creation the API server of a world can refuse.
+// This file lets the API server of the simulated cluster (see world_test.go) reject new objects, as a quota or an
+// admission policy would. It checks that the planner deletes nothing that could not be recreated (see Recreation).
+
+// These are the kinds of objects whose creation the simulated API server can reject.
 const (
 	kindPod         = "Pod"
 	kindClaim       = "claim"
 	kindStatefulSet = "StatefulSet"
 )
 
-// refuseCreation makes the API server refuse new objects of one kind, or accept all of them again.
+// refuseCreation makes the API server reject new objects of one random kind, or accept all objects again.
 func (w *world) refuseCreation(int) bool {
 	if w.refusedKind != "" {
 		w.refusedKind = ""
@@ -19,7 +22,7 @@ func (w *world) refuseCreation(int) bool {
 	return true
 }
 
-// plan plans like the operator: it asks the API server before a step that renews something.
+// plan plans a step in the same way as the reconciler, which does a dry run before any step that recreates an object.
 func (s *snapshot) plan(now time.Time) Step {
 	for {
 		step := Next(s.want, s.seen, now)
@@ -29,7 +32,8 @@ func (s *snapshot) plan(now time.Time) Step {
 	}
 }
 
-// tryRecreation reports whether the API server accepts new objects, and records its refusal.
+// tryRecreation reports whether the API server would accept the objects in r, and records a rejection in the
+// observation.
 func (s *snapshot) tryRecreation(r Recreation) bool {
 	refused := (r.Pod && s.refusedKind == kindPod) || (r.Claim && s.refusedKind == kindClaim) ||
 		(r.StatefulSet && s.refusedKind == kindStatefulSet)
@@ -44,7 +48,8 @@ func (s *snapshot) tryRecreation(r Recreation) bool {
 	return false
 }
 
-// checkSuccessors checks that a step destroys nothing of value whose successor was refused when it was planned.
+// checkSuccessors records a violation if step s deletes something valuable although its successor would have been
+// rejected when the step was planned.
 func (w *world) checkSuccessors(at *snapshot, s Step) {
 	noPod := at.refusedKind == kindPod
 	noMember := noPod || at.refusedKind == kindClaim

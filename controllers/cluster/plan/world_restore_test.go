@@ -7,40 +7,46 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// restoreState is what a world knows about restores in place.
+// This file adds in-place restores to the simulated cluster (see world_test.go), together with the Job that restores
+// and recoveries share. It checks that a restore runs only once and only after its confirmation, that it can be rolled
+// back until the restored member has started, and that two clusters never accept writes at the same time.
+
+// restoreState is the part of a world that tracks in-place restores.
 type restoreState struct {
 	job *jobState
 	// jobsFail is true while every Job fails.
 	jobsFail bool
 	// stateVanished is true while the backups lack the requested state.
 	stateVanished bool
-	// requests are all that were ever confirmed, as Git or Helm's history would keep them.
+	// requests are all requests that were ever confirmed. They may be applied again, for example from Git or Helm
+	// history.
 	requests []api.RestoreInPlaceSpec
-	// begun are the plans that the operator has begun.
+	// begun are the IDs of the plans that the operator has started.
 	begun []string
-	// replaced are the groups that a restore has replaced.
+	// replaced are the IDs of the clusters that a restore or a recovery has replaced.
 	replaced []string
-	// dataLost reports that a person has destroyed volumes of the serving group, and may have to restore it.
+	// dataLost is true if the user has destroyed volumes of the serving cluster, and may have to restore it.
 	dataLost bool
 }
 
 // jobState is the Job of a restore or a recovery.
 type jobState struct {
 	Job
-	// ordinal selects the volume on which it runs.
+	// ordinal selects the volume on which the Job runs.
 	ordinal               int
 	recovers              bool
 	claim, cluster, image string
 }
 
-// standby is the data of a member that is not in use on its volume.
+// standby is a data directory that is on a volume but not in use. replaces is the ID of the cluster whose data it
+// replaces once that cluster is abandoned.
 type standby struct {
 	member, cluster string
 	corrupt         bool
 	replaces        string
 }
 
-// restoreFaults request restores in place. Other faults occur while they run.
+// restoreFaults request in-place restores. Other faults occur while those restores run.
 func restoreFaults() []fault {
 	return []fault{
 		{"a restore in place", (*world).restoreUnderFaults},
@@ -50,7 +56,7 @@ func restoreFaults() []fault {
 	}
 }
 
-// faultsOfRestore need a restore in progress.
+// faultsOfRestore are faults that apply only while a restore is in progress.
 func faultsOfRestore() []fault {
 	return []fault{
 		{"Jobs fail, or work again", func(w *world, _ int) bool { w.jobsFail = !w.jobsFail; return true }},
@@ -68,7 +74,8 @@ func (w *world) setRequest(r api.RestoreInPlaceSpec) {
 	w.resourceVersion++
 }
 
-// requestRestore requests a new restore, and returns the request with its confirmation.
+// requestRestore puts an unconfirmed restore request into the spec, and returns the same request with the confirmation
+// added.
 func (w *world) requestRestore() api.RestoreInPlaceSpec {
 	r := api.RestoreInPlaceSpec{ClusterID: api.ID(w.persisted.ClusterID)}
 	r.Branch = w.id("branch")
@@ -85,7 +92,8 @@ func (w *world) confirmRestore() {
 	w.setRequest(r)
 }
 
-// restoreUnderFaults confirms a restore, and lets it run for a while. The operator is killed in every fourth step.
+// restoreUnderFaults confirms a restore, and lets it run for a while under random faults. The operator crashes in one
+// of four reconciles.
 func (w *world) restoreUnderFaults(int) bool {
 	if w.serving == nil || !w.persisted.Initialized || w.persisted.InPlace.InProgress() {
 		return false
@@ -139,7 +147,8 @@ func (w *world) cancelRestore(int) bool {
 	return true
 }
 
-// raiseByHand starts all Pods. With a template that abandons their cluster, the old members give up their data.
+// raiseByHand scales up the StatefulSet, as another client would. If the template lists their cluster as abandoned, the
+// old members then give up their data.
 func (w *world) raiseByHand(int) bool {
 	if w.statefulSet == nil {
 		return false
@@ -166,7 +175,7 @@ func (w *world) deleteJob() bool {
 	return w.job != nil
 }
 
-// healRestore ends the faults of Jobs, as a person would.
+// healRestore ends the faults of Jobs, and deletes a failed Job as the user would.
 func (w *world) healRestore() {
 	w.jobsFail = false
 	if first := w.claims[0]; first != nil {
@@ -177,7 +186,7 @@ func (w *world) healRestore() {
 	}
 }
 
-// restoreLostData restores a cluster whose majority a person has destroyed.
+// restoreLostData requests a restore if the user has destroyed the data of a majority.
 func (w *world) restoreLostData() {
 	if !w.dataLost || w.persisted.InPlace.InProgress() || w.want.Deleting {
 		return
@@ -224,7 +233,8 @@ func (w *world) createJob(s Step, a RunJob) {
 	w.job = j
 }
 
-// runJob lets the Job end. A restore writes a standby with the only member of a new group.
+// runJob advances the Job, which may finish, fail or be blocked. A successful restore writes a standby directory with
+// the only member of a new cluster.
 func (w *world) runJob() {
 	j := w.job
 	if j == nil {
@@ -287,7 +297,8 @@ func (w *world) writeStandby(c *claimState, cluster string) {
 	})
 }
 
-// chooseData does what a member does with its volume at its start.
+// chooseData simulates how a starting member chooses its data directory. It keeps its data unless that cluster is
+// abandoned. Otherwise it switches to a standby directory that replaces an abandoned cluster, or else starts empty.
 func (c *claimState) chooseData(abandoned []string) {
 	isCurrent := func(s standby) bool { return s.cluster != "" && !slices.Contains(abandoned, s.cluster) }
 	own := standby{member: c.member, cluster: c.cluster, corrupt: c.corrupt}
@@ -339,7 +350,7 @@ func (w *world) patchRestore(next *api.RestoreInPlaceStatus) {
 	}
 }
 
-// switchCluster makes one cluster the current one and abandons another, which changes the Pod template.
+// switchCluster sets the cluster ID to current and abandons the other cluster, which changes the Pod template.
 func (w *world) switchCluster(current, abandoned string) {
 	others := slices.DeleteFunc(slices.Clone(w.persisted.AbandonedClusters),
 		func(id string) bool { return id == current || id == abandoned })
@@ -347,7 +358,7 @@ func (w *world) switchCluster(current, abandoned string) {
 	w.template(w.id("r"), slices.Contains(w.badRevisions, w.revision))
 }
 
-// checkCancelableRestore checks that the old group keeps the volumes of a quorum without a claim.
+// checkRollbackPossible checks that the old cluster keeps the volumes of a quorum when step s deletes a claim.
 func (w *world) checkCancelableRestore(s Step, deleted *claimState) {
 	var kept ids
 	for _, c := range w.claims {
@@ -361,7 +372,7 @@ func (w *world) checkCancelableRestore(s Step, deleted *claimState) {
 	w.tally.events["restore on a new volume"]++
 }
 
-// checkOneCluster checks that at most one group accepts writes, and that no member of a replaced group runs.
+// checkOneCluster checks that at most one cluster accepts writes, and that no member of a replaced cluster is running.
 func (w *world) checkOneCluster() {
 	writable := 0
 	for _, g := range w.groups {
@@ -377,7 +388,8 @@ func (w *world) checkOneCluster() {
 	}
 }
 
-// needsStatus reports whether only the status knows which data is the right one. Without it a person must decide.
+// needsStatus reports whether only the status records which data is current. If such a status were lost, the user would
+// have to decide, so the simulation does not lose it.
 func (w *world) needsStatus() bool {
 	ofOtherGroup := func(c *claimState) bool {
 		return c != nil && (len(c.standbys) > 0 || (c.cluster != "" && c.cluster != w.serving.id))

@@ -9,7 +9,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// operate runs one reconcile of the operator. With half it crashes after it has announced the operation.
+// This file does for the simulated cluster (see world_test.go) what the reconciler and package act do for a real
+// cluster: it performs the planner's steps. It also checks each step for safety, and records a violation if, for
+// example, a step causes quorum loss or deletes a member's data.
+
+// reconcileOrCrash runs one reconcile of the operator. If crash is true, the operator crashes after it has written the
+// status, and before it performs the step.
 func (w *world) operate(half bool) Step {
 	s := w.observe()
 	step := w.next(s)
@@ -44,8 +49,8 @@ func (w *world) operate(half bool) Step {
 	return step
 }
 
-// resumeOldOperator performs a step of an operator that was suspended after its observation. As on the API server,
-// the step is rejected if the RaftCluster has been written since.
+// resumeOldOperator performs a step for an operator process that was suspended after it made its observation. As with
+// the real API server, the step is rejected if the RaftCluster has been written in the meantime.
 func (w *world) resumeOldOperator() {
 	if w.snapshotCount < len(w.snapshots) {
 		return
@@ -59,7 +64,7 @@ func (w *world) resumeOldOperator() {
 	w.perform(s, step)
 }
 
-// checkStatus checks that the status does not contradict the observation.
+// checkStatus checks that the conditions contradict neither each other nor the observation.
 func (w *world) checkStatus(s *snapshot, step Step) {
 	status := &api.RaftClusterStatus{}
 	Describe(status, 1, s.want, s.seen, step, w.now)
@@ -93,7 +98,8 @@ func (w *world) logf(format string, args ...any) {
 	}
 }
 
-// perform carries out a step that was planned on an observation. It rejects what the actor and the API server reject.
+// perform carries out step s, which was planned from the snapshot at. It ignores a step that package act or the API
+// server would reject.
 func (w *world) perform(at *snapshot, s Step) {
 	if !s.Acts() {
 		return
@@ -182,8 +188,8 @@ func (w *world) perform(at *snapshot, s Step) {
 	}
 }
 
-// ordinal returns the index of a name's Pod and claim. For a name outside the cluster it is the last index, which is
-// never used.
+// ordinal returns the array index of the named Pod and its claim. For a name outside the cluster it returns the last
+// index, which is never used.
 func (w *world) ordinal(name string) int {
 	if n := w.want.Ordinal(name); n >= 0 {
 		return int(n)
@@ -191,7 +197,7 @@ func (w *world) ordinal(name string) int {
 	return slots - 1
 }
 
-// claim returns the claim on which an action was planned; nil if it no longer exists.
+// claim returns the state of the planned claim, or nil if that claim no longer exists.
 func (w *world) claim(planned Claim) *claimState {
 	if c := w.claims[w.ordinal(planned.Pod)]; c != nil && c.uid == planned.UID {
 		return c
@@ -199,7 +205,8 @@ func (w *world) claim(planned Claim) *claimState {
 	return nil
 }
 
-// resize sets the replicas of the StatefulSet if that was planned on the current size. It reports whether it did.
+// resize sets the StatefulSet's replica count, provided that the step was planned for the current count. It reports
+// whether it did so.
 func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int32) bool {
 	if (planned == nil) != (w.statefulSet == nil) || (planned != nil && planned.Replicas != w.statefulSet.Replicas) {
 		return false
@@ -220,7 +227,7 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 	}
 
 	if w.statefulSet.Terminating || w.statefulSet.Storage.Cmp(storage) != 0 {
-		return false // it is being deleted, or was replaced since
+		return false // the StatefulSet is being deleted, or has been replaced
 	}
 
 	restores := w.persisted.InPlace.InProgress()
@@ -244,7 +251,7 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 	return true
 }
 
-// apply creates or changes the PodDisruptionBudget.
+// apply performs the part of ApplyObjects that creates or updates the PodDisruptionBudget.
 func (w *world) apply(at *snapshot, s Step, minAvailable int32) {
 	if w.minAvailable != nil && minAvailable < *w.minAvailable && w.budgetTooLow(at, minAvailable) {
 		w.violation("%s lowers the budget from %d", s, *w.minAvailable)
@@ -256,7 +263,7 @@ func (w *world) apply(at *snapshot, s Step, minAvailable int32) {
 	w.statefulSet.AbandonedClusters = at.seen.Persisted.AbandonedClusters
 }
 
-// setMinAvailable sets the PodDisruptionBudget. It must never keep fewer than the current voters need.
+// setMinAvailable updates the PodDisruptionBudget, and checks that it is not lower than the current voters need.
 func (w *world) setMinAvailable(minAvailable int32) {
 	if w.minAvailable == nil {
 		return
@@ -267,16 +274,16 @@ func (w *world) setMinAvailable(minAvailable int32) {
 	w.minAvailable = &minAvailable
 }
 
-// budgetTooLow reports whether an operator lowers the budget by ApplyObjects although it has seen the higher value,
-// or below what the members need. An operator that was suspended while the budget was deleted and recreated may apply
-// the previous value.
+// budgetTooLow reports whether an ApplyObjects step wrongly lowers the PodDisruptionBudget: either the operator has
+// seen the higher value, or the new value is below what the members need. Other reductions are allowed, because an
+// operator that was suspended while the budget was deleted and recreated may apply the previous value.
 func (w *world) budgetTooLow(at *snapshot, minAvailable int32) bool {
 	return (at.seen.MinAvailable != nil && minAvailable < *at.seen.MinAvailable) ||
 		(w.serving != nil && minAvailable < requiredAvailable(w.serving.membership))
 }
 
-// requiredAvailable returns the larger majority of a membership's configurations. With one or two voters the budget
-// must allow one eviction.
+// requiredAvailable returns the minAvailable that m needs: the larger majority of its two configurations. With one or
+// two voters, the budget must allow one eviction.
 func requiredAvailable(m *Membership) int32 {
 	var now, old int32
 	for _, e := range m.Members {
@@ -294,6 +301,7 @@ func requiredAvailable(m *Membership) int32 {
 	return max(now, old)/2 + 1
 }
 
+// patch performs a PatchStatus step.
 func (w *world) patch(p PatchStatus) {
 	if (p.BootstrapMember != "" || p.AbandonCluster) && w.serving != nil {
 		w.violation("a cluster is founded or abandoned after one has served clients")
@@ -327,7 +335,7 @@ func (w *world) patch(p PatchStatus) {
 	w.resourceVersion++
 }
 
-// terminatePod deletes a Pod and checks that its group keeps its quorum, if it had one.
+// terminatePod deletes or evicts a Pod, and checks that its cluster keeps the quorum if it had one.
 func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 	n := w.ordinal(pod.Name)
 	p := w.pods[n]
@@ -335,7 +343,7 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 		return
 	}
 	if w.statefulSet == nil || set.UID != w.statefulSet.UID || set.Revision != w.statefulSet.Revision {
-		return // the Pod would be recreated from another template than the planned one
+		return // the Pod would be recreated from a different template than planned
 	}
 	if evict && !w.evictionAllowed(n) {
 		return
@@ -360,8 +368,9 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 	}
 }
 
-// evictionAllowed reports whether the PodDisruptionBudget allows the eviction of a Pod. One that is not ready may go
-// while the others meet the budget: that is Kubernetes' default, IfHealthyBudget (KEP-3017).
+// evictionAllowed reports whether the PodDisruptionBudget allows evicting the Pod with the given ordinal. Even an
+// unready Pod may be evicted only while the other Pods satisfy the budget, which is Kubernetes' default policy
+// IfHealthyBudget (KEP-3017).
 func (w *world) evictionAllowed(ordinal int) bool {
 	var ready int32
 	for n, p := range w.pods {
@@ -398,7 +407,7 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 	c.terminating = true
 }
 
-// receiver returns the disk of the member that receives a request to a Pod; nil if the request is lost.
+// receiver returns the state of the member that receives a request sent to the Pod to, or nil if the request is lost.
 func (w *world) receiver(to Pod) *claimState {
 	n := w.ordinal(to.Name)
 	if p := w.pods[n]; p == nil || !p.running || p.terminating || w.unreachable[n] {
@@ -407,7 +416,8 @@ func (w *world) receiver(to Pod) *claimState {
 	return w.claims[n]
 }
 
-// groupLedBy returns the group whose leader receives a request to a Pod; nil if no leader does.
+// groupLedBy returns the Raft group whose leader receives a request sent to the Pod to, or nil if no leader receives
+// it.
 func (w *world) groupLedBy(to Pod) *group {
 	c := w.receiver(to)
 	if c == nil {
@@ -460,9 +470,9 @@ func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
 	}
 }
 
-// applyChange performs a membership change on the leader. It is a bug of the planner if the change is based on
-// another membership than the leader had reported, or overlaps another change. A change that only arrives late is
-// rejected.
+// applyChange performs a membership change on the leader. It is a planner bug if the change is based on a different
+// membership than the leader had reported, or overlaps another change. A change that merely arrives late is rejected
+// without a violation.
 func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	leader, _ := at.seen.Leader()
 	if m := leader.Report.Membership; change.Index != m.Index || m.Joint || !m.Committed {
@@ -494,7 +504,8 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		e := &members[i]
 		switch {
 		case slices.Contains(change.Promote, e.ID):
-			// A leader promotes no learner that has stopped answering, as one may have since an old operator's plan.
+			// The leader does not promote a learner that has stopped responding, which may have happened since a
+			// suspended operator planned the change.
 			p := w.pods[w.ordinal(e.Name)]
 			stopped := p == nil || !p.running
 			if !w.hasCaughtUp(e.ID) || stopped {
@@ -506,8 +517,8 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		}
 	}
 
-	// The leader rejects a change after which its active voters are no quorum. That is no excuse for the
-	// planner, unless a member has stopped since the observation.
+	// The leader rejects a change after which the active voters would not be a quorum. The planner must not rely on
+	// that, so the simulation rejects the change only if a member has stopped since the observation.
 	stoppedSince := func(p Pod) bool {
 		now := w.pods[w.ordinal(p.Name)]
 		return p.Report != nil && (now == nil || !now.running)
@@ -531,9 +542,9 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	}
 }
 
-// checkRemovals checks that no member is removed that should stay. A voter may be removed if it is not desired, if its
-// data is corrupt, or if another member replaces it in the same change. A learner may also be removed if its data is
-// lost.
+// checkRemovals checks that change removes no member that should stay. A voter may be removed if it is not desired, if
+// the spec calls for its replacement, if its data is corrupt, or if another member replaces it in the same change. A
+// learner may also be removed if its data is lost.
 func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 	for _, id := range change.Remove {
 		e, ok := g.membership.Find(id)

@@ -14,19 +14,26 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// slots is larger than the number of Pods that any spec may request.
+// slots is the size of the arrays that are indexed by ordinal. It is larger than the number of Pods that any spec may
+// request.
 const slots = 16
 
-// world simulates Kubernetes with one RaftCluster: Pods, claims with disks, and Raft groups whose membership is stored
-// in one place. It models exactly what the planner can observe. The tests spend their time in iterations, so the state
-// is stored in arrays by ordinal, and the log is written only if it is needed.
+// world is a simulation of Kubernetes with one RaftCluster, against which the planner is tested. It has Pods, claims
+// with their disks, and Raft groups, and models only what the planner can observe.
+//
+// A test alternates between tick, which advances Kubernetes and the members by one second, and reconcile, which runs
+// the planner and performs its step. Steps that break a safety invariant are recorded in violations. The other
+// world_*_test.go files add faults and checks for specific features.
+//
+// The random tests run millions of iterations, so the state is stored in arrays indexed by ordinal, and the log is
+// written only if verbose is set.
 type world struct {
 	rng       *rand.Rand
 	now       time.Time
 	want      Spec
 	persisted PersistedState
-	// resourceVersion counts the writes of the RaftCluster, both spec and status. A step that is based on an older
-	// version is rejected. face is the hash of the last status, see faceOf.
+	// resourceVersion counts the writes to the RaftCluster's spec and status. A step that is based on an older version
+	// is rejected. statusHash is the hash of the last status (see hashStatus).
 	resourceVersion int
 	statusHash      uint64
 	statefulSet     *StatefulSet
@@ -39,65 +46,65 @@ type world struct {
 	templateAttributes string
 	// expansionRejected is true while volumes cannot be expanded.
 	expansionRejected bool
-	// refusedKind is the kind of objects that the API server refuses to create; empty for none.
+	// refusedKind is the kind of object that the API server refuses to create, if any.
 	refusedKind string
-	// absences is the operator's memory.
+	// absences is the operator's in-memory state.
 	absences Absences
-	// members is the list in the last status.
+	// members is status.members from the last status.
 	members []api.MemberStatus
-	// revision identifies the template in the spec. The next ApplyObjects sets it on the StatefulSet.
+	// revision identifies the Pod template in the spec. The next ApplyObjects sets it on the StatefulSet.
 	revision string
 	// minor is the minor version of the image in the spec, 1.minor.0.
 	minor int
 	// blocking is the cluster that is ahead in the queue for the operator's image.
 	blocking BlockingCluster
-	// lastCrash is the newest crash of a member that the operator could see.
+	// lastCrash is the time of the latest member crash that the operator could see.
 	lastCrash time.Time
-	// stale is true if the objects do not match the spec.
+	// objectsOutdated is true if the Kubernetes objects do not match the spec.
 	stale bool
-	// rejected has the type of the housekeeping steps that the API server rejects; tries are the latest attempts at
-	// them.
+	// The API server rejects housekeeping steps whose action has the same type as rejected. attempts holds the latest
+	// rejected attempts, keyed by Step.RetryKey.
 	rejected Action
 	attempts map[string]rejectedAttempt
 	// badRevisions are revisions whose Pods never start.
 	badRevisions []string
-	// unreadyRevision is one whose Pods run a member, but never become ready.
+	// unreadyRevision is a revision whose Pods run a member but never become ready.
 	unreadyRevision string
-	// slowRevision is one whose members are slow.
+	// slowRevision is a revision whose members are slow.
 	slowRevision string
 	pods         [slots]*podState
 	claims       [slots]*claimState
 	groups       []*group
-	// serving is the group that has been opened to clients, nil before that.
+	// serving is the Raft group that has been opened to clients, or nil if there is none yet.
 	serving *group
-	// unreachable are Pods that do not answer the operator now.
+	// unreachable marks the Pods that currently do not respond to the operator.
 	unreachable [slots]bool
-	// blocked are Pods that Kubernetes refuses to create.
+	// blocked marks the Pods that Kubernetes refuses to create.
 	blocked [slots]bool
-	// room is the number of members that the schedulable nodes can take; 0 means any number.
+	// room is the number of members that fit on the schedulable nodes. Zero means no limit.
 	room int
-	// delays adds delays: members report an old membership, and changes are committed and noticed late.
+	// If delays is true, members may report an old membership, and changes are committed and noticed late.
 	delays        bool
 	ids           int
 	names         [slots]string
 	snapshots     [4]*snapshot
 	snapshotCount int
 	healthy       ids
-	// deletionIterations counts the iterations until a RaftCluster that is being deleted no longer exists.
+	// deletionIterations counts down the iterations until a RaftCluster that is being deleted is gone.
 	deletionIterations int
-	// garbageIterations counts the iterations until the objects of a deleted RaftCluster are deleted, whose name is
-	// already in use again.
+	// garbageIterations counts down the iterations until the objects of a deleted and recreated RaftCluster are
+	// garbage-collected.
 	garbageIterations int
 	restoreState
 	recoveryState
-	// violations are the violated invariants.
+	// violations describes the invariants that have been violated.
 	violations []string
 	tally      *tally
 	verbose    bool
 	log        []string
 }
 
-// tally counts what happened in the worlds.
+// tally counts what happened in the worlds, so that a test can check its coverage.
 type tally struct {
 	worlds, iterations int
 	events             map[string]int
@@ -122,6 +129,7 @@ func (t *tally) add(o *tally) {
 	}
 }
 
+// podState is a simulated Pod.
 type podState struct {
 	uid, revision string
 	minor         int
@@ -135,9 +143,10 @@ type podState struct {
 	abandoned     []string
 }
 
-// claimState is a claim and the disk behind it.
+// claimState is a simulated claim, together with its disk, the member whose data is on the disk, and the disk's node.
 type claimState struct {
-	uid           string
+	uid string
+	// annotated is the member ID in the claim's annotation.
 	annotated     string
 	wrongMetadata bool
 	terminating   bool
@@ -145,33 +154,36 @@ type claimState struct {
 	cluster       string
 	corrupt       bool
 	sickness      sickness
-	copied        bool // of another member's disk
+	copied        bool // the disk is a copy of another member's disk
 	class         string
 	attributes    VolumeAttributes
 	createdEmpty  bool
-	// nodeLostAt is when the node of the volume was powered off; zero while it runs.
+	// nodeLostAt is when the volume's node was powered off. It is zero while the node is running.
 	nodeLostAt time.Time
-	// cordoned is true if that node takes no new Pods. onNetwork is true if other nodes reach the volume, too.
+	// cordoned is true if the node accepts no new Pods. onNetwork is true if other nodes can reach the volume too.
 	cordoned, onNetwork bool
-	// missedIterations counts the operator's observations since then in which the cluster had a quorum.
+	// missedIterations counts the observations since nodeLostAt in which the cluster had a quorum.
 	missedIterations int
-	// size is the requested size, capacity the size of the volume.
+	// size is the requested size, and capacity is the volume's actual size.
 	size, capacity resource.Quantity
 	incarnation    uint64
 	disk           admin.Disk
 	// removed is true if the running member knows that it was removed from its group.
 	removed bool
-	// caughtUp is true if the member has caught up; staleMembership, if it does not have the newest membership yet.
+	// caughtUp is true if the member has caught up. staleMembership is true if it does not have the newest membership
+	// yet.
 	caughtUp, staleMembership bool
-	// standbys are beside the member's data. crowded is true if there is no room for one.
+	// standbys are the unused data directories next to the member's data. crowded is true if the disk has no room for a
+	// standby directory.
 	standbys []standby
 	crowded  bool
-	// abandoned are the clusters in its annotation.
+	// abandoned are the abandoned cluster IDs in the claim's annotation.
 	abandoned []string
 	quorumLossState
 }
 
-// group is a Raft group with a single consistent state. Memberships are replaced, never modified.
+// group is a simulated Raft group, that is, one cluster ID. Its members share a single consistent state. Memberships
+// are replaced instead of modified, because snapshots refer to them.
 type group struct {
 	id                 string
 	membership         *Membership
@@ -179,9 +191,9 @@ type group struct {
 	openToClients      bool
 	leader             string
 	term               uint64
-	// minor is the cluster version 1.minor; 0 until the group is opened.
+	// minor is the minor number of the cluster version 1.minor. It is 0 until the group is opened to clients.
 	minor int
-	// revision is the last acknowledged write, and archived the last one in the archive.
+	// revision is the last acknowledged write, and archived is the last write in the archive.
 	revision, archived int64
 }
 
@@ -209,7 +221,7 @@ func newWorld(rng *rand.Rand, want Spec) *world {
 	return w
 }
 
-// tagOf returns the image tag of a minor version; minorIn is the inverse.
+// tagOf returns the image tag for a minor version. minorIn is its inverse.
 func tagOf(minor int) string { return "1." + strconv.Itoa(minor) + ".0" }
 
 func image(version string) string { return "raftsman:" + version }
@@ -221,6 +233,7 @@ func minorIn(version string) int {
 	return minor
 }
 
+// id returns a new unique ID with the given prefix.
 func (w *world) id(prefix string) string {
 	w.ids++
 	return prefix + strconv.Itoa(w.ids)
@@ -235,7 +248,7 @@ func (w *world) group(id string) *group {
 	return nil
 }
 
-// currentGroup returns the group that serves clients or, before there is one, the group whose ID is in status.
+// currentGroup returns the group that serves clients or, if there is none yet, the group whose ID is in the status.
 func (w *world) currentGroup() *group {
 	if w.serving != nil {
 		return w.serving
@@ -254,7 +267,7 @@ func count[T any](all [slots]*T) int {
 	return n
 }
 
-// tick advances the world by one iteration, except for the operator.
+// tick advances everything except the operator by one iteration, which is one second.
 func (w *world) tick() {
 	w.now = w.now.Add(time.Second)
 	w.tally.iterations++
@@ -275,7 +288,8 @@ func (w *world) tick() {
 	w.checkOneCluster()
 }
 
-// runCollector deletes the objects of a deleted RaftCluster, and then creates a new one with the same name.
+// runCollector simulates the garbage collector. Once the objects of a deleted RaftCluster are gone, it creates a new
+// RaftCluster with the same name, either on the old volumes or without them.
 func (w *world) runCollector() {
 	if w.garbageIterations > 0 {
 		w.garbageIterations--
@@ -321,8 +335,8 @@ func (w *world) runCollector() {
 	w.unreachable = [slots]bool{}
 	w.want.Replicas = []int32{1, 3, 5}[w.rng.IntN(3)]
 	if w.rng.IntN(2) == 0 {
-		// The volumes are kept, and the cluster on them is adopted. If a claim is not annotated, the operator cannot
-		// know the size, and a person must give the new RaftCluster the old one.
+		// The volumes are kept, and the operator adopts the cluster on them. If a claim is not annotated, the operator
+		// cannot know the cluster's size, so the user must give the new RaftCluster the old size.
 		if slices.ContainsFunc(w.claims[:], func(c *claimState) bool {
 			return c != nil && c.cluster == w.serving.id && c.annotated != c.member
 		}) {
@@ -339,6 +353,7 @@ func (w *world) runCollector() {
 	}
 }
 
+// runStatefulSet simulates the StatefulSet controller, and completes the deletion of Pods and claims.
 func (w *world) runStatefulSet() {
 	for n, p := range w.pods {
 		if p != nil && p.terminating && (p.forceDeleted || w.claims[n].confirmsStop()) {
@@ -391,7 +406,7 @@ func (w *world) runStatefulSet() {
 	}
 }
 
-// runMember starts the member of a Pod. It chooses an ID if it has none.
+// runMember simulates the scheduler, the kubelet and the member for Pod n. A member that has no ID generates one.
 func (w *world) runMember(n int32) {
 	p, c := w.pods[n], w.claims[n]
 	if c.beyondPartition {
@@ -434,7 +449,7 @@ func (w *world) runMember(n int32) {
 	}
 
 	if _, member := g.membership.Find(c.member); !member {
-		// A running member that learns of its removal chooses a new ID only at the next start.
+		// A running member that learns of its removal generates a new ID only at its next start.
 		if c.removed = w.delays && !starting; !c.removed {
 			*c = claimState{
 				uid:          c.uid,
@@ -452,7 +467,8 @@ func (w *world) runMember(n int32) {
 	}
 }
 
-// healthyMembers returns the IDs of the members that run with intact data. The result is valid until the next call.
+// healthyMembers returns the IDs of the members of g that are running with intact data. The result is valid only until
+// the next call.
 func (w *world) healthyMembers(g *group) ids {
 	partitioned := w.isPartitioned()
 	w.healthy = w.healthy[:0]
@@ -472,8 +488,8 @@ func (w *world) healthyMembers(g *group) ids {
 	return w.healthy
 }
 
-// votes reports whether a member votes in the new configuration, and voted whether it votes in the old one. The world
-// does not use the planner's functions, because they are what is tested.
+// votesInNew reports whether e votes in the new configuration, and votesInOld whether it votes in the old
+// configuration. The simulation does not use the planner's functions for this, because they are under test.
 func votes(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
 }
@@ -482,7 +498,7 @@ func voted(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageOutgoing
 }
 
-// hasQuorum reports whether both configurations of a membership have a majority.
+// hasQuorum reports whether the members in up are a majority in both configurations of m.
 func hasQuorum(m *Membership, up ids) bool {
 	var all, alive, oldAll, oldAlive int
 	for _, e := range m.Members {
@@ -503,7 +519,8 @@ func hasQuorum(m *Membership, up ids) bool {
 	return 2*alive > all && 2*oldAlive > oldAll
 }
 
-// runGroup elects a leader, commits changes, completes joint changes, adds learners and lets them catch up.
+// runGroup simulates Raft for group g: it elects a leader, commits membership changes, completes joint consensus
+// changes, and lets new members join and catch up.
 func (w *world) runGroup(g *group) {
 	up := w.healthyMembers(g)
 	if !hasQuorum(g.membership, up) {
@@ -558,8 +575,8 @@ func (w *world) runGroup(g *group) {
 	}
 }
 
-// changeMembership changes the membership of a group. In a loose world it is committed later, and some members learn
-// of it later.
+// changeMembership sets the membership of g. If w.delays is set, the change may be committed later, and some members
+// learn of it later.
 func (w *world) changeMembership(g *group, members []admin.Member, joint bool) {
 	g.previousMembership = g.membership
 	g.membership = &Membership{
@@ -579,7 +596,7 @@ func (w *world) changeMembership(g *group, members []admin.Member, joint bool) {
 	}
 }
 
-// hasCaughtUp reports whether the member with an ID has caught up.
+// hasCaughtUp reports whether the member with the given ID has caught up.
 func (w *world) hasCaughtUp(id string) bool {
 	return slices.ContainsFunc(w.claims[:], func(c *claimState) bool {
 		return c != nil && c.member == id && c.caughtUp
@@ -634,7 +651,7 @@ func (w *world) startCluster() {
 	g.minor = w.minor
 }
 
-// persistOperation persists the operation in the status.
+// persistOperation writes op to the status.
 func (w *world) persistOperation(op *api.Operation) {
 	old := w.persisted.Operation
 	if !reflect.DeepEqual(old, op) {
@@ -643,19 +660,20 @@ func (w *world) persistOperation(op *api.Operation) {
 	w.persisted.Operation = op
 }
 
-// hasData reports whether the member of a Pod has the group's data and shows it: it answers, or is ready.
+// hasData reports whether the member in Pod n has the serving group's data, and the operator can see that because the
+// member responds or is ready.
 func (w *world) hasData(n int) bool {
 	p, c := w.pods[n], w.claims[n]
 	return p != nil && p.running && w.serving != nil && c.cluster == w.serving.id && !c.corrupt && !c.removed &&
 		(!w.unreachable[n] || w.ready(n))
 }
 
-// ready reports whether Kubernetes takes a Pod for ready.
+// ready reports whether Kubernetes considers Pod n ready.
 func (w *world) ready(n int) bool {
 	return w.serves(n) && !w.isPartitioned() && (w.unreadyRevision == "" || w.pods[n].revision != w.unreadyRevision)
 }
 
-// serves reports whether the member of a Pod serves clients.
+// serves reports whether the member in Pod n serves clients.
 func (w *world) serves(n int) bool {
 	p, c := w.pods[n], w.claims[n]
 	g := w.group(c.cluster)

@@ -9,7 +9,11 @@ import (
 	"time"
 )
 
-// upgradeFaults are the events around the finalization of an upgrade and the queue of clusters.
+// This file adds upgrades, their finalization and the rollout queue to the simulated cluster (see world_test.go). It
+// checks that no member is updated to an unsupported version, and that an upgrade is finalized only when that is
+// requested or due. All simulated versions have the form 1.minor.0.
+
+// upgradeFaults are the events related to the finalization of an upgrade and to the rollout queue.
 func upgradeFaults() []fault {
 	return []fault{
 		{"an upgrade that is finalized soon", func(w *world, n int) bool {
@@ -45,19 +49,20 @@ func (w *world) setOperatorVersion(n int) bool {
 
 func clusterVersionOf(minor int) string { return "1." + strconv.Itoa(minor) }
 
-// tagIn returns the tag of an image; empty after removeTag.
+// tagIn returns the image's tag, or "" for an image that removeTag has changed.
 func tagIn(image string) string {
 	_, tag, _ := strings.Cut(image, ":")
 	return tag
 }
 
-// removeTag gives the image in the spec a name from which the operator cannot read the version.
+// removeTag makes the spec refer to its image by digest, so that the operator cannot read the version from the name.
 func (w *world) removeTag() {
 	w.want.Image = "raftsman@" + w.want.Version
 	w.want.Version = ""
 }
 
-// repairsQueuedTemplate reports whether the spec of a queued cluster ends a fault of the template other than its image.
+// repairsQueuedTemplate reports whether the spec fixes a faulty Pod template while the cluster's image change is queued
+// or deferred. The operator must then apply the fix with the old image.
 func (w *world) repairsQueuedTemplate(at *snapshot) bool {
 	faulty := func(revision string) bool {
 		return slices.Contains(w.badRevisions, revision) || revision == w.slowRevision
@@ -66,7 +71,7 @@ func (w *world) repairsQueuedTemplate(at *snapshot) bool {
 	return faulty(w.statefulSet.Revision) && !faulty(w.revision) && waits
 }
 
-// crash restarts a member between two observations.
+// crash makes member n crash and restart between two observations.
 func (w *world) crash(n int) bool {
 	if w.pods[n] == nil {
 		return false
@@ -75,13 +80,13 @@ func (w *world) crash(n int) bool {
 	return true
 }
 
-// isTooOld reports whether the release in a Pod lacks the version of a cluster.
+// isTooOld reports whether the release in Pod p is older than the cluster version of the given cluster.
 func (w *world) isTooOld(p *podState, cluster string) bool {
 	g := w.group(cluster)
 	return g != nil && p.minor < g.minor
 }
 
-// supportedMinor returns the lowest release of a group's members, and whether all of them run.
+// supportedMinor returns the lowest minor version among the running members of g, and whether all members are running.
 func (w *world) supportedMinor(g *group) (minor int, complete bool) {
 	var all []int
 	for n, p := range w.pods {
@@ -92,7 +97,7 @@ func (w *world) supportedMinor(g *group) (minor int, complete bool) {
 	return slices.Min(all), len(all) == len(g.membership.Members)
 }
 
-// persistVersions writes what the status says about versions and images.
+// persistVersions writes the status fields about versions and images, as Describe does.
 func (w *world) persistVersions(at *snapshot) {
 	before := w.persisted
 	w.persisted.Version = commonVersion(at.seen)
@@ -111,7 +116,8 @@ func (w *world) persistVersions(at *snapshot) {
 	}
 }
 
-// patchVersions checks and writes the decision to finalize, and the start of a rollout.
+// patchVersions performs the part of a PatchStatus step that starts a rollout or records the decision to finalize, and
+// checks that this is allowed.
 func (w *world) patchVersions(s Step, p PatchStatus) {
 	w.persisted.Image = cmp.Or(p.Image, w.persisted.Image)
 	w.persisted.DeferredImage = cmp.Or(p.DeferredImage, w.persisted.DeferredImage)
@@ -152,7 +158,7 @@ func (w *world) finalize(s Step, a FinalizeUpgrade) {
 	}
 }
 
-// checkImage checks a step that may change the image of the StatefulSet.
+// checkImage checks that step s applies the expected image, and does not change the StatefulSet to a forbidden version.
 func (w *world) checkImage(at *snapshot, s Step) {
 	if a, applies := s.Action.(ApplyObjects); applies && a.Image != at.image {
 		w.violation("%s applies the image %s, not %s", s, a.Image, at.image)
@@ -164,8 +170,8 @@ func (w *world) checkImage(at *snapshot, s Step) {
 	}
 }
 
-// upgradeForbidden reports whether the operator can know that no member may be updated to a tag. It does not use the
-// planner's functions.
+// upgradeForbidden reports whether the operator has enough information to know that no member may be updated to tag. It
+// does not use the planner's functions, because they are under test.
 func (w *world) upgradeForbidden(tag string) bool {
 	if tag == "" || w.serving == nil || w.persisted.ClusterVersion == "" {
 		return false

@@ -6,13 +6,16 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// These StorageClasses provide no volumes. The operator can know that only of the first one.
+// This file adds volume expansion, StorageClasses and VolumeAttributesClasses to the simulated cluster (see
+// world_test.go), and checks the steps that change volumes.
+
+// These classes provide no volumes. The operator can detect that only for missingClass.
 const (
 	missingClass = "missing"
 	brokenClass  = "broken"
 )
 
-// On the volumes of these classes a member does not start, or never catches up.
+// On a volume of unmountableClass a member does not start, and on a volume of tinyClass it never catches up.
 const (
 	unmountableClass = "unmountable"
 	tinyClass        = "tiny"
@@ -20,12 +23,12 @@ const (
 
 func providesVolumes(class string) bool { return class != missingClass && class != brokenClass }
 
+// isEmpty reports whether the claim stays unbound, because one of its classes provides no volumes.
 func (c *claimState) isEmpty() bool {
 	return !providesVolumes(c.class) || !providesVolumes(c.attributes.Initial)
 }
 
-// newAttributes returns the state of a claim that is created with a VolumeAttributesClass. The storage driver waits for
-// missingClass, and rejects brokenClass.
+// newAttributes returns the state of a claim that is created with the given VolumeAttributesClass.
 func newAttributes(class string) VolumeAttributes {
 	a := VolumeAttributes{Requested: class, Initial: class}
 	if providesVolumes(class) {
@@ -34,7 +37,8 @@ func newAttributes(class string) VolumeAttributes {
 	return a
 }
 
-// runModification lets the storage driver act on the VolumeAttributesClass that a bound claim requests.
+// runModification simulates the storage driver for the VolumeAttributesClass that a bound claim requests. The driver
+// waits forever for missingClass, and rejects brokenClass.
 func (w *world) runModification(a *VolumeAttributes) {
 	switch {
 	case a.Requested == a.Current:
@@ -51,7 +55,7 @@ func (w *world) runModification(a *VolumeAttributes) {
 	}
 }
 
-// modify sets the VolumeAttributesClass of a claim, unless the claim was replaced.
+// modify performs ModifyClaim, unless the claim has been replaced.
 func (w *world) modify(s Step, a ModifyClaim) {
 	if !a.Claim.Bound || a.AttributesClass == "" {
 		w.violation("%s, which Kubernetes does not allow", s)
@@ -75,7 +79,7 @@ func (w *world) changeAttributesClass(int) bool {
 
 func (c *claimState) isLost() bool { return !c.nodeLostAt.IsZero() }
 
-// runVolumes expands and modifies volumes whose claims request it, and completes the deletion of a StatefulSet.
+// runVolumes expands and modifies the volumes whose claims request it, and completes the deletion of a StatefulSet.
 func (w *world) runVolumes() {
 	for _, c := range w.claims {
 		if c != nil && c.capacity.Cmp(c.size) < 0 && w.rng.IntN(3) == 0 {
@@ -90,7 +94,7 @@ func (w *world) runVolumes() {
 	}
 }
 
-// observeVolumes adds the claims to a snapshot, and what package observe derives from them.
+// observeVolumes adds the claims to s, along with the information that package observe derives from them.
 func (w *world) observeVolumes(s *snapshot) {
 	for n, c := range w.claims {
 		if c == nil {
@@ -127,7 +131,7 @@ func (w *world) observeVolumes(s *snapshot) {
 	}
 }
 
-// expand raises the requested size of a claim, unless the claim was replaced, is large enough or cannot be expanded.
+// expand performs ExpandClaim, unless the claim has been replaced, is already large enough or cannot be expanded.
 func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
 	if a.Size.Cmp(at.specifiedStorage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
 		w.violation("%s exceeds the sizes in the spec", s)
@@ -143,9 +147,10 @@ func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
 	}
 }
 
-// orphan deletes the observed StatefulSet without its Pods, so that it can be recreated with another size or class.
+// orphan performs RecreateStatefulSet: it deletes the StatefulSet but not its Pods, so that it can be recreated with a
+// different size or class.
 func (w *world) orphan(at *snapshot, s Step, planned *StatefulSet) {
-	shrinks := at.statefulSet.Storage.Cmp(at.want.Storage) > 0 // a template that is too large waits for no volume
+	shrinks := at.statefulSet.Storage.Cmp(at.want.Storage) > 0 // shrinking the template need not wait for any volume
 	otherClass := at.seen.ChangesClass(at.want) || at.statefulSet.OtherAttributesClass
 	for _, c := range at.seen.Claims {
 		inUse := int32(w.ordinal(c.Pod)) < at.statefulSet.Replicas
@@ -175,7 +180,7 @@ func (w *world) rollBackSize(int) bool {
 	return true
 }
 
-// requestReplacement requests the replacement of a member, as a person does.
+// requestReplacement requests the replacement of member n, as the user would.
 func (w *world) requestReplacement(n int) bool {
 	c := w.claims[n]
 	if c == nil || c.member == "" {
@@ -186,7 +191,8 @@ func (w *world) requestReplacement(n int) bool {
 	return true
 }
 
-// fillDisk leaves a fifth of a disk free. Its member keeps this report after an expansion, as if it were late.
+// fillDisk fills disk n until a fifth is free. The member keeps reporting these numbers after an expansion, which
+// simulates an outdated report.
 func (w *world) fillDisk(n int) bool {
 	c := w.claims[n]
 	if c == nil {
@@ -205,7 +211,7 @@ func (w *world) changeClass(int) bool {
 	return true
 }
 
-// mayReplace reports whether the spec calls for the replacement of a member whose data is intact.
+// mayReplace reports whether the spec calls for replacing member e even though its data is intact.
 func mayReplace(at *snapshot, e admin.Member) bool {
 	c, _ := at.seen.claim(e.Name)
 	nodeLost := at.mayGiveUpNode(e.Name)
@@ -213,7 +219,8 @@ func mayReplace(at *snapshot, e admin.Member) bool {
 	return e.ID == at.want.ReplaceMember || nodeLost || otherClass
 }
 
-// forceDelete removes a Pod without its kubelet. Its process may still run, so it must not be a member.
+// forceDelete removes a Pod without waiting for its kubelet. The process may still be running, so this checks that it
+// is no longer a member.
 func (w *world) forceDelete(s Step, planned Pod) {
 	n := w.ordinal(planned.Name)
 	p := w.pods[n]
