@@ -10,7 +10,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-func TestEntriesAddUp(t *testing.T) {
+func TestUsersMergesAccessEntries(t *testing.T) {
 	got := fmt.Sprint(Users([]api.AccessEntry{
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"r", "rw"}, Permission: api.PermissionRead},
 		{Namespace: "b", ServiceAccount: "shop", Prefixes: []string{"r"}, Permission: api.PermissionReadWrite},
@@ -20,7 +20,7 @@ func TestEntriesAddUp(t *testing.T) {
 	want := "[{system:serviceaccount:a:shop  [{r true false} {rw true true} {w false true}]} " +
 		"{system:serviceaccount:b:shop  [{r true true}]} {shop  [{u true true}]}]"
 	if got != want {
-		t.Errorf("got %s, want %s", got, want)
+		t.Errorf("Users = %s, want %s", got, want)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
 		wanted, published api.TLSMode
-		before, after     bool
+		before, after     bool // whether authentication is enabled
 		reason            string
 	}{
 		{api.TLSRequire, api.TLSRequire, false, true, api.ReasonUpdatingAccess},
@@ -67,11 +67,14 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 			seen.TLS.WantedClients, seen.TLS.PublishedClients = c.wanted, c.published
 			step := Next(w.want, seen, w.now)
 			a, sent := step.Action.(SetAccess)
-			if sent != (c.before != c.after || users != nil) || (sent && a.Access.Enabled != c.after) {
-				t.Errorf("%+v with users %v: %s", c, users, step)
+			if wantSent := c.before != c.after || users != nil; sent != wantSent {
+				t.Errorf("%+v with users %v: step = %s, want SetAccess = %t", c, users, step, wantSent)
+			}
+			if sent && a.Access.Enabled != c.after {
+				t.Errorf("%+v with users %v: Enabled = %t, want %t", c, users, a.Access.Enabled, c.after)
 			}
 			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.reason {
-				t.Errorf("%+v: the condition has the reason %s", c, reason)
+				t.Errorf("%+v: AccessControlled reason = %s, want %s", c, reason, c.reason)
 			}
 		}
 	}
@@ -87,13 +90,13 @@ func TestPasswordsEnableAuthenticationInEveryMode(t *testing.T) {
 		seen := w.observeAccess(published == api.TLSRequire)
 		seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSDisable, published
 		if step := Next(w.want, seen, w.now); step.Kind() == "SetAccess" {
-			t.Errorf("%s: the users are set although their hashes are unknown", published)
+			t.Errorf("%s: step = %s, want no SetAccess while the hashes are unknown", published, step)
 		}
 
 		seen.TLS.Passwords.Hashes = map[string]string{"shop": "h"}
 		action, _ := Next(w.want, seen, w.now).Action.(SetAccess)
 		if got := fmt.Sprint(action.Access); got != want {
-			t.Errorf("%s: the request is %s, want %s", published, got, want)
+			t.Errorf("%s: Access = %s, want %s", published, got, want)
 		}
 	}
 }
@@ -119,7 +122,7 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 		want, seen := w.want, w.observeAccess(true, admin.User{Name: "removed"})
 		c.change(&want, &seen)
 		if step := Next(want, seen, w.now); (step.Kind() == "SetAccess") != c.sent {
-			t.Errorf("with %s: %s", c.state, step)
+			t.Errorf("with %s: step = %s, want SetAccess = %t", c.state, step, c.sent)
 		}
 	}
 }
@@ -129,7 +132,7 @@ func (w *world) failAccess(t *testing.T, seen Observation) Observation {
 	t.Helper()
 	step := Next(w.want, seen, w.now)
 	if step.Kind() != "SetAccess" || !step.Housekeeping() {
-		t.Fatalf("got %s, want a SetAccess that can be deferred", step)
+		t.Fatalf("step = %s, want a SetAccess that can be deferred", step)
 	}
 	return seen.AssumeDone(DeferredStep{Step: step, Refusal: "refused"})
 }
@@ -138,12 +141,19 @@ func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.failAccess(t, w.observeAccess(false))
 	is, _, message := accessControl(w.want, seen)
-	if is != "False" || !strings.Contains(message, "refused") || Next(w.want, seen, w.now).Done() {
-		t.Errorf("AccessControlled is %s: %s; the step is %s", is, message, Next(w.want, seen, w.now))
+	if is != "False" {
+		t.Errorf("AccessControlled = %s, want False", is)
 	}
+	if !strings.Contains(message, "refused") {
+		t.Errorf("AccessControlled message = %q, want it to quote the rejection", message)
+	}
+	if step := Next(w.want, seen, w.now); step.Done() {
+		t.Errorf("step = %s, want it to wait for the retry", step)
+	}
+
 	w.claims[1].corrupt = true
 	if step := Next(w.want, w.failAccess(t, w.observeAccess(false)), w.now); step.Kind() != "ChangeMembership" {
-		t.Errorf("with a corrupt member: %s", step)
+		t.Errorf("with a corrupt member: step = %s, want ChangeMembership", step)
 	}
 }
 
@@ -153,7 +163,7 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 
 	check := func(state string, seen Observation, opens bool) {
 		if step := Next(w.want, seen, w.now); (step.Kind() == "OpenToClients") != opens {
-			t.Errorf("%s: the step is %s, want OpenToClients: %v", state, step, opens)
+			t.Errorf("%s: step = %s, want OpenToClients = %t", state, step, opens)
 		}
 	}
 

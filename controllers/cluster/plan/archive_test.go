@@ -12,7 +12,7 @@ import (
 )
 
 // The status of an idle archive stays the same for hours, and shows a lag as soon as there is one.
-func TestIdleArchive(t *testing.T) {
+func TestIdleArchiveStatusIsStable(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	report := func() *admin.Status {
 		return &admin.Status{
@@ -29,8 +29,11 @@ func TestIdleArchive(t *testing.T) {
 
 	now = now.Add(10 * time.Hour)
 	later := archiveStatus(Spec{}, idle, report(), now)
-	if lag, known := later.Lag(now); lag != 0 || !known || !equality.Semantic.DeepEqual(later, idle) {
-		t.Errorf("the status was %+v, and is %+v with a lag of %s", idle, later, lag)
+	if lag, known := later.Lag(now); lag != 0 || !known {
+		t.Errorf("after 10 idle hours: Lag = %s, %t, want 0s, true", lag, known)
+	}
+	if !equality.Semantic.DeepEqual(later, idle) {
+		t.Errorf("after 10 idle hours: status = %+v, want the unchanged status %+v", later, idle)
 	}
 
 	for name, change := range map[string]func(*admin.Status){
@@ -42,14 +45,14 @@ func TestIdleArchive(t *testing.T) {
 		changed := report()
 		change(changed)
 		if lag, _ := archiveStatus(Spec{}, idle, changed, now).Lag(now); lag != time.Minute {
-			t.Errorf("after %s the lag is %s", name, lag)
+			t.Errorf("after %s: Lag = %s, want 1m0s", name, lag)
 		}
 	}
 }
 
 // The Archiving condition warns if spec.bootstrap would bypass the archive after a disaster, and if a restore would be
 // ambiguous.
-func TestArchivingCondition(t *testing.T) {
+func TestArchivingConditionWarnsAboutRestores(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen
 	leader, _ := seen.Leader()
@@ -59,22 +62,22 @@ func TestArchivingCondition(t *testing.T) {
 	for _, continues := range []bool{false, true} {
 		describeArchive(&status, 1, Spec{Archive: true, ContinuesBackups: continues}, seen, w.now)
 		if message := status.Conditions[0].Message; strings.Contains(message, "spec.bootstrap") == continues {
-			t.Errorf("the spec continues its backups: %v; the message is %q", continues, message)
+			t.Errorf("message = %q, want it to mention spec.bootstrap = %t", message, !continues)
 		}
 	}
 
 	leader.Report.Archive.RestoreProblem = "specify the branch"
 	if is, reason, _ := archiving(seen); is != "False" || reason != api.ReasonRestoreAmbiguous {
-		t.Errorf("beside another cluster the condition is %s with the reason %s", is, reason)
+		t.Errorf("with an ambiguous restore: Archiving = %s (%s), want False (RestoreAmbiguous)", is, reason)
 	}
 }
 
 // The replay size is rounded up to whole MiB. An unknown size is omitted instead of being reported as zero.
-func TestReplaySize(t *testing.T) {
+func TestReplaySizeIsRoundedOrOmitted(t *testing.T) {
 	for want, bytes := range map[string]*int64{"<nil>": nil, "0": new(int64(0)), "2Mi": new(int64(1<<20 + 1))} {
 		leader := &admin.Status{Archive: &admin.Archive{ReplayBytes: bytes}}
 		if got := archiveStatus(Spec{}, nil, leader, time.Time{}).ReplaySize.String(); got != want {
-			t.Errorf("the size is %s, want %s", got, want)
+			t.Errorf("ReplaySize = %s, want %s", got, want)
 		}
 	}
 }

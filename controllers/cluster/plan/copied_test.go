@@ -15,7 +15,7 @@ import (
 // The operator keeps volumes that are copies of another cluster's volumes, because they are the user's data, and quotes
 // the problem that their members report. This holds both before and after the user has turned one copy into a new
 // cluster.
-func TestCopiedVolumesStay(t *testing.T) {
+func TestCopiedVolumesAreKept(t *testing.T) {
 	const problem = "run `raftsman new-cluster`"
 	minAvailable := int32(1)
 	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}, MinAvailable: &minAvailable}
@@ -30,8 +30,12 @@ func TestCopiedVolumesStay(t *testing.T) {
 	}
 
 	want := Spec{Name: "db", Replicas: 3, Storage: resource.Quantity{}}
-	if step := Next(want, seen, time.Now()); !step.Waiting() || !strings.Contains(step.Message, problem) {
-		t.Errorf("with copies only: %s", step)
+	step := Next(want, seen, time.Now())
+	if !step.Waiting() {
+		t.Errorf("with only copies: step = %s, want Wait", step)
+	}
+	if !strings.Contains(step.Message, problem) {
+		t.Errorf("with only copies: message = %q, want it to contain %q", step.Message, problem)
 	}
 
 	// The user turns db-0 into a new cluster.
@@ -55,16 +59,20 @@ func TestCopiedVolumesStay(t *testing.T) {
 		},
 	}
 
-	step := Next(want, seen, time.Now())
-	if !step.Waiting() || !strings.Contains(step.Message, problem) ||
-		!strings.Contains(step.Message, "delete the claims (data-db-1, data-db-2)") {
-		t.Errorf("with one of them in a new cluster: %s", step)
+	step = Next(want, seen, time.Now())
+	if !step.Waiting() {
+		t.Errorf("with a new cluster: step = %s, want Wait", step)
+	}
+	for _, text := range []string{problem, "delete the claims (data-db-1, data-db-2)"} {
+		if !strings.Contains(step.Message, text) {
+			t.Errorf("with a new cluster: message = %q, want it to contain %q", step.Message, text)
+		}
 	}
 }
 
 // The status recommends the copy with the newest log, even if the RaftCluster was copied together with its status. No
 // copy is deleted.
-func TestNewestCopy(t *testing.T) {
+func TestNewestCopyIsRecommended(t *testing.T) {
 	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}}
 	for i, log := range [][2]uint64{{2, 90}, {3, 80}, {3, 70}} {
 		seen.Pods = append(seen.Pods, Pod{
@@ -76,11 +84,17 @@ func TestNewestCopy(t *testing.T) {
 	for _, status := range []PersistedState{{}, {ClusterID: "old"}, {ClusterID: "old", Initialized: true}} {
 		seen.Persisted = status
 		step := Next(Spec{Name: "db", Namespace: "copy", Replicas: 3}, seen, time.Now())
-		namesNewest := strings.Contains(step.Message, "kubectl -n copy exec db-1 ")
-		dropsStatus := strings.Contains(step.Message, "without its status")
-		if step.Stalled != api.ReasonVolumesCopied || !step.Done() || !namesNewest ||
-			dropsStatus != (status.ClusterID != "") {
-			t.Errorf("with the status %+v: %s", status, step)
+		if !step.Done() {
+			t.Errorf("status %+v: step = %s, want None", status, step)
+		}
+		if step.Stalled != api.ReasonVolumesCopied {
+			t.Errorf("status %+v: Stalled = %q, want %q", status, step.Stalled, api.ReasonVolumesCopied)
+		}
+		if want := "kubectl -n copy exec db-1 "; !strings.Contains(step.Message, want) {
+			t.Errorf("status %+v: message = %q, want it to contain %q", status, step.Message, want)
+		}
+		if want := status.ClusterID != ""; strings.Contains(step.Message, "without its status") != want {
+			t.Errorf("status %+v: message = %q, want advice to drop the status = %t", status, step.Message, want)
 		}
 	}
 }

@@ -88,18 +88,24 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 		}
 
 		voters := w.currentGroup().membership.Voters()
-		if len(voters) != 3 || ids(voters).has(lost) {
-			t.Errorf("%s is refused, and member %s of %v is not replaced", kind, lost, voters)
+		if len(voters) != 3 {
+			t.Errorf("%s rejected: voters = %v, want 3 voters", kind, voters)
+		}
+		if ids(voters).has(lost) {
+			t.Errorf("%s rejected: voters = %v, want the lost member %s replaced", kind, voters, lost)
 		}
 		if kind == "ApplyObjects" && (applied < 2 || applied > 10) {
-			t.Errorf("%d attempts at a refused ApplyObjects within 60 s", applied)
+			t.Errorf("attempts at a rejected ApplyObjects in 60 s = %d, want 2 to 10", applied)
 		}
 
 		w.operate(false) // make sure that the last attempt is recent
 		status := w.status()
-		if (kind == "ApplyObjects" && !strings.Contains(status, "Stalled=True InvalidSpec: refused")) ||
-			strings.Contains(status, "Ready=True") != (kind == "SetMinAvailable") {
-			t.Errorf("%s is refused, and status says\n%s", kind, status)
+		const stalled = "Stalled=True InvalidSpec: refused"
+		if kind == "ApplyObjects" && !strings.Contains(status, stalled) {
+			t.Errorf("%s rejected: want %q in the status, got\n%s", kind, stalled, status)
+		}
+		if wantReady := kind == "SetMinAvailable"; strings.Contains(status, "Ready=True") != wantReady {
+			t.Errorf("%s rejected: want Ready = %t in the status, got\n%s", kind, wantReady, status)
 		}
 
 		w.rejected = nil
@@ -121,7 +127,7 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 	w.rejected = nil
 	w.requireDone(t)
 	if w.pods != pods {
-		t.Error("an edit of the StatefulSet replaced Pods")
+		t.Error("Pods were replaced after an edit of the StatefulSet, want the same Pods")
 	}
 }
 
@@ -131,7 +137,10 @@ func TestReadyReportsAdmissionChanges(t *testing.T) {
 	seen := w.observe().seen
 	seen.ChangedByAdmission = []string{"spec.x of StatefulSet db"}
 	s := Next(w.want, seen, w.now)
-	if !s.Done() || s.Reason != api.ReasonQuorumHealthy || !strings.Contains(s.Message, "spec.x of StatefulSet db") {
-		t.Errorf("at rest with a changed field: %s", s)
+	if !s.Done() || s.Reason != api.ReasonQuorumHealthy {
+		t.Errorf("step = %s, want None with the reason QuorumHealthy", s)
+	}
+	if want := "spec.x of StatefulSet db"; !strings.Contains(s.Message, want) {
+		t.Errorf("message = %q, want it to contain %q", s.Message, want)
 	}
 }

@@ -10,16 +10,22 @@ import (
 )
 
 // A half-empty volume counts as full, and is grown, if its member needs a larger snapshot to catch up.
-func TestVolumeWithoutRoomForASnapshot(t *testing.T) {
+func TestVolumeWithoutRoomForASnapshotIsFull(t *testing.T) {
 	limit := resource.MustParse("10Gi")
 	disk := admin.Disk{FreeBytes: 1 << 29, SizeBytes: 1 << 30, LowBytes: 1 << 27}
-	if state, size := diskState(&disk, ""), grownSize(&disk, limit); state != api.DiskOK || !size.IsZero() {
-		t.Errorf("without a snapshot the disk is %s, and grows to %s", state, size.String())
+	if got := diskState(&disk, ""); got != api.DiskOK {
+		t.Errorf("without a snapshot: diskState = %s, want %s", got, api.DiskOK)
+	}
+	if got := grownSize(&disk, limit); !got.IsZero() {
+		t.Errorf("without a snapshot: grownSize = %s, want 0", &got)
 	}
 
 	disk.UnfitSnapshotBytes = 1 << 30
-	if state, size := diskState(&disk, ""), grownSize(&disk, limit); state != api.DiskFull || size.String() != "2Gi" {
-		t.Errorf("with a snapshot the disk is %s, and grows to %s", state, size.String())
+	if got := diskState(&disk, ""); got != api.DiskFull {
+		t.Errorf("with a snapshot: diskState = %s, want %s", got, api.DiskFull)
+	}
+	if got := grownSize(&disk, limit); got.String() != "2Gi" {
+		t.Errorf("with a snapshot: grownSize = %s, want 2Gi", &got)
 	}
 }
 
@@ -31,7 +37,10 @@ func TestFullDisksShareBottleneck(t *testing.T) {
 	}
 
 	full := with(admin.CauseDiskFull)
-	if !sharesBottleneck(full, full) || sharesBottleneck(full, with(admin.CauseLagging)) {
-		t.Error("a full disk must share its bottleneck with another full disk, and with nothing else")
+	if !sharesBottleneck(full, full) {
+		t.Error("sharesBottleneck(full, full) = false, want true")
+	}
+	if sharesBottleneck(full, with(admin.CauseLagging)) {
+		t.Error("sharesBottleneck(full, lagging) = true, want false")
 	}
 }

@@ -2,7 +2,7 @@ package plan
 
 import "testing"
 
-func TestAddFinding(t *testing.T) {
+func TestAddFindingKeepsActionAndFirstRefusal(t *testing.T) {
 	stalled := Step{Action: Wait{}, Stalled: "First", Refusal: "first"}
 	acting := Step{Action: SetMinAvailable{2}}
 

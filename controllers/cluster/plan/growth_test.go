@@ -12,7 +12,7 @@ import (
 func TestSizeIsAMinimum(t *testing.T) {
 	for _, x := range []struct {
 		name, claims, needed string
-		tooLarge             bool
+		tooLarge             bool // whether the template is recreated with the smaller size
 	}{
 		{name: "all have grown", claims: "2Gi/2Gi 2Gi/2Gi 2Gi/2Gi", needed: "2Gi"},
 		{name: "a quota has stopped the growth", claims: "2Gi/2Gi 2Gi/2Gi 1Gi/1Gi", needed: "1Gi"},
@@ -35,9 +35,11 @@ func TestSizeIsAMinimum(t *testing.T) {
 
 		want.Storage = seen.NeededStorage(want)
 		_, recreates := changeTemplateClass(want, seen)
-		if want.Storage.String() != x.needed || recreates != x.tooLarge {
-			t.Errorf("%s: the volumes need %s, want %s; the template is replaced: %v, want %v",
-				x.name, &want.Storage, x.needed, recreates, x.tooLarge)
+		if got := want.Storage.String(); got != x.needed {
+			t.Errorf("%s: NeededStorage = %s, want %s", x.name, got, x.needed)
+		}
+		if recreates != x.tooLarge {
+			t.Errorf("%s: StatefulSet is recreated = %t, want %t", x.name, recreates, x.tooLarge)
 		}
 	}
 }
@@ -69,7 +71,8 @@ func TestNewStatefulSetIsKept(t *testing.T) {
 			seen.StatefulSet = &StatefulSet{Replicas: 2, Storage: appliedStorage(wanted(seen), seen)}
 
 			if _, recreates := changeTemplateClass(wanted(seen), seen); recreates {
-				t.Fatalf("a template of %s is replaced, with the claims %+v", &seen.StatefulSet.Storage, seen.Claims)
+				t.Fatalf("a new StatefulSet with size %s is recreated, want it kept; claims: %+v",
+					&seen.StatefulSet.Storage, seen.Claims)
 			}
 		}
 	}
@@ -78,7 +81,7 @@ func TestNewStatefulSetIsKept(t *testing.T) {
 func TestDataSizeIsRoundedUp(t *testing.T) {
 	for bytes, want := range map[int64]string{1: "64Mi", 64 << 20: "64Mi", 120e6: "128Mi", 100 << 30: "100Gi"} {
 		if got := dataSize(bytes).String(); got != want {
-			t.Errorf("%d bytes are reported as %s, want %s", bytes, got, want)
+			t.Errorf("dataSize(%d) = %s, want %s", bytes, got, want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // The restored claim is deleted and recreated between two reconciles. The operator must notice that from the claim
 // itself, because if the new claim never gets a volume, no member can report that it is empty.
-func TestRestoredClaimIsReplacedUnnoticed(t *testing.T) {
+func TestRestoreRunsAgainIfItsClaimWasReplaced(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1}
 	seen := Observation{
 		StatefulSet: &StatefulSet{},
@@ -19,7 +19,7 @@ func TestRestoredClaimIsReplacedUnnoticed(t *testing.T) {
 
 	step, _ := continueRestoreInPlace(want, seen)
 	if patch, ok := step.Action.(PatchStatus); !ok || patch.InPlace.Phase != api.PhaseRunning {
-		t.Errorf("got the step %v, want that the Job runs again", step)
+		t.Errorf("step = %s, want a return to the phase Running", step)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestRestoreOfLatestStateProtectsSilentMembers(t *testing.T) {
 		tc.change(request, c)
 
 		if got := requestedRestore(c.want, c.seen); got.Phase != tc.want {
-			t.Errorf("%s: got the phase %s (%s), want %s", tc.name, got.Phase, got.Message, tc.want)
+			t.Errorf("%s: phase = %s (%s), want %s", tc.name, got.Phase, got.Message, tc.want)
 		}
 	}
 }

@@ -29,23 +29,33 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 		shortenMessages(status)
 
 		// Only the first condition has a reason with a runbook.
-		needsPerson, other := status.Conditions[0].Message, status.Conditions[1].Message
-		if needsPerson != other+"; runbook: QuorumLost" || len(needsPerson) > 1024 || !utf8.ValidString(other) {
-			t.Errorf("%q has become %q and %q", message, needsPerson, other)
+		withRunbook, plain := status.Conditions[0].Message, status.Conditions[1].Message
+		if want := plain + "; runbook: QuorumLost"; withRunbook != want {
+			t.Errorf("message with a runbook = %q, want %q", withRunbook, want)
 		}
-		if !strings.Contains(other, message[len(message)-4:]+api.DetailsMarker) && other != message {
-			t.Errorf("%q has lost its end: %q", message, other)
+		if len(withRunbook) > 1024 {
+			t.Errorf("message has %d bytes, want at most 1024", len(withRunbook))
+		}
+		if !utf8.ValidString(plain) {
+			t.Errorf("message = %q, want valid UTF-8", plain)
+		}
+		if end := message[len(message)-4:] + api.DetailsMarker; plain != message && !strings.Contains(plain, end) {
+			t.Errorf("shortened message = %q, want it to keep the end %q", plain, end)
+		}
+
+		if len(status.Details) > 1 {
+			t.Errorf("got %d details, want at most 1 for identical messages", len(status.Details))
 		}
 		for _, c := range status.Conditions {
-			if got := status.FullMessage(c); got != message || len(status.Details) > 1 {
-				t.Errorf("%q is restored as %q from %d details", message, got, len(status.Details))
+			if got := status.FullMessage(c); got != message {
+				t.Errorf("FullMessage = %q, want %q", got, message)
 			}
 		}
 	}
 }
 
 // With names and IDs of a realistic length, shortening does not remove the advice that protects the user's data.
-func TestWarningsSurviveTheCut(t *testing.T) {
+func TestWarningsSurviveShortening(t *testing.T) {
 	seen := Observation{Persisted: PersistedState{ClusterID: "0123456789abcdef"}}
 	stray := Pod{Name: "a-cluster-with-a-long-name-0", Report: &admin.Status{ClusterID: "fedcba9876543210"}}
 
@@ -55,14 +65,14 @@ func TestWarningsSurviveTheCut(t *testing.T) {
 	})
 	for _, advice := range []string{"do not delete any volume", "--cascade=orphan", "restore the volumes"} {
 		if !strings.Contains(message, advice) {
-			t.Errorf("%q is cut off: %s", advice, message)
+			t.Errorf("message = %q, want it to contain %q", message, advice)
 		}
 	}
 }
 
 // While DNS is down, a cluster can neither form, nor grow, nor regain its quorum. Each of these waits reports the
 // cause.
-func TestWaitsNameTheirCause(t *testing.T) {
+func TestWaitsReportTheirCause(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 2}
 	member := Pod{Name: "db-0", Report: &admin.Status{
 		MemberID:  "a",
@@ -82,13 +92,13 @@ func TestWaitsNameTheirCause(t *testing.T) {
 	withoutQuorum := awaitQuorum(want, seen)
 
 	for _, s := range []Step{withoutLeader, withoutLearner, withoutQuorum} {
-		if !strings.Contains(s.Message, "DNS lookups fail") {
-			t.Errorf("the cause is missing: %s", s.Message)
+		if want := "DNS lookups fail"; !strings.Contains(s.Message, want) {
+			t.Errorf("message = %q, want it to contain %q", s.Message, want)
 		}
 	}
 }
 
-func TestReasons(t *testing.T) {
+func TestReasonsCombinesConditions(t *testing.T) {
 	tests := []struct{ progressing, degraded, archiving, want string }{
 		{api.ReasonQuorumHealthy, api.ReasonQuorumHealthy, api.ReasonChangesArchived, "QuorumHealthy"},
 		{api.ReasonQuorumHealthy, api.ReasonLowDiskSpace, api.ReasonArchiveFailing, "LowDiskSpace,ArchiveFailing"},
@@ -105,7 +115,8 @@ func TestReasons(t *testing.T) {
 			{Type: api.ConditionArchiving, Reason: test.archiving},
 		})
 		if got != test.want {
-			t.Errorf("%+v: got %s", test, got)
+			t.Errorf("reasons(%q, %q, %q) = %s, want %s",
+				test.progressing, test.degraded, test.archiving, got, test.want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // The current leader's membership is used even if another member reports a higher index. A partitioned leader from an
 // earlier term may have an uncommitted membership with a higher index.
-func TestMembershipIsTheLeaders(t *testing.T) {
+func TestMembershipPrefersTheLeader(t *testing.T) {
 	membership := func(index uint64, ids ...string) *admin.Membership {
 		m := &admin.Membership{Index: index, Committed: true}
 		for _, id := range ids {
@@ -42,23 +42,23 @@ func TestMembershipIsTheLeaders(t *testing.T) {
 	}
 
 	if m := seen.Membership(); m.Index != 7 {
-		t.Errorf("with a leader the membership is of index %d, want the leader's, 7", m.Index)
+		t.Errorf("with a leader: Index = %d, want the leader's index 7", m.Index)
 	}
 
 	seen.Pods[1].Report.Quorate = false
 	if m := seen.Membership(); m.Index != 9 {
-		t.Errorf("without a leader the membership is of index %d, want the newest, 9", m.Index)
+		t.Errorf("without a leader: Index = %d, want the highest index 9", m.Index)
 	}
 
 	seen.Pods = seen.Pods[:0]
 	if m := seen.Membership(); m != nil {
-		t.Errorf("without a report the membership is %+v, want none", m)
+		t.Errorf("without reports: Membership = %+v, want nil", m)
 	}
 }
 
 // In every case the cluster now has one voter with an updated Pod. The cases differ in the counts of the previous
 // status, and in whether the member responds.
-func TestProgress(t *testing.T) {
+func TestProgressCountsOnlyRealChanges(t *testing.T) {
 	membership := &admin.Membership{Members: []admin.Member{{ID: "m", Suffrage: admin.SuffrageVoter}}}
 	report := &admin.Status{State: admin.StateJoined, ClusterID: "c", Membership: membership}
 
@@ -80,7 +80,7 @@ func TestProgress(t *testing.T) {
 			Pods:        []Pod{{Revision: "r", Report: r.report}},
 		}
 		if got := seen.hasProgressed(); got != r.want {
-			t.Errorf("%s: progress is %v, want %v", r.name, got, r.want)
+			t.Errorf("%s: hasProgressed = %t, want %t", r.name, got, r.want)
 		}
 	}
 }

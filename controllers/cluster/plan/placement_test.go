@@ -10,7 +10,7 @@ import (
 )
 
 // The status warns if the failure of one node or one zone would cause quorum loss. Learners do not count.
-func TestConcentration(t *testing.T) {
+func TestConcentrationOfVotersIsReported(t *testing.T) {
 	tests := []struct {
 		places string // NODE/ZONE of each voter
 		zones  int
@@ -42,7 +42,7 @@ func TestConcentration(t *testing.T) {
 		}
 
 		if got, message := describeConcentration(seen, voters); got != test.want {
-			t.Errorf("%s in %d zones: %q (%s), want %q", test.places, test.zones, got, message, test.want)
+			t.Errorf("%s in %d zones: reason = %q (%s), want %q", test.places, test.zones, got, message, test.want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ import (
 
 var (
 	worlds = flag.Int("plan.worlds", seeds.Count(10_000), "how many random worlds to run")
-	seed   = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 draws one")
+	seed   = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 picks a random seed")
 )
 
 // maxIterations is the maximum number of iterations that a world without faults may take to reach its desired state.
@@ -57,7 +57,7 @@ func (w *world) runUntilDone() error {
 			w.resourceVersion++
 		}
 	}
-	return fmt.Errorf("not at rest after %d iterations, broken %v", maxIterations, w.violations)
+	return fmt.Errorf("the planner is not done after %d iterations; violations: %v", maxIterations, w.violations)
 }
 
 // requireDone runs the world without new faults, and fails the test unless it reaches its desired state.
@@ -97,51 +97,54 @@ func (w *world) checkDone() error {
 	case len(voters) != size || len(g.membership.Members) != len(voters):
 		return fmt.Errorf("%d voters of %d members, want %d", len(voters), len(g.membership.Members), size)
 	case count(w.pods) != size:
-		return fmt.Errorf("%d Pods", count(w.pods))
+		return fmt.Errorf("%d Pods, want %d", count(w.pods), size)
 	case count(w.claims) != size && !w.want.KeepVolumes:
-		return fmt.Errorf("%d claims", count(w.claims))
+		return fmt.Errorf("%d claims, want %d", count(w.claims), size)
 	case slices.Contains(voters, w.want.ReplaceMember) && len(voters) > 2:
 		return fmt.Errorf("%s was not replaced", w.want.ReplaceMember)
 	case w.statefulSet.Storage.Cmp(w.want.Storage) < 0:
-		return fmt.Errorf("new volumes would have %s", w.statefulSet.Storage.String())
+		return fmt.Errorf("template volume size = %s, want at least %s", &w.statefulSet.Storage, &w.want.Storage)
 	case w.templateClass != w.want.Class:
-		return fmt.Errorf("new volumes would have the class %q", w.templateClass)
+		return fmt.Errorf("template StorageClass = %q, want %q", w.templateClass, w.want.Class)
 	case w.templateAttributes != w.want.AttributesClass:
-		return fmt.Errorf("new volumes would have the VolumeAttributesClass %q", w.templateAttributes)
+		return fmt.Errorf("template VolumeAttributesClass = %q, want %q", w.templateAttributes, w.want.AttributesClass)
 	case *w.minAvailable != requiredAvailable(g.membership):
-		return fmt.Errorf("the budget keeps %d of %d", *w.minAvailable, len(voters))
+		return fmt.Errorf("minAvailable = %d, want %d", *w.minAvailable, requiredAvailable(g.membership))
 	case w.persisted.Operation != nil:
-		return fmt.Errorf("operation %s is still announced", w.persisted.Operation.Type)
-	case w.serving != g || !w.persisted.Initialized:
-		return fmt.Errorf("%s is not the group that serves clients; initialized %v", g.id, w.persisted.Initialized)
+		return fmt.Errorf("operation = %s, want none", w.persisted.Operation.Type)
+	case w.serving != g:
+		return fmt.Errorf("cluster %s is in the status, but does not serve clients", g.id)
+	case !w.persisted.Initialized:
+		return fmt.Errorf("cluster %s is not initialized", g.id)
 	}
 
 	for n, p := range w.pods[:size] {
 		if p.revision != w.revision {
-			return fmt.Errorf("pod %d is of revision %s, want %s", n, p.revision, w.revision)
+			return fmt.Errorf("pod %d has revision %s, want %s", n, p.revision, w.revision)
 		}
 		if _, member := g.membership.Find(w.claims[n].member); !member {
-			return fmt.Errorf("pod %d is no member", n)
+			return fmt.Errorf("pod %d is not a member", n)
 		}
 
 		// The operator does not wait for an expansion to a size that the user has since removed from the spec.
 		c := w.claims[n]
 		awaited := c.size.Cmp(larger(w.want.Storage, w.want.MaxStorage)) <= 0
 		if c.capacity.Cmp(w.want.Storage) < 0 || (awaited && c.capacity.Cmp(c.size) < 0) {
-			return fmt.Errorf("volume %d asks for %s and has %s", n, c.size.String(), c.capacity.String())
+			return fmt.Errorf("volume %d has capacity %s, but requests %s and the spec has %s",
+				n, &c.capacity, &c.size, &w.want.Storage)
 		}
 		if class := w.claims[n].class; w.want.Class != "" && class != w.want.Class {
-			return fmt.Errorf("volume %d has the class %q", n, class)
+			return fmt.Errorf("volume %d has StorageClass %q, want %q", n, class, w.want.Class)
 		}
 		if class := c.attributes.Current; w.want.AttributesClass != "" && class != w.want.AttributesClass {
-			return fmt.Errorf("volume %d has the VolumeAttributesClass %q", n, class)
+			return fmt.Errorf("volume %d has VolumeAttributesClass %q, want %q", n, class, w.want.AttributesClass)
 		}
 		if w.claims[n].wrongMetadata {
-			return fmt.Errorf("claim %d may be deleted by others", n)
+			return fmt.Errorf("claim %d has the wrong owner references or labels", n)
 		}
 
 		if w.claims[n].annotated != w.claims[n].member {
-			return fmt.Errorf("claim %d is annotated %q and holds %q", n, w.claims[n].annotated, w.claims[n].member)
+			return fmt.Errorf("claim %d is annotated with member %q, want %q", n, c.annotated, c.member)
 		}
 	}
 
@@ -191,7 +194,7 @@ func (w *world) runWithFaults(all []fault, afterTick func()) error {
 		}
 		w.operate(rng.IntN(10) == 0)
 		if len(w.violations) > 0 {
-			return fmt.Errorf("broken: %v", w.violations)
+			return fmt.Errorf("invariants violated: %v", w.violations)
 		}
 	}
 
@@ -323,7 +326,7 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	w.requireDone(t)
 	for _, id := range w.currentGroup().membership.Voters() {
 		if !stay[id] {
-			t.Errorf("%s was not removed, but a member with a lower ordinal was", id)
+			t.Errorf("member %s is still a voter, want only the members with the nine lowest ordinals", id)
 		}
 	}
 }
@@ -406,7 +409,7 @@ func TestStalledAfterDeadline(t *testing.T) {
 	}
 
 	if s := w.operate(false); s.Stalled != api.ReasonDeadlineExceeded {
-		t.Fatalf("after the deadline: %s", s)
+		t.Fatalf("after the deadline: step = %s, want it stalled with DeadlineExceeded", s)
 	}
 
 	w.template("good", false)

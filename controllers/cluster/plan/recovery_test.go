@@ -88,7 +88,7 @@ func (c *recoveryCase) persist(t *testing.T, phase api.Phase) *api.RecoveryStatu
 	t.Helper()
 	p, _ := c.next().Action.(PatchStatus)
 	if p.Recovery == nil || p.Recovery.Phase != phase {
-		t.Fatalf("the step is %s, want the phase %s", c.next(), phase)
+		t.Fatalf("step = %s, want it to enter the phase %s", c.next(), phase)
 	}
 	c.seen.Persisted.Recovery = p.Recovery
 	return p.Recovery
@@ -193,19 +193,23 @@ func TestRecoveryRefusals(t *testing.T) {
 			r.change(c)
 			s := c.next()
 			if p, _ := s.Action.(PatchStatus); p.Recovery == nil || p.Recovery.Phase != "" {
-				t.Errorf("the confirmed plan is not dropped: %s", s)
+				t.Errorf("step = %s, want it to drop the confirmed plan", s)
 			}
+
 			c.seen.Persisted.Recovery = nil
-			if s := c.next(); !s.Done() || s.Reason != api.ReasonRecoveryRefused ||
-				!strings.Contains(s.Message, r.message) {
-				t.Errorf("the step is %s, want a refusal with %q", s, r.message)
+			s = c.next()
+			if !s.Done() || s.Reason != api.ReasonRecoveryRefused {
+				t.Errorf("step = %s, want None with the reason RecoveryRefused", s)
+			}
+			if !strings.Contains(s.Message, r.message) {
+				t.Errorf("message = %q, want it to contain %q", s.Message, r.message)
 			}
 		})
 	}
 }
 
 // A change to the facts on which the plan is based invalidates the confirmation. Other changes do not.
-func TestRecoveryHash(t *testing.T) {
+func TestRecoveryHashCoversRelevantChanges(t *testing.T) {
 	for _, r := range []struct {
 		name    string
 		changes bool
@@ -246,8 +250,12 @@ func TestRecoveryHash(t *testing.T) {
 			}
 			c.persist(t, api.PhasePlanned)
 			c.now = c.now.Add(time.Hour)
-			if s := c.next(); !s.Done() || !strings.Contains(s.Message, "is not the current plan") {
-				t.Errorf("with the old confirmation the step is %s", s)
+			s := c.next()
+			if !s.Done() {
+				t.Errorf("with the old confirmation: step = %s, want None", s)
+			}
+			if want := "is not the current plan"; !strings.Contains(s.Message, want) {
+				t.Errorf("with the old confirmation: message = %q, want it to contain %q", s.Message, want)
 			}
 		})
 	}
@@ -255,15 +263,17 @@ func TestRecoveryHash(t *testing.T) {
 
 // The plan mentions db-2, whose last report had a newer log than the survivor, but not db-3, whose log was longer but
 // older.
-func TestRecoveryNamesLostEntries(t *testing.T) {
+func TestRecoveryReportsLostEntries(t *testing.T) {
 	c := newRecoveryCase()
 	c.seen.LastReports = map[string]LastReport{
 		"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now},
 		"db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now},
 	}
 	got := c.persist(t, api.PhasePlanned).MayBeLost
-	if !strings.Contains(got, "after entry 11") || !strings.Contains(got, "db-2 had entries up to 15; members") {
-		t.Errorf("mayBeLost is %q", got)
+	for _, want := range []string{"after entry 11", "db-2 had entries up to 15; members"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("MayBeLost = %q, want it to contain %q", got, want)
+		}
 	}
 }
 
@@ -404,7 +414,7 @@ func TestRecoverySteps(t *testing.T) {
 			c := recoveryIn(t, r.phase)
 			r.change(c)
 			if s := c.next().String(); !strings.HasPrefix(s, r.want) {
-				t.Errorf("the step is %q, want %q", s, r.want)
+				t.Errorf("step = %q, want the prefix %q", s, r.want)
 			}
 		})
 	}
@@ -416,7 +426,7 @@ func TestRecoveryIsPerformedOnce(t *testing.T) {
 	c.seen.Job, c.seen.StatefulSet.Replicas = nil, 5
 	c.persist(t, api.PhaseComplete)
 	if s := c.next(); !s.Waiting() || s.Reason != api.ReasonQuorumLost {
-		t.Errorf("until the Pods answer the step is %s", s)
+		t.Errorf("before the Pods respond: step = %s, want Wait with the reason QuorumLost", s)
 	}
 }
 
@@ -433,7 +443,7 @@ func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 		c.seen.Persisted, c.seen.Outdated = PersistedState{}, []OutdatedObject{{Kind: "StatefulSet"}}
 		keep(&c.seen)
 		if p, _ := c.next().Action.(PatchStatus); len(p.AbandonedClusters) != 1 {
-			t.Errorf("%s: the step is %s", name, c.next())
+			t.Errorf("%s: step = %s, want it to restore one abandoned cluster ID", name, c.next())
 		}
 	}
 }
@@ -451,7 +461,7 @@ func TestRecoveryRunsTheProvenImage(t *testing.T) {
 	c.stop(nil)
 
 	if job, _ := c.next().Action.(RunJob); job.Image != "proven" {
-		t.Errorf("got the step %s with the image %q", c.next(), job.Image)
+		t.Errorf("step = %s with image %q, want RunJob with image \"proven\"", c.next(), job.Image)
 	}
 }
 
@@ -470,7 +480,7 @@ func TestRecoveryDefersImageUntilMembersJoin(t *testing.T) {
 		seen.Persisted.Recovery = &api.RecoveryStatus{Phase: api.PhaseComplete, NewClusterID: seen.Persisted.ClusterID}
 
 		if got := seen.Image(Spec{Replicas: 5, Image: "bad"}); got != want {
-			t.Errorf("with %d of 5 voters, got the image %q, want %q", voters, got, want)
+			t.Errorf("with %d of 5 voters: Image = %q, want %q", voters, got, want)
 		}
 	}
 }
@@ -488,7 +498,10 @@ func TestRecoveryExplainsStrandedVolumes(t *testing.T) {
 	w.runUntil(10, func() bool { return false })
 
 	got := w.next(w.observe()).Message
-	if want := "kubectl delete pvc -n shop data-db-0"; !strings.Contains(got, want) || len(w.violations) > 0 {
-		t.Errorf("got the message %q and the violations %v, want the advice %q", got, w.violations, want)
+	if want := "kubectl delete pvc -n shop data-db-0"; !strings.Contains(got, want) {
+		t.Errorf("message = %q, want it to contain %q", got, want)
+	}
+	if len(w.violations) > 0 {
+		t.Errorf("violations = %v, want none", w.violations)
 	}
 }

@@ -50,7 +50,7 @@ func TestNoAutomaticReplacement(t *testing.T) {
 			leader, _ := at.seen.Leader()
 			c.forbid(&at.seen, leader)
 			if step := w.next(at); step.Acts() {
-				t.Errorf("got the step %s", step)
+				t.Errorf("step = %s, want no action", step)
 			}
 		})
 	}
@@ -67,6 +67,6 @@ func (w *world) runUntilDue(t *testing.T, kind string) *snapshot {
 		w.operate(false)
 	}
 
-	t.Fatalf("no step %s was planned", kind)
+	t.Fatalf("no %s step was planned in %d iterations", kind, maxIterations)
 	return nil
 }

@@ -43,7 +43,7 @@ func TestRestoreJobs(t *testing.T) {
 		}
 		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}, seen, time.Time{}).String()
 		if !strings.HasPrefix(s, r.want) {
-			t.Errorf("%s: the step is %q, want %q", r.name, s, r.want)
+			t.Errorf("%s: step = %q, want the prefix %q", r.name, s, r.want)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestRestoreOnFullVolume(t *testing.T) {
 		}
 		want.Storage = seen.NeededStorage(want)
 		if s := Next(want, seen, time.Time{}).String(); !strings.Contains(s, r.want) {
-			t.Errorf("the step is %q, want %q", s, r.want)
+			t.Errorf("step = %q, want it to contain %q", s, r.want)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func TestRestoreGoesFirst(t *testing.T) {
 		seen := Observation{StatefulSet: &StatefulSet{Revision: "r"}, Claims: r.claims}
 		s := Next(Spec{Name: "db", Replicas: 3, Restore: &r.restore}, seen, time.Time{}).String()
 		if !strings.HasPrefix(s, r.want) {
-			t.Errorf("%s: the step is %q, want %q", r.name, s, r.want)
+			t.Errorf("%s: step = %q, want the prefix %q", r.name, s, r.want)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestBlockedRestoreStalls(t *testing.T) {
 		}
 		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{}}, seen, time.Time{}.Add(2*DefaultDeadline))
 		if s.Stalled != want {
-			t.Errorf("the step is %q, want it stalled for %q", s, want)
+			t.Errorf("Blocked = %q: Stalled = %q, want %q", blocked, s.Stalled, want)
 		}
 	}
 }
@@ -168,8 +168,11 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 
 			step := Next(want, seen, time.Time{})
 			Describe(status, 1, want, seen, step, time.Time{})
-			if *phase != r.phase || step.Kind() != r.step {
-				t.Errorf("row %d: the phase is %s after the step %s", i, *phase, step)
+			if step.Kind() != r.step {
+				t.Errorf("row %d: step = %s, want %s", i, step, r.step)
+			}
+			if *phase != r.phase {
+				t.Errorf("row %d: phase = %s, want %s", i, *phase, r.phase)
 			}
 		}
 	}
@@ -177,20 +180,23 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 
 // The message for an unfinished Job shows whether it is running, and whether an attempt has failed. Only a failure also
 // appears in status.restore.
-func TestUnfinishedRestoreJob(t *testing.T) {
+func TestUnfinishedRestoreJobIsDescribed(t *testing.T) {
 	for text, job := range map[string]*Job{
 		"has no running Pod":   {},
 		"has no result yet":    {Running: true},
 		"is retrying: no key":  {Problem: "no key"},
 		"is retrying: no file": {Problem: "no file", Running: true},
 	} {
-		step, _ := stopForJob(Spec{}, Observation{StatefulSet: &StatefulSet{}, Job: job},
-			Step{Reason: api.ReasonRestoring}, RunJob{})
+		seen := Observation{StatefulSet: &StatefulSet{}, Job: job}
+		step := advanceJob(Spec{}, seen, Step{Reason: api.ReasonRestoring}, RunJob{})
 		status := &api.RestoreStatus{Phase: api.PhaseRunning}
 		describeRestore(Spec{}, status, job, step)
 
-		if !strings.Contains(step.Message, text) || (status.Message != "") != (job.Problem != "") {
-			t.Errorf("want %q, got %q, and %q in status.restore", text, step.Message, status.Message)
+		if !strings.Contains(step.Message, text) {
+			t.Errorf("message = %q, want it to contain %q", step.Message, text)
+		}
+		if want := job.Problem != ""; (status.Message != "") != want {
+			t.Errorf("%s: status.restore.message = %q, want non-empty = %t", text, status.Message, want)
 		}
 	}
 }
@@ -205,6 +211,6 @@ func TestRestoreOfASalvagedBackup(t *testing.T) {
 		t.Errorf("Salvage = %q, want %q", status.Salvage, salvage)
 	}
 	if message := restoredMessage(*status); !strings.HasPrefix(message, salvage) {
-		t.Errorf("the message is %q, want it to begin with %q", message, salvage)
+		t.Errorf("restoredMessage = %q, want the prefix %q", message, salvage)
 	}
 }

@@ -28,14 +28,18 @@ func TestMessageForUnhealthyFollower(t *testing.T) {
 			}
 		}
 
-		if step := w.next(at); step.Acts() || !strings.Contains(step.Message, want) {
-			t.Errorf("got the step %s, want one that waits and says %q", step, want)
+		step := w.next(at)
+		if step.Acts() {
+			t.Errorf("step = %s, want no action", step)
+		}
+		if !strings.Contains(step.Message, want) {
+			t.Errorf("message = %q, want it to contain %q", step.Message, want)
 		}
 	}
 }
 
 // The status mentions a failing sidecar, both if it blocks a rolling update and if it fails afterwards.
-func TestSidecarIsNamed(t *testing.T) {
+func TestFailingSidecarIsReported(t *testing.T) {
 	for _, updating := range []bool{true, false} {
 		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 		w.startCluster()
@@ -46,8 +50,12 @@ func TestSidecarIsNamed(t *testing.T) {
 			at.seen.Pods[1].Revision = "old"
 		}
 
-		if step := w.next(at); step.Acts() || !strings.Contains(step.Message, "container proxy stopped") {
-			t.Errorf("updating %t: the step is %s", updating, step)
+		step := w.next(at)
+		if step.Acts() {
+			t.Errorf("updating %t: step = %s, want no action", updating, step)
+		}
+		if want := "container proxy stopped"; !strings.Contains(step.Message, want) {
+			t.Errorf("updating %t: message = %q, want it to contain %q", updating, step.Message, want)
 		}
 	}
 }
@@ -76,7 +84,7 @@ func TestDeadPodUnderFullQuota(t *testing.T) {
 
 		step := Next(Spec{Name: "db", Replicas: 1}, seen, crashedAt)
 		if _, deleted := step.Action.(DeletePod); deleted != x.deleted {
-			t.Errorf("%s: got %s", name, step)
+			t.Errorf("%s: step = %s, want DeletePod = %t", name, step, x.deleted)
 		}
 	}
 }

@@ -306,7 +306,8 @@ func (w *world) status() string {
 			fmt.Fprintf(&b, " disk=%s", m.Disk)
 		}
 		if r := m.LastKnownState; r != nil {
-			fmt.Fprintf(&b, " incarnation=%d term=%d last=%d commit=%d", r.Incarnation, r.Term, r.LastIndex, r.CommitIndex)
+			fmt.Fprintf(&b, " incarnation=%d term=%d last=%d commit=%d",
+				r.Incarnation, r.Term, r.LastIndex, r.CommitIndex)
 		}
 		b.WriteString("\n")
 	}

@@ -16,7 +16,7 @@ func TestUnsupportedUpgrade(t *testing.T) {
 		to      string
 		cluster string
 		running string
-		says    string // a part of the refusal; empty if the version is allowed
+		want    string // a part of the rejection message; empty if the version is allowed
 	}{
 		{"1.2.9", "1.2", "1.2.0", ""},
 		{"v1.2.0", "1.2", "1.2.9", ""},
@@ -56,29 +56,29 @@ func TestUnsupportedUpgrade(t *testing.T) {
 			})
 		}
 		got := UnsupportedUpgrade(Spec{Namespace: "shop", Name: "db"}, c.to, seen)
-		if (got == "") != (c.says == "") || !strings.Contains(got, c.says) {
-			t.Errorf("%q to %q: %q, want %q", c.running, c.to, got, c.says)
+		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+			t.Errorf("from %q to %q: UnsupportedUpgrade = %q, want %q", c.running, c.to, got, c.want)
 		}
 	}
 }
 
 // An upgrade from 1.2 to 1.4 is rejected only if version 1.2 has actually written the cluster's data.
-func TestRunningVersions(t *testing.T) {
+func TestRunningVersionsCountOnlyIfTheyWroteData(t *testing.T) {
 	joined := func(v string) *admin.Status { return &admin.Status{State: admin.StateJoined, Open: true, Version: v} }
 	for what, c := range map[string]struct {
 		seen    Observation
 		refused bool
 	}{
-		"a member that answers":            {Observation{Pods: []Pod{{Report: joined("1.2.0")}}}, true},
-		"a member out of reach, and ready": {Observation{Pods: []Pod{{Ready: true, Version: "1.2.0"}}}, true},
-		"a member of a cluster that is opened": {
+		"a member that answers":           {Observation{Pods: []Pod{{Report: joined("1.2.0")}}}, true},
+		"an unreachable but ready member": {Observation{Pods: []Pod{{Ready: true, Version: "1.2.0"}}}, true},
+		"a member of an initialized cluster": {
 			Observation{
 				Persisted: PersistedState{Initialized: true},
 				Pods:      []Pod{{Report: &admin.Status{State: admin.StateJoined, Version: "1.2.0"}}},
 			},
 			true,
 		},
-		"a member before that": {
+		"a member of an uninitialized cluster": {
 			Observation{Pods: []Pod{{Report: &admin.Status{State: admin.StateJoined, Version: "1.2.0"}}}},
 			false,
 		},
@@ -94,7 +94,7 @@ func TestRunningVersions(t *testing.T) {
 		"a StatefulSet that has no Pods so far": {Observation{StatefulSet: &StatefulSet{Version: "1.2.0"}}, false},
 	} {
 		if got := UnsupportedUpgrade(Spec{}, "1.4.0", c.seen); (got != "") != c.refused {
-			t.Errorf("%s: %q, want it refused: %v", what, got, c.refused)
+			t.Errorf("%s: UnsupportedUpgrade = %q, want a rejection = %t", what, got, c.refused)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestVersionDuringOutage(t *testing.T) {
 			}
 
 			if got := w.statefulSet.Version; got != tagOf(applied) {
-				t.Errorf("db-0 ran 1.%d and the spec has 1.%d: the template has %s, want 1.%d",
+				t.Errorf("db-0 ran 1.%d and the spec has 1.%d: template version = %s, want 1.%d",
 					first, wanted, got, applied)
 			}
 		}
@@ -144,7 +144,7 @@ func TestVersionThatNeverRanIsReverted(t *testing.T) {
 	}
 }
 
-func TestCustomTags(t *testing.T) {
+func TestCustomTagsMaySkipVersions(t *testing.T) {
 	seen := Observation{
 		Persisted: PersistedState{ClusterVersion: "1.2"},
 		Pods: []Pod{{
@@ -155,7 +155,7 @@ func TestCustomTags(t *testing.T) {
 
 	for tag, refused := range map[string]bool{"2026.12.1": false, "2027.3.0": false, "1.1.0": true} {
 		if got := UnsupportedUpgrade(Spec{}, tag, seen); (got != "") != refused {
-			t.Errorf("%s: the refusal is %q", tag, got)
+			t.Errorf("%s: UnsupportedUpgrade = %q, want a rejection = %t", tag, got, refused)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestEditedImageIsNotAdopted(t *testing.T) {
 	for name, tag := range map[string]string{"queued": "1.3.0", "refused": "1.1.0"} {
 		want := Spec{Image: image(tag), Version: tag, FollowsOperator: true}
 		if got := seen.Image(want); got != seen.Persisted.Image {
-			t.Errorf("%s: the members get %s", name, got)
+			t.Errorf("%s: Image = %s, want the last working image %s", name, got, seen.Persisted.Image)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func TestHibernationDuringRollout(t *testing.T) {
 			w.operate(false)
 		}
 		if blocks := w.persisted.Rollout.Blocking; blocks != failed {
-			t.Errorf("a member has failed: %v; the rollout blocks: %v", failed, blocks)
+			t.Errorf("member failed %t: Rollout.Blocking = %t, want %t", failed, blocks, failed)
 		}
 	}
 }

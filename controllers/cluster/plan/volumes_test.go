@@ -8,7 +8,7 @@ import (
 
 // A claim that cannot be expanded blocks the expansion of the other claims, unless it is about to be replaced because
 // it has a previous StorageClass.
-func TestRefusalOfAnEarlierClass(t *testing.T) {
+func TestRejectedExpansionBlocksOthersUnlessClaimIsReplaced(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 2, Class: "new", Storage: resource.MustParse("2Gi")}
 	for _, earlierClass := range []bool{false, true} {
 		seen := Observation{
@@ -20,14 +20,17 @@ func TestRefusalOfAnEarlierClass(t *testing.T) {
 		}
 
 		step, expands := expandVolumes(want, seen)
-		if expands != earlierClass || (expands && step.Action.(ExpandClaim).Claim.Pod != "db-1") {
-			t.Errorf("earlier class %v: the action is %+v", earlierClass, step.Action)
+		if expands != earlierClass {
+			t.Errorf("previous class %t: expandVolumes applies = %t, want %t", earlierClass, expands, earlierClass)
+		}
+		if expands && step.Action.(ExpandClaim).Claim.Pod != "db-1" {
+			t.Errorf("previous class %t: step = %s, want it to expand the claim of db-1", earlierClass, step)
 		}
 	}
 }
 
 // The operator changes neither the owner nor the size of a claim that may belong to another program.
-func TestForeignClaimStaysAsItIs(t *testing.T) {
+func TestForeignClaimIsNotModified(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1, Storage: resource.MustParse("1Gi")}
 	for _, foreign := range []bool{false, true} {
 		seen := Observation{
@@ -37,7 +40,7 @@ func TestForeignClaimStaysAsItIs(t *testing.T) {
 
 		for _, r := range []rule{setClaimOwners, expandVolumes} {
 			if step, changes := r(want, seen); changes == foreign {
-				t.Errorf("foreign is %v, and the step is %q", foreign, step.Message)
+				t.Errorf("foreign %t: rule applies = %t (%q), want %t", foreign, changes, step.Message, !foreign)
 			}
 		}
 	}
@@ -53,7 +56,7 @@ func TestScalingInKeepsForeignClaim(t *testing.T) {
 		}
 
 		if step, deletes := deleteVolumes(want, seen, Pod{}, &Membership{}); deletes == foreign {
-			t.Errorf("foreign is %v, and the step is %q", foreign, step.Message)
+			t.Errorf("foreign %t: deleteVolumes applies = %t (%q), want %t", foreign, deletes, step.Message, !foreign)
 		}
 	}
 }

@@ -15,6 +15,6 @@ func TestNotReadyWhileTemplateIsWithheld(t *testing.T) {
 	seen := w.observe().seen
 	seen.StatefulSet.Revision, seen.StatefulSet.Version = "other", "1.22.0"
 	if s := Next(w.want, seen, w.now); s.Stalled != api.ReasonUnsupportedUpgradePath {
-		t.Errorf("with a refused template: %s", s)
+		t.Errorf("step = %s, want it stalled with UnsupportedUpgradePath", s)
 	}
 }

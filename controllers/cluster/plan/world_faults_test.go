@@ -35,16 +35,15 @@ func faultsWithoutRestores() []fault {
 // worlds that these seeds produce.
 func basicFaults() []fault {
 	return []fault{
-		{"another size", (*world).changeReplicas}, {"another size", (*world).changeReplicas},
-		{"another template", func(w *world, _ int) bool { w.template(w.id("r"), false); return true }},
-		{"another version", (*world).upgrade}, {"another version", (*world).upgrade},
+		{"the replica count changes", (*world).changeReplicas},
+		{"the replica count changes", (*world).changeReplicas},
+		{"the template changes", func(w *world, _ int) bool { w.template(w.id("r"), false); return true }},
+		{"the version changes", (*world).upgrade},
+		{"the version changes", (*world).upgrade},
 		{"a bad template", func(w *world, _ int) bool { w.template(w.id("r"), true); return true }},
 		{"larger volumes", (*world).growVolumes},
 		{"storage.size is rolled back", (*world).rollBackSize},
-		{
-			"volumes cannot be expanded, or can again",
-			func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true },
-		},
+		{"volumes cannot be expanded, or can again", func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true }},
 		{"a disk fills", (*world).fillDisk},
 		{"another StorageClass", (*world).changeClass},
 		{"a node is powered off, or on again", (*world).togglePower},
@@ -53,14 +52,12 @@ func basicFaults() []fault {
 		{"the operator is older than the image, or catches up", (*world).setOperatorVersion},
 		{"a member is to be replaced", (*world).requestReplacement},
 		{"a Pod is deleted", (*world).deletePod},
-		{"a disk is lost", (*world).loseDisk}, {"a disk is lost", (*world).loseDisk},
+		{"a disk is lost", (*world).loseDisk},
+		{"a disk is lost", (*world).loseDisk},
 		{"a disk is damaged", (*world).corruptDisk},
-		{
-			"a Pod is unreachable, or reachable again",
-			func(w *world, n int) bool { w.unreachable[n] = !w.unreachable[n]; return true },
-		},
+		{"a Pod is unreachable, or reachable again", func(w *world, n int) bool { w.unreachable[n] = !w.unreachable[n]; return true }},
 		{"a claim is deleted", (*world).deleteClaimOfRunningPod},
-		{"the StatefulSet is lowered", (*world).scaleByHand},
+		{"the StatefulSet is scaled down manually", (*world).scaleByHand},
 		{"hibernation", (*world).hibernate},
 		{"the status is lost", (*world).loseStatus},
 		{"an object is deleted", (*world).deleteObject},
@@ -73,10 +70,7 @@ func basicFaults() []fault {
 			return w.claims[n] != nil
 		}},
 		{"a user edits the template", (*world).editTemplate},
-		{
-			"paused, or resumed",
-			func(w *world, _ int) bool { w.want.Paused = !w.want.Paused; w.resourceVersion++; return true },
-		},
+		{"paused, or resumed", func(w *world, _ int) bool { w.want.Paused = !w.want.Paused; w.resourceVersion++; return true }},
 		{"the RaftCluster is deleted", (*world).deleteRaftCluster},
 	}
 }

@@ -190,9 +190,9 @@ func (w *world) restoreDuringIncident(int) bool {
 	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
 	switch {
 	case refused && (harmless || (isKnownDown && !hasSilentNode && w.refusedKind != kindPod)):
-		w.violation("a restore is refused without need: %s", answer.Message)
+		w.violation("a restore is rejected needlessly: %s", answer.Message)
 	case refused == begun:
-		w.violation("the unconfirmed restore was %s, but has begun: %v", answer.Phase, begun)
+		w.violation("the unconfirmed request had phase %s, but after confirmation started = %t", answer.Phase, begun)
 	case refused:
 		w.tally.events["restore Refused"]++
 	case served || harmless:

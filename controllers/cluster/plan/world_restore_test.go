@@ -64,7 +64,7 @@ func faultsOfRestore() []fault {
 		{"the request is removed", func(w *world, _ int) bool { w.setRequest(api.RestoreInPlaceSpec{}); return true }},
 		{"an earlier request is applied again", (*world).repeatRequest},
 		{"the restore is canceled", (*world).cancelRestore},
-		{"the StatefulSet is raised", (*world).raiseByHand},
+		{"the StatefulSet is scaled up manually", (*world).raiseByHand},
 		{"the first claim is deleted", (*world).deleteFirstClaim},
 	}
 }
@@ -345,7 +345,7 @@ func (w *world) patchRestore(next *api.RestoreInPlaceStatus) {
 		w.replaced = append(w.replaced, next.OldClusterID)
 		w.serving = w.group(next.NewClusterID)
 		if w.serving.term == 1 {
-			w.violation("the way back is given up before the restored member has started")
+			w.violation("the old data is given up before the restored member has started")
 		}
 	}
 }
@@ -367,7 +367,7 @@ func (w *world) checkCancelableRestore(s Step, deleted *claimState) {
 		}
 	}
 	if !hasQuorum(w.serving.membership, kept) && !w.dataLost {
-		w.violation("%s leaves no way back", s)
+		w.violation("%s makes a rollback impossible", s)
 	}
 	w.tally.events["restore on a new volume"]++
 }

@@ -9,6 +9,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// reconcile runs one complete reconcile of the operator, and returns its step.
+func (w *world) reconcile() Step { return w.reconcileOrCrash(false) }
+
 // This file does for the simulated cluster (see world_test.go) what the reconciler and package act do for a real
 // cluster: it performs the planner's steps. It also checks each step for safety, and records a violation if, for
 // example, a step causes quorum loss or deletes a member's data.
@@ -60,7 +63,7 @@ func (w *world) resumeOldOperator() {
 		return
 	}
 	step := s.plan(w.now)
-	w.logf("    an operator wakes: %s", step)
+	w.logf("    a suspended operator resumes: %s", step)
 	w.perform(s, step)
 }
 
@@ -76,7 +79,7 @@ func (w *world) checkStatus(s *snapshot, step Step) {
 	ready := is[api.ConditionReady]
 	switch {
 	case ready && (is[api.ConditionReconciling] || is[api.ConditionStalled] || is[api.ConditionProgressing]):
-		w.violation("Ready and in flight: %v", status.Conditions)
+		w.violation("Ready together with Reconciling, Stalled or Progressing: %v", status.Conditions)
 	case ready && step.Reason != api.ReasonHibernated &&
 		(status.UpdatedReplicas != s.want.Replicas || status.VotingMembers != s.want.Replicas):
 		w.violation("Ready with %d voters and %d updated of %d",
@@ -105,7 +108,8 @@ func (w *world) perform(at *snapshot, s Step) {
 		return
 	}
 	if w.want.Paused || w.want.Deleting {
-		w.violation("%s, and the RaftCluster is paused %v, deleted %v", s, w.want.Paused, w.want.Deleting)
+		w.violation("%s acts although the RaftCluster is paused (%t) or deleted (%t)",
+			s, w.want.Paused, w.want.Deleting)
 	}
 	if s.Event != "" {
 		w.tally.events[s.Event]++
@@ -237,7 +241,7 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 				continue
 			}
 			if _, member := g.membership.Find(w.claims[n].member); member {
-				w.violation("%s takes %s away, which is a member", s, w.names[n])
+				w.violation("%s removes the Pod %s, which is still a member", s, w.names[n])
 			}
 		}
 	}
@@ -304,7 +308,7 @@ func requiredAvailable(m *Membership) int32 {
 // patch performs a PatchStatus step.
 func (w *world) patch(p PatchStatus) {
 	if (p.BootstrapMember != "" || p.AbandonCluster) && w.serving != nil {
-		w.violation("a cluster is founded or abandoned after one has served clients")
+		w.violation("a cluster is bootstrapped or abandoned after a cluster has served clients")
 	}
 
 	switch {
@@ -535,10 +539,11 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	if before && !hasQuorum(g.membership, w.healthyMembers(g)) {
 		w.violation("change%s caused the loss of the quorum", change.describe())
 	}
-	if w.serving != nil && len(g.membership.Voters()) > len(old.Voters()) && len(g.membership.Voters()) > 2 &&
-		(w.minAvailable == nil || *w.minAvailable < requiredAvailable(g.membership)) && len(change.Remove) == 0 &&
-		len(at.seen.Deferred) == 0 {
-		w.violation("the group grows under a budget that does not keep %d", requiredAvailable(g.membership))
+	voters := len(g.membership.Voters())
+	grows := voters > len(old.Voters()) && voters > 2 && len(change.Remove) == 0
+	unprotected := w.minAvailable == nil || *w.minAvailable < requiredAvailable(g.membership)
+	if w.serving != nil && grows && unprotected && len(at.seen.Deferred) == 0 {
+		w.violation("voters are added while minAvailable is below %d", requiredAvailable(g.membership))
 	}
 }
 
@@ -549,7 +554,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 	for _, id := range change.Remove {
 		e, ok := g.membership.Find(id)
 		if !ok {
-			w.violation("change%s removes %s, which is no member", change.describe(), id)
+			w.violation("change%s removes %s, which is not a member", change.describe(), id)
 			continue
 		}
 		if !at.want.isDesired(e.Name) {
@@ -569,7 +574,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 
 		switch {
 		case !lost:
-			w.violation("change%s removes %s of %s, whose data is there", change.describe(), id, e.Name)
+			w.violation("change%s removes %s of %s, whose data is intact", change.describe(), id, e.Name)
 		case votes(e) && !replaced && (c == nil || !c.corrupt):
 			w.violation("change%s removes %s of %s before another member replaces it", change.describe(), id, e.Name)
 		}

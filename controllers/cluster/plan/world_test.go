@@ -331,7 +331,7 @@ func (w *world) runCollector() {
 	w.want.UID += "+"
 	w.job = nil
 	w.stale = true
-	w.resourceVersion = w.resourceVersion + 1
+	w.resourceVersion++
 	w.unreachable = [slots]bool{}
 	w.want.Replicas = []int32{1, 3, 5}[w.rng.IntN(3)]
 	if w.rng.IntN(2) == 0 {

@@ -135,7 +135,7 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 		w.violation("%s, although the spec has gone back to %s", s, w.want.Image)
 	}
 	if own := w.want.OperatorVersion; own != "" && minorIn(own) < minorIn(p.Upgrade.TargetVersion) {
-		w.violation("%s by the operator %s", s, own)
+		w.violation("%s, although the operator %s does not support that version", s, own)
 	}
 	proven := w.want.FinalizeAfter > 0 && w.now.Sub(w.lastCrash) >= w.want.FinalizeAfter
 	if !proven && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion {
@@ -146,7 +146,7 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 // finalize raises the cluster version, unless the members would reject that.
 func (w *world) finalize(s Step, a FinalizeUpgrade) {
 	if u := w.persisted.Upgrade; u == nil || !u.Finalizing || u.TargetVersion != a.Version {
-		w.violation("%s was not announced", s)
+		w.violation("%s, although the status has not recorded that decision", s)
 	}
 
 	g := w.groupLedBy(a.Leader)
@@ -166,7 +166,7 @@ func (w *world) checkImage(at *snapshot, s Step) {
 
 	changes := w.statefulSet.Image != "" && at.image != w.statefulSet.Image
 	if changes && w.upgradeForbidden(tagIn(at.image)) {
-		w.violation("%s applies the image %s", s, at.image)
+		w.violation("%s applies the forbidden image %s", s, at.image)
 	}
 }
 
