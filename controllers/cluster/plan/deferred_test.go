@@ -65,7 +65,7 @@ func (w *world) editTemplate(int) bool {
 	}
 	w.statefulSet.Revision = w.id("edited")
 	w.statefulSet.Edited = true
-	w.stale = true
+	w.objectsOutdated = true
 	return true
 }
 
@@ -75,14 +75,14 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 		w := newWorld(rand.New(rand.NewPCG(5, 1)), Spec{Name: "db", Replicas: 3})
 		w.requireDone(t)
 		// While the API server rejects the action, member 1 loses its disk.
-		w.rejected, w.stale = action, true
+		w.rejected, w.objectsOutdated = action, true
 		lost := w.claims[1].member
 		w.pods[1].terminating, w.claims[1].terminating = true, true
 		applied := 0
 
 		for range 60 {
 			w.tick()
-			if w.operate(false).Kind() == "ApplyObjects" {
+			if w.reconcile().Kind() == "ApplyObjects" {
 				applied++
 			}
 		}
@@ -98,7 +98,7 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 			t.Errorf("attempts at a rejected ApplyObjects in 60 s = %d, want 2 to 10", applied)
 		}
 
-		w.operate(false) // make sure that the last attempt is recent
+		w.reconcile() // make sure that the last attempt is recent
 		status := w.status()
 		const stalled = "Stalled=True InvalidSpec: refused"
 		if kind == "ApplyObjects" && !strings.Contains(status, stalled) {
@@ -121,7 +121,7 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 	w.rejected = ApplyObjects{} // the operator cannot revert the edit
 	for range 30 {
 		w.tick()
-		w.operate(false)
+		w.reconcile()
 	}
 
 	w.rejected = nil

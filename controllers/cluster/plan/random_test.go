@@ -38,7 +38,7 @@ const maxIterations = 400
 func (w *world) runUntilDone() error {
 	for range maxIterations {
 		w.tick()
-		s := w.operate(false)
+		s := w.reconcile()
 		if s.Done() && s.Stalled == "" && (s.Reason == api.ReasonQuorumHealthy || s.Reason == api.ReasonHibernated) {
 			return nil
 		}
@@ -153,13 +153,13 @@ func (w *world) checkDone() error {
 
 // runWorld runs both phases for the world with the given seed. It picks faults from all, and adds its statistics to
 // into.
-func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error) {
-	w := newRandomWorld(seed, into, story)
+func runWorld(seed uint64, all []fault, into *tally, verbose bool) (*world, error) {
+	w := newRandomWorld(seed, into, verbose)
 	return w, w.runWithFaults(all, func() {})
 }
 
 // newRandomWorld returns a world with a random spec. In two of three cases the cluster is already running.
-func newRandomWorld(seed uint64, into *tally, story bool) *world {
+func newRandomWorld(seed uint64, into *tally, verbose bool) *world {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	sizes := []int32{1, 3, 3, 5, 5, 7, 11}
 	w := newWorld(rng, Spec{Name: "db", Replicas: sizes[rng.IntN(len(sizes))], KeepVolumes: rng.IntN(4) == 0})
@@ -169,7 +169,7 @@ func newRandomWorld(seed uint64, into *tally, story bool) *world {
 	}
 
 	w.delays = true
-	w.verbose = story
+	w.verbose = verbose
 	w.tally = into
 	into.worlds++
 	if rng.IntN(3) > 0 {
@@ -182,17 +182,17 @@ func newRandomWorld(seed uint64, into *tally, story bool) *world {
 // the first phase, it calls afterTick whenever the members have reacted to the last fault.
 func (w *world) runWithFaults(all []fault, afterTick func()) error {
 	rng := w.rng
-	iterations, hurry := 15+rng.IntN(30), 3+rng.IntN(8)
+	iterations, faultInterval := 15+rng.IntN(30), 3+rng.IntN(8)
 	for range iterations {
 		w.tick()
 		afterTick()
-		if rng.IntN(hurry) == 0 {
+		if rng.IntN(faultInterval) == 0 {
 			w.injectFault(all)
 		}
 		if rng.IntN(12) == 0 {
 			w.resumeOldOperator()
 		}
-		w.operate(rng.IntN(10) == 0)
+		w.reconcileOrCrash(rng.IntN(10) == 0)
 		if len(w.violations) > 0 {
 			return fmt.Errorf("invariants violated: %v", w.violations)
 		}
@@ -405,10 +405,10 @@ func TestStalledAfterDeadline(t *testing.T) {
 	w.want.Replicas = 5
 	for range int(DefaultDeadline/time.Second) + 60 {
 		w.tick()
-		w.operate(false)
+		w.reconcile()
 	}
 
-	if s := w.operate(false); s.Stalled != api.ReasonDeadlineExceeded {
+	if s := w.reconcile(); s.Stalled != api.ReasonDeadlineExceeded {
 		t.Fatalf("after the deadline: step = %s, want it stalled with DeadlineExceeded", s)
 	}
 

@@ -315,25 +315,24 @@ func TestRecoverySteps(t *testing.T) {
 		{stopping, "withdrawn", dropped, withdraw},
 		{stopping, "a node is not ready", dropped, func(c *recoveryCase) { c.seen.Pods[0].NodeNotReady = true }},
 		{stopping, "a newer log returns", dropped, func(c *recoveryCase) { c.report(0).Last = 12 }},
-		{
-			stopping,
-			"withdrawn beside a foreign Job",
-			dropped,
-			func(c *recoveryCase) { c.stop(&Job{Foreign: true}); withdraw(c) },
-		},
+		{stopping, "withdrawn beside a foreign Job", dropped, func(c *recoveryCase) {
+			c.stop(&Job{Foreign: true})
+			withdraw(c)
+		}},
 		{
 			stopping,
 			"the survivor's claim is terminating",
 			dropped,
 			func(c *recoveryCase) { c.seen.Claims[1].Terminating = true },
 		},
-		{stopping, "the survivor's claim is gone", dropped, func(c *recoveryCase) { c.stop(nil); c.seen.Claims = nil }},
-		{
-			stopping,
-			"another Pod is left",
-			"Wait",
-			func(c *recoveryCase) { c.stop(nil); c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}} },
-		},
+		{stopping, "the survivor's claim is gone", dropped, func(c *recoveryCase) {
+			c.stop(nil)
+			c.seen.Claims = nil
+		}},
+		{stopping, "another Pod is left", "Wait", func(c *recoveryCase) {
+			c.stop(nil)
+			c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}}
+		}},
 		{stopping, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
 		{stopping, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
 			c.stop(&Job{Key: "new"})
@@ -346,48 +345,37 @@ func TestRecoverySteps(t *testing.T) {
 			"DeleteJob",
 			func(c *recoveryCase) { c.stop(&Job{Key: "other", Succeeded: true}) },
 		},
-		{
-			stopping,
-			"withdrawn while the Job runs",
-			"Wait",
-			func(c *recoveryCase) { c.stop(&Job{Key: "new"}); withdraw(c) },
-		},
-		{
-			stopping,
-			"withdrawn after success",
-			"PatchStatus recovery=Starting",
-			func(c *recoveryCase) { c.stop(&Job{Key: "new", Succeeded: true}); withdraw(c) },
-		},
+		{stopping, "withdrawn while the Job runs", "Wait", func(c *recoveryCase) {
+			c.stop(&Job{Key: "new"})
+			withdraw(c)
+		}},
+		{stopping, "withdrawn after success", "PatchStatus recovery=Starting", func(c *recoveryCase) {
+			c.stop(&Job{Key: "new", Succeeded: true})
+			withdraw(c)
+		}},
 		{stopping, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
 			c.seen.Job = &Job{Key: "new", Succeeded: true}
 			c.report(1).ClusterID = "new"
 			c.seen.Persisted.Recovery.Phase = api.PhaseRunning
 		}},
 		{stopping, "failed", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}) }},
-		{
-			stopping,
-			"withdrawn after a failure",
-			"None",
-			func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); withdraw(c) },
-		},
-		{
-			stopping,
-			"withdrawn, and the failed Job deleted",
-			"RunJob",
-			func(c *recoveryCase) { c.stop(&Job{Key: "new"}); c.seen.Job = nil; withdraw(c) },
-		},
-		{
-			stopping,
-			"the survivor given up after a failure",
-			"DeleteJob",
-			func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); c.seen.Claims[1].Terminating = true },
-		},
-		{
-			stopping,
-			"the Job has appeared",
-			"PatchStatus recovery=Running",
-			func(c *recoveryCase) { c.stop(nil); c.seen.Job = &Job{Key: "new"} },
-		},
+		{stopping, "withdrawn after a failure", "None", func(c *recoveryCase) {
+			c.stop(&Job{Key: "new", Failed: true})
+			withdraw(c)
+		}},
+		{stopping, "withdrawn, and the failed Job deleted", "RunJob", func(c *recoveryCase) {
+			c.stop(&Job{Key: "new"})
+			c.seen.Job = nil
+			withdraw(c)
+		}},
+		{stopping, "the survivor given up after a failure", "DeleteJob", func(c *recoveryCase) {
+			c.stop(&Job{Key: "new", Failed: true})
+			c.seen.Claims[1].Terminating = true
+		}},
+		{stopping, "the Job has appeared", "PatchStatus recovery=Running", func(c *recoveryCase) {
+			c.stop(nil)
+			c.seen.Job = &Job{Key: "new"}
+		}},
 
 		{starting, "the Job exists", "DeleteJob", func(*recoveryCase) {}},
 		{starting, "the Job is terminating", "Wait", func(c *recoveryCase) { c.seen.Job.Terminating = true }},
@@ -400,7 +388,10 @@ func TestRecoverySteps(t *testing.T) {
 			c.seen.StatefulSet.Revision = ""
 		}},
 		{starting, "the Job is gone", "ScaleStatefulSet replicas=5", func(c *recoveryCase) { c.seen.Job = nil }},
-		{starting, "withdrawn", "ScaleStatefulSet replicas=5", func(c *recoveryCase) { c.seen.Job = nil; withdraw(c) }},
+		{starting, "withdrawn", "ScaleStatefulSet replicas=5", func(c *recoveryCase) {
+			c.seen.Job = nil
+			withdraw(c)
+		}},
 		{starting, "a survivor beyond replicas", "ScaleStatefulSet replicas=2", func(c *recoveryCase) {
 			c.seen.Job = nil
 			c.want.Replicas = 1

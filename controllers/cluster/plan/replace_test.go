@@ -64,7 +64,7 @@ func (w *world) runUntilDue(t *testing.T, kind string) *snapshot {
 		if at := w.observe(); w.next(at).Kind() == kind {
 			return at
 		}
-		w.operate(false)
+		w.reconcile()
 	}
 
 	t.Fatalf("no %s step was planned in %d iterations", kind, maxIterations)

@@ -112,13 +112,13 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		d.MaybeScanArgs(t, "iterations", &iterations)
 		for range iterations {
 			w.tick()
-			if s := w.operate(false); s.Done() {
+			if s := w.reconcile(); s.Done() {
 				break
 			}
 		}
 	case "step":
 		w.tick()
-		w.operate(d.HasArg("half"))
+		w.reconcileOrCrash(d.HasArg("half"))
 	case "want":
 		w.want.Paused = d.HasArg("paused")
 		replicas := int(w.want.Replicas)
@@ -167,9 +167,9 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "corrupt":
 		w.claims[at].corrupt = true
 	case "freeze":
-		w.claims[at].sickness = frozen
+		w.claims[at].impairment = frozen
 	case "thaw":
-		w.claims[at].sickness = notSick
+		w.claims[at].impairment = unimpaired
 	case "slow-disks":
 		w.slowDown(at)
 	case "starve":
@@ -277,7 +277,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "recreate":
 		w.persisted = PersistedState{}
 		w.serving = nil
-		w.stale = true
+		w.objectsOutdated = true
 		w.garbageIterations = 3
 	case "status":
 		return w.status()

@@ -53,7 +53,7 @@ func TestRoutineOperationsReportNoFailure(t *testing.T) {
 				if strings.Contains(status.Reason, api.ReasonMemberUnhealthy) {
 					t.Fatalf("seed %d, %s: reason = %s, want no failure", seed, operation.name, status.Reason)
 				}
-				done = w.operate(false).Done()
+				done = w.reconcile().Done()
 			}
 			if !done {
 				t.Fatalf("seed %d: %s has not finished after 200 reconciles", seed, operation.name)
@@ -81,7 +81,7 @@ func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
 			w.template("r2", true)
 			for range 20 {
 				w.tick()
-				w.operate(false)
+				w.reconcile()
 			}
 
 			before := meta.FindStatusCondition(w.currentStatus().Conditions, api.ConditionDegraded)
@@ -105,7 +105,7 @@ func TestRollingUpdateDoesNotHideAnEarlierFailure(t *testing.T) {
 
 	for range 20 {
 		w.tick()
-		w.operate(false)
+		w.reconcile()
 		if conditions := w.currentStatus().Conditions; !meta.IsStatusConditionTrue(conditions, api.ConditionDegraded) {
 			t.Fatalf("Degraded = %+v, want True", meta.FindStatusCondition(conditions, api.ConditionDegraded))
 		}

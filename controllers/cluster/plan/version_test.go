@@ -107,7 +107,7 @@ func TestVersionDuringOutage(t *testing.T) {
 			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 			w.requireDone(t)
 			w.pods[0].minor = first
-			w.operate(false)
+			w.reconcile()
 
 			for _, c := range w.claims[:3] {
 				c.nodeLostAt = w.now
@@ -115,7 +115,7 @@ func TestVersionDuringOutage(t *testing.T) {
 			w.setVersion(wanted)
 			for range 5 {
 				w.tick()
-				w.operate(false)
+				w.reconcile()
 			}
 
 			if got := w.statefulSet.Version; got != tagOf(applied) {
@@ -136,7 +136,7 @@ func TestVersionThatNeverRanIsReverted(t *testing.T) {
 		w.template(w.id("r"), minor == 6)
 		for range 20 {
 			w.tick()
-			w.operate(false)
+			w.reconcile()
 		}
 		if got := w.pods[0].minor; got != minor {
 			t.Fatalf("the Pod has version 1.%d, want 1.%d", got, minor)
@@ -187,7 +187,7 @@ func TestHibernationDuringRollout(t *testing.T) {
 
 		for range 10 {
 			w.tick()
-			w.operate(false)
+			w.reconcile()
 		}
 		if blocks := w.persisted.Rollout.Blocking; blocks != failed {
 			t.Errorf("member failed %t: Rollout.Blocking = %t, want %t", failed, blocks, failed)

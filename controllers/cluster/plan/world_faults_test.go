@@ -37,13 +37,22 @@ func basicFaults() []fault {
 	return []fault{
 		{"the replica count changes", (*world).changeReplicas},
 		{"the replica count changes", (*world).changeReplicas},
-		{"the template changes", func(w *world, _ int) bool { w.template(w.id("r"), false); return true }},
+		{"the template changes", func(w *world, _ int) bool {
+			w.template(w.id("r"), false)
+			return true
+		}},
 		{"the version changes", (*world).upgrade},
 		{"the version changes", (*world).upgrade},
-		{"a bad template", func(w *world, _ int) bool { w.template(w.id("r"), true); return true }},
+		{"a bad template", func(w *world, _ int) bool {
+			w.template(w.id("r"), true)
+			return true
+		}},
 		{"larger volumes", (*world).growVolumes},
 		{"storage.size is rolled back", (*world).rollBackSize},
-		{"volumes cannot be expanded, or can again", func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true }},
+		{"volumes cannot be expanded, or can again", func(w *world, _ int) bool {
+			w.expansionRejected = !w.expansionRejected
+			return true
+		}},
 		{"a disk fills", (*world).fillDisk},
 		{"another StorageClass", (*world).changeClass},
 		{"a node is powered off, or on again", (*world).togglePower},
@@ -55,7 +64,10 @@ func basicFaults() []fault {
 		{"a disk is lost", (*world).loseDisk},
 		{"a disk is lost", (*world).loseDisk},
 		{"a disk is damaged", (*world).corruptDisk},
-		{"a Pod is unreachable, or reachable again", func(w *world, n int) bool { w.unreachable[n] = !w.unreachable[n]; return true }},
+		{"a Pod is unreachable, or reachable again", func(w *world, n int) bool {
+			w.unreachable[n] = !w.unreachable[n]
+			return true
+		}},
 		{"a claim is deleted", (*world).deleteClaimOfRunningPod},
 		{"the StatefulSet is scaled down manually", (*world).scaleByHand},
 		{"hibernation", (*world).hibernate},
@@ -70,7 +82,11 @@ func basicFaults() []fault {
 			return w.claims[n] != nil
 		}},
 		{"a user edits the template", (*world).editTemplate},
-		{"paused, or resumed", func(w *world, _ int) bool { w.want.Paused = !w.want.Paused; w.resourceVersion++; return true }},
+		{"paused, or resumed", func(w *world, _ int) bool {
+			w.want.Paused = !w.want.Paused
+			w.resourceVersion++
+			return true
+		}},
 		{"the RaftCluster is deleted", (*world).deleteRaftCluster},
 	}
 }
@@ -96,7 +112,7 @@ func (w *world) template(revision string, bad bool) {
 	if bad {
 		w.badRevisions = append(w.badRevisions, revision)
 	}
-	w.revision, w.stale = revision, true
+	w.revision, w.objectsOutdated = revision, true
 	w.resourceVersion++
 }
 
@@ -190,7 +206,7 @@ func (w *world) deleteObject(int) bool {
 	} else {
 		w.statefulSet = nil
 	}
-	w.stale = true
+	w.objectsOutdated = true
 	return true
 }
 
@@ -212,7 +228,7 @@ func (w *world) canLoseDisk() bool {
 
 	voters := 0
 	for _, e := range g.membership.Members {
-		if votes(e) {
+		if votesInNew(e) {
 			voters++
 		}
 	}
@@ -228,7 +244,8 @@ func (w *world) canLoseDisk() bool {
 	}
 
 	up := w.healthyMembers(g)
-	return !slices.ContainsFunc(g.membership.Members, func(e admin.Member) bool { return votes(e) && !up.has(e.ID) })
+	isDownVoter := func(e admin.Member) bool { return votesInNew(e) && !up.has(e.ID) }
+	return !slices.ContainsFunc(g.membership.Members, isDownVoter)
 }
 
 // revertVersion reverts a rejected version in the spec, as the user would.
@@ -267,7 +284,7 @@ func (w *world) heal() {
 	for _, c := range w.claims {
 		if c != nil {
 			c.nodeLostAt = time.Time{}
-			c.sickness = notSick
+			c.impairment = unimpaired
 		}
 	}
 	if !providesVolumes(w.want.Class) {

@@ -10,12 +10,12 @@ import (
 // no healthy member while another member is unhealthy.
 
 // impairment is a problem that a member reports about itself, and that the leader does not notice.
-type sickness int
+type impairment int
 
 const (
-	notSick sickness = iota
-	slow             // unhealthy, but ready as long as no voter is healthy
-	frozen           // unhealthy and not ready
+	unimpaired impairment = iota
+	slow                  // unhealthy, but ready as long as no voter is healthy
+	frozen                // unhealthy and not ready
 )
 
 func healthFaults() []fault {
@@ -32,10 +32,10 @@ func (w *world) toggleFreeze(n int) bool {
 	switch {
 	case c == nil:
 		return false
-	case c.sickness == frozen:
-		c.sickness = notSick
+	case c.impairment == frozen:
+		c.impairment = unimpaired
 	default:
-		c.sickness = frozen
+		c.impairment = frozen
 	}
 	return true
 }
@@ -44,7 +44,7 @@ func (w *world) toggleFreeze(n int) bool {
 func (w *world) slowDown(int) bool {
 	for _, c := range w.claims {
 		if c != nil {
-			c.sickness = slow
+			c.impairment = slow
 		}
 	}
 	return true
@@ -57,25 +57,25 @@ func (w *world) starve(int) bool {
 	return true
 }
 
-func (w *world) sicknessOf(n int) sickness {
+func (w *world) impairmentOf(n int) impairment {
 	p := w.pods[n]
 	switch {
 	case p == nil || !p.running:
-		return notSick
+		return unimpaired
 	case p.revision == w.slowRevision:
-		return max(slow, w.claims[n].sickness)
+		return max(slow, w.claims[n].impairment)
 	}
-	return w.claims[n].sickness
+	return w.claims[n].impairment
 }
 
 // sendsClientsAway reports whether member n stops serving clients because it is unhealthy. A slow member does so only
 // if a healthy member can serve them instead.
 func (w *world) sendsClientsAway(n int) bool {
-	if s := w.sicknessOf(n); s != slow {
+	if s := w.impairmentOf(n); s != slow {
 		return s == frozen
 	}
 	for other, p := range w.pods {
-		if p != nil && w.sicknessOf(other) == notSick && w.serves(other) {
+		if p != nil && w.impairmentOf(other) == unimpaired && w.serves(other) {
 			return true
 		}
 	}
@@ -84,7 +84,7 @@ func (w *world) sendsClientsAway(n int) bool {
 
 // reportHealth adds the health of the joined member n to its report r.
 func (w *world) reportHealth(r *admin.Status, n int) {
-	switch w.sicknessOf(n) {
+	switch w.impairmentOf(n) {
 	case slow:
 		r.Unhealthy = &admin.Unhealthy{Cause: admin.CauseLagging, Message: "it is slow"}
 		r.Quorate = r.Quorate && !r.Ready // under client load, its quorum check takes longer than the status request

@@ -33,10 +33,19 @@ func obstacles() []fault {
 		{"all nodes but the first are cordoned", (*world).cordonOthers},
 		{"a node is powered off, or on again", (*world).togglePower},
 		{"a bad image", (*world).breakImage},
-		{"a bad template", func(w *world, _ int) bool { w.template(w.id("r"), true); return true }},
+		{"a bad template", func(w *world, _ int) bool {
+			w.template(w.id("r"), true)
+			return true
+		}},
 		{"new objects are refused, or accepted again", (*world).refuseCreation},
-		{"a Pod is unreachable", func(w *world, n int) bool { w.unreachable[n] = true; return true }},
-		{"a deleted Pod is refused", func(w *world, n int) bool { w.blocked[n] = true; return w.deletePod(n) }},
+		{"a Pod is unreachable", func(w *world, n int) bool {
+			w.unreachable[n] = true
+			return true
+		}},
+		{"a deleted Pod is refused", func(w *world, n int) bool {
+			w.blocked[n] = true
+			return w.deletePod(n)
+		}},
 	}
 }
 
@@ -47,10 +56,13 @@ func harmlessFaults() []fault {
 			w.claims[n].onNetwork = true
 			return w.cordon(n)
 		}},
-		{"no node is left over", func(w *world, _ int) bool { w.room = int(w.want.Replicas); return true }},
+		{"no node is left over", func(w *world, _ int) bool {
+			w.room = int(w.want.Replicas)
+			return true
+		}},
 		{"a bad image has stopped all members", func(w *world, n int) bool {
 			w.breakImage(n)
-			w.operate(false)
+			w.reconcile()
 			for n := range w.pods {
 				w.deletePod(n)
 			}
@@ -144,7 +156,7 @@ func (w *world) runUntil(iterations int, holds func() bool) bool {
 		if holds() {
 			return true
 		}
-		w.operate(w.rng.IntN(8) == 0)
+		w.reconcileOrCrash(w.rng.IntN(8) == 0)
 	}
 	return false
 }
@@ -178,7 +190,7 @@ func (w *world) restoreDuringIncident(int) bool {
 
 	// Get the operator's answer to the unconfirmed request, and then confirm the request.
 	request := w.requestRestore()
-	w.operate(true)
+	w.reconcileOrCrash(true)
 	answer := w.persisted.InPlace
 	w.requests = append(w.requests, request)
 	w.setRequest(request)

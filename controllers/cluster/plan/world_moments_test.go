@@ -102,10 +102,10 @@ func (w *world) addTruth(m *exported.Moment) {
 		m.Serves = m.Serves || w.serves(n)
 
 		hasLog := c.caughtUp || leads
-		if hasLog && w.sicknessOf(n) != frozen {
+		if hasLog && w.impairmentOf(n) != frozen {
 			writing = append(writing, c.member)
 		}
-		if hasLog && w.sicknessOf(n) == notSick {
+		if hasLog && w.impairmentOf(n) == unimpaired {
 			healthy = append(healthy, c.member)
 		}
 	}
@@ -115,10 +115,10 @@ func (w *world) addTruth(m *exported.Moment) {
 	m.SurvivesAtMost = survivedFailures(g.membership, writing)
 
 	for _, e := range g.membership.Members {
-		if (votes(e) || voted(e)) && !up.has(e.ID) {
+		if (votesInNew(e) || votesInOld(e)) && !up.has(e.ID) {
 			m.Down = append(m.Down, e.Name)
 		}
-		if votes(e) && !healthy.has(e.ID) {
+		if votesInNew(e) && !healthy.has(e.ID) {
 			m.Unhealthy = append(m.Unhealthy, e.Name)
 		}
 	}
@@ -141,5 +141,5 @@ func survivedFailures(m *Membership, up ids) int {
 		}
 		return n
 	}
-	return min(survived(votes), survived(voted))
+	return min(survived(votesInNew), survived(votesInOld))
 }

@@ -50,7 +50,7 @@ func (w *world) loseTwoNodes(n int) bool {
 	w.togglePower(n + 1)
 	for range iterations {
 		w.tick()
-		w.operate(false)
+		w.reconcile()
 	}
 	first.nodeLostAt = time.Time{}
 	return true

@@ -83,7 +83,7 @@ func (w *world) observe() *snapshot {
 		!slices.Equal(set.AbandonedClusters, w.persisted.AbandonedClusters) {
 		s.revision += " with other abandoned clusters"
 	}
-	if w.stale || w.statefulSet == nil || w.minAvailable == nil ||
+	if w.objectsOutdated || w.statefulSet == nil || w.minAvailable == nil ||
 		(w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image) {
 		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
 	}
@@ -217,8 +217,8 @@ func (w *world) progress(g *group, peers []admin.Progress) []admin.Progress {
 // hashStatus returns a hash of the parts of seen that the status shows. The simulation uses it to detect when the
 // operator would write the status.
 func hashStatus(seen Observation) uint64 {
-	face := uint64(len(seen.Pods))
-	mix := func(v uint64) { face = face*1099511628211 ^ v }
+	hash := uint64(len(seen.Pods))
+	mix := func(v uint64) { hash = hash*1099511628211 ^ v }
 
 	bit := func(is bool) {
 		if is {
@@ -243,5 +243,5 @@ func hashStatus(seen Observation) uint64 {
 		}
 	}
 
-	return face
+	return hash
 }

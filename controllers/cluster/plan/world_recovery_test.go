@@ -48,20 +48,26 @@ type quorumLossState struct {
 }
 
 func recoveryFaults() []fault {
-	return []fault{{"a majority fails, and a person recovers the cluster", (*world).recoverUnderFaults}}
+	return []fault{{"a majority fails, and the user recovers the cluster", (*world).recoverUnderFaults}}
 }
 
 // memberFailures are the ways in which a member of the failing majority can fail.
 func memberFailures() []fault {
 	return []fault{
 		{"a volume of the majority is deleted", (*world).deleteVolume},
-		{"a volume of the majority is damaged", func(w *world, n int) bool { w.claims[n].corrupt = true; return true }},
+		{"a volume of the majority is damaged", func(w *world, n int) bool {
+			w.claims[n].corrupt = true
+			return true
+		}},
 		{"a node of the majority is off", (*world).togglePower},
 		{"a node of the majority is off, unnoticed", func(w *world, n int) bool {
 			w.claims[n].unnoticed = true
 			return w.togglePower(n)
 		}},
-		{"a Pod of the majority is refused", func(w *world, n int) bool { w.blocked[n] = true; return w.deletePod(n) }},
+		{"a Pod of the majority is refused", func(w *world, n int) bool {
+			w.blocked[n] = true
+			return w.deletePod(n)
+		}},
 	}
 }
 
@@ -69,10 +75,19 @@ func memberFailures() []fault {
 func eventsDuringRecovery() []fault {
 	return []fault{
 		{"one member returns", (*world).bringBack},
-		{"all members return", func(w *world, _ int) bool { w.bringAllBack(); return true }},
-		{"Kubernetes notices a node", func(w *world, _ int) bool { w.noticeLostNodes(); return true }},
-		{"a person taints the nodes that are off", func(w *world, _ int) bool { w.taintLostNodes(); return true }},
-		{"a person accepts the loss of data", (*world).acceptDataLoss},
+		{"all members return", func(w *world, _ int) bool {
+			w.bringAllBack()
+			return true
+		}},
+		{"Kubernetes notices a node", func(w *world, _ int) bool {
+			w.noticeLostNodes()
+			return true
+		}},
+		{"the user taints the nodes that are off", func(w *world, _ int) bool {
+			w.taintLostNodes()
+			return true
+		}},
+		{"the user accepts the loss of data", (*world).acceptDataLoss},
 		{"the archive is unreadable, or readable again", func(w *world, _ int) bool {
 			w.archiveUnreadable = !w.archiveUnreadable
 			return true
@@ -83,9 +98,18 @@ func eventsDuringRecovery() []fault {
 // eventsWhileStopping occur in the short period in which a recovery has started but can still be canceled.
 func eventsWhileStopping() []fault {
 	return []fault{
-		{"all members return", func(w *world, _ int) bool { w.bringAllBack(); return true }},
-		{"Kubernetes notices a node", func(w *world, _ int) bool { w.noticeLostNodes(); return true }},
-		{"the request is withdrawn", func(w *world, _ int) bool { w.setRecovery(nil); return true }},
+		{"all members return", func(w *world, _ int) bool {
+			w.bringAllBack()
+			return true
+		}},
+		{"Kubernetes notices a node", func(w *world, _ int) bool {
+			w.noticeLostNodes()
+			return true
+		}},
+		{"the request is withdrawn", func(w *world, _ int) bool {
+			w.setRecovery(nil)
+			return true
+		}},
 	}
 }
 
@@ -236,7 +260,7 @@ func (w *world) recoverUnderFaults(int) bool {
 			w.resumeOldOperator()
 		}
 		if w.rng.IntN(4) > 0 { // otherwise the operator skips this iteration
-			w.operate(w.rng.IntN(8) == 0)
+			w.reconcileOrCrash(w.rng.IntN(8) == 0)
 		}
 	}
 

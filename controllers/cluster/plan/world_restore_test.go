@@ -51,7 +51,10 @@ func restoreFaults() []fault {
 	return []fault{
 		{"a restore in place", (*world).restoreUnderFaults},
 		{"all disks are lost, and restored", (*world).loseAllDisks},
-		{"a restore is requested and not confirmed", func(w *world, _ int) bool { w.requestRestore(); return true }},
+		{"a restore is requested and not confirmed", func(w *world, _ int) bool {
+			w.requestRestore()
+			return true
+		}},
 		{"an earlier request is applied again", (*world).repeatRequest},
 	}
 }
@@ -59,9 +62,15 @@ func restoreFaults() []fault {
 // faultsOfRestore are faults that apply only while a restore is in progress.
 func faultsOfRestore() []fault {
 	return []fault{
-		{"Jobs fail, or work again", func(w *world, _ int) bool { w.jobsFail = !w.jobsFail; return true }},
+		{"Jobs fail, or work again", func(w *world, _ int) bool {
+			w.jobsFail = !w.jobsFail
+			return true
+		}},
 		{"the Job is deleted", func(w *world, _ int) bool { return w.deleteJob() }},
-		{"the request is removed", func(w *world, _ int) bool { w.setRequest(api.RestoreInPlaceSpec{}); return true }},
+		{"the request is removed", func(w *world, _ int) bool {
+			w.setRequest(api.RestoreInPlaceSpec{})
+			return true
+		}},
 		{"an earlier request is applied again", (*world).repeatRequest},
 		{"the restore is canceled", (*world).cancelRestore},
 		{"the StatefulSet is scaled up manually", (*world).raiseByHand},
@@ -112,7 +121,7 @@ func (w *world) restoreUnderFaults(int) bool {
 		if w.rng.IntN(12) == 0 {
 			w.resumeOldOperator()
 		}
-		w.operate(w.rng.IntN(4) == 0)
+		w.reconcileOrCrash(w.rng.IntN(4) == 0)
 	}
 	return true
 }
@@ -359,7 +368,7 @@ func (w *world) switchCluster(current, abandoned string) {
 }
 
 // checkRollbackPossible checks that the old cluster keeps the volumes of a quorum when step s deletes a claim.
-func (w *world) checkCancelableRestore(s Step, deleted *claimState) {
+func (w *world) checkRollbackPossible(s Step, deleted *claimState) {
 	var kept ids
 	for _, c := range w.claims {
 		if c != nil && c != deleted && !c.terminating {

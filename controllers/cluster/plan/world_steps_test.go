@@ -9,16 +9,16 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// reconcile runs one complete reconcile of the operator, and returns its step.
-func (w *world) reconcile() Step { return w.reconcileOrCrash(false) }
-
 // This file does for the simulated cluster (see world_test.go) what the reconciler and package act do for a real
 // cluster: it performs the planner's steps. It also checks each step for safety, and records a violation if, for
 // example, a step causes quorum loss or deletes a member's data.
 
+// reconcile runs one complete reconcile of the operator, and returns its step.
+func (w *world) reconcile() Step { return w.reconcileOrCrash(false) }
+
 // reconcileOrCrash runs one reconcile of the operator. If crash is true, the operator crashes after it has written the
 // status, and before it performs the step.
-func (w *world) operate(half bool) Step {
+func (w *world) reconcileOrCrash(crash bool) Step {
 	s := w.observe()
 	step := w.next(s)
 	w.tally.kinds[step.Kind()]++
@@ -28,8 +28,8 @@ func (w *world) operate(half bool) Step {
 			w.log = append(w.log, line)
 		}
 	}
-	if face := hashStatus(s.seen); face != w.statusHash {
-		w.statusHash = face
+	if hash := hashStatus(s.seen); hash != w.statusHash {
+		w.statusHash = hash
 		w.resourceVersion++
 	}
 
@@ -42,7 +42,7 @@ func (w *world) operate(half bool) Step {
 	}
 
 	switch {
-	case half:
+	case crash:
 	case w.isRejected(step):
 		w.recordRejection(step, "refused")
 	default:
@@ -263,7 +263,7 @@ func (w *world) apply(at *snapshot, s Step, minAvailable int32) {
 	if leader, ok := at.seen.Leader(); ok && w.serving != nil && minAvailable < requiredAvailable(leader.membership()) {
 		w.violation("%s makes a budget below the %d that are needed", s, requiredAvailable(leader.membership()))
 	}
-	w.stale, w.minAvailable = false, &minAvailable
+	w.objectsOutdated, w.minAvailable = false, &minAvailable
 	w.statefulSet.AbandonedClusters = at.seen.Persisted.AbandonedClusters
 }
 
@@ -291,10 +291,10 @@ func (w *world) budgetTooLow(at *snapshot, minAvailable int32) bool {
 func requiredAvailable(m *Membership) int32 {
 	var now, old int32
 	for _, e := range m.Members {
-		if votes(e) {
+		if votesInNew(e) {
 			now++
 		}
-		if voted(e) {
+		if votesInOld(e) {
 			old++
 		}
 	}
@@ -401,7 +401,7 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 		return // package act rejects this, too
 	}
 	if w.persisted.InPlace.Cancelable() {
-		w.checkCancelableRestore(s, c)
+		w.checkRollbackPossible(s, c)
 	} else if g := w.serving; g != nil {
 		if _, member := g.membership.Find(c.member); member {
 			w.violation("%s deletes the data of a member", s)
@@ -447,7 +447,7 @@ func (w *world) open(g *group) {
 }
 
 func (w *world) transfer(g *group, to string) {
-	if e, _ := g.membership.Find(to); votes(e) && w.healthyMembers(g).has(to) {
+	if e, _ := g.membership.Find(to); votesInNew(e) && w.healthyMembers(g).has(to) {
 		g.leader, g.term = to, g.term+1
 	}
 }
@@ -501,7 +501,7 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 
 	joint := false
 	members = slices.DeleteFunc(members, func(e admin.Member) bool {
-		return !votes(e) && slices.Contains(change.Remove, e.ID)
+		return !votesInNew(e) && slices.Contains(change.Remove, e.ID)
 	})
 
 	for i := range members {
@@ -561,7 +561,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 			continue
 		}
 
-		if mayReplace(at, e) && (!votes(e) || len(g.membership.Voters()) >= 3) {
+		if mayReplace(at, e) && (!votesInNew(e) || len(g.membership.Voters()) >= 3) {
 			continue
 		}
 
@@ -569,13 +569,13 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 		lost := c == nil || c.member != id || c.corrupt || c.removed
 		replaced := slices.ContainsFunc(g.membership.Members, func(o admin.Member) bool {
 			return o.ID != id && o.Name == e.Name &&
-				((votes(o) && !slices.Contains(change.Remove, o.ID)) || slices.Contains(change.Promote, o.ID))
+				((votesInNew(o) && !slices.Contains(change.Remove, o.ID)) || slices.Contains(change.Promote, o.ID))
 		})
 
 		switch {
 		case !lost:
 			w.violation("change%s removes %s of %s, whose data is intact", change.describe(), id, e.Name)
-		case votes(e) && !replaced && (c == nil || !c.corrupt):
+		case votesInNew(e) && !replaced && (c == nil || !c.corrupt):
 			w.violation("change%s removes %s of %s before another member replaces it", change.describe(), id, e.Name)
 		}
 	}

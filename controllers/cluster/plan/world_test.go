@@ -61,7 +61,7 @@ type world struct {
 	// lastCrash is the time of the latest member crash that the operator could see.
 	lastCrash time.Time
 	// objectsOutdated is true if the Kubernetes objects do not match the spec.
-	stale bool
+	objectsOutdated bool
 	// The API server rejects housekeeping steps whose action has the same type as rejected. attempts holds the latest
 	// rejected attempts, keyed by Step.RetryKey.
 	rejected Action
@@ -85,7 +85,7 @@ type world struct {
 	room int
 	// If delays is true, members may report an old membership, and changes are committed and noticed late.
 	delays        bool
-	ids           int
+	lastID        int
 	names         [slots]string
 	snapshots     [4]*snapshot
 	snapshotCount int
@@ -153,7 +153,7 @@ type claimState struct {
 	member        string
 	cluster       string
 	corrupt       bool
-	sickness      sickness
+	impairment    impairment
 	copied        bool // the disk is a copy of another member's disk
 	class         string
 	attributes    VolumeAttributes
@@ -205,13 +205,13 @@ func (s ids) has(id string) bool { return slices.Contains(s, id) }
 func newWorld(rng *rand.Rand, want Spec) *world {
 	want.Storage = resource.MustParse("1Gi")
 	w := &world{
-		rng:      rng,
-		now:      time.Unix(1_800_000_000, 0),
-		want:     want,
-		stale:    true,
-		revision: "r1",
-		minor:    5,
-		tally:    newTally(),
+		rng:             rng,
+		now:             time.Unix(1_800_000_000, 0),
+		want:            want,
+		objectsOutdated: true,
+		revision:        "r1",
+		minor:           5,
+		tally:           newTally(),
 	}
 
 	w.setVersion(w.minor)
@@ -235,8 +235,8 @@ func minorIn(version string) int {
 
 // id returns a new unique ID with the given prefix.
 func (w *world) id(prefix string) string {
-	w.ids++
-	return prefix + strconv.Itoa(w.ids)
+	w.lastID++
+	return prefix + strconv.Itoa(w.lastID)
 }
 
 func (w *world) group(id string) *group {
@@ -330,7 +330,7 @@ func (w *world) runCollector() {
 	w.persisted = PersistedState{}
 	w.want.UID += "+"
 	w.job = nil
-	w.stale = true
+	w.objectsOutdated = true
 	w.resourceVersion++
 	w.unreachable = [slots]bool{}
 	w.want.Replicas = []int32{1, 3, 5}[w.rng.IntN(3)]
@@ -490,11 +490,11 @@ func (w *world) healthyMembers(g *group) ids {
 
 // votesInNew reports whether e votes in the new configuration, and votesInOld whether it votes in the old
 // configuration. The simulation does not use the planner's functions for this, because they are under test.
-func votes(e admin.Member) bool {
+func votesInNew(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
 }
 
-func voted(e admin.Member) bool {
+func votesInOld(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageOutgoing
 }
 
@@ -503,13 +503,13 @@ func hasQuorum(m *Membership, up ids) bool {
 	var all, alive, oldAll, oldAlive int
 	for _, e := range m.Members {
 		there := up.has(e.ID)
-		if votes(e) {
+		if votesInNew(e) {
 			all++
 			if there {
 				alive++
 			}
 		}
-		if voted(e) {
+		if votesInOld(e) {
 			oldAll++
 			if there {
 				oldAlive++
@@ -528,10 +528,10 @@ func (w *world) runGroup(g *group) {
 		return
 	}
 
-	if e, _ := g.membership.Find(g.leader); !up.has(g.leader) || !votes(e) {
+	if e, _ := g.membership.Find(g.leader); !up.has(g.leader) || !votesInNew(e) {
 		can := 0
 		for _, e := range g.membership.Members {
-			if votes(e) && up.has(e.ID) {
+			if votesInNew(e) && up.has(e.ID) {
 				can++
 				if w.rng.IntN(can) == 0 {
 					g.leader = e.ID
@@ -617,7 +617,7 @@ func (w *world) startCluster() {
 	}
 
 	w.minAvailable = &minAvailable
-	w.stale = false
+	w.objectsOutdated = false
 	g := &group{id: w.id("cluster"), membership: &Membership{Index: 1, Committed: true}, openToClients: true, term: 1}
 	for n := range size {
 		id := w.id("m")
@@ -641,7 +641,10 @@ func (w *world) startCluster() {
 		})
 	}
 
-	w.rng.Shuffle(int(size), func(i, j int) { m := g.membership.Members; m[i], m[j] = m[j], m[i] })
+	w.rng.Shuffle(int(size), func(i, j int) {
+		m := g.membership.Members
+		m[i], m[j] = m[j], m[i]
+	})
 	g.leader = w.claims[w.rng.IntN(int(size))].member
 	w.groups, w.serving = []*group{g}, g
 	w.persisted = PersistedState{ClusterID: g.id, BootstrapMember: w.claims[0].member, Initialized: true}
@@ -681,7 +684,7 @@ func (w *world) serves(n int) bool {
 		return false
 	}
 	e, _ := g.membership.Find(c.member)
-	return (votes(e) || voted(e)) && !w.sendsClientsAway(n)
+	return (votesInNew(e) || votesInOld(e)) && !w.sendsClientsAway(n)
 }
 
 // newestVersion returns the newest minor version that a member runs.

@@ -215,7 +215,7 @@ func (w *world) changeClass(int) bool {
 func mayReplace(at *snapshot, e admin.Member) bool {
 	c, _ := at.seen.claim(e.Name)
 	nodeLost := at.mayGiveUpNode(e.Name)
-	otherClass := c.OtherClass && (at.want.Class != "" || !votes(e)) && at.want.Class != missingClass
+	otherClass := c.OtherClass && (at.want.Class != "" || !votesInNew(e)) && at.want.Class != missingClass
 	return e.ID == at.want.ReplaceMember || nodeLost || otherClass
 }
 
