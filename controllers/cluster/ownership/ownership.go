@@ -77,7 +77,7 @@ func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 	field := strings.TrimPrefix(at, ".")
 	for _, e := range others {
 		if firstMissingField(own.set.Union(e.set), want, "") != at {
-			// this manager has taken over the label or annotation
+			// This manager has taken over the label or annotation.
 			return Change{Manager: e.entry.Manager, Field: field}, nil
 		}
 	}
