@@ -3,14 +3,17 @@ package raft
 import "fmt"
 
 const (
-	// MaxTermJump is by how much the term of a peer may exceed this member's term without further evidence. It keeps a
-	// single message from using up the terms. The transport has larger jumps confirmed (ReportTerm).
+	// MaxTermJump is the largest amount by which a peer's term may exceed this member's term without confirmation. It
+	// prevents a single bad message from exhausting the range of terms. The transport asks other members to confirm
+	// larger jumps (see ReportTerm).
 	MaxTermJump = 1 << 20
-	// maxCounter bounds indexes and terms from peers, so that sums of them cannot overflow. No cluster reaches it.
+	// maxCounter is the upper bound for indexes and terms received from peers, so that arithmetic on them cannot
+	// overflow. No real cluster reaches it.
 	maxCounter = 1 << 62
 )
 
-// Check returns an error that matches ErrMalformed if no member sends such a message, whatever its state.
+// Check validates the message on its own, without regard to the receiver's state. It returns an error that matches
+// ErrMalformed if no correct member could have sent the message.
 func (m *Message) Check() error {
 	valid := true
 	switch b := m.Body.(type) {
@@ -40,7 +43,7 @@ func (m *Message) Check() error {
 }
 
 // checkAppend validates the entries of an append before any of them reaches the log. A follower that stored a gap, an
-// unreadable membership or a term above its own could not start again: New rejects such a log.
+// undecodable membership or a term above its own could not restart, because New rejects such a log.
 func checkAppend(a Append, term Term) error {
 	at := a.Prev
 	for i := range a.Entries {
@@ -76,8 +79,8 @@ func (m Membership) hasVoters() bool {
 	return len(incoming) > 0
 }
 
-// isPossibleSnapshot reports whether a member of this cluster can have such a state. A member that is more than
-// MaxTermJump terms behind learns the term from a message first.
+// isPossibleSnapshot reports whether the position and membership of a received snapshot are plausible for this cluster.
+// A member that is more than MaxTermJump terms behind must first learn the new term from a message.
 func (c *Core) isPossibleSnapshot(start LogStart) bool {
 	at := start.Position
 	possibleTerm := at.Term != 0 && at.Term <= c.hard.Term+MaxTermJump

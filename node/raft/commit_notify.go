@@ -1,10 +1,11 @@
 package raft
 
-// Followers learn the commit index from appends and heartbeats. When it advances and a follower lacks no entry, the
-// leader sends a heartbeat at once that needs no answer: a client of that follower may wait for the result of its
-// write, and watchers there for the event. etcd sends an empty append in this case, and each follower answers it.
+// Followers learn the commit index from appends and heartbeats. When the commit index advances and a follower has
+// already been sent every entry, the leader immediately sends a heartbeat that needs no reply, because clients and
+// watchers on that follower may be waiting for the write. etcd sends an empty append in this case, which each follower
+// has to answer.
 
-// notifyCommit sends a new commit index, at most match, to a peer that has been sent every entry.
+// notifyCommit sends the new commit index, capped at p.match, to a peer that has already been sent every entry.
 func (c *Core) notifyCommit(p *progress) {
 	commit := min(c.commit, p.match)
 	if p.sentCommit >= commit {
@@ -14,8 +15,8 @@ func (c *Core) notifyCommit(p *progress) {
 	c.send(p.id, Heartbeat{Commit: commit, Space: c.clusterSpace, NoReply: true})
 }
 
-// heartbeat sends a heartbeat that the peer answers. It always carries the commit index, in case an earlier message was
-// lost.
+// heartbeat sends a regular heartbeat, to which the peer replies. The heartbeat always carries the commit index, in
+// case an earlier message was lost.
 //
 // Unlike the paper's empty AppendEntries, a heartbeat has no Prev, so the follower cannot check that the logs agree.
 // The commit index is therefore limited to match, here and in notifyCommit:
@@ -39,7 +40,7 @@ func (c *Core) heartbeat(p *progress) {
 
 // handleHeartbeat handles a heartbeat on a follower.
 func (c *Core) handleHeartbeat(from MemberID, b Heartbeat) {
-	if b.Commit <= c.log.last.Index { // a leader sends at most what this member has acknowledged
+	if b.Commit <= c.log.last.Index { // a correct leader never exceeds what this member has acknowledged
 		c.advanceCommit(b.Commit)
 	}
 	c.setClusterSpace(b.Space)

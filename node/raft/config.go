@@ -6,31 +6,32 @@ import (
 	"math/rand/v2"
 )
 
-// Config configures a core. ID and Incarnation are its identity. The other settings change speed and timeouts, never data.
+// Config configures a Core. ID and Incarnation identify the member and its current run. The other settings affect only
+// performance and timeouts, never the replicated data.
 type Config struct {
 	ID          MemberID
 	Incarnation Incarnation
-	// ElectionTicks is the base election timeout. Each timeout is drawn at random from [1, 2) times this value, so that
-	// members rarely campaign together and split the votes (thesis §3.4). Default 10.
+	// ElectionTicks is the base election timeout. Each actual timeout is chosen at random between one and two times
+	// this value, so that members rarely campaign together and split the vote (thesis §3.4). Default 10.
 	ElectionTicks int
 	// HeartbeatTicks is the interval between heartbeats. It must be less than ElectionTicks. Default 1.
 	HeartbeatTicks int
-	// MaxAppendBytes bounds the payload of one append. A single larger entry is sent alone. Default 1 MiB.
+	// MaxAppendBytes limits the payload of one append. An entry that exceeds the limit is sent alone. Default 1 MiB.
 	MaxAppendBytes int
-	// MaxInflightMessages and MaxInflightBytes bound the appends that are sent to one peer ahead of its acks
-	// (thesis §10.2.2), so that a slow peer does not fill the leader's memory. Defaults 256 and 16 MiB.
+	// MaxInflightMessages and MaxInflightBytes limit the unacknowledged appends to one peer (thesis §10.2.2), so that a
+	// slow peer does not fill the leader's memory. Defaults 256 and 16 MiB.
 	MaxInflightMessages int
 	MaxInflightBytes    int
-	// MaxUncommittedBytes bounds the payload of the leader's uncommitted entries. Further proposals are refused as
-	// busy. A single entry may be larger. Default 64 MiB.
+	// MaxUncommittedBytes limits the total payload of the leader's uncommitted entries. Further proposals are rejected
+	// with RefusedBusy. A single entry may exceed the limit. Default 64 MiB.
 	MaxUncommittedBytes int
-	// TailBytes bounds the payload of the applied entries that are kept in memory for followers. Older entries are read
-	// from the log. Default 32 MiB.
+	// TailBytes limits the total payload of the applied entries that stay in memory for lagging followers. Older
+	// entries are read from disk. Default 32 MiB.
 	TailBytes int
-	// CaughtUpLag is how many entries a learner may be behind the leader's commit index and still be promoted.
-	// MaxAppendBytes bounds their size. Default 64.
+	// CaughtUpLag is the number of entries by which a learner may trail the leader's commit index and still be
+	// promoted. The missing entries must also fit into MaxAppendBytes. Default 64.
 	CaughtUpLag Index
-	// Rand randomizes the election timeouts. Required; seeded by the caller and used only by the core.
+	// Rand randomizes the election timeouts. It is required. The caller seeds it and must not use it afterwards.
 	Rand *rand.Rand
 }
 

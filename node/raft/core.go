@@ -17,7 +17,7 @@ const (
 	RolePreCandidate
 	// RoleCandidate collects votes.
 	RoleCandidate
-	// RoleLeader leads its term.
+	// RoleLeader is the leader of the current term.
 	RoleLeader
 )
 
@@ -26,44 +26,50 @@ func (r Role) String() string {
 	return [...]string{"follower", "pre-candidate", "candidate", "leader"}[r]
 }
 
-// Core is the Raft state machine of one member. It is deterministic: the same inputs in the same order give the same
-// outputs.
+// Core is the Raft state machine of one member. The caller feeds it inputs through methods such as Tick, Step and
+// Propose, and collects the resulting work with Take. It is deterministic: the same inputs in the same order produce
+// the same outputs.
+//
+// The membership "in force" is the newest membership in the log, whether or not it is committed. An incarnation is one
+// run of a member on its data directory, identified by an increasing number. In examples, 7@3 is the entry with index 7
+// and term 3.
 type Core struct {
 	cfg         Config
 	hard        HardState
 	role        Role
 	leader      MemberID
 	log         memlog
-	voters      quorum.Joint[MemberID] // of the configuration in force
-	configIndex Index                  // index of the configuration in force
+	voters      quorum.Joint[MemberID] // voters of the membership in force
+	configIndex Index                  // log index of the membership in force
 
-	// An entry is committed, then handed out, then applied: applied <= applying <= commit.
+	// An entry is first committed, then returned by Take to be applied, and then applied: applied <= applying <=
+	// commit.
 	commit      Index
 	applied     Index
-	applying    Index    // entries up to here have been handed out to be applied
+	applying    Index    // Take has returned the entries up to here in Output.Commit
 	backlogged  bool     // see Backlogged
 	lastIgnored Position // the last entry of the last append that was ignored because of the backlog
 	writer      logWriter
 
 	// Time, in ticks.
-	now     uint64 // since the start
-	elapsed int    // on the election timer; on a leader, since the last CheckQuorum
+	now     uint64 // since the core was created
+	elapsed int    // since the election timer was reset; on a leader, since the last CheckQuorum
 	timeout int    // the randomized election timeout
 
-	// Campaigns are numbered because successive pre-votes have the same term, see awaitsVote.
+	// Campaigns are numbered because successive pre-votes use the same term. See awaitsVote.
 	campaign         uint64
-	failoverCampaign uint64 // the last campaign that PeerStopped has started
+	failoverCampaign uint64 // number of the last campaign started by PeerStopped
 	votes            map[MemberID]bool
 	leaderState
 
 	readSeq            uint64   // number of the newest read round; never decreases in one incarnation
-	remoteReads        []uint64 // refs of reads that the leader has not answered yet
+	remoteReads        []uint64 // IDs of reads that were sent to the leader and are not answered yet
 	incarnations       map[MemberID]Incarnation
 	stepDowns          uint64
 	lastStepDownReason string
 
 	space           Space // free space of this member's own disk
-	clusterSpace    Space // which commands the leader accepts, as last received or decided
+	clusterSpace    Space // the leader's latest decision, which determines the commands that it accepts
 	replicated      Index // Heartbeat.Replicated, as last received
 	leaderCompacted Index // Heartbeat.Compacted, as last received
 	stateCheck      stateCheck
@@ -73,7 +79,7 @@ type Core struct {
 	out    Output
 }
 
-// leaderState is what only a leader keeps. It is empty on all other members.
+// leaderState holds the state that only a leader needs. It is zero on all other members.
 type leaderState struct {
 	peers          []*progress // sorted by ID
 	noop           Index       // index of the no-op of this leader's term
@@ -81,12 +87,13 @@ type leaderState struct {
 	sinceHeartbeat int         // in ticks
 	transferTarget MemberID
 	transferTicks  int
-	yielding       bool // the transfer is to a faster member, see yieldLeadership
+	yielding       bool // the transfer is to a faster member; see yieldLeadership
 	rounds         []readRound
 	newReads       []pendingRead // requested since the last Take
 }
 
-// New starts a core from the state of its log and store. If that state is inconsistent, the error matches ErrMalformed.
+// New creates a core from the state that was restored from the member's log and store. If that state is inconsistent,
+// the error matches ErrMalformed.
 func New(cfg Config, r Restored) (*Core, error) {
 	cfg.Default()
 	if err := cfg.Validate(); err != nil {
@@ -123,7 +130,8 @@ func New(cfg Config, r Restored) (*Core, error) {
 
 	c.findLost(r.Entries)
 
-	// The stored commit index may lag. Only committed entries are applied or compacted, so these indexes are proof too.
+	// The stored commit index may be out of date. Only committed entries are applied or compacted, so the applied index
+	// and the log start are also lower bounds for the commit index.
 	c.commit = max(r.Applied, r.LogStart.Position.Index, min(r.Hard.Commit, log.last.Index))
 	c.hard.Commit = c.commit
 	c.trim()
@@ -150,14 +158,14 @@ func (c *Core) Tick() {
 	case c.canCampaignNow() && (onlyVoter || !c.defersCampaign()):
 		c.becomePreCandidate()
 	case c.leader != 0:
-		// A member that does not campaign, such as a learner, must still give up a silent leader. Otherwise it would go
-		// on sending its reads there.
+		// A member that does not campaign, such as a learner, must still stop following a silent leader. Otherwise it
+		// would keep sending its reads to that leader.
 		c.becomeFollower(c.hard.Term, 0, "")
 	}
 }
 
-// canCampaignNow reports whether this member may campaign, and its disk keeps up. Vote requests wait for the log
-// writer, and would be outdated when they leave.
+// canCampaignNow reports whether this member may campaign and its disk is keeping up. Vote requests are sent only after
+// pending log writes complete, so with a stalled disk they would be stale by the time they are sent.
 func (c *Core) canCampaignNow() bool {
 	diskKeepsUp := c.writer.waitTicks(c.now) < maxWaitElections*c.cfg.ElectionTicks
 	return c.mayCampaign() && c.hardStatePersisted() && diskKeepsUp
@@ -186,11 +194,12 @@ func (c *Core) tickLeader() {
 	}
 }
 
-// quorumActive implements CheckQuorum (thesis §6.2). It reports whether a majority of each half has answered since
-// the last call.
+// quorumActive implements CheckQuorum (thesis §6.2). It reports whether a quorum of the voters has replied since the
+// last call.
 //
-// A leader that is cut off can commit nothing, so safety does not need this. But its clients would wait for it, and
-// followers that still receive its heartbeats would elect no other leader.
+// Safety does not depend on this check, because a partitioned leader cannot commit anything. Without the check,
+// however, its clients would keep waiting, and followers that still receive its heartbeats would not elect a new
+// leader.
 func (c *Core) quorumActive() bool {
 	active := map[MemberID]bool{c.cfg.ID: true}
 	for _, p := range c.peers {
@@ -200,7 +209,8 @@ func (c *Core) quorumActive() bool {
 	return quorum.Vote(c.voters, active) == quorum.Won
 }
 
-// becomeFollower makes this member a follower, from any role. reason says why a leader steps down.
+// becomeFollower makes this member a follower, from any role. If the member was the leader, reason explains why it
+// steps down.
 func (c *Core) becomeFollower(term Term, leader MemberID, reason string) {
 	if c.role == RoleLeader {
 		c.stepDowns++
@@ -214,7 +224,8 @@ func (c *Core) becomeFollower(term Term, leader MemberID, reason string) {
 		panic(fmt.Sprintf("raft: member %v would go back from term %d to %d", c.cfg.ID, c.hard.Term, term))
 	}
 	if term > c.hard.Term {
-		// Only a new term frees the vote. A candidate that steps down within its term could otherwise vote twice in it.
+		// The vote is cleared only in a new term. Otherwise a candidate that steps down within its term could vote
+		// twice in that term.
 		c.hard.Term, c.hard.Vote = term, 0
 	}
 
@@ -241,10 +252,11 @@ func (c *Core) emitRoleChanged(reason string) {
 	c.out.Events = append(c.out.Events, RoleChanged{Role: c.role, Term: c.hard.Term, Leader: c.leader, Reason: reason})
 }
 
-// switchToConfig puts the newest membership of the log into force (thesis §4.1: from the moment it is in the log).
+// switchToConfig activates the newest membership in the log. A membership takes effect as soon as it is appended, not
+// when it is committed (thesis §4.1).
 //
-// So a leader that has committed a membership knows that a quorum already uses it, and may append the next membership.
-// The price is that a truncation can bring the previous membership back.
+// As a result, a leader that has committed a membership knows that a quorum already uses it, and may append the next
+// membership. The drawback is that truncating the log can reactivate the previous membership.
 func (c *Core) switchToConfig() {
 	in := c.log.config()
 	c.configIndex = in.index
@@ -255,14 +267,14 @@ func (c *Core) switchToConfig() {
 	c.out.Events = append(c.out.Events, ConfigChanged{Index: in.index, Membership: in.membership})
 }
 
-// updateConfig puts the newest membership of the log into force if it has changed.
+// updateConfig calls switchToConfig if the newest membership in the log has changed.
 func (c *Core) updateConfig() {
 	if c.log.config().index != c.configIndex {
 		c.switchToConfig()
 	}
 }
 
-// updatePeers keeps the progress of members that stay and creates it for new members.
+// updatePeers rebuilds c.peers for membership m. Existing members keep their progress.
 func (c *Core) updatePeers(m Membership) {
 	var peers []*progress
 	for _, x := range m.Members {
@@ -288,10 +300,11 @@ func (c *Core) peer(id MemberID) *progress {
 	return nil
 }
 
-// Take returns the work that is to be done now, each item once. The zero Output means that there is none.
+// Take returns the pending work, and returns each item only once. A zero Output means that there is nothing to do.
 func (c *Core) Take() Output {
 	if c.role == RoleLeader {
-		// Rounds and appends start here, not in Read and Propose, so that all requests since the last Take share them.
+		// Read rounds and appends start here rather than in Read and Propose, so that all requests since the last Take
+		// are batched together.
 		c.startReadRound()
 		for _, p := range c.peers {
 			c.replicate(p)
@@ -304,7 +317,7 @@ func (c *Core) Take() Output {
 	return out
 }
 
-// takeBatch collects what has not been handed to the log writer yet.
+// takeBatch puts everything that has not been submitted to the log writer yet into Output.Persist.
 func (c *Core) takeBatch() {
 	w := &c.writer
 	b := Batch{LogStart: w.restart, Repairs: c.repair.repairs}
@@ -313,8 +326,9 @@ func (c *Core) takeBatch() {
 		b.Entries = c.log.between(w.submitted+1, c.log.last.Index)
 	}
 
-	// The stored commit index covers only entries that are durable already. The log writes a batch as a whole, but the
-	// core does not rely on that. The hard state comes first, so the loss of a batch's end would otherwise be unsafe:
+	// The stored commit index covers only entries that are already durable. The log writes each batch atomically, but
+	// the core does not rely on that. The hard state is written first, so without this limit it would be unsafe to lose
+	// the end of a batch:
 	//
 	//	on disk           1@1 2@1
 	//	batch             commit 2, and 2@2 in place of 2@1
@@ -322,7 +336,8 @@ func (c *Core) takeBatch() {
 	hard := c.hard
 	hard.Commit = min(c.commit, w.durable)
 
-	// Term and vote must be written (thesis §3.8). The commit index is only a hint, and not worth an fsync of its own.
+	// The term and the vote must be written (thesis §3.8). The commit index is only a hint, so it is written along with
+	// other data and never causes an fsync by itself.
 	changed := hard.Term != w.submittedHard.Term || hard.Vote != w.submittedHard.Vote
 	carriesCommit := !b.Empty() && hard.Commit != w.submittedHard.Commit
 	if changed || carriesCommit || b.LogStart != nil {
@@ -337,10 +352,10 @@ func (c *Core) takeBatch() {
 	c.out.Persist = b
 }
 
-// maxCommitBytes bounds the payload of one Output's Commit. The rest follows with the next Take.
+// maxCommitBytes limits the payload of Output.Commit. The next Take returns the remaining entries.
 const maxCommitBytes = 4 << 20
 
-// takeCommitted hands out entries that are committed and also durable here.
+// takeCommitted puts entries that are committed and locally durable into Output.Commit.
 func (c *Core) takeCommitted() {
 	upTo := c.applyLimit()
 	if upTo <= c.applying || len(c.out.Commit) > 0 {
@@ -354,21 +369,22 @@ func (c *Core) takeCommitted() {
 	c.applying += Index(len(c.out.Commit))
 }
 
-// Applied reports that the store has applied everything up to an index, and the state checksums that it has computed on
-// the way. installed is set if the store has switched to a snapshot; the checksums then describe the new state.
+// Applied notifies the core that the store has applied all entries up to index. hashes are the state checksums that the
+// store computed while applying them. If installed is set, the store has switched to a snapshot, and the checksums
+// describe the new state.
 func (c *Core) Applied(index Index, hashes []StateHash, installed bool) {
 	c.applied = max(c.applied, index)
 	if installed {
-		// This cannot happen when the core accepts the snapshot: until the switch the old store still reports
-		// checksums, which would be taken for checksums of the new state.
+		// The checksums cannot be reset earlier, when the core accepts the snapshot. The old store keeps reporting
+		// checksums until the switch, and they would be mistaken for checksums of the new state.
 		c.stateCheck.reset()
 	}
 	c.stateCheck.add(hashes)
 	c.trim()
 }
 
-// Persisted reports that every batch up to seq is durable in the log. It updates which entries are durable, and whether
-// this member's own vote is.
+// Persisted notifies the core that all batches up to seq are durable. This may advance the commit index, or let a
+// candidate count its own vote.
 func (c *Core) Persisted(seq uint64) {
 	wasPersisted := c.hardStatePersisted()
 	for _, repairs := range c.writer.acknowledge(seq, c.now) {
@@ -379,7 +395,7 @@ func (c *Core) Persisted(seq uint64) {
 		c.trim() // otherwise only Applied does this, and the store may apply nothing for a long time
 	}
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
-		c.elapsed = 0 // the candidate that it voted for can only win from now on
+		c.elapsed = 0 // the vote is sent only now, so give the candidate a full timeout to win
 		if c.role == RoleCandidate {
 			// The voters' disks may be just as slow. Without the extension their votes would always arrive too late.
 			c.timeout += c.extensionFor(c.writer.lastTicks)
@@ -390,19 +406,19 @@ func (c *Core) Persisted(seq uint64) {
 	case c.role == RoleLeader:
 		c.maybeCommit()
 	case c.role == RoleCandidate && c.hardStatePersisted():
-		c.votes[c.cfg.ID] = true // its own vote counts once it is durable
+		c.votes[c.cfg.ID] = true // the candidate's own vote counts once it is durable
 		c.countVotes()
 	}
 }
 
-// hardStatePersisted reports whether this member's term and vote are durable. Its vote replies and vote requests are
-// not sent before. Until then an election is in progress, however slow the disk is: another campaign of this member
-// would follow it and depose the leader that it elects.
+// hardStatePersisted reports whether this member's term and vote are durable. Vote requests and replies are held back
+// until they are. The election is still in progress during that time, however slow the disk is, so this member must not
+// start another campaign, which would depose the winner.
 func (c *Core) hardStatePersisted() bool {
 	return c.writer.durableHard.Term == c.hard.Term && c.writer.durableHard.Vote == c.hard.Vote
 }
 
-// truncate drops the log from index from on.
+// truncate removes the entries at index from and above.
 func (c *Core) truncate(from Index) {
 	if from <= c.commit {
 		panic(fmt.Sprintf("raft: member %v would drop entry %d, but %d is committed", c.cfg.ID, from, c.commit))
@@ -410,8 +426,8 @@ func (c *Core) truncate(from Index) {
 	c.forgetLost(from, c.log.last.Index)
 	c.log.truncate(from)
 	c.writer.truncate(from)
-	// This must happen before other entries are appended: updateConfig compares indexes, and would miss another
-	// membership at the index of a dropped membership.
+	// This must happen before other entries are appended. updateConfig compares only indexes, so it would miss a new
+	// membership at the same index as a removed membership.
 	c.updateConfig()
 }
 
@@ -425,25 +441,27 @@ func (c *Core) advanceCommit(to Index) bool {
 	return true
 }
 
-// send is for messages that promise nothing about this member's disk. That includes a leader's appends, so that it
-// writes in parallel with its followers (thesis §10.2.1).
+// send queues a message that makes no promise about this member's disk, and can be sent immediately. This includes a
+// leader's appends, so that the leader writes in parallel with its followers (thesis §10.2.1).
 func (c *Core) send(to MemberID, b Body) { c.out.Messages = append(c.out.Messages, c.message(to, b)) }
 
-// sendAfterPersist is for acks, which must still be true after a power failure.
+// sendAfterPersist queues a message that is sent once the pending writes are durable. It is used for acks, which must
+// remain true after a power failure.
 func (c *Core) sendAfterPersist(to MemberID, b Body) {
 	c.out.MessagesAfterPersist = append(c.out.MessagesAfterPersist, c.message(to, b))
 }
 
-// maxRecordedIncarnations is how many incarnations are recorded before the incarnations of non-members are dropped. Senders choose their
-// IDs, so the map needs a bound. It has room for the two memberships that isMember considers.
+// maxRecordedIncarnations is the size of Core.incarnations above which non-members are removed from the map. The map
+// needs a limit because senders choose their own IDs. The limit leaves room for the two memberships that isMember
+// considers.
 const maxRecordedIncarnations = 2 * maxMembers
 
-// RecordIncarnation records the incarnation of another member, as a new connection or a message shows it. The disk of a restarted
-// member may have lost entries that it had acknowledged, so a leader starts to probe its log again. The commit index
-// does not change.
+// RecordIncarnation records another member's incarnation, as seen on a new connection or in a message. A restarted
+// member may have lost entries that it had acknowledged, so a leader probes its log again. The commit index does not
+// change.
 //
-// Messages only raise the incarnation. A connection that this member has opened may also lower it. Otherwise one message with
-// a false incarnation would lock out the real member.
+// Messages can only raise the recorded incarnation, but a connection that this member opened may also lower it.
+// Otherwise a single message with a false incarnation would lock out the real member.
 func (c *Core) RecordIncarnation(id MemberID, incarnation Incarnation) {
 	if incarnation == c.incarnations[id] {
 		return

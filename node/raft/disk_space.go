@@ -6,12 +6,12 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// Space is the state of the free disk space: of one member or, as decided by the leader, of the whole cluster.
+// Space describes how much free disk space is left, either on one member or in the whole cluster. Followers report
+// their own state in heartbeat replies. The leader derives the cluster's state from these reports (see decideSpace) and
+// announces it in heartbeats. There are two levels of shortage:
 //
-//	low  commands that can make the data grow are refused
-//	out  the disk is nearly full: only commands that repair the cluster are accepted (Proposal.Repairs)
-//
-// Heartbeats carry the leader's decision.
+//	low  commands that can grow the data are rejected
+//	out  the disk is nearly full, and only commands that repair the cluster are accepted (Proposal.Repairs)
 type Space struct {
 	// Low is also set when Out is.
 	Low, Out bool
@@ -28,26 +28,26 @@ func (s Space) String() string {
 	return "has space"
 }
 
-// SpaceChanged reports a new state of the cluster's free space, as decided by the leader or received from it.
+// SpaceChanged is the event for a change in the cluster's free space, as decided by the leader.
 type SpaceChanged struct{ Space Space }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e SpaceChanged) String() string { return "cluster: " + e.Space.String() }
 
-// deferredCampaignFactor is the factor by which a member extends its election timeout if it is out of space or its
-// state differs from the majority's, so that others campaign first. Its log is intact: if no other member can be
-// elected, the clients of the others are served through it.
+// deferredCampaignFactor multiplies the election timeout of a member that is out of space or whose store has diverged
+// from the majority, so that healthy members campaign first. The member still campaigns eventually, because its log is
+// intact: if no other member can be elected, it can lead and serve the clients of the other members.
 const deferredCampaignFactor = 4
 
-// defersCampaign reports whether this member lets others campaign first: as leader it could accept hardly any command,
-// or not serve clients.
+// defersCampaign reports whether this member should let others campaign first. A leader that is out of space could
+// accept hardly any commands, and a leader whose store has diverged could not serve its own clients.
 func (c *Core) defersCampaign() bool {
 	impaired := c.space.Out || c.stateCheck.diverged.Index != 0
 	return impaired && c.elapsed < deferredCampaignFactor*c.timeout
 }
 
-// ReportSpace reports the free space of this member's own disk. A follower passes a change on at once, because a small
-// disk can fill up between two heartbeats.
+// ReportSpace notifies the core of the free space on this member's own disk. A follower forwards a change to the leader
+// immediately, because a small disk can fill up between two heartbeats.
 func (c *Core) ReportSpace(s Space) {
 	s.Low = s.Low || s.Out
 	changed := s != c.space
@@ -69,12 +69,14 @@ func (s Space) Accepts(p Proposal) bool {
 	return !s.Low || !p.Grows
 }
 
-// Prefers reports whether a proposal is exempt from the limits on pending bytes, which other clients could use up.
+// Prefers reports whether the proposal is exempt from the limits on pending bytes. While space is low, commands that
+// repair the cluster are exempt, because other clients could otherwise use up the limits and block them.
 func (s Space) Prefers(p Proposal) bool { return s.Low && p.Repairs }
 
-// decideSpace decides which commands this leader accepts. The cluster is low on space if the leader's own disk is, or
-// if there is no quorum without the members whose disks are. The same holds for "out of space". So one full follower of
-// three members stops no writes; it falls behind instead (peerLacksSpace).
+// decideSpace computes the cluster's space state, which determines the commands that this leader accepts. The cluster
+// is low on space if the leader's own disk is low, or if the members with enough space do not form a quorum. The same
+// rule applies to "out of space". For example, one full follower in a cluster of three does not stop writes. That
+// follower falls behind instead (see peerLacksSpace).
 func (c *Core) decideSpace() {
 	notLow := map[MemberID]bool{c.cfg.ID: !c.space.Low}
 	notOut := map[MemberID]bool{c.cfg.ID: !c.space.Out}
@@ -89,7 +91,7 @@ func (c *Core) decideSpace() {
 	})
 }
 
-// setClusterSpace puts a decision into force: this leader's own, or a decision that was received.
+// setClusterSpace records the cluster's space state, and emits an event if it has changed.
 func (c *Core) setClusterSpace(s Space) {
 	if s != c.clusterSpace {
 		c.clusterSpace = s
@@ -97,9 +99,9 @@ func (c *Core) setClusterSpace(s Space) {
 	}
 }
 
-// Replicated returns the index up to which all members that answer the leader have the log, as far as this member
-// knows. Any member may become the leader, and a member that is low on space cannot store a snapshot in place of later
-// entries.
+// Replicated returns the highest index that all responsive members are known to hold. Later entries should stay in the
+// log on every member, because any member may become the leader, and a lagging member that is low on space has no room
+// for a snapshot.
 func (c *Core) Replicated() Index {
 	if c.role != RoleLeader {
 		return c.replicated
@@ -114,8 +116,8 @@ func (c *Core) Replicated() Index {
 	return lowest
 }
 
-// lacksSpaceFor reports whether this member has no space for the entries of an append. While the whole cluster is out
-// of space, new entries repair it, and every member needs them.
+// lacksSpaceFor reports whether this member must ignore the append because its disk is full. While the whole cluster is
+// out of space, appends are accepted anyway: the only new entries are repair commands, which every member needs.
 func (c *Core) lacksSpaceFor(a Append) bool {
 	if !c.space.Out || c.clusterSpace.Out {
 		return false
@@ -123,13 +125,13 @@ func (c *Core) lacksSpaceFor(a Append) bool {
 	return a.Prev.Index+Index(len(a.Entries)) > c.log.last.Index && !internalOnly(a.Entries)
 }
 
-// peerLacksSpace reports whether a peer is not sent the entries that it lacks, because it has no space for them.
+// peerLacksSpace reports whether the leader should withhold entries from the peer because the peer's disk is full.
 func (c *Core) peerLacksSpace(p *progress) bool {
 	switch {
 	case !p.space.Out || p.next > c.log.last.Index:
 		return false
 	case p.next <= c.log.start.Position.Index:
-		return false // it needs a snapshot, which may be smaller than its store
+		return false // the peer needs a snapshot, which may be smaller than its current store
 	case p.next < c.log.firstInMemory():
 		return true
 	case c.clusterSpace.Out:
@@ -138,13 +140,13 @@ func (c *Core) peerLacksSpace(p *progress) bool {
 	return !internalOnly(c.log.slice(p.next, c.log.last.Index, c.cfg.MaxAppendBytes))
 }
 
-// internalOnly reports whether the entries contain no command of a client. Those few bytes are always accepted: without
-// the no-op of its term a leader could not serve reads, and without membership entries a member that is out of space
-// could not be replaced.
+// internalOnly reports whether entries is a short run without client commands. Even a full member accepts such entries,
+// because they are small and essential: a leader cannot serve reads until its no-op is committed, and a full member
+// cannot be replaced without membership entries.
 func internalOnly(entries []Entry) bool {
 	return len(entries) <= maxInternalEntries &&
 		!slices.ContainsFunc(entries, func(e Entry) bool { return e.Kind == EntryCommand })
 }
 
-// maxInternalEntries bounds how many such entries are accepted at once.
+// maxInternalEntries is the longest run of entries that internalOnly accepts.
 const maxInternalEntries = 16

@@ -1,14 +1,15 @@
-// Package raft is the Raft consensus core of one member, a deterministic state machine.
+// Package raft implements the Raft consensus protocol for one member, as a deterministic state machine called Core.
 //
-// Tick advances time by one tick. Step handles one message of a peer. Take returns the work that is to be done now, and
-// package replica does it. The other inputs have a method each: requests of this member's clients, and results of its
-// log writer, its applier and the transport. The package starts no goroutine, performs no IO and reads no clock. Its
-// only source of random numbers is Config.Rand. So the same inputs in the same order give the same outputs.
+// Tick advances time by one tick, and Step handles one message from a peer. Take returns the pending work, which
+// package replica carries out. Every other input has its own method: client requests, and results from the log writer,
+// the applier and the transport. The package starts no goroutines, performs no IO and reads no clock. Its only source
+// of randomness is Config.Rand, so the same inputs in the same order always produce the same outputs.
 //
 // # From the paper to this code
 //
-// A server of the Raft paper writes to its disk, and then answers. The core never waits: it changes its state in
-// memory, hands the write out, and learns later that it is durable. A write of a client goes like this:
+// In the Raft paper, a server writes to its disk and then replies. The core never blocks. It updates its state in
+// memory, returns the write from Take, and is notified later that the write is durable. A client write proceeds as
+// follows:
 //
 //	member    input              output of the next Take
 //	leader    Propose            Persist: entry 7    Messages: Append of 7
@@ -21,14 +22,14 @@
 // the code differs from it. Some names differ too:
 //
 //	member, store       server, state machine
-//	membership          configuration; "in force" is the newest in the log, committed or not
+//	membership          configuration; the one "in force" is the newest in the log, committed or not
 //	suffrage            whether a member is a learner, a voter, or a voter in one half of a joint membership
 //	hard state          currentTerm and votedFor, with a hint of commitIndex
 //	Append, Heartbeat   AppendEntries; an ack is an AppendReply that reports success
 //	match, next         matchIndex, nextIndex
 //	7@3                 the entry with index 7 and term 3
-//	incarnation                one run of a member's process
-//	ref                 a number with which the caller matches an answer to its request
+//	incarnation         one run of a member on its data directory, identified by an increasing number
+//	ref                 a request ID that the caller uses to match a result to its request
 //
 // # Reading order
 //
@@ -40,10 +41,11 @@
 //	read.go                                       linearizable reads (§6.4)
 //	membership.go, transfer.go, install.go        membership changes (§4.3), transfers (§3.10), snapshots (chapter 5)
 //
-// The other mechanisms go beyond the thesis, and can be skipped at first: failover.go (a leader's process ends),
-// placement.go (a leader is slow), disk_space.go, repair.go (a disk loses data), state_hash.go (stores differ), and
-// check.go and report.go (a peer sends something false). The scripts in testdata/stories show the protocol message by
-// message; begin with election and old-term. The Example is the smallest program that runs three cores.
+// The remaining mechanisms go beyond the thesis and can be skipped at first: failover.go (the leader's process exits),
+// placement.go (the leader is slow), disk_space.go (a disk fills up), repair.go (a disk loses data), state_hash.go
+// (stores diverge), assignment.go (a member is added before it starts), and check.go and report.go (a peer sends false
+// information). The scripts in testdata/stories show the protocol message by message; begin with election and old-term.
+// The Example is the smallest program that runs three cores.
 //
 // # Invariants
 //
@@ -57,8 +59,8 @@
 //   - A read is granted only after a quorum has answered a heartbeat that was sent after the request (startReadRound).
 //   - Voters change only through a joint membership, one change at a time (ChangeMembership, planChange).
 //
-// None of them depends on time (§3.9). Timeouts and size limits affect availability, speed and memory. Where a comment
-// says only what such a limit is for, its exact value is a choice. rules/rules.go states all rules of safety, apart
-// from this code, and the searches check every step against them. invariants_test.go lists the relations between the
-// fields of Core.
+// No invariant depends on timing (§3.9). Timeouts and size limits affect only availability, speed and memory. Where a
+// comment gives only the purpose of such a limit, the exact value is not critical. rules/rules.go states all safety
+// rules independently of this code, and the randomized tests check every step against those rules. invariants_test.go
+// lists the relations between the fields of Core.
 package raft

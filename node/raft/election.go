@@ -6,12 +6,13 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// mayCampaign reports whether this member may start an election. It must be able to read its whole log, which a leader
-// may have to send. And it must be a voter in the membership in force, or in the last committed membership
-// (thesis §4.2.2). For example, leader A removes itself from {A, B}, and restarts before it has sent the last entry:
+// mayCampaign reports whether this member may start an election. The member must be able to read its whole log, because
+// as leader it may have to send any entry. It must also be a voter, either in the newest membership or in the last
+// committed membership (thesis §4.2.2). To see why the committed membership counts, suppose that leader A removes
+// itself from {A, B}, and restarts before it has sent the final entry:
 //
-//	A: joint, {B}    is no voter in its newest membership
-//	B: joint         needs the vote of A, which refuses because B's log is shorter
+//	log of A: {A, B} -> {B} (joint), {B}    A is not a voter in its newest membership
+//	log of B: {A, B} -> {B} (joint)         B needs A's vote, which A denies because B's log is shorter
 //
 // If A did not campaign, there would never be a leader again.
 func (c *Core) mayCampaign() bool {
@@ -25,30 +26,31 @@ func (c *Core) mayCampaign() bool {
 	return ok && m.Suffrage != SuffrageLearner
 }
 
-// isOnlyVoter reports whether this member is the only voter and follows no leader. Then it need not wait for its
-// election timeout.
+// isOnlyVoter reports whether this member is the only voter and has no leader. Such a member can campaign without
+// waiting for its election timeout.
 func (c *Core) isOnlyVoter() bool {
 	return c.leader == 0 && len(c.voters.Incoming) == 1 && len(c.voters.Outgoing) == 0 && c.voters.Has(c.cfg.ID)
 }
 
 // becomePreCandidate starts a pre-vote, which does not change the term (thesis §9.6).
 //
-// Without it, a member that is cut off would raise its term at every timeout, and depose a healthy leader with that
-// term when it returns.
+// Without pre-votes, a partitioned member would raise its term at every timeout, and the higher term would depose a
+// healthy leader when the member reconnects.
 func (c *Core) becomePreCandidate() {
 	c.startCampaign(RolePreCandidate, VoteRequest{Pre: true}, c.hard.Term+1)
 	c.votes[c.cfg.ID] = true
 	c.countVotes()
 }
 
-// becomeCandidate starts an election. The member's own vote counts once it is durable, and only then are the vote
-// requests sent (see Persisted and sendVote).
+// becomeCandidate starts an election. The member counts its own vote and sends the vote requests only after that vote
+// is durable (see Persisted and sendVote).
 func (c *Core) becomeCandidate(transfer bool) {
 	c.hard.Term, c.hard.Vote = c.hard.Term+1, c.cfg.ID
 	c.startCampaign(RoleCandidate, VoteRequest{Transfer: transfer}, c.hard.Term)
 }
 
-// startCampaign takes the role of a candidate and sends a vote request to every other voter of both halves.
+// startCampaign switches to the given candidate role and sends req to all other voters. In a joint membership, these
+// are both the old and the new voters.
 func (c *Core) startCampaign(role Role, req VoteRequest, term Term) {
 	if c.role == RoleLeader {
 		panic(fmt.Sprintf("raft: member %v leads and would campaign in term %d", c.cfg.ID, term))
@@ -62,7 +64,7 @@ func (c *Core) startCampaign(role Role, req VoteRequest, term Term) {
 	c.requestVotes(req, term)
 }
 
-// requestVotes sends a request of the current campaign to every other voter that has not answered it.
+// requestVotes sends the current campaign's request to every other voter that has not replied yet.
 func (c *Core) requestVotes(req VoteRequest, term Term) {
 	req.Campaign, req.Last = c.campaign, c.log.last
 
@@ -74,10 +76,10 @@ func (c *Core) requestVotes(req VoteRequest, term Term) {
 	}
 }
 
-// sendVote sends a vote request or its reply, once term and vote are durable (thesis §3.8). Otherwise B could vote for
-// A in term 5, lose power, restart without that vote, and vote for C in term 5. A and C would both lead that term.
+// sendVote sends a vote request or reply once the term and vote are durable (thesis §3.8). Otherwise B could vote for A
+// in term 5, lose power, restart without that vote, and vote for C in term 5. A and C would both lead that term.
 //
-// term differs from this member's term in the request and the grant of a pre-vote, which name a future term.
+// The term argument differs from this member's term only for pre-vote requests and grants, which carry a future term.
 func (c *Core) sendVote(to MemberID, b Body, term Term) {
 	m := c.message(to, b)
 	m.Term = term
@@ -96,25 +98,25 @@ func (c *Core) countVotes() {
 	}
 }
 
-// handleVoteRequest answers a vote request with any suffrage: a learner may already be a voter and not have received
-// the joint entry yet.
+// handleVoteRequest answers a vote request. Learners answer too, because a learner may have been promoted to voter
+// without having received that membership entry yet.
 func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 	if m.Term < c.hard.Term {
 		c.answerVote(m, req, false, c.hard.Term)
 		return
 	}
 
-	// Leader stickiness (thesis §4.2.3): a member that has a leader ignores vote requests of a higher term, unless the
-	// leader itself has started the campaign. Otherwise a member that has only lost its own link to the leader could
-	// depose it.
+	// Leader stickiness (thesis §4.2.3): a member that has a leader ignores vote requests for a higher term, unless the
+	// campaign is part of a leadership transfer. Otherwise a member that has merely lost its own link to the leader
+	// could depose the leader.
 	hasLeader := c.leader != 0 && c.elapsed < c.cfg.ElectionTicks+c.checkQuorumExtension()
 	if hasLeader && !req.Transfer && m.Term > c.hard.Term {
 		return
 	}
 
-	// The election restriction (thesis §3.6.1). A committed entry is on a majority, so every majority of voters
-	// includes a member that has it. That member's refusal keeps a candidate without the entry from winning and
-	// overwriting it.
+	// The election restriction (thesis §3.6.1). A committed entry is stored on a majority, so every majority of voters
+	// includes a member that has the entry. That member denies its vote to a candidate without the entry, so the
+	// candidate cannot win and overwrite it.
 	upToDate := req.Last.AtLeast(c.log.last)
 	if req.Pre {
 		c.decidePreVote(m, req, upToDate)
@@ -123,8 +125,8 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 	}
 }
 
-// decidePreVote answers whether this member would vote for the sender in m.Term. The answer is no promise: term and
-// vote stay as they are, and several members may get a grant for the same term (thesis §9.6).
+// decidePreVote answers whether this member would vote for the sender in m.Term. The answer is not a promise: the term
+// and vote do not change, and several members may be granted a pre-vote for the same term (thesis §9.6).
 func (c *Core) decidePreVote(m Message, req VoteRequest, upToDate bool) {
 	switch {
 	case m.Term == c.hard.Term:
@@ -140,14 +142,14 @@ func (c *Core) decidePreVote(m Message, req VoteRequest, upToDate bool) {
 	}
 }
 
-// decideVote grants or refuses this member's vote in m.Term.
+// decideVote grants or denies this member's vote in m.Term.
 func (c *Core) decideVote(m Message, req VoteRequest, upToDate bool) {
 	if m.Term > c.hard.Term {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" campaigns in a higher term")
 	}
 
-	// One vote in a term (thesis §3.4): two majorities share a voter, so at most one candidate wins. A repeated request
-	// of the same candidate is granted again.
+	// A member votes only once per term (thesis §3.4). Any two majorities share a voter, so at most one candidate wins.
+	// A repeated request from the same candidate is granted again.
 	granted := upToDate && (c.hard.Vote == m.From || (c.hard.Vote == 0 && c.leader == 0))
 	if granted {
 		// The candidate gets a whole timeout to win before this member competes with it.
@@ -164,17 +166,18 @@ func (c *Core) decideVote(m Message, req VoteRequest, upToDate bool) {
 	}
 }
 
-// yieldPreVote ends this member's pre-vote in favour of a peer that campaigns at the same time, as members do that
-// waited for the same disk or lost the same leader. Two candidates would split the votes and cost an election timeout.
-// Both pre-votes are still granted, so that no member waits for a peer that makes no progress.
+// yieldPreVote abandons this member's pre-vote if a peer with higher priority is campaigning at the same time. That is
+// common when two members waited for the same disk or lost the same leader, and two candidates would split the vote and
+// waste an election timeout. Each member still grants the other's pre-vote, so that neither depends on a peer that
+// makes no progress.
 func (c *Core) yieldPreVote(to MemberID, last Position) {
 	if !c.hasPriorityOver(to, last) {
 		c.becomeFollower(c.hard.Term, 0, "")
 	}
 }
 
-// hasPriorityOver decides between this member and a peer that campaigns at the same time, and whose log ends at last.
-// The more up-to-date log has priority, then the higher ID.
+// hasPriorityOver reports whether this member should prevail over a peer that campaigns at the same time and whose log
+// ends at last. The more up-to-date log wins, and the higher ID breaks a tie.
 func (c *Core) hasPriorityOver(peer MemberID, last Position) bool {
 	if last == c.log.last {
 		return c.cfg.ID > peer
@@ -182,11 +185,13 @@ func (c *Core) hasPriorityOver(peer MemberID, last Position) bool {
 	return c.log.last.AtLeast(last)
 }
 
-// shortenElectionTimeout shortens the election timeout after a vote request from a peer that lacks entries: there is no
-// leader, and that peer cannot win. This happens when a leader has left some followers behind, which would cost another
-// election timeout half of the time. It also happens when a transfer target with a slow disk campaigns after the leader
-// has given up the transfer. With more than three voters the campaigns are spread over several ticks; yieldPreVote
-// resolves two at the same time.
+// shortenElectionTimeout makes this member campaign soon, after it has denied its vote to a peer with an outdated log.
+// The request shows that there is no leader, and that peer cannot win.
+//
+// This happens when a leader fails while some followers lag, in which case half of the elections would otherwise take
+// an extra timeout. It also happens when a transfer target with a slow disk campaigns after the leader has aborted the
+// transfer. With more than three voters, the campaigns are spread over several ticks, and yieldPreVote resolves any
+// that still coincide.
 func (c *Core) shortenElectionTimeout() {
 	if c.role == RoleFollower {
 		spreadTicks := max(1, len(c.voters.Incoming)-2)
@@ -199,8 +204,8 @@ func (c *Core) answerVote(m Message, req VoteRequest, granted bool, term Term) {
 }
 
 func (c *Core) handleVoteReply(m Message, reply VoteReply) {
-	// A granted pre-vote only repeats the future term of the request. Following it would raise the term without a
-	// majority, which the pre-vote exists to prevent.
+	// A granted pre-vote merely echoes the future term of the request. Adopting that term would raise the term without
+	// a majority, which is exactly what pre-votes are meant to prevent.
 	if m.Term > c.hard.Term && !(reply.Pre && reply.Granted) {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" is in a higher term")
 		return
@@ -215,25 +220,25 @@ func (c *Core) handleVoteReply(m Message, reply VoteReply) {
 	}
 }
 
-// awaitsVote reports whether a reply of a term answers the request of this member's current campaign.
+// awaitsVote reports whether reply, sent with the given term, belongs to this member's current campaign.
 func (c *Core) awaitsVote(term Term, reply VoteReply) bool {
-	// The term is not enough: successive pre-votes ask for the same term, and a voter that granted an earlier pre-vote
-	// may have a leader by now.
+	// Comparing terms is not enough. Successive pre-votes use the same term, and a voter that granted an earlier
+	// pre-vote may have found a leader since.
 	if reply.Campaign != c.campaign {
 		return false
 	}
 	if !reply.Pre {
 		return c.role == RoleCandidate && term == c.hard.Term
 	}
-	// A granted pre-vote has the term that was requested, a refusal has the voter's own term.
+	// A granted pre-vote carries the requested term, while a denial carries the voter's own term.
 	return c.role == RolePreCandidate && (!reply.Granted || term == c.hard.Term+1)
 }
 
-// becomeLeader starts the term with a no-op: the leader learns the commit index only from an entry of its own term
-// (thesis §3.6.2, §6.4).
+// becomeLeader makes this member the leader and appends a no-op entry. A new leader learns the commit index only by
+// committing an entry of its own term (thesis §3.6.2, §6.4); maybeCommit explains why.
 //
-// Until the no-op is committed, the leader grants no read and accepts no membership change. Without it, both would wait
-// for the next write of a client. maybeCommit explains why older entries do not help.
+// Until the no-op is committed, the leader grants no reads and accepts no membership changes. Without the no-op, both
+// would have to wait for the next client write.
 func (c *Core) becomeLeader() {
 	if c.role != RoleCandidate {
 		panic(fmt.Sprintf("raft: member %v would go from %v to leader in term %d", c.cfg.ID, c.role, c.hard.Term))
@@ -255,7 +260,7 @@ func (c *Core) becomeLeader() {
 	c.emitRoleChanged("")
 }
 
-// clearLeaderState refuses the reads that only a leader can answer, and drops the state that only a leader has.
+// clearLeaderState rejects all pending reads and discards the leader-only state.
 func (c *Core) clearLeaderState() {
 	for _, round := range append(c.rounds, readRound{reads: c.newReads}) {
 		for _, r := range round.reads {

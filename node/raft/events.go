@@ -2,7 +2,7 @@ package raft
 
 import "fmt"
 
-// RoleChanged reports a new role, term or leader of the member. Reason is set when a leader steps down.
+// RoleChanged reports a change in the member's role, term or leader. Reason is set when a leader steps down.
 type RoleChanged struct {
 	Role   Role
 	Term   Term
@@ -10,7 +10,7 @@ type RoleChanged struct {
 	Reason string
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e RoleChanged) String() string {
 	s := fmt.Sprintf("%s in term %d", e.Role, e.Term)
 	if e.Leader != 0 {
@@ -22,13 +22,13 @@ func (e RoleChanged) String() string {
 	return s
 }
 
-// LeaderStopped reports that the process of the member's leader seems to have ended, see Core.PeerStopped.
+// LeaderStopped reports that the leader's process appears to have exited. See Core.PeerStopped.
 type LeaderStopped struct{ Leader MemberID }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e LeaderStopped) String() string { return fmt.Sprintf("leader %v has stopped", e.Leader) }
 
-// TransferRequested is the reason of a transfer that Core.Transfer has started.
+// TransferRequested is the TransferStarted.Reason for transfers that were requested through Core.Transfer.
 const TransferRequested = "requested"
 
 // TransferStarted reports that a leader has started to transfer leadership.
@@ -37,18 +37,18 @@ type TransferStarted struct {
 	Reason string
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e TransferStarted) String() string {
 	return fmt.Sprintf("transfers leadership to %v: %s", e.To, e.Reason)
 }
 
-// ConfigChanged reports that another membership is in force.
+// ConfigChanged reports that a different membership has taken effect. Index is the log index of that membership.
 type ConfigChanged struct {
 	Index      Index
 	Membership Membership
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e ConfigChanged) String() string {
 	kind := "membership"
 	if e.Membership.Joint() {
@@ -57,27 +57,28 @@ func (e ConfigChanged) String() string {
 	return fmt.Sprintf("%s of index %d: %v", kind, e.Index, e.Membership)
 }
 
-// CommittedConflict reports that the leader has another entry at an index where this member's log has a committed
-// entry. One of the two disks was restored to an older state. The member rejects the append.
+// CommittedConflict reports that the leader sent an entry that conflicts with a committed entry in this member's log.
+// This can only happen if one of the two disks was restored to an older state. The member rejects the append.
 type CommittedConflict struct {
 	Leader MemberID
 	Index  Index
-	Term   Term   // of the leader's entry
-	Sum    uint32 // of the leader's entry if both have the same term, else 0
+	Term   Term   // term of the leader's entry
+	Sum    uint32 // checksum of the leader's entry if both entries have the same term, otherwise 0
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e CommittedConflict) String() string {
 	return fmt.Sprintf("leader %v has a conflicting entry at the committed index %d", e.Leader, e.Index)
 }
 
-// EntriesLost reports lost entries in the member's log: only their index, term and checksum are known.
+// EntriesLost reports entries in the member's log whose content is damaged. Only their index, term and checksum are
+// known.
 type EntriesLost struct {
 	Count       int
 	First, Last Index
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e EntriesLost) String() string {
 	return fmt.Sprintf("has lost %d entries between %d and %d", e.Count, e.First, e.Last)
 }
@@ -88,7 +89,7 @@ type EntriesRepaired struct {
 	Count, Left int
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e EntriesRepaired) String() string {
 	return fmt.Sprintf("has repaired %d entries, %d are still lost", e.Count, e.Left)
 }

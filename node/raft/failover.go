@@ -1,17 +1,21 @@
 package raft
 
-// When the process of a leader ends, its connections close, and its followers need not wait for the election timeout.
-// The report of that is only a hint. It has the effect of an election timeout on one member, which Raft tolerates at
-// any time: the member starts a pre-vote, and members that still have a leader ignore it. So a leader is replaced only
-// if a majority has lost it. Nothing else depends on the length of the election timeout: reads and the renewals of
-// leases are confirmed by a quorum, not by a leader lease.
+// This file implements fast failover. When the leader's process exits, its connections close, so the followers can
+// start an election without waiting for the election timeout.
+//
+// A closed connection is only a hint, and acting on it is safe. It has the same effect as an election timeout on one
+// member, which Raft tolerates at any time: the member starts a pre-vote, and members that still have a leader ignore
+// the request. The leader is therefore replaced only if a majority has lost contact with it. Nothing else depends on
+// the length of the election timeout, because reads and lease renewals are confirmed by a quorum rather than by a
+// leader lease.
 
-// PeerStopped reports that the process of a peer seems to have ended. If this member follows that peer, it stops doing
-// so, and campaigns at once if it may. A leader no longer relies on that peer for a transfer or a membership change.
-// The report may be false or late: the next messages of the peer undo it.
+// PeerStopped notifies the core that the peer's process appears to have exited. If the peer is this member's leader,
+// the member stops following it and, if it is allowed to, campaigns immediately. If this member is the leader, it no
+// longer counts on the peer for a leadership transfer or a membership change. A false or late notification is harmless,
+// because the peer's next messages undo its effect.
 func (c *Core) PeerStopped(peer MemberID) {
 	if c.role == RoleLeader {
-		// The transport has reported this already, but the peer's last acks may have arrived after that report.
+		// The transport has already called Unreachable, but the peer's last acks may have arrived after that call.
 		c.Unreachable(peer)
 		if c.transferTarget != 0 && c.transferTarget == peer {
 			c.abortTransfer()
@@ -24,7 +28,7 @@ func (c *Core) PeerStopped(peer MemberID) {
 
 	c.out.Events = append(c.out.Events, LeaderStopped{Leader: peer})
 	if !c.canCampaignNow() || c.defersCampaign() {
-		c.becomeFollower(c.hard.Term, 0, "") // without a leader it answers the vote requests of others
+		c.becomeFollower(c.hard.Term, 0, "") // without a leader, the member answers other members' vote requests
 		return
 	}
 
@@ -32,26 +36,28 @@ func (c *Core) PeerStopped(peer MemberID) {
 	c.failoverCampaign = c.campaign
 }
 
-// repeatPreVote repeats the unanswered requests of a pre-vote that PeerStopped has started. A voter ignores them until
-// it has received its own report. It then campaigns itself, but cannot win if its log is shorter.
+// repeatPreVote resends the unanswered requests of a pre-vote that PeerStopped started. A voter ignores these requests
+// until it has noticed the leader's exit itself. It then starts its own campaign, but cannot win if its log is shorter,
+// so it must receive this member's request again.
 //
-// Other pre-votes are not repeated. A member that cannot reach a majority would otherwise make the members that can
-// yield to it again and again, see yieldPreVote.
+// Other pre-votes are not repeated. Otherwise a member that cannot reach a majority would repeatedly make better
+// connected members abandon their campaigns (see yieldPreVote).
 func (c *Core) repeatPreVote() {
 	if c.role == RolePreCandidate && c.campaign == c.failoverCampaign {
 		c.requestVotes(VoteRequest{Pre: true}, c.hard.Term+1)
 	}
 }
 
-// oneFullTick is how many calls of Tick it takes until a whole tick has surely passed: the first may come at once.
+// oneFullTick is the number of Tick calls after which a full tick has certainly passed. The first call may come
+// immediately.
 const oneFullTick = 2
 
-// expectSplitVote handles the vote request of a second candidate in this member's term. All followers of a stopped
-// leader campaign at nearly the same time, so with more than three voters two of them may pass the pre-vote and split
-// the votes. Unless there is a leader by then, the candidate with priority (see yieldPreVote) campaigns again after one
-// full tick. It does so only once: on a slow disk or network the votes may just be late.
+// expectSplitVote handles a vote request from a competing candidate in this member's term. All followers of a stopped
+// leader campaign at nearly the same time, so with more than three voters, two of them may pass the pre-vote and split
+// the vote. The candidate with priority (see hasPriorityOver) then campaigns again after one full tick, unless a leader
+// has been elected by then. It retries early only once, because on a slow disk or network the votes may simply be late.
 func (c *Core) expectSplitVote(rival MemberID, last Position) {
-	// The pre-vote was one campaign, and the election that follows it has the next number.
+	// The pre-vote counts as one campaign, so the election that follows it has the next campaign number.
 	afterFailover := c.failoverCampaign != 0 && c.campaign == c.failoverCampaign+1
 	if afterFailover && c.hasPriorityOver(rival, last) {
 		c.timeout = min(c.timeout, c.elapsed+oneFullTick)

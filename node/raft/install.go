@@ -1,12 +1,13 @@
 package raft
 
-// SnapshotReceived reports that a complete, verified snapshot of a peer's state is ready to be installed. It holds
-// committed state and gives its sender no authority: receiving it does not make the sender the leader. The core answers
-// with Output.Install, or ignores the snapshot if it does not need it or if it is impossible.
-// A leader ignores it: its log holds everything that is committed.
+// SnapshotReceived notifies the core that a complete, verified snapshot from a peer is ready to be installed. The core
+// either requests the installation in Output.Install, or ignores the snapshot because it is unnecessary or implausible.
+// A leader always ignores it, because the leader's log holds all committed entries. A snapshot contains only committed
+// state and may come from any member, so receiving one does not make the sender the leader.
 //
-// It must be the only input between two calls of Take. An installation compacts the log, which would drop entries that
-// an earlier input has appended and the log writer has not got. And Output.Commit would begin before the snapshot.
+// This call must be the only input between two calls to Take. Installing a snapshot compacts the log, which would drop
+// entries that an earlier input has appended but that have not reached the log writer yet. Output.Commit could also
+// contain entries from before the snapshot.
 func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 	if !c.isPossibleSnapshot(start) {
 		return
@@ -19,8 +20,9 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 		c.keepLog(start)
 	case at.Index <= c.commit: // nothing new, and the store must not go back
 	case c.log.holds(at):
-		// The log leads to the same state, so the snapshot only proves a commit. Restarting the log would drop the
-		// entries after the snapshot, which this member may have acknowledged (thesis figure 5.3).
+		// Applying the log leads to the same state, so the snapshot only proves that its index is committed. Restarting
+		// the log would drop the entries after the snapshot, which this member may have acknowledged (thesis figure
+		// 5.3).
 		c.advanceCommit(at.Index)
 	default:
 		c.restartLog(start)
@@ -31,8 +33,9 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 	}
 }
 
-// snapshotRepairs reports whether a snapshot at an index that the log holds repairs damage: the store must be rebuilt,
-// or an entry up to that index is lost. Entries that have been handed out to be applied are never undone.
+// snapshotRepairs reports whether a snapshot at the given index, which the log already covers, would repair damage.
+// That is the case if the store must be rebuilt, or if an entry at or before the index is lost. A snapshot never undoes
+// entries that were already passed to the applier.
 func (c *Core) snapshotRepairs(at Index) bool {
 	if c.awaitsSnapshot() {
 		return true
@@ -40,8 +43,8 @@ func (c *Core) snapshotRepairs(at Index) bool {
 	return at >= c.applying && len(c.repair.lost) > 0 && c.repair.lost[0] <= at
 }
 
-// keepLog switches the store to a snapshot and keeps the log after it, since this member has acknowledged those
-// entries.
+// keepLog switches the store to a snapshot but keeps the log entries after it, because this member has acknowledged
+// them.
 func (c *Core) keepLog(start LogStart) {
 	at := start.Position.Index
 	c.advanceCommit(at)
@@ -50,11 +53,11 @@ func (c *Core) keepLog(start LogStart) {
 	c.compact(start)
 }
 
-// restartLog restarts the log after a snapshot. It drops no entry that may be committed: the log ends before the
-// snapshot, or conflicts with it there.
+// restartLog discards the log and starts a new one after the snapshot. No entry that may be committed is lost, because
+// the old log either ends before the snapshot or conflicts with it.
 func (c *Core) restartLog(start LogStart) {
 	at := start.Position.Index
-	// The log must not end in a higher term than the hard state has, or New would reject it at the next start.
+	// The log's last term must not exceed the term in the hard state, or New would reject the log at the next start.
 	if start.Position.Term > c.hard.Term || c.role != RoleFollower {
 		c.becomeFollower(max(start.Position.Term, c.hard.Term), 0, "")
 	}
@@ -67,7 +70,7 @@ func (c *Core) restartLog(start LogStart) {
 	c.switchToConfig()
 }
 
-// Compacted reports that the log was compacted and now begins after start.
+// Compacted notifies the core that the log on disk was compacted and now begins after start.
 func (c *Core) Compacted(start LogStart) {
 	if at := start.Position.Index; at > c.log.start.Position.Index && at <= c.applied {
 		c.compact(start)
@@ -91,10 +94,11 @@ func (c *Core) compact(start LogStart) {
 	c.updateConfig() // the membership at start may have been among the lost entries
 }
 
-// trim drops applied entries from memory, except for the tail that followers may need.
+// trim drops applied entries from memory, except for the most recent entries, which followers may still need.
 //
-// A member whose store waits for a repair, or works through old entries, still accepts new entries. They would pile up
-// in memory for as long as that takes. So such a member drops committed entries too, and later reads them from its log.
+// A member keeps accepting new entries while its store is waiting for a repair or is applying old entries from disk.
+// The new entries would pile up in memory, so such a member also drops committed entries that are not applied yet, and
+// reads them back from disk later.
 func (c *Core) trim() {
 	applied := min(c.applied, c.writer.durable)
 	upTo := applied
@@ -106,12 +110,13 @@ func (c *Core) trim() {
 	c.log.trim(min(applied, c.Replicated()), c.cfg.TailBytes/replicatedTailShare)
 }
 
-// appliesFromDisk reports whether the store needs something else before the committed entries in memory: older entries
-// of the log, a snapshot, or the repair of a lost entry.
+// appliesFromDisk reports whether the store cannot apply the in-memory entries yet, because it first needs older
+// entries from disk, a snapshot, or the repair of a lost entry.
 func (c *Core) appliesFromDisk() bool {
 	return c.applying+1 < c.log.firstInMemory() || len(c.repair.lost) > 0
 }
 
-// replicatedTailShare shrinks the tail while no follower lags: only TailBytes/replicatedTailShare stay in memory, 1 MiB
-// of 32. These entries serve a follower after a short break, and memlog.differs compares their checksums.
+// replicatedTailShare divides TailBytes while no follower lags, so that by default only 1 MiB instead of 32 MiB of
+// applied entries stays in memory. These entries let a follower catch up after a short interruption, and memlog.differs
+// compares their checksums.
 const replicatedTailShare = 32

@@ -6,9 +6,10 @@ import (
 	"sort"
 )
 
-// memlog is the core's view of its log: the newest entries, the first position of each run of one term (which gives the
-// term of any index without its entry), and the memberships since the start. Slices that it hands out share the array
-// of entries. Their elements are never overwritten: the array is only appended to, or replaced by a new array.
+// memlog is the core's in-memory view of its log. It holds the newest entries, all memberships since the log's start,
+// and the first position of each term, from which the term of any index can be looked up without reading the entry. The
+// slices that its methods return share the underlying array of entries. That is safe because returned elements are
+// never overwritten: the array is only appended to or replaced.
 //
 // For example:
 //
@@ -19,20 +20,21 @@ import (
 //	entries       7@2 8@5
 type memlog struct {
 	start      LogStart
-	entries    []Entry    // in memory, without gaps, ending at last
-	last       Position   // of the whole log
-	termStarts []Position // first position of each run of one term, beginning with start.Position
-	configs    []configAt // memberships since the start, beginning with the membership in force there
+	entries    []Entry    // the entries in memory, without gaps, ending at last
+	last       Position   // last position of the whole log
+	termStarts []Position // first position of each term, beginning with start.Position
+	configs    []configAt // memberships in log order, beginning with start.Membership
 	bytes      int        // payload bytes of entries
-	dropped    int        // bytes of the dropped entries that the array still holds before entries
+	dropped    int        // size of the trimmed entries that the underlying array still references
 }
 
+// configAt is a membership together with the index of the entry that contains it.
 type configAt struct {
 	index      Index
 	membership Membership
 }
 
-// newMemlog returns the view of a restored log. The entries up to r.OnDisk are not in memory.
+// newMemlog builds the view of a log that was restored from disk. Entries up to r.OnDisk are not kept in memory.
 func newMemlog(r Restored) (memlog, error) {
 	var l memlog
 	l.reset(r.LogStart)
@@ -82,8 +84,8 @@ func (l *memlog) append(entries []Entry) error {
 	return nil
 }
 
-// truncate drops everything from index from on. The kept entries move to a new array, because the dropped entries may
-// still be on their way to the disk or to a peer.
+// truncate removes the entries at index from and above. The remaining entries are copied to a new array, because the
+// log writer or the transport may still be reading the removed entries.
 func (l *memlog) truncate(from Index) {
 	keep := max(0, int(from)-int(l.firstInMemory()))
 	l.entries = append(make([]Entry, 0, keep+16), l.entries[:keep]...)
@@ -109,8 +111,8 @@ func (l *memlog) term(i Index) (Term, bool) {
 // at returns the entry at i, which must be in memory.
 func (l *memlog) at(i Index) *Entry { return &l.entries[i-l.firstInMemory()] }
 
-// repair restores the content of a lost entry, which may or may not be in memory. The caller has compared e with the
-// lost entry. repair returns false if e is a membership that does not decode.
+// repair restores the content of a lost entry, which may or may not be in memory. The caller must have verified that e
+// matches the lost entry. repair returns false if e is a membership that cannot be decoded.
 func (l *memlog) repair(e Entry) bool {
 	if e.Kind == EntryMembership {
 		m, err := DecodeMembership(e.Payload)
@@ -121,7 +123,7 @@ func (l *memlog) repair(e Entry) bool {
 		l.configs = slices.Insert(l.configs, n, configAt{e.Index, m})
 	}
 
-	// Lost entries are never handed out, so overwriting the element is safe.
+	// Lost entries are never passed to the applier, the log writer or a peer, so overwriting the element is safe.
 	if e.Index >= l.firstInMemory() {
 		l.bytes += len(e.Payload)
 		*l.at(e.Index) = e
@@ -129,29 +131,30 @@ func (l *memlog) repair(e Entry) bool {
 	return true
 }
 
-// holds reports whether the log has the entry at p, or p is its start.
+// holds reports whether the log contains an entry with position p, or starts at p.
 func (l *memlog) holds(p Position) bool {
 	t, ok := l.term(p.Index)
 	return ok && t == p.Term
 }
 
-// holdsSpan reports whether the log holds a span, which must not be empty, and the position before it.
+// holdsSpan reports whether the log contains s.Prev and all entries of s, which must not be empty.
 func (l *memlog) holdsSpan(s Span) bool {
 	return l.holds(s.Prev) && l.holds(s.Entries[len(s.Entries)-1].Position())
 }
 
-// differs reports whether the log is known to have another entry at the index of e. It compares checksums as well as
-// terms: members whose disks were restored to an older state may lead the same term twice.
+// differs reports whether the log is known to have a different entry at e.Index. It compares checksums as well as
+// terms, because the same term can have two leaders after disks were restored to an older state.
 func (l *memlog) differs(e *Entry) bool {
 	if t, known := l.term(e.Index); !known || t != e.Term {
-		// Compacted entries have at most the term of the start.
+		// A compacted entry cannot have a higher term than the log's start.
 		return known || (e.Index < l.start.Position.Index && e.Term > l.start.Position.Term)
 	}
 	return e.Index >= l.firstInMemory() && l.at(e.Index).Sum != e.Sum
 }
 
-// findConflictByTerm returns the last position at or before i whose term is at most t. A log with term t at index i can
-// agree with this log up to there at most. The search skips whole terms; handleAppendRejected has an example.
+// findConflictByTerm returns the last position at or before i whose term is at most t. Another log that has term t at
+// index i cannot agree with this log beyond that position. The search skips whole terms; see handleAppendRejected for
+// an example.
 func (l *memlog) findConflictByTerm(i Index, t Term) Position {
 	i = min(i, l.last.Index)
 	for n := len(l.termStarts) - 1; n >= 0; n-- {
@@ -166,15 +169,15 @@ func (l *memlog) findConflictByTerm(i Index, t Term) Position {
 	return Position{}
 }
 
-// between returns the entries from index from to index to. All of them must be in memory.
+// between returns the entries in the inclusive range [from, to]. All of them must be in memory.
 func (l *memlog) between(from, to Index) []Entry {
 	first := l.firstInMemory()
 	// The capacity is limited so that an append by the caller cannot overwrite the next entries of the log.
 	return l.entries[from-first : to+1-first : to+1-first]
 }
 
-// slice returns the entries from index from to index to, at least one and at most maxBytes of payload. All of them must
-// be in memory.
+// slice returns the first entries in the inclusive range [from, to], up to maxBytes of payload but at least one entry.
+// The whole range must be in memory.
 func (l *memlog) slice(from, to Index, maxBytes int) []Entry {
 	s := l.between(from, to)
 	bytes := 0
@@ -187,7 +190,7 @@ func (l *memlog) slice(from, to Index, maxBytes int) []Entry {
 	return s
 }
 
-// trim drops entries up to an index from memory while more than maxBytes of payload are held.
+// trim drops the oldest entries from memory until at most maxBytes of payload remain. It keeps all entries after upTo.
 func (l *memlog) trim(upTo Index, maxBytes int) {
 	n := 0
 	for n < len(l.entries) && l.entries[n].Index <= upTo && l.bytes > maxBytes {
@@ -217,16 +220,17 @@ func (l *memlog) compact(start LogStart) {
 	l.start = start
 }
 
-// config returns the membership in force: the last membership in the log.
+// config returns the current membership, which is the last one in the log, committed or not.
 func (l *memlog) config() configAt { return l.configs[len(l.configs)-1] }
 
-// configUpTo returns the membership that was in force at index i.
+// configUpTo returns the last membership at or before index i.
 func (l *memlog) configUpTo(i Index) configAt {
 	n := sort.Search(len(l.configs), func(k int) bool { return l.configs[k].index > i })
 	return l.configs[max(n, 1)-1]
 }
 
-// startAt returns the start of a log that begins after i. It returns false if i is not in the log.
+// startAt returns the LogStart that the log would have if it were compacted up to i. It returns false if i is not in
+// the log.
 func (l *memlog) startAt(i Index) (LogStart, bool) {
 	t, ok := l.term(i)
 	if !ok {

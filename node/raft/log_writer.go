@@ -1,7 +1,7 @@
 package raft
 
-// logWriter is the core's view of the log writer, which writes batches to this member's disk in order: what it was
-// given, and what it has acknowledged as durable.
+// logWriter tracks the progress of the log writer, which runs outside the core and writes batches to this member's disk
+// in order. It records which entries and hard state were submitted, and which of them are known to be durable.
 type logWriter struct {
 	submitted     Index // entries up to here were given to the writer
 	durable       Index // entries up to here are durable in this member's own log
@@ -9,20 +9,20 @@ type logWriter struct {
 	durableHard   HardState
 	seq           uint64         // number of the last batch
 	pending       []pendingBatch // not acknowledged yet, in order
-	lastTicks     int            // how long the last acknowledged write took
-	restart       *LogStart      // log start of a received snapshot, where the next batch restarts the log
+	lastTicks     int            // duration of the last acknowledged write
+	restart       *LogStart      // if set, the next batch restarts the log here, after a received snapshot
 }
 
-// pendingBatch records what a batch makes durable, until Persisted acknowledges it.
+// pendingBatch records the contents of a batch until Core.Persisted acknowledges the batch.
 type pendingBatch struct {
 	seq     uint64
 	last    Index
 	hard    *HardState
 	repairs []Entry // lost entries whose content the batch restores
-	at      uint64  // tick at which the batch was handed out
+	at      uint64  // tick at which the batch was submitted
 }
 
-// submit numbers a batch that ends the log at last, and records it until it is acknowledged.
+// submit assigns the next sequence number to b and records it as pending. last is the log's last index after the batch.
 func (w *logWriter) submit(b *Batch, last Index, now uint64) {
 	w.seq++
 	b.Seq = w.seq
@@ -36,8 +36,8 @@ func (w *logWriter) submit(b *Batch, last Index, now uint64) {
 	})
 }
 
-// acknowledge records that all batches up to seq are durable. It returns the lost entries that each of them has
-// restored.
+// acknowledge records that all batches up to seq are durable. It returns the repaired entries that these batches
+// contained, grouped by batch.
 func (w *logWriter) acknowledge(seq, now uint64) (repaired [][]Entry) {
 	w.lastTicks = w.waitTicks(now)
 
@@ -58,11 +58,12 @@ func (w *logWriter) acknowledge(seq, now uint64) (repaired [][]Entry) {
 	return repaired
 }
 
-// truncate records that the log was dropped from index from on. Batches that are still being written no longer count
-// for the dropped entries.
+// truncate records that the entries at index from and above were removed. Batches that are still being written no
+// longer make those indexes durable.
 //
-// For example, batch 1 is writing 5@2 when a new leader replaces that entry by 5@3, in batch 2. If the end of batch 1
-// still made index 5 durable, this member could apply 5@3 while its disk holds 5@2.
+// For example, batch 1 is writing entry 5 of term 2 when a new leader replaces it with entry 5 of term 3, which goes
+// into batch 2. If the completion of batch 1 still made index 5 durable, this member could apply the new entry while
+// its disk holds the old entry.
 func (w *logWriter) truncate(from Index) {
 	w.submitted = min(w.submitted, from-1)
 	w.durable = min(w.durable, from-1)
@@ -71,8 +72,8 @@ func (w *logWriter) truncate(from Index) {
 	}
 }
 
-// restartAt makes the next batch restart the log after a received snapshot. The snapshot is durable already, and the
-// batches before it no longer count.
+// restartAt makes the next batch restart the log after a received snapshot. The snapshot itself is already durable, and
+// earlier batches no longer advance the durable index.
 func (w *logWriter) restartAt(start LogStart) {
 	w.submitted = start.Position.Index
 	w.durable = start.Position.Index
@@ -82,7 +83,7 @@ func (w *logWriter) restartAt(start LogStart) {
 	}
 }
 
-// waitTicks returns for how many ticks the oldest batch has been waiting for its Persisted.
+// waitTicks returns the age in ticks of the oldest unacknowledged batch, or 0 if there is none.
 func (w *logWriter) waitTicks(now uint64) int {
 	if len(w.pending) == 0 {
 		return 0

@@ -1,26 +1,26 @@
 package raft
 
-// Message is a message from one member to another: its body, and the envelope that all kinds share.
+// Message is a Raft message from one member to another. It consists of a common envelope and a Body.
 type Message struct {
 	From, To MemberID
-	// FromIncarnation is the sender's incarnation. ToIncarnation is the incarnation of the receiver that the message is meant for: the last
-	// incarnation that the sender knows, or 0 for any. A ReadReply names the incarnation that has asked. A receiver drops a
-	// message that is meant for another incarnation.
+	// An incarnation identifies one run of a member. FromIncarnation is the sender's incarnation. ToIncarnation is the
+	// receiver's latest incarnation known to the sender, or 0 for any. In a ReadReply it is the incarnation that sent
+	// the request. The receiver drops messages that are addressed to another incarnation.
 	//
-	// The numbers of campaigns, read rounds and refs start again in each incarnation. Without ToIncarnation, a late answer to a read
-	// from before a restart could grant a new read with the same ref, at an outdated index.
+	// Campaign numbers, read rounds and request IDs (refs) start over in each incarnation. Without ToIncarnation, a
+	// late reply to a read from before a restart could grant a new read with the same ref at a stale index.
 	FromIncarnation, ToIncarnation Incarnation
-	Term                           Term // of the sender; the request and the grant of a pre-vote name a future term
+	Term                           Term // the sender's term; pre-vote requests and grants carry a future term
 	Body                           Body
 }
 
-// Body is one of the message bodies below. Package transport sends their fields in the order of their declaration, so
-// that order is frozen, also in the structs that they contain. A new field goes at the end.
+// Body is one of the message types below. Package transport encodes their fields in declaration order, so that order is
+// frozen, including in nested structs. Add new fields at the end.
 type Body interface{ body() }
 
-// VoteRequest requests a vote or, with Pre, a pre-vote (thesis §3.4, §9.6). Transfer is set in a campaign that was
-// started by TimeoutNow: members grant their vote even if they have a leader (thesis §3.10, §4.2.3). Campaign is copied
-// into the reply. A member never uses the same number twice in one incarnation.
+// VoteRequest requests a vote or, if Pre is set, a pre-vote (thesis §3.4, §9.6). Transfer is set if the campaign was
+// started by TimeoutNow, in which case members vote even if they have a leader (thesis §3.10, §4.2.3). Campaign is
+// echoed in the reply, and is unique within one incarnation of the sender. Last is the end of the candidate's log.
 type VoteRequest struct {
 	Pre, Transfer bool
 	Campaign      uint64
@@ -41,34 +41,36 @@ type Append struct {
 	Entries []Entry
 }
 
-// AppendReply acknowledges that everything up to Match is durable on the sender, or rejects the append. Then Match is
-// the Prev.Index that did not match, and Hint is the last position at which the two logs may agree. It skips whole
-// terms.
+// AppendReply answers an Append. On success, the sender's log is durable up to Match. If Rejected is set, Match is the
+// Prev.Index that did not match, and Hint is the last position at which the two logs may agree. The hint lets the
+// leader skip whole terms.
 type AppendReply struct {
 	Match    Index
 	Rejected bool
 	Hint     Position
 }
 
-// Heartbeat keeps followers from campaigning and carries the commit index. Read is the newest read round that an answer
-// confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the
-// leader compares with the checksums of its peers. If Diverged is set, the receiver's state differs at StateHash, which
-// then has the majority's checksum. Replicated is Core.Replicated, and Compacted is Core.CompactedByLeader. A NoReply
-// heartbeat carries only Commit and Space, and a receiver in the same term does not answer it.
+// Heartbeat keeps followers from campaigning, and carries the commit index and other state of the leader.
 type Heartbeat struct {
-	Commit     Index
-	Read       uint64
-	Space      Space
-	StateHash  StateHash
-	Diverged   bool
-	NoReply    bool
+	Commit Index
+	// Read is the newest read round, which the reply confirms, or 0 if no round is open.
+	Read uint64
+	// Space is the cluster's disk space state, which determines the client commands that the leader accepts.
+	Space Space
+	// StateHash is the state checksum that the leader is comparing across members. If Diverged is set, the receiver's
+	// state differs at that index, and StateHash holds the majority's checksum.
+	StateHash StateHash
+	Diverged  bool
+	// NoReply is set if the heartbeat carries only Commit and Space. A receiver in the same term does not answer it.
+	NoReply bool
+	// Replicated and Compacted are the leader's Core.Replicated and Core.CompactedByLeader.
 	Replicated Index
 	Compacted  Index
 }
 
-// HeartbeatReply copies Read from the heartbeat. It reports the free space of the sender's disk, and the sender's own
-// state checksum at the index of the heartbeat's StateHash, if it has one. Delay is for how many ticks the sender
-// would delay writes as the leader (placement.go).
+// HeartbeatReply answers a Heartbeat and echoes its Read. Space is the free space on the sender's disk. StateHash is
+// the sender's own state checksum at the index that the heartbeat specified, if it has one. Delay is the number of
+// ticks by which the sender would delay writes if it were the leader (see placement.go).
 type HeartbeatReply struct {
 	Read      uint64
 	Space     Space
@@ -79,7 +81,7 @@ type HeartbeatReply struct {
 // TimeoutNow makes a voter campaign at once (thesis §3.10).
 type TimeoutNow struct{}
 
-// Forward passes proposals of a follower's clients to the leader.
+// Forward passes a follower's client proposals to the leader.
 type Forward struct {
 	Proposals []Proposal
 }
@@ -90,48 +92,51 @@ type ForwardRefused struct {
 	Reason Refusal
 }
 
-// ReadRequest requests a read index from the leader for the clients of a follower. Ref is chosen by the follower, which
-// never uses the same number twice in one incarnation.
+// ReadRequest asks the leader for a read index on behalf of a follower's clients. Ref is a request ID that is unique
+// within one incarnation of the follower.
 type ReadRequest struct {
 	Ref uint64
 }
 
-// ReadReply answers a ReadRequest with the read index, or with the Reason of the refusal.
+// ReadReply answers a ReadRequest with the read index, or with the Reason for rejecting the request.
 type ReadReply struct {
 	Ref    uint64
 	Index  Index
 	Reason Refusal
 }
 
-// NotMember says that the receiver is not in the leader's committed membership. Config is the index of that membership.
-// The leader sends it when it commits a removal, and in reply to every later message of the removed member.
+// NotMember tells the receiver that it is not in the leader's committed membership. Config is the log index of that
+// membership. The leader sends it when a removal commits, and in reply to every later message from the removed member.
 type NotMember struct {
 	Config Index
 }
 
-// RepairRequest requests the entries of a range, some of which the sender's disk has lost. Any member answers it.
+// RepairRequest requests the entries in the range [From, To], because the sender's copies are damaged. Any member can
+// answer it.
 type RepairRequest struct {
 	From, To Index
 }
 
-// RepairReply returns the entries of the range that its sender holds undamaged, each with its own checksum. Some may be
-// missing. First is the first index of the sender's log: earlier entries are only available as a snapshot.
+// RepairReply returns the requested entries of which the sender has intact copies, so some may be missing. Each entry
+// carries its own checksum. First is the first index in the sender's log; earlier entries are only available as a
+// snapshot.
 type RepairReply struct {
 	First   Index
 	Entries []Entry
 }
 
-// SnapshotRequest requests a snapshot of the receiver's state at Min or later, from any member. Committed is a position
-// that is known to be committed, at Min if possible. While no leader can be elected, only this shows the receiver that
-// it may apply entries up to there.
+// SnapshotRequest asks any member for a snapshot of its state at index Min or later. Committed is a position that the
+// sender knows to be committed, at Min if possible. While no leader can be elected, this is the only way for the
+// receiver to learn that it may apply entries up to that position.
 type SnapshotRequest struct {
 	Min       Index
 	Committed Position
 }
 
-// Proposal is a command that is to be appended to the log. Ref is chosen by the proposing member and identifies the
-// proposal in a refusal. The payload is opaque. Grows is set if the command can make the data grow: it is then refused
-// while disk space is low. Repairs is set if the command may use the last disk space; Grows is not set then.
+// Proposal is a command to be appended to the log. Ref is a request ID, chosen by the proposing member, that identifies
+// the proposal if it is rejected. The core does not interpret Payload. Grows is set if the command can grow the data,
+// in which case it is rejected while disk space is low. Repairs is set if the command may use the last free disk space.
+// At most one of the two flags is set.
 type Proposal struct {
 	Ref     uint64
 	Grows   bool
@@ -155,46 +160,50 @@ func (RepairRequest) body()   {}
 func (RepairReply) body()     {}
 func (SnapshotRequest) body() {}
 
-// Refusal is the reason why a request was refused. The refused copy of it has no effect, now or later.
+// Refusal is the reason why a request was rejected. The rejected copy of the request has no effect, now or later.
 type Refusal uint8
 
 const (
-	// NotRefused is the zero value: not refused.
+	// NotRefused is the zero value, and means that the request was accepted.
 	NotRefused Refusal = iota
-	// RefusedNoLeader: no leader is known, or the request reached a member that does not lead.
+	// RefusedNoLeader means that no leader is known, or that the request reached a member that is not the leader.
 	RefusedNoLeader
-	// RefusedBusy: the limit on uncommitted or unapplied bytes is reached. Retry later.
+	// RefusedBusy means that the limit on uncommitted or unapplied bytes is reached. Retry later.
 	RefusedBusy
-	// RefusedTransferring: leadership is being transferred. Retry at the new leader.
+	// RefusedTransferring means that leadership is being transferred. Retry at the new leader.
 	RefusedTransferring
-	// RefusedStaleConfig: the change was planned on another configuration index.
+	// RefusedStaleConfig means that the change was planned against a membership that is no longer current.
 	RefusedStaleConfig
-	// RefusedInFlight: another membership change is in progress, or the no-op of this term is not committed yet.
+	// RefusedInFlight means that another membership change is in progress, or that the leader's no-op is not committed
+	// yet.
 	RefusedInFlight
-	// RefusedUnknownMember: the change or transfer names a member that does not exist or has the wrong suffrage.
+	// RefusedUnknownMember means that the change or transfer specifies a member that does not exist or has the wrong
+	// suffrage.
 	RefusedUnknownMember
-	// RefusedExists: a member to be added exists already.
+	// RefusedExists means that a member to be added already exists.
 	RefusedExists
-	// RefusedLagging: a learner to be promoted has not caught up.
+	// RefusedLagging means that a learner to be promoted has not caught up.
 	RefusedLagging
-	// RefusedInvalid: the change is empty, contradicts itself, or would leave no voter; or a proposal is too large.
+	// RefusedInvalid means that the change is empty, contradicts itself or would leave no voter, or that a proposal is
+	// too large.
 	RefusedInvalid
-	// RefusedNoSpace: the disks of the leader, or of too many voters, have too little free space.
+	// RefusedNoSpace means that the leader, or too many voters, have too little free disk space.
 	RefusedNoSpace
-	// RefusedNoQuorum: the active voters would not be a quorum after the membership change. It is never sent to a peer.
+	// RefusedNoQuorum means that the active voters would not form a quorum after the membership change. It is never
+	// sent to a peer.
 	RefusedNoQuorum
 )
 
-// Refused answers a local request that was refused. Forwarded is set if another member refused it. This is about one
-// copy of the forwarded message only, and the network may have duplicated it.
+// Refused reports that a local request was rejected. Forwarded is set if another member rejected it. In that case the
+// rejection applies to only one copy of the forwarded message, which the network may have duplicated.
 type Refused struct {
 	Ref       uint64
 	Reason    Refusal
 	Forwarded bool
 }
 
-// Accepted reports that a membership change or a transfer has begun. At is the entry that begins the change; it is zero
-// for a transfer.
+// Accepted reports that a membership change or a leadership transfer has started. At is the position of the change's
+// first entry, or zero for a transfer.
 type Accepted struct {
 	Ref uint64
 	At  Position
@@ -206,9 +215,9 @@ type ReadGrant struct {
 	Index Index
 }
 
-// Fetch requests entries from the log: from index From on, at least one, and at most MaxBytes of payload. They are for
-// a peer that needs entries which are no longer in memory or, with Repair, for one that has lost them. If To is this
-// member itself, they are to be applied.
+// Fetch asks the caller to read entries from the log on disk, starting at From, up to MaxBytes of payload but at least
+// one entry. To is the peer that needs them, either because it lags or, if Repair is set, because its own copies are
+// damaged. If To is this member, the entries are read in order to be applied.
 type Fetch struct {
 	To       MemberID
 	From     Index
@@ -216,21 +225,21 @@ type Fetch struct {
 	Repair   bool
 }
 
-// Install makes the store switch to a received snapshot. After that the log restarts there (a Batch has the same
-// LogStart). If KeepLog is set, the log continues after the snapshot instead. It is then compacted there once every
-// batch handed out so far is durable.
+// Install asks the caller to switch the store to a received snapshot. The log then restarts after the snapshot, through
+// a Batch with the same LogStart. If KeepLog is set, the entries after the snapshot are kept instead, and the caller
+// compacts the log up to the snapshot once all batches submitted so far are durable.
 type Install struct {
 	LogStart LogStart
 	KeepLog  bool
 }
 
-// Output is the work that is to be done now. The zero Output means that there is none. The caller must not block on any
-// of the effects. Replica.Pump in package replica starts them, and explains their order.
+// Output is the pending work that Take returns. A zero Output means that there is nothing to do. The caller must not
+// block on any of the work. Replica.Pump in package replica starts it, and documents the required order.
 //
-// MessagesAfterPersist also wait for all earlier batches, even if Persist is empty: the ack of a repeated append adds
-// no entry, but the entries that it covers may still be on their way to the disk.
+// MessagesAfterPersist must also wait for all earlier batches, even if Persist is empty. For example, a duplicate
+// append adds no entries, but the entries that its ack covers may not have reached the disk yet.
 type Output struct {
-	Persist              Batch     // to the log writer, which answers with Persisted
+	Persist              Batch     // pass to the log writer, then call Persisted
 	Messages             []Message // may be sent before Persist is durable
 	MessagesAfterPersist []Message // to be sent only after Persist is durable
 	Install              *Install  // switch the store to the received snapshot before Persist and Commit
@@ -238,9 +247,10 @@ type Output struct {
 	Reads                []ReadGrant
 	Accepted             []Accepted
 	Refused              []Refused
-	Fetches              []Fetch    // read from the log, answer with Fetched
-	Snapshots            []MemberID // start a snapshot stream to each, answer with SnapshotSent
-	// A peer reports that this member was removed from the cluster, or it led its own removal.
+	Fetches              []Fetch    // read from the log, then call Fetched
+	Snapshots            []MemberID // stream a snapshot to each, then call SnapshotSent
+	// Removed is set if a peer reported that this member was removed from the cluster, or if this member committed its
+	// own removal as the leader.
 	Removed bool
 	Events  []Event // state changes, for logs, metrics and golden tests
 }
@@ -248,10 +258,9 @@ type Output struct {
 // Event is a change of the core's state. String returns one line of stable text.
 type Event interface{ String() string }
 
-// CarriesData reports whether a message is of a kind that holds entries or proposals. A transport must not let other
-// messages wait behind these, and should deliver these in the order in which they were sent. A heartbeat behind
-// megabytes of entries would arrive after the election timeout, and an append that overtakes its predecessor is
-// rejected.
+// CarriesData reports whether the message type holds entries or proposals. A transport must not queue other messages
+// behind data messages, because a heartbeat that waits behind megabytes of entries would arrive after the election
+// timeout. It should deliver data messages in order, because an append that overtakes its predecessor is rejected.
 func (m *Message) CarriesData() bool {
 	switch m.Body.(type) {
 	case Append, Forward, RepairReply:

@@ -2,8 +2,8 @@ package raft
 
 import "fmt"
 
-// BootstrapBatch returns the first batch of a new cluster, which its first member writes into its empty log: term 1
-// with a vote for itself, and one committed entry that makes it the only voter.
+// BootstrapBatch returns the batch that the first member of a new cluster writes to its empty log. The batch records
+// term 1, the member's vote for itself, and one committed entry that makes the member the only voter.
 func BootstrapBatch(m Member) Batch {
 	e := Entry{Index: 1, Term: 1, Kind: EntryMembership, Payload: onlyVoter(m).AppendTo(nil)}
 	e.Seal()
@@ -15,10 +15,12 @@ func onlyVoter(m Member) Membership {
 	return Membership{Members: []Member{m}}
 }
 
-// NewCluster returns where the log of a stopped member begins when it leaves its cluster with all its data: after one
-// more entry, which makes m the only voter, in a term above any in the log. The whole log before it counts as
-// committed, since its last entries may be acknowledged writes. An error matches ErrMalformed: the log is empty or has
-// lost entries.
+// NewCluster turns the log of a stopped member into the start of a new single-member cluster that keeps all the data,
+// like etcd's --force-new-cluster. The returned LogStart lies one index after the end of the old log, has a higher term
+// than the member has seen, and makes m the only voter. The whole old log counts as committed, because its last entries
+// may be acknowledged writes.
+//
+// If the log is empty or has lost entries, NewCluster returns an error that matches ErrMalformed.
 func NewCluster(found Restored, m Member) (LogStart, error) {
 	for _, e := range found.Entries {
 		if e.Lost() {

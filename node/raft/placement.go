@@ -6,17 +6,18 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// A leader with a slow disk, link or processor slows down the clients of all members. But if all members are slow, an
-// election only makes things worse. So a leader gives up its role by itself only to a member that is clearly better
-// off.
+// This file moves leadership away from a slow member. A leader with a slow disk, network link or CPU slows down the
+// clients of all members. However, if all members are slow, an election only makes things worse, so a leader gives up
+// leadership only to a member that is clearly faster.
 //
-// Each member knows its delay: the ticks that a write would wait for this member's disk and links if it led. Followers
-// report theirs with each heartbeat. At every tick the leader adds up, for each of them,
+// Each member tracks its delay: the number of ticks that a write would wait for this member's disk and links if it were
+// the leader. Followers report their delay in heartbeat replies. For each follower, the leader keeps a running sum
+// called the follower's advantage, to which every tick adds
 //
-//	its own delay - 3 × the follower's delay - a tenth of an election timeout
+//	the leader's delay - 3 × the follower's delay - a tenth of an election timeout
 //
-// and it transfers leadership when that sum is large enough. The greater the difference, the sooner that happens. With
-// the default timeouts:
+// The leader transfers leadership when the advantage reaches a threshold, so a larger difference leads to an earlier
+// transfer. With the default timeouts:
 //
 //	leader               followers            transfer
 //	disk frozen          healthy              after 2 s
@@ -25,46 +26,48 @@ import (
 //	one sync of 1 s      healthy              none: the sum shrinks again
 //	syncs of 1.6 s       syncs of 1.6 s       none
 //
-// A delay may come with the role, as on a link which the leader's own appends fill. It would then drive leadership
-// round the cluster for ever. So a member that has given up leadership goes on reporting that delay for a while.
+// Being the leader can itself cause a delay, for example when the leader's appends saturate its link. Leadership would
+// then circle through the cluster forever. To prevent this, a member that has given up leadership keeps reporting its
+// former delay for a while.
 
 const (
-	// delayFactor is how many times shorter the delay of a member must be for it to be clearly better off.
+	// delayFactor is how many times shorter a follower's delay must be for the follower to gain advantage.
 	delayFactor = 3
-	// quorumDelayFactor is how many times shorter the delays of a whole quorum must be, see fasterPeersAreQuorum.
+	// quorumDelayFactor is how many times shorter the delays of a whole quorum must be. See fasterPeersAreQuorum.
 	quorumDelayFactor = 2
-	// allowanceDivisor gives the part of an election timeout that a leader may always delay writes. The allowance also
-	// makes the sum shrink while the leader is fast, so that occasional slow writes do not add up.
+	// A leader may always delay writes by an election timeout divided by allowanceDivisor. This allowance also makes
+	// the advantage shrink while the leader is fast, so that occasional slow writes do not add up.
 	allowanceDivisor = 10
-	// resignedElections is for how many election timeouts a member reports the delay with which it gave up leadership:
-	// five minutes with the default timeouts.
+	// resignedElections is the number of election timeouts for which a former leader keeps reporting the delay that
+	// made it give up leadership. This is five minutes with the default timeouts.
 	resignedElections = 300
-	// maxWaitElections is for how many further election timeouts a member waits at most for a slow disk or link.
+	// maxWaitElections is the maximum number of extra election timeouts that a member waits for a slow disk or link.
 	maxWaitElections = 3
-	// maxDelay bounds a reported delay, so that no value from a peer overflows the sums.
+	// maxDelay is the largest delay that a peer may report, so that the sums cannot overflow.
 	maxDelay = 1 << 20
 )
 
-// placement holds the parts of this member's delay that its log writer does not show.
+// placement holds the components of this member's delay other than the latency of its log writes.
 type placement struct {
 	reported      int    // see ReportDelay
 	resignedDelay int    // the delay with which this member last gave up leadership
-	resignedUntil uint64 // the tick until which it reports that delay
+	resignedUntil uint64 // the tick until which the member reports resignedDelay
 }
 
-// ReportDelay reports for how many ticks this member would delay a write as the leader, apart from writing its log:
-// usually the round trip to the nearest quorum. The value holds until the next call. It has no effect on safety.
+// ReportDelay sets the number of ticks by which this member would delay a write as the leader, not counting its own log
+// write. This is usually the round-trip time to the nearest quorum. The value applies until the next call, and has no
+// effect on safety.
 func (c *Core) ReportDelay(ticks int) { c.placement.reported = ticks }
 
 // leaderDelay returns the delay that this leader causes at the moment.
 func (c *Core) leaderDelay() int { return c.placement.reported + c.writer.waitTicks(c.now) }
 
-// followerDelay returns the delay that a follower reports. Unlike leaderDelay it counts a slow write until a faster
-// write has followed, so that a slow disk does not seem fast between two writes.
+// followerDelay returns the delay that a follower reports. Unlike leaderDelay, it keeps counting a slow write until a
+// faster write completes, so that a slow disk does not appear fast between two writes.
 func (c *Core) followerDelay() int {
 	delay := c.placement.reported + max(c.writer.waitTicks(c.now), c.writer.lastTicks)
 	if !c.intact() {
-		delay += c.cfg.ElectionTicks // it cannot lead before its repair, but it still votes and acknowledges
+		delay += c.cfg.ElectionTicks // a damaged member cannot lead until it is repaired
 	}
 	if c.now < c.placement.resignedUntil {
 		delay = max(delay, c.placement.resignedDelay)
@@ -72,8 +75,8 @@ func (c *Core) followerDelay() int {
 	return min(delay, maxDelay)
 }
 
-// compareDelays adds one tick to the advantage of each peer. A tick adds at most an election timeout, so that a member
-// which recovers from a common stall a moment earlier than the leader does not take over.
+// compareDelays updates each peer's advantage for one tick. The gain per tick is capped at one election timeout.
+// Otherwise, after a stall of all members, a peer that recovers a moment before the leader would take over.
 func (c *Core) compareDelays() {
 	allowance := max(1, c.cfg.ElectionTicks/allowanceDivisor)
 	for _, p := range c.peers {
@@ -82,14 +85,15 @@ func (c *Core) compareDelays() {
 	}
 }
 
-// clearAdvantage returns the sum at which a peer is clearly better off. A frozen disk reaches it after two election
-// timeouts.
+// clearAdvantage returns the advantage at which a peer counts as clearly faster. If the leader's disk is frozen, peers
+// reach it after two election timeouts.
 //
 // With an election timeout of E ticks, the gain of each tick grows from 0 to about E during the first timeout, which
 // adds up to E²/2. During the second timeout it stays at its bound E, which adds E².
 func (c *Core) clearAdvantage() int { return 3 * c.cfg.ElectionTicks * c.cfg.ElectionTicks / 2 }
 
-// yieldLeadership starts a transfer if another member is clearly better off than this leader.
+// yieldLeadership starts a leadership transfer if this leader is out of disk space, or if another member is clearly
+// faster.
 func (c *Core) yieldLeadership() {
 	target := c.bestTransferTarget()
 	if target == nil || !target.ready() || target.space.Out {
@@ -101,7 +105,7 @@ func (c *Core) yieldLeadership() {
 	case c.space.Out:
 		c.startTransfer(target, fmt.Sprintf("it is %v", c.space))
 	case c.isClearlyFaster(target) && c.fasterPeersAreQuorum():
-		// The bound lets this member take over again from a leader that is much worse off.
+		// Cap the reported delay, so that this member can still take over from a much slower leader.
 		c.placement.resignedDelay = min(delay, c.cfg.ElectionTicks/2)
 		c.placement.resignedUntil = c.now + uint64(resignedElections*c.cfg.ElectionTicks)
 		c.yielding = true
@@ -120,9 +124,9 @@ func (c *Core) isClearlyFaster(p *progress) bool {
 	return p.advantage >= c.clearAdvantage() && p.match >= c.commit
 }
 
-// fasterPeersAreQuorum reports whether a quorum has at most half of this leader's delay. Otherwise the next leader
-// would wait just as long for votes and acknowledgements. With a frozen disk in every quorum there would be no leader
-// at all, while this leader can still confirm reads and renewals.
+// fasterPeersAreQuorum reports whether the peers with at most half of this leader's delay form a quorum. If they do
+// not, the next leader would wait just as long for votes and acks. If every quorum includes a frozen disk, no new
+// leader could be elected at all, whereas this leader can still confirm reads and lease renewals.
 func (c *Core) fasterPeersAreQuorum() bool {
 	faster := map[MemberID]bool{}
 	for _, p := range c.peers {
@@ -131,11 +135,12 @@ func (c *Core) fasterPeersAreQuorum() bool {
 	return quorum.Vote(c.voters, faster) == quorum.Won
 }
 
-// extensionFor returns by how many ticks a timeout is extended for answers with this delay.
+// extensionFor returns the number of ticks by which to extend a timeout when replies have the given delay.
 func (c *Core) extensionFor(delay int) int { return min(2*delay, maxWaitElections*c.cfg.ElectionTicks) }
 
-// campaignExtension lets faster members campaign first, and lets a campaign last until its votes can arrive. It does
-// not delay the moment at which a follower gives up on its leader.
+// campaignExtension returns the number of ticks that a slow member adds to its election timeout. This lets faster
+// members campaign first, and keeps a campaign open until its votes can arrive. The extension does not apply while the
+// member has a leader, so it does not delay the detection of a leader failure.
 func (c *Core) campaignExtension() int {
 	if c.leader != 0 {
 		return 0
@@ -143,8 +148,8 @@ func (c *Core) campaignExtension() int {
 	return c.extensionFor(c.placement.reported)
 }
 
-// checkQuorumExtension keeps a leader from stepping down over late answers while even the fastest of its possible
-// successors reports a delay. It is 0 in other roles.
+// checkQuorumExtension returns the number of ticks that a leader adds to its CheckQuorum period. If even the fastest
+// possible successor reports a delay, late replies are no reason to step down. It returns 0 on other members.
 func (c *Core) checkQuorumExtension() int {
 	fastest := -1
 	for _, p := range c.peers {

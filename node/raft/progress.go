@@ -1,9 +1,9 @@
 package raft
 
-// Mode is the way in which a leader replicates to one peer.
+// Mode is the leader's replication state for one peer, like StateProbe, StateReplicate and StateSnapshot in etcd.
 //
-// A new leader does not know where a peer's log agrees with its own, and all that it streams from a wrong index is
-// rejected. So it probes first:
+// A new leader does not know up to which index a peer's log agrees with its own, and everything that it streams from a
+// wrong index is rejected. The leader therefore probes first. The transitions are:
 //
 //	probe          -> stream      the peer acknowledges an append
 //	stream         -> probe       the peer rejects an append, is unreachable or has restarted
@@ -15,38 +15,38 @@ type Mode uint8
 const (
 	// ModeProbe sends one append at a time until the logs are known to agree.
 	ModeProbe Mode = iota
-	// ModeStream sends appends ahead of the acks, within the limits on appends in flight.
+	// ModeStream sends appends without waiting for acks, within the limits on in-flight appends.
 	ModeStream
 	// ModeSnapshot waits for a snapshot to reach the peer.
 	ModeSnapshot
 )
 
-// String returns the name of the mode, as in status.
+// String returns the name of the mode, as shown in the member status.
 func (m Mode) String() string { return [...]string{"probe", "stream", "snapshot"}[m] }
 
 // progress is the leader's view of one other member.
 //
-// match is a fact: the peer has acknowledged everything up to it. next is a guess at what to send, and always above
-// match. Only match counts for a commit, so a wrong guess costs nothing but messages.
+// The peer has acknowledged all entries up to match. next is the leader's guess at the next entry to send, and is
+// always greater than match. Only match counts toward a commit, so a wrong guess costs only extra messages.
 type progress struct {
 	id             MemberID
 	match, next    Index
 	mode           Mode
-	active         bool  // has answered since the last CheckQuorum
-	activeBefore   bool  // has answered in the period before that
-	probeSent      bool  // probe: an append was sent and not answered
-	fetching       bool  // entries for it are being read from the log
-	transferFailed bool  // leadership was transferred to it, and it did not take over
-	sentCommit     Index // commit index that was sent last
+	active         bool  // the peer has replied since the last CheckQuorum
+	activeBefore   bool  // the peer replied in the CheckQuorum period before that
+	probeSent      bool  // in ModeProbe: an append was sent and is not answered yet
+	fetching       bool  // entries for the peer are being read from disk
+	transferFailed bool  // a leadership transfer to the peer was aborted
+	sentCommit     Index // the last commit index sent to the peer
 	readAck        uint64
-	space          Space // free space of its disk, as last reported
-	spaceReported  bool  // it has reported its space in this term
-	delay          int   // as last reported, see placement.go
-	advantage      int   // over this leader, see compareDelays
+	space          Space // free space on the peer's disk, as last reported
+	spaceReported  bool  // the peer has reported its free space in this term
+	delay          int   // the peer's last reported delay; see placement.go
+	advantage      int   // how much faster than the leader the peer has been; see compareDelays
 
-	divergence       Divergence       // where its state was found to differ, in its current incarnation
+	divergence       Divergence       // set if the peer's store has diverged in its current run
 	matchAtHeartbeat Index            // match at the last heartbeat tick
-	inflight         []inflightAppend // in order of index; stream only
+	inflight         []inflightAppend // in index order; used only in ModeStream
 	inflightBytes    int
 }
 
@@ -59,16 +59,17 @@ type inflightAppend struct {
 // differs reports whether the peer's state was found to differ from the majority's.
 func (p *progress) differs() bool { return p.divergence.Index != 0 }
 
-// ready reports whether the peer is alive and has reported its free space in this term. Before the first report, a peer
-// with a full disk would look like a good target for a transfer.
+// ready reports whether the peer is alive and has reported its free space in this term. Without that report, a peer
+// with a full disk would look like a good target for a leadership transfer.
 func (p *progress) ready() bool { return p.spaceReported && p.alive() }
 
-// alive reports whether the peer has answered in the current or the last period of CheckQuorum. With active alone, all
-// peers would seem to be down just after each check.
+// alive reports whether the peer has replied in the current or the previous CheckQuorum period. If only the current
+// period counted, all peers would appear to be down right after each check.
 func (p *progress) alive() bool { return p.active || p.activeBefore }
 
-// replicating reports whether the peer is alive, has acknowledged an append of this leader, and has not been reported
-// unreachable since. Unlike alive, it ends as soon as the peer's process does, and a new leader does not assume it.
+// replicating reports whether the peer is alive, has acknowledged an append from this leader, and has not been reported
+// unreachable since. Unlike alive, it becomes false as soon as the peer's process exits, and it starts out false on a
+// new leader.
 func (p *progress) replicating() bool { return p.alive() && p.mode == ModeStream }
 
 func (p *progress) becomeProbe(next Index) {
@@ -77,8 +78,8 @@ func (p *progress) becomeProbe(next Index) {
 	p.inflight, p.inflightBytes = p.inflight[:0], 0
 }
 
-// reset resets what the peer has acknowledged and reported, because it runs another incarnation. The next probe begins
-// where the stream was.
+// reset forgets what the peer has acknowledged and reported, because the peer has restarted. The next probe starts at
+// the current p.next.
 func (p *progress) reset() {
 	p.match = 0
 	p.matchAtHeartbeat = 0
@@ -111,7 +112,7 @@ func (p *progress) sent(entries []Entry) {
 	}
 }
 
-// acked records that the peer holds everything up to match. It reports whether this is new.
+// acked records that the peer holds all entries up to match. It reports whether p.match has advanced.
 func (p *progress) acked(match Index) bool {
 	n := 0
 	for n < len(p.inflight) && p.inflight[n].last <= match {
@@ -121,7 +122,7 @@ func (p *progress) acked(match Index) bool {
 
 	p.inflight = append(p.inflight[:0], p.inflight[n:]...)
 	p.next = max(p.next, match+1)
-	// Acks may be duplicated or reordered, and a late ack takes nothing back.
+	// Acks may be duplicated or reordered, so a late ack must not lower p.match.
 	if match <= p.match {
 		return false
 	}

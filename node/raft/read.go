@@ -6,29 +6,30 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// A linearizable read must see every write that was acknowledged before it began. A leader cannot just read its store:
-// it may have been deposed without noticing, and its successor may have committed more. ReadIndex (thesis §6.4) solves
-// this without a log entry or a clock. The leader notes its commit index, and then sends heartbeats. If a quorum
-// answers in its term, no later leader had been elected when it noted the index. The read is served once the store has
-// applied that index, for which package replica waits.
+// A linearizable read must see every write that was acknowledged before the read began. A leader cannot simply read its
+// store, because it may have been deposed without noticing, and its successor may have committed more entries.
+// ReadIndex (thesis §6.4) solves this without a log entry or a clock. The leader records its commit index and then
+// sends a round of heartbeats. If a quorum replies in the leader's term, no newer leader existed when the index was
+// recorded. Package replica then waits until the store has applied that index, and serves the read.
 
-// readRound is one confirmation of leadership (thesis §6.4). Its reads may be served at index once a quorum has
-// answered this round or a later round.
+// readRound is one round of heartbeats that confirms leadership (thesis §6.4). Its reads may be served at index once a
+// quorum has answered this round or a later round.
 type readRound struct {
 	number uint64
 	index  Index
 	reads  []pendingRead
 }
 
-// pendingRead is a read of this member (from is 0) or a ReadRequest of a follower.
+// pendingRead is a local read (from is 0) or a follower's ReadRequest. For a follower, incarnation identifies the run
+// of the follower's process that sent the request. ref is the request ID.
 type pendingRead struct {
 	from        MemberID
 	incarnation Incarnation
 	ref         uint64
 }
 
-// Read requests a linearizable read index for this member's clients. A follower requests it from the leader. The answer
-// is a ReadGrant or a Refused with the same ref.
+// Read requests a linearizable read index for this member's clients. A follower forwards the request to the leader. The
+// result is reported in Output.Reads or Output.Refused, under the request ID ref.
 func (c *Core) Read(ref uint64) {
 	switch {
 	case c.role == RoleLeader:
@@ -49,8 +50,8 @@ func (c *Core) handleReadRequest(m Message, req ReadRequest) {
 	c.newReads = append(c.newReads, pendingRead{from: m.From, incarnation: m.FromIncarnation, ref: req.Ref})
 }
 
-// startReadRound starts one round for all reads since the last Take. Reads wait until the no-op of the term is
-// committed: before that the leader does not know the commit index.
+// startReadRound starts one round for all reads since the last Take. Reads wait until the leader's no-op is committed,
+// because the leader does not know the true commit index before that.
 //
 // For example, A commits entry 7, answers the client and fails. The new leader B holds 7, but its commit index is still
 // 6. A read at 6 would miss the acknowledged write.
@@ -59,8 +60,8 @@ func (c *Core) startReadRound() {
 		return
 	}
 
-	// New reads never join a round in flight, and no number is used twice. The answers to an earlier round may have
-	// been sent before another leader was elected and acknowledged a write that these reads must see.
+	// New reads never join a round that is in flight, and round numbers are never reused. Replies to an earlier round
+	// may have been sent before another leader was elected and acknowledged a write that the new reads must see.
 	c.readSeq++
 	c.rounds = append(c.rounds, readRound{number: c.readSeq, index: c.commit, reads: c.newReads})
 	c.newReads = nil
@@ -70,7 +71,7 @@ func (c *Core) startReadRound() {
 		}
 	}
 
-	// If this leader is the only voter, it is a quorum by itself, and has no answer to wait for.
+	// If this leader is the only voter, it is a quorum by itself and the round is confirmed immediately.
 	c.confirmRounds()
 }
 
@@ -82,7 +83,7 @@ func (c *Core) newestRound() uint64 {
 	return c.rounds[len(c.rounds)-1].number
 }
 
-// confirmRounds grants the reads of every round that a quorum of the configuration in force has answered.
+// confirmRounds grants the reads of every round that a quorum of the current voters has answered.
 func (c *Core) confirmRounds() {
 	confirmed := quorum.Reached(c.voters, func(id MemberID) uint64 {
 		if id == c.cfg.ID {
@@ -102,12 +103,12 @@ func (c *Core) confirmRounds() {
 	c.rounds = slices.Delete(c.rounds, 0, n)
 }
 
-// answerRead grants a read at an index or, with a reason, refuses it.
+// answerRead grants the read at index, or rejects it if reason is set.
 func (c *Core) answerRead(r pendingRead, index Index, reason Refusal) {
 	switch {
 	case r.from != 0:
 		m := c.message(r.from, ReadReply{Ref: r.ref, Index: index, Reason: reason})
-		// The reply is for the incarnation that asked: after a restart the follower uses the same refs for other reads.
+		// Address the incarnation that asked, because a restarted follower reuses the same refs for other reads.
 		m.ToIncarnation = r.incarnation
 		c.out.Messages = append(c.out.Messages, m)
 	case reason != NotRefused:
@@ -124,7 +125,7 @@ func (c *Core) handleReadReply(r ReadReply) {
 	}
 }
 
-// refuseRemoteReads refuses reads that were sent to a leader which may never answer.
+// refuseRemoteReads rejects the reads that were forwarded to a leader that may never answer.
 func (c *Core) refuseRemoteReads() {
 	for _, ref := range c.remoteReads {
 		c.refuse(ref, RefusedNoLeader)

@@ -5,45 +5,48 @@ import (
 	"slices"
 )
 
-// Raft assumes that a disk keeps what it has synced. If an entry is damaged nevertheless, truncating the log there
-// would be unsafe:
+// This file repairs damaged log entries and stores with data from peers. Raft assumes that a disk keeps what it has
+// synced. If an entry is damaged anyway, it would be unsafe to truncate the log at that entry (3@1 is the entry with
+// index 3 and term 1):
 //
 //	A    1@1 2@1 3@1    has committed 3@1 with B's ack, and is down
 //	B    1@1 ??? 3@1
 //	C    1@1
 //
-// With its log cut to 1@1, B would vote for C, and two committed entries would be overwritten. So B keeps the position
-// of the lost entry, goes on voting as a log that ends at 3@1, and asks its peers for the content.
+// If B truncated its log to 1@1, it would vote for C, and two committed entries would be overwritten. Instead, B keeps
+// the damaged entry as a "lost" entry without content, keeps voting as a member whose log ends at 3@1, and requests the
+// content from its peers.
 
-// maxRepairRun bounds the number of entries that one RepairRequest requests.
+// maxRepairRun is the maximum number of entries in one RepairRequest.
 const maxRepairRun = 1024
 
-// snapshotTimeoutElections is how many election timeouts a member waits for a snapshot before it requests it from the
-// next peer. Once a stream has begun, the member refuses others.
+// snapshotTimeoutElections is the number of election timeouts that a member waits for a snapshot before it asks the
+// next peer. Once one snapshot stream has started, the member rejects other streams.
 const snapshotTimeoutElections = 2
 
-// repair holds what this member's disk has lost, and the repair requests of its peers. Index, term and checksum of a
-// lost entry are known, so everything that only needs positions continues: votes, log matching, and acks up to the
-// commit index. Acks beyond it, applying and leading need the content and wait for it.
+// repair tracks this member's lost entries and the repair requests from its peers. The index, term and checksum of a
+// lost entry are still known, so everything that needs only positions continues to work: votes, log matching, and acks
+// up to the commit index. Acknowledging uncommitted entries, applying entries and leading need the content, and wait
+// for the repair.
 type repair struct {
-	lost     []Index // ascending; the content is unknown, or not durable here yet
-	unknown  []Entry // ascending; the Lost entries, whose content is unknown. They may be older than the log in memory
-	repairs  []Entry // restored entries that the log writer has not been given yet
-	repaired uint64  // number of restored entries whose content is durable, since the start
+	lost     []Index // lost entries whose content is not durable here yet, ascending
+	unknown  []Entry // lost entries whose content has not arrived yet, ascending; not limited to memlog.entries
+	repairs  []Entry // recovered entries that have not been submitted to the log writer yet
+	repaired uint64  // number of entries that were durably repaired since the core was created
 
 	requestWaitTicks  int // ticks until entries are requested again
 	snapshotWaitTicks int // ticks until a snapshot is requested again
-	entryCursor       int // selects the next peer for a request of entries
-	snapshotCursor    int // selects the next peer for a request of a snapshot
-	// Requests for entries since the last request that restored some, or since compactedOnPeer was set.
+	entryCursor       int // round-robin position for entry requests
+	snapshotCursor    int // round-robin position for snapshot requests
+	// Number of entry requests since the last successful request, or since compactedOnPeer was set.
 	failedRequests  int
-	compactedOnPeer bool // a peer has answered that its log begins after the first lost entry
+	compactedOnPeer bool // some peer has already compacted the first lost entry
 
-	rereading       bool  // entries of this member's own log are being read, to be applied
-	rereadFrom      Index // the first entry of the last such read
+	rereading       bool  // entries are being read back from disk, to be applied
+	rereadFrom      Index // first index of the last successful read
 	rereadWaitTicks int   // ticks until a failed read is tried again
 
-	pendingRequests map[MemberID]RepairRequest // requests of peers that wait for entries from the log
+	pendingRequests map[MemberID]RepairRequest // peers' requests that are waiting for a disk read
 	streaming       map[MemberID]bool          // peers to which a snapshot is being sent
 }
 
@@ -66,16 +69,18 @@ func (c *Core) findLost(restored []Entry) {
 // rebuilding reports whether the store ends before the log begins. It must then be rebuilt from a snapshot.
 func (c *Core) rebuilding() bool { return c.applied < c.log.start.Position.Index }
 
-// awaitsSnapshot reports whether the store is being rebuilt and no snapshot has been accepted for it yet. It becomes
-// false when the core decides to install a snapshot, whereas rebuilding holds until the store has switched.
+// awaitsSnapshot reports whether the store must be rebuilt and no snapshot has been accepted for it yet. It becomes
+// false as soon as the core decides to install a snapshot, whereas rebuilding stays true until the store has switched.
 func (c *Core) awaitsSnapshot() bool { return c.applying < c.log.start.Position.Index }
 
-// intact reports whether this member can read its whole log and its store can apply it. Only then may it lead.
+// intact reports whether this member has no lost entries and its store needs no rebuild. Only an intact member may
+// lead.
 func (c *Core) intact() bool { return len(c.repair.lost) == 0 && !c.rebuilding() }
 
 // firstUnknown returns the index of the first entry whose content is unknown here, or 0 if there is none.
 func (c *Core) firstUnknown() Index { return c.unknownAfter(0) }
 
+// unknownAfter returns the index of the first entry after i whose content is unknown, or 0 if there is none.
 func (c *Core) unknownAfter(i Index) Index {
 	if n, _ := slices.BinarySearchFunc(c.repair.unknown, i+1, compareIndex); n < len(c.repair.unknown) {
 		return c.repair.unknown[n].Index
@@ -83,8 +88,9 @@ func (c *Core) unknownAfter(i Index) Index {
 	return 0
 }
 
-// ackLimit returns up to which index, at most i, this member may acknowledge entries. Above the commit index that it
-// knows, an ack promises content. Committed entries are held by other members, so an ack of them promises nothing new.
+// ackLimit returns the highest index, at most i, that this member may acknowledge. An ack for an uncommitted entry
+// promises that the member has its content, so it must stop before a lost entry. Committed entries are already stored
+// on other members, so acknowledging them is harmless.
 //
 // For example, the log ends at 7 and entry 5 is lost. With commit index 3 the limit is 4: otherwise the leader would
 // commit 5 with one copy too few. With commit index 5 the limit is 7.
@@ -95,15 +101,16 @@ func (c *Core) ackLimit(i Index) Index {
 	return i
 }
 
-// applyLimit returns up to which index entries may be applied: they must be committed, durable here and not lost.
+// applyLimit returns the highest index that may be applied. Entries must be committed, locally durable and not lost.
 //
-// Other members can commit an entry before this member has written it. If it were applied then, a power failure could
-// leave the store at entry 8 and the log at 7. No committed write would be lost. But at the next start, package replica
-// would take that for an interrupted installation of a snapshot, and discard the whole log, so peers that lag would
-// need a snapshot. Log compaction also relies on this limit: it follows the store, and fails beyond the log's end.
+// Other members can commit an entry before this member has written it. If the entry were applied at that point, a power
+// failure could leave the store at entry 8 and the log at entry 7. No committed write would be lost, but at the next
+// start package replica would mistake this state for an interrupted snapshot installation and discard the whole log, so
+// lagging peers would need a snapshot. Log compaction also relies on this limit, because it compacts up to the store's
+// index and fails if that index is beyond the end of the log.
 func (c *Core) applyLimit() Index {
 	if c.awaitsSnapshot() {
-		return c.applying // rebuilding: the store can only go on from a snapshot
+		return c.applying // the store is being rebuilt, and can only continue from a snapshot
 	}
 	upTo := min(c.commit, c.writer.durable)
 	for _, l := range c.repair.lost {
@@ -114,8 +121,8 @@ func (c *Core) applyLimit() Index {
 	return upTo
 }
 
-// tickRepair requests lost entries or a snapshot from the peers in turn. It needs no leader: damaged members do not
-// campaign, so there may be no leader until they are repaired.
+// tickRepair requests lost entries or a snapshot from the peers in turn. Repair must work without a leader, because
+// damaged members do not campaign, so there may be no leader until they are repaired.
 func (c *Core) tickRepair() {
 	r := &c.repair
 	r.rereadWaitTicks--
@@ -129,7 +136,8 @@ func (c *Core) tickRepair() {
 	}
 }
 
-// requestEntries requests the first run of unknown entries from a peer, or from the next peer if peer is 0.
+// requestEntries requests the first run of consecutive unknown entries from peer, or from the next peer in round-robin
+// order if peer is 0.
 func (c *Core) requestEntries(peer MemberID) {
 	r := &c.repair
 	from := c.firstUnknown()
@@ -171,9 +179,10 @@ func (c *Core) requestSnapshot() {
 	}
 }
 
-// snapshotNeeded returns the lowest index at which a snapshot helps, and whether a snapshot is needed. A store that
-// must be rebuilt needs at least the log's start. For a lost entry, copying a whole store is the last resort: some peer
-// has compacted the entry, and every peer has been asked for it and had time to answer.
+// snapshotNeeded returns the lowest index that a useful snapshot must cover, and whether a snapshot is needed at all. A
+// store that must be rebuilt needs a snapshot at the log's start or later. For a lost entry, copying a whole store is
+// the last resort. It is used only after some peer has compacted the entry, and every peer has been asked for the entry
+// and has had time to reply.
 func (c *Core) snapshotNeeded() (Index, bool) {
 	if c.awaitsSnapshot() {
 		return c.log.start.Position.Index, true
@@ -193,8 +202,8 @@ func (c *Core) nextPeer(cursor *int) MemberID {
 	return peers[*cursor%len(peers)]
 }
 
-// others returns all members that this member knows of, in order. The membership in force is not enough: it may be
-// among the lost entries.
+// others returns the sorted IDs of all other members that this member knows of. The current membership is not enough,
+// because a newer membership may be among the lost entries.
 func (c *Core) others() []MemberID {
 	var ids []MemberID
 	for _, in := range c.log.configs {
@@ -212,15 +221,15 @@ func (c *Core) others() []MemberID {
 	return slices.DeleteFunc(ids, func(id MemberID) bool { return id == c.cfg.ID })
 }
 
-// handleRepairRequest answers a peer with the entries of the range that this member holds undamaged, in any role and
-// term. They come from memory or are read from the log.
+// handleRepairRequest replies with the requested entries of which this member has intact copies, from memory or from
+// disk. Members reply in any role and term.
 func (c *Core) handleRepairRequest(m Message, req RepairRequest) {
 	_, reading := c.repair.pendingRequests[m.From]
 	from := max(req.From, c.log.start.Position.Index+1)
 	to := min(req.To, c.log.last.Index)
 	switch {
 	case reading:
-		// The entries for its last request are still being read.
+		// The entries for the peer's previous request are still being read.
 	case from <= to && from < c.log.firstInMemory():
 		c.repair.pendingRequests[m.From] = req
 		c.out.Fetches = append(c.out.Fetches, Fetch{
@@ -254,8 +263,8 @@ func (c *Core) replyRepair(to MemberID, req RepairRequest, held []Entry) {
 	c.send(to, reply)
 }
 
-// handleRepairReply restores lost entries from a reply, and requests further entries from the same peer as long as it
-// has some.
+// handleRepairReply restores lost entries from the reply. As long as the peer supplies useful entries, it requests the
+// next run from the same peer.
 func (c *Core) handleRepairReply(from MemberID, reply RepairReply) {
 	first := c.firstUnknown()
 	switch {
@@ -263,14 +272,14 @@ func (c *Core) handleRepairReply(from MemberID, reply RepairReply) {
 	case c.repairEntries(reply.Entries):
 		c.requestEntries(from)
 	case reply.First > first && !c.repair.compactedOnPeer:
-		// A snapshot may be requested after the other peers have been asked once more, since they may have been down
-		// before.
+		// The peer has compacted the entry. Ask the other peers once more before falling back to a snapshot, because
+		// they may have been down earlier.
 		c.repair.compactedOnPeer, c.repair.failedRequests = true, 1
 	}
 }
 
-// repairEntries restores the content of lost entries, from any sender: their indexes, terms and checksums are known,
-// and entries that do not match are ignored.
+// repairEntries restores lost entries from the given entries, and reports whether it restored any. The sender does not
+// matter, because entries whose index, term and checksum do not match are ignored.
 func (c *Core) repairEntries(entries []Entry) bool {
 	if len(c.repair.lost) == 0 {
 		return false
@@ -325,7 +334,7 @@ func (c *Core) countRepaired(entries []Entry) {
 	}
 }
 
-// forgetLost drops the lost entries of a range, which is no longer part of the log.
+// forgetLost stops tracking the lost entries in the range [from, to], which is no longer part of the log.
 func (c *Core) forgetLost(from, to Index) {
 	within := func(i Index) bool { return i >= from && i <= to }
 	c.repair.lost = slices.DeleteFunc(c.repair.lost, within)
@@ -333,9 +342,10 @@ func (c *Core) forgetLost(from, to Index) {
 	c.repair.repairs = slices.DeleteFunc(c.repair.repairs, func(e Entry) bool { return within(e.Index) })
 }
 
-// handleSnapshotRequest sends a snapshot of this member's state to a peer, in any role and term, since it holds only
-// committed state. If this member has not applied enough, the request may have raised its commit index, and the peer
-// asks again. A leader raises its commit index by its own count only.
+// handleSnapshotRequest sends a snapshot of this member's state to a peer. Any role and term will do, because a
+// snapshot contains only committed state. If this member has not applied enough entries yet, it sends nothing and the
+// peer asks again later; req.Committed may let it catch up in the meantime. A leader ignores req.Committed, because it
+// advances its commit index only by counting acks.
 func (c *Core) handleSnapshotRequest(from MemberID, req SnapshotRequest) {
 	if c.role != RoleLeader && c.log.holds(req.Committed) {
 		c.advanceCommit(req.Committed.Index)
@@ -353,8 +363,8 @@ func (c *Core) sendSnapshot(to MemberID) {
 	}
 }
 
-// reread reads entries from the log that are to be applied and are not in memory: after a start, or because the store
-// was rebuilt. At most two reads are being applied at a time, which bounds the memory that they take.
+// reread fetches entries from disk that must be applied but are not in memory, which happens after a restart or after
+// the store was rebuilt. To limit memory use, at most two fetched batches are being applied at a time.
 func (c *Core) reread() {
 	r := &c.repair
 	earlierReadsApplied := c.applied+1 >= r.rereadFrom
@@ -364,7 +374,7 @@ func (c *Core) reread() {
 	}
 }
 
-// handleReread hands out the entries that were read, unless a snapshot has overtaken them.
+// handleReread passes the fetched entries to the applier, unless a snapshot has made them obsolete.
 func (c *Core) handleReread(s Span) {
 	c.repair.rereading = false
 	n := 0

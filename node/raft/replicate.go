@@ -6,7 +6,7 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// append adds one new entry of this leader to the end of the log.
+// append adds a new entry to the leader's log and returns its position.
 func (c *Core) append(kind EntryKind, payload []byte) Position {
 	e := Entry{Index: c.log.last.Index + 1, Term: c.hard.Term, Kind: kind, Payload: payload}
 	e.Seal()
@@ -20,8 +20,8 @@ func (c *Core) append(kind EntryKind, payload []byte) Position {
 	return e.Position()
 }
 
-// Propose submits commands of this member's clients. A leader appends them to its log; any other member forwards them
-// to the leader. Each command that is refused is reported as a Refused with its ref.
+// Propose submits commands from this member's clients. A leader appends them to its log, and any other member forwards
+// them to the leader. Rejected commands are reported in Output.Refused.
 func (c *Core) Propose(ps []Proposal) {
 	if c.role != RoleLeader && c.leader != 0 {
 		c.forward(ps)
@@ -34,9 +34,9 @@ func (c *Core) Propose(ps []Proposal) {
 	}
 }
 
-// maxForwardBytes bounds the payloads of a Forward with several proposals. The leader reserves memory for a whole
-// message while it arrives. If a member fails in the middle of a message, enough must be left for the messages of the
-// others.
+// maxForwardBytes limits the total payload of a Forward with several proposals. The leader reserves memory for a whole
+// message while receiving it. If the sender fails in the middle of a message, enough memory must remain for messages
+// from other members.
 const maxForwardBytes = 1 << 20
 
 // forward sends proposals to the leader.
@@ -51,26 +51,26 @@ func (c *Core) forward(ps []Proposal) {
 	}
 }
 
-// Backlogged reports whether too many committed entries wait for the applier. They are in memory, so meanwhile this
-// member takes no further entries: as leader it refuses proposals as busy, and as follower it ignores appends as if
-// they were lost. When the backlog ends, it requests them again.
+// Backlogged tells the core whether too many committed entries are waiting for the applier. Those entries occupy
+// memory, so the member accepts no new entries during a backlog. A leader rejects proposals as busy, and a follower
+// ignores appends as if they were lost. When the backlog ends, the follower asks the leader to resend them.
 func (c *Core) Backlogged(backlogged bool) {
 	c.backlogged = backlogged
 	if backlogged || c.lastIgnored == (Position{}) {
 		return
 	}
 
-	// The leader would detect the loss with the same result (detectLostAppends), but only after one or two heartbeat
-	// intervals, in which the applier runs out of work.
+	// The leader would also detect the ignored appends (see detectLostAppends), but only after one or two heartbeat
+	// intervals, during which the applier would run out of work.
 	if c.role == RoleFollower && c.leader != 0 && c.lastIgnored.Index > c.log.last.Index {
 		c.rejectAppend(c.leader, c.lastIgnored)
 	}
 	c.lastIgnored = Position{}
 }
 
-// accept appends a proposal to the log, or returns the reason why it is refused.
+// accept appends the proposal to the log, or returns the reason for rejecting it.
 func (c *Core) accept(p Proposal) Refusal {
-	// The size of p does not count. Otherwise small proposals could keep a large proposal out for ever.
+	// The size of p itself is not counted. Otherwise a stream of small proposals could starve a large proposal.
 	busy := c.backlogged || c.uncommitted >= c.cfg.MaxUncommittedBytes
 	switch {
 	case c.role != RoleLeader:
@@ -89,7 +89,7 @@ func (c *Core) accept(p Proposal) Refusal {
 	return NotRefused
 }
 
-// handleForward handles proposals that a follower has forwarded. Every refusal is reported to the follower.
+// handleForward handles proposals forwarded by a follower, and reports all rejections back to that follower.
 func (c *Core) handleForward(m Message, f Forward) {
 	refused := map[Refusal][]uint64{}
 	for _, p := range f.Proposals {
@@ -102,7 +102,7 @@ func (c *Core) handleForward(m Message, f Forward) {
 		}
 	}
 
-	// The random order of a range over the map would make the output differ between runs.
+	// Iterate in a fixed order, because ranging over the map would make the output nondeterministic.
 	for reason := NotRefused; reason <= RefusedNoSpace; reason++ {
 		if refs := refused[reason]; len(refs) > 0 {
 			c.send(m.From, ForwardRefused{Refs: refs, Reason: reason})
@@ -110,7 +110,7 @@ func (c *Core) handleForward(m Message, f Forward) {
 	}
 }
 
-// replicate sends a peer the entries that it lacks, within the limits on appends in flight.
+// replicate sends the peer the entries that it lacks, within the limits on in-flight appends.
 func (c *Core) replicate(p *progress) {
 	for !p.isPaused(&c.cfg) && !c.peerLacksSpace(p) {
 		if p.mode == ModeStream && p.next > c.log.last.Index {
@@ -145,7 +145,7 @@ func (c *Core) sendAppend(p *progress) bool {
 	return true
 }
 
-// maxProbeBytes bounds the payload of a probe, which is wasted if the peer rejects it.
+// maxProbeBytes limits the payload of a probe, because the payload is wasted if the peer rejects the probe.
 const maxProbeBytes = 64 << 10
 
 // appendBytes returns the limit for the payload of the next append to a peer.
@@ -169,8 +169,8 @@ func (c *Core) fetch(p *progress) {
 	}
 }
 
-// Fetched answers a Fetch with entries that were read from the log. There may be fewer than requested; none means that
-// the log no longer has them.
+// Fetched delivers the entries that were read from disk for f. There may be fewer than requested, and an empty span
+// means that the log no longer has them.
 func (c *Core) Fetched(f Fetch, s Span) {
 	switch {
 	case f.To == c.cfg.ID:
@@ -182,8 +182,8 @@ func (c *Core) Fetched(f Fetch, s Span) {
 	}
 }
 
-// handleFetched sends entries that were read from the log, unless the peer needs other entries by now. The core has run
-// on during the read, so the role, the peer's progress and the log are all checked again.
+// handleFetched sends entries that were read from disk to a peer, if the peer still needs them. The core kept running
+// during the read, so the role, the peer's progress and the log must all be checked again.
 func (c *Core) handleFetched(to MemberID, s Span) {
 	p := c.peer(to)
 	if c.role != RoleLeader || p == nil || !p.fetching {
@@ -195,14 +195,14 @@ func (c *Core) handleFetched(to MemberID, s Span) {
 	case len(s.Entries) == 0 && p.next < c.log.firstInMemory():
 		c.startSnapshot(p)
 	case len(s.Entries) == 0:
-		// What the peer needs is in memory by now.
+		// The entries that the peer needs now are in memory.
 	case p.next == s.Prev.Index+1 && c.log.holdsSpan(s) && !p.isPaused(&c.cfg):
 		c.sendEntries(p, s)
 	}
 }
 
-// startSnapshot requests a snapshot stream to a peer. Preparing a snapshot is expensive, so it waits until the peer
-// answers; this is checked again at every heartbeat.
+// startSnapshot requests a snapshot stream to the peer. Preparing a snapshot is expensive, so nothing is sent to an
+// unresponsive peer. The leader checks again at every heartbeat.
 func (c *Core) startSnapshot(p *progress) {
 	switch {
 	case p.mode == ModeSnapshot:
@@ -216,8 +216,9 @@ func (c *Core) startSnapshot(p *progress) {
 	}
 }
 
-// SnapshotSent reports how a snapshot stream to a peer ended. If ok is set, the peer now holds the state at that
-// position. A leader then probes the peer again. Only the peer's own ack raises its match.
+// SnapshotSent notifies the core that a snapshot stream to a peer has ended. If ok is set, the peer has received the
+// state at position at. In either case a leader goes back to probing the peer, because only the peer's own ack may
+// raise its match index.
 func (c *Core) SnapshotSent(to MemberID, at Position, ok bool) {
 	delete(c.repair.streaming, to)
 	p := c.peer(to)
@@ -231,12 +232,12 @@ func (c *Core) SnapshotSent(to MemberID, at Position, ok bool) {
 	}
 
 	p.becomeProbe(p.match + 1)
-	p.probeSent = true // until the next heartbeat, so that a failing stream is not restarted at once
+	p.probeSent = true // wait for the next heartbeat, so that a failing stream is not restarted at once
 }
 
-// Unreachable reports that messages to a peer were lost. Replication to it falls back from streaming to probing, and
-// reads that were sent to it are refused at once. Forwarded proposals are not, since they may have arrived: the
-// proposing member retries them.
+// Unreachable notifies the core that messages to the peer were lost. Replication to the peer falls back from streaming
+// to probing, and reads that were forwarded to it are rejected immediately. Forwarded proposals are not rejected,
+// because they may have arrived. The proposing member retries them.
 func (c *Core) Unreachable(peer MemberID) {
 	if p := c.peer(peer); p != nil && p.mode == ModeStream {
 		p.becomeProbe(p.match + 1)
@@ -247,9 +248,10 @@ func (c *Core) Unreachable(peer MemberID) {
 	}
 }
 
-// detectLostAppends sends an empty append to a peer that has not answered its probe, or has acknowledged nothing of its
-// stream since the last heartbeat. The answer shows whether entries were lost. They are not simply sent again, because
-// they may still be on their way: one large entry can take many heartbeat intervals on a slow link.
+// detectLostAppends sends an empty append to a peer that has not answered its probe, or has not acknowledged any
+// streamed entries since the last heartbeat. The reply shows whether entries were lost. The leader does not simply
+// resend the entries, because they may still be in transit: one large entry can take many heartbeat intervals on a slow
+// link.
 func (c *Core) detectLostAppends(p *progress) {
 	probeWaits := p.mode == ModeProbe && p.probeSent
 	streamWaits := p.mode == ModeStream && p.match == p.matchAtHeartbeat && p.match+1 < p.next
@@ -303,8 +305,9 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 	// The ack waits for the fsync (thesis §3.8). Otherwise leader A could commit an entry on B's ack and answer the
 	// client, and B could lose the entry in a power failure. B and C could then elect a leader that overwrites it.
 	//
-	// The ack includes all committed entries. A deposed leader may have other entries there, if a snapshot has shown
-	// this member a later commit. It cannot commit those on such acks: the later leader's quorum has left its term.
+	// The ack always covers all committed entries. If this member learned a newer commit index from a snapshot, a
+	// deposed leader may hold different entries at those indexes. That leader still cannot commit them with this ack,
+	// because the quorum that elected the newer leader has moved to a higher term.
 	c.sendAfterPersist(from, AppendReply{Match: c.ackLimit(max(last, c.commit))})
 }
 
@@ -318,9 +321,9 @@ func (c *Core) rejectAppend(leader MemberID, prev Position) {
 	})
 }
 
-// committedConflict returns the index of a committed entry for which the leader has a different entry, or 0. A leader
-// holds all entries that were committed before its term (thesis §3.6.3), unless disks were restored to older states.
-// Then it has entries of its own term where this log has committed entries.
+// committedConflict returns the index of the first committed entry that the append contradicts, or 0 if there is none.
+// A leader always holds all entries that were committed before its term (thesis §3.6.3), so a conflict means that disks
+// were restored to an older state, and the leader has since written entries of its own term at committed indexes.
 func (c *Core) committedConflict(a Append) Index {
 	if t, known := c.log.term(a.Prev.Index); a.Prev.Index <= c.commit && known && t != a.Prev.Term {
 		return a.Prev.Index
@@ -337,10 +340,8 @@ func (c *Core) committedConflict(a Append) Index {
 	return 0
 }
 
-// merge appends entries. It drops entries of the log that conflict with them, and keeps those that are the same.
-//
-// Truncating after Prev without a conflict would be wrong, because an append may be a late duplicate. If this member
-// has acknowledged entries 4 to 6, a second copy of the append of 4 would remove 5 and 6, which may be committed.
+// merge adds the entries to the log. It skips entries that the log already has, and truncates the log at the first
+// conflict.
 func (c *Core) merge(entries []Entry) {
 	for len(entries) > 0 && entries[0].Index <= c.log.last.Index && !c.log.differs(&entries[0]) {
 		entries = entries[1:]
