@@ -342,6 +342,9 @@ func (c *Core) committedConflict(a Append) Index {
 
 // merge adds the entries to the log. It skips entries that the log already has, and truncates the log at the first
 // conflict.
+//
+// Truncating after Prev without a conflict would be wrong, because an append may be a late duplicate. If this member
+// has acknowledged entries 4 to 6, a second copy of the append of entry 4 would remove 5 and 6, which may be committed.
 func (c *Core) merge(entries []Entry) {
 	for len(entries) > 0 && entries[0].Index <= c.log.last.Index && !c.log.differs(&entries[0]) {
 		entries = entries[1:]
@@ -373,8 +376,9 @@ func (c *Core) handleAppendReply(from MemberID, r AppendReply) {
 	}
 
 	if r.Match > c.log.last.Index {
-		// A disk was restored to an older state. The follower detects this (committedConflict) when it receives the
-		// entries of this term, at the next heartbeat.
+		// The follower holds more committed entries than this leader, so a disk was restored to an older state. Probe
+		// with this term's entries at the next heartbeat, so that the follower detects the conflict (see
+		// committedConflict).
 		p.becomeProbe(c.noop)
 		p.probeSent = true
 		return
@@ -411,12 +415,13 @@ func (c *Core) handleAppendRejected(p *progress, r AppendReply) {
 	p.becomeProbe(agree.Index + 1)
 }
 
-// maybeCommit commits what a quorum of the configuration in force holds durably, if the last of it is of this leader's
-// own term (thesis §3.6.2). Then it continues a membership change that has waited for this.
+// maybeCommit commits the entries that a quorum of the current voters holds durably, provided that the last of these
+// entries is from this leader's term (thesis §3.6.2). It then continues any membership change that was waiting for the
+// commit.
 func (c *Core) maybeCommit() {
-	// The leader sends entries before it has written them, so its own copy counts only as far as it is durable
-	// (thesis §10.2.1). With log.last here, one ack would commit an entry that is on one disk of three. A leader that
-	// is no longer in c.voters does not count at all (thesis §4.2.2).
+	// The leader sends entries before it has written them, so its own copy counts only up to the durable index (thesis
+	// §10.2.1). With log.last here, one ack would commit an entry that is on only one of three disks. A leader that is
+	// no longer in c.voters does not count at all (thesis §4.2.2).
 	reached := quorum.Reached(c.voters, func(id MemberID) Index {
 		if id == c.cfg.ID {
 			return c.writer.durable

@@ -1,32 +1,36 @@
 package raft
 
-// Report is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they
-// are part of the peer protocol.
+// Report is a kind of statement that a peer makes about this member, such as "you were removed", and that other members
+// must confirm before this member acts on it. The values are frozen, because they are part of the peer protocol.
 //
-// Raft trusts every message. But a member that acts on these statements joins a cluster, stops serving or replaces its
-// data, and a single faulty peer must not cause that. Package membership asks the other members; the core only answers.
+// Raft normally trusts every message. However, a member that acts on a report joins a cluster, stops serving or
+// replaces its data, and a single faulty peer must not be able to cause that. Package membership therefore sends a
+// Question to the other members. The core only implements the answering side.
 type Report uint8
 
 const (
-	// ReportAdded: this member, which has no cluster yet, is in the membership.
+	// ReportAdded states that this member, which has not joined a cluster yet, is in the membership.
 	ReportAdded Report = iota + 1
-	// ReportRemoved: a committed membership at Question.Index or later does not contain this member.
+	// ReportRemoved states that a committed membership at Question.Index or later does not contain this member.
 	ReportRemoved
-	// ReportConflict: the entry with Question's Index and Term, and its Sum unless that is 0, is committed.
+	// ReportConflict states that the entry with Question.Index and Question.Term is committed. Unless Question.Sum is
+	// 0, the entry must also have that checksum.
 	ReportConflict
-	// ReportDiverged: the state checksum at Question.Index is not Question.Sum.
+	// ReportDiverged states that the state checksum at Question.Index is not Question.Sum.
 	ReportDiverged
-	// ReportTerm: the cluster has reached Question.Term, or campaigns for it.
+	// ReportTerm states that the cluster has reached Question.Term, or is holding an election for that term.
 	ReportTerm
-	// ReportRolledBack: the volume of this member is an older copy. The handshake answers it.
+	// ReportRolledBack states that this member's volume is an outdated copy. It is confirmed by the peer handshake
+	// rather than by the core.
 	ReportRolledBack
-	// ReportCopy: another process runs with the ID of this member. The handshake answers it.
+	// ReportCopy states that another process is running with this member's ID. It is also confirmed by the peer
+	// handshake.
 	ReportCopy
-	// ReportStoreReplaceable: this member may replace its store by a snapshot at Question.Index or later.
-	// Question.Term is a random number that names the question. Package repair answers it.
+	// ReportStoreReplaceable states that this member may replace its store with a snapshot at Question.Index or later.
+	// Question.Term holds a random number that identifies the question. Package repair answers it.
 	ReportStoreReplaceable
-	// ReportAssigned: the membership in the answer has a claim of this member, which has no cluster yet, and that claim
-	// is committed.
+	// ReportAssigned states that a committed entry assigns a member ID to this member, which has not joined a cluster
+	// yet. The membership in the Answer contains the assignment (see Assignment).
 	ReportAssigned
 )
 
@@ -49,7 +53,7 @@ type Question struct {
 	Sum    uint32
 }
 
-// Verdict says whether a report is true. Its values are frozen.
+// Verdict is one member's opinion on whether a report is true. Its values are frozen.
 type Verdict uint8
 
 // The verdicts.
@@ -59,13 +63,13 @@ const (
 	VerdictNo
 )
 
-// Answer is a member's verdict, with the membership in force on that member.
+// Answer is a member's reply to a Question. It includes that member's current membership.
 type Answer struct {
 	Verdict    Verdict
 	Membership Membership
 }
 
-// Answer answers the question of another member from this member's own state. It changes nothing.
+// Answer evaluates another member's question against this member's own state. It does not modify the core.
 func (c *Core) Answer(from MemberID, q Question) Answer {
 	known, yes := true, false
 	switch q.Report {
@@ -74,7 +78,7 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 	case ReportAssigned:
 		yes = c.hasCommittedAssignment(from)
 	case ReportRemoved:
-		// An older membership may be from before the member was added.
+		// A membership older than q.Index proves nothing, because it may predate the addition of the member.
 		yes = !c.isMember(from)
 		known = !yes || c.log.configUpTo(c.commit).index >= q.Index
 	case ReportConflict:
@@ -99,7 +103,8 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 	return Answer{VerdictNo, c.Membership()}
 }
 
-// hasCommitted reports whether the entry at a position is committed, and has a checksum unless sum is 0.
+// hasCommitted reports whether the entry at the given position is committed. Unless sum is 0, the entry must also be in
+// memory and have that checksum.
 func (c *Core) hasCommitted(at Position, sum uint32) bool {
 	if at.Index > c.commit || !c.log.holds(at) {
 		return false
@@ -110,7 +115,7 @@ func (c *Core) hasCommitted(at Position, sum uint32) bool {
 	return at.Index >= c.log.firstInMemory() && c.log.at(at.Index).Sum == sum
 }
 
-// conflictAt describes the leader's entry at an index for which this member has committed a different entry.
+// conflictAt builds the event for an append that conflicts with this member's committed entry at the given index.
 func (c *Core) conflictAt(leader MemberID, a Append, at Index) CommittedConflict {
 	conflict := CommittedConflict{Leader: leader, Index: at, Term: a.Prev.Term}
 	if at > a.Prev.Index {

@@ -2,21 +2,22 @@ package raft
 
 import "slices"
 
-// Restored is the state of a member's log and store at start. Its size does not grow with the number of commands in the
-// log.
+// Restored is the state that a member reads from its log and store at startup, and from which New creates the core.
+// Committed commands can stay on disk, so its size does not grow with the number of commands in the log.
 type Restored struct {
 	LogStart LogStart
 	Hard     HardState
-	// Entries are the entries after LogStart, in order. They may be Lost. Up to OnDisk, commands have no payload, and
-	// may be left out if they have the term of the entry before them. The last entry of the log is never left out.
+	// Entries are the entries after LogStart, in order. Some may be lost (see Entry.Lost). Commands up to OnDisk have
+	// no payload, and may be omitted if they have the same term as the preceding entry. The last entry of the log is
+	// never omitted.
 	Entries []Entry
-	// OnDisk is the index up to which the commands have stayed on disk, or 0. These entries are committed. The core
-	// reads them from the log when it needs them.
+	// OnDisk is the index up to which command payloads were not loaded into memory, or 0. These entries are committed,
+	// and the core reads them from disk when it needs them.
 	OnDisk  Index
-	Applied Index // applied index of the store; less than LogStart.Position.Index if it must be rebuilt from a snapshot
+	Applied Index // the store's applied index; below the log's start if the store must be rebuilt from a snapshot
 }
 
-// Last returns the position of the last entry of the log, or of its start if it has no entry.
+// Last returns the position of the log's last entry, or the log's start if the log is empty.
 func (r Restored) Last() Position {
 	if len(r.Entries) == 0 {
 		return r.LogStart.Position
@@ -24,7 +25,7 @@ func (r Restored) Last() Position {
 	return r.Entries[len(r.Entries)-1].Position()
 }
 
-// Holds reports whether the log has the entry at a position, or begins there.
+// Holds reports whether the log contains an entry at the given position, or starts at that position.
 func (r Restored) Holds(at Position) bool {
 	if at.Index < r.LogStart.Position.Index || at.Index > r.Last().Index {
 		return false
@@ -37,7 +38,7 @@ func (r Restored) Holds(at Position) bool {
 	return term == at.Term
 }
 
-// Membership returns the membership in force at the end of the log. The error matches ErrMalformed.
+// Membership returns the newest membership in the log. The returned error matches ErrMalformed.
 func (r Restored) Membership() (Membership, error) {
 	for i := len(r.Entries) - 1; i >= 0; i-- {
 		if e := r.Entries[i]; e.Kind == EntryMembership {

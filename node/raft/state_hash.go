@@ -8,8 +8,9 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// Raft makes the logs equal. The stores are equal only if applying is deterministic and correct, which Raft cannot see.
-// So the leader names an index in its heartbeats, and each member answers with its store's checksum at that index:
+// This file detects stores that have diverged. Raft keeps the logs identical, but the stores are identical only if
+// applying entries is deterministic and correct, which Raft cannot verify. The leader therefore specifies an index in
+// its heartbeats, and each member replies with its store's checksum at that index:
 //
 //	A    B    C
 //	x    x    y    C has diverged, even if it is the leader
@@ -22,21 +23,21 @@ type StateHash struct {
 	Sum   uint32
 }
 
-// Divergence reports that a member has the checksum Own at Index, and a majority has Majority. The zero Divergence
-// means none.
+// Divergence records that a member has the checksum Own at Index, while a majority has the checksum Majority. The zero
+// value means that there is no divergence.
 type Divergence struct {
 	Index         Index
 	Own, Majority uint32
 }
 
-// Diverged reports that the state of member Affected differs from the majority's state. It is emitted by that member,
-// which stops serving, and by the leader that has found the difference.
+// Diverged is the event for a member, Affected, whose state differs from the majority's state. It is emitted both by
+// that member, which stops serving, and by the leader that found the difference.
 type Diverged struct {
 	Affected   MemberID
 	Divergence Divergence
 }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e Diverged) String() string {
 	d := e.Divergence
 	return fmt.Sprintf("the state of %v differs at index %d: its checksum is %08x, the majority has %08x",
@@ -46,22 +47,22 @@ func (e Diverged) String() string {
 // DivergenceSuspected reports that the members' states differ and that no majority agrees on one.
 type DivergenceSuspected struct{ Index Index }
 
-// String is stable: golden scripts print it.
+// String describes the event. Golden tests depend on the exact text.
 func (e DivergenceSuspected) String() string {
 	return fmt.Sprintf("the members' states differ at index %d, and no majority agrees on one", e.Index)
 }
 
-// maxStateHashes bounds the number of its own checksums that a member keeps, so that a member that lags a little can
-// still be compared. There is a checksum for every entry, and they take 1 MiB.
+// maxStateHashes is the number of recent checksums that a member keeps, so that members at slightly different indexes
+// can still be compared. There is one checksum per entry, and together they take 1 MiB.
 const maxStateHashes = 1 << 16
 
 // stateCheck holds the checksums of this member's own state and, on a leader, the checksums of its peers.
 type stateCheck struct {
 	hashes   []StateHash // this member's newest checksums, in order
-	diverged Divergence  // of this member's own state
+	diverged Divergence  // set if this member's own state has diverged
 
-	// Leader only: one checksum at a time is requested from all peers, until all have answered or an election timeout
-	// has passed.
+	// The remaining fields are used only on the leader. It compares one index at a time, until all peers have replied
+	// or an election timeout has passed.
 	requested   StateHash
 	requestedAt uint64
 	sums        map[MemberID]uint32
@@ -76,7 +77,7 @@ func (sc *stateCheck) add(hashes []StateHash) {
 	sc.hashes = sc.hashes[max(0, len(sc.hashes)-maxStateHashes):]
 }
 
-// at returns this member's own checksum at index i, or none if it does not have one.
+// at returns this member's own checksum at index i, or the zero StateHash if it has none.
 func (sc *stateCheck) at(i Index) StateHash {
 	n, found := slices.BinarySearchFunc(sc.hashes, i, func(p StateHash, i Index) int { return cmp.Compare(p.Index, i) })
 	if !found {
@@ -88,15 +89,15 @@ func (sc *stateCheck) at(i Index) StateHash {
 // reset drops all checksums, because the store has switched to another state.
 func (sc *stateCheck) reset() { sc.hashes, sc.diverged = nil, Divergence{} }
 
-// beginTerm resets the leader's part at the start of its term.
+// beginTerm resets the leader-only fields when this member becomes the leader.
 func (sc *stateCheck) beginTerm() {
 	sc.requested = StateHash{}
 	sc.sums = nil
 	sc.differing = 0
 }
 
-// tickStateCheck requests the checksums at the next index. If this leader's own state differs, it transfers leadership:
-// its log is intact, but it must not serve clients.
+// tickStateCheck starts the next comparison once the previous one has ended. If this leader's own state has diverged,
+// it also transfers leadership, because it must not serve clients even though its log is intact.
 func (c *Core) tickStateCheck() {
 	sc := &c.stateCheck
 	sc.differing = 0
@@ -125,8 +126,8 @@ func (c *Core) tickStateCheck() {
 	}
 }
 
-// hashToCompare returns the checksum that a heartbeat to a peer carries: the checksum being compared or, if the peer
-// differs, the majority's.
+// hashToCompare returns the checksum to send in a heartbeat to the peer. This is the checksum currently being compared
+// or, if the peer has diverged, the majority's checksum at the index where it diverged.
 func (c *Core) hashToCompare(p *progress) (at StateHash, diverged bool) {
 	if p.differs() {
 		return StateHash{p.divergence.Index, p.divergence.Majority}, true
@@ -134,8 +135,8 @@ func (c *Core) hashToCompare(p *progress) (at StateHash, diverged bool) {
 	return c.stateCheck.requested, false
 }
 
-// compareState returns this member's own checksum for the reply to a heartbeat. If the leader reports a divergence, the
-// member compares the checksums itself: the report may be about a state that has been replaced.
+// compareState returns this member's own checksum for the heartbeat reply. If the leader reports a divergence, the
+// member verifies it against its own checksum, because the report may refer to a state that has since been replaced.
 func (c *Core) compareState(b Heartbeat) StateHash {
 	own := c.stateCheck.at(b.StateHash.Index)
 	if b.Diverged && own.Index != 0 && own.Sum != b.StateHash.Sum {
@@ -144,8 +145,8 @@ func (c *Core) compareState(b Heartbeat) StateHash {
 	return own
 }
 
-// markDiverged marks this member's own state as different. The mark stays until the state is replaced, or until
-// ClearDivergence.
+// markDiverged records that this member's own state has diverged. The record stays until the state is replaced or
+// ClearDivergence is called.
 func (c *Core) markDiverged(d Divergence) {
 	if c.stateCheck.diverged.Index == 0 {
 		c.stateCheck.diverged = d
@@ -153,11 +154,12 @@ func (c *Core) markDiverged(d Divergence) {
 	}
 }
 
-// ClearDivergence reports that a quorum has the same state as this member: the report of a divergence was false.
+// ClearDivergence notifies the core that a quorum has the same state as this member, so the reported divergence was
+// false.
 func (c *Core) ClearDivergence() { c.stateCheck.diverged = Divergence{} }
 
-// handleStateHash handles a peer's answer. If the peer was found to differ and no longer has a checksum at that index,
-// its state may have been replaced: it is compared like the others again.
+// handleStateHash processes the checksum in a peer's heartbeat reply. If a diverged peer no longer has a checksum at
+// the index in question, its state may have been replaced, so it takes part in the regular comparison again.
 func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
 	sc := &c.stateCheck
 	if p.differs() && r.StateHash.Index == 0 {
@@ -172,12 +174,12 @@ func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
 	}
 }
 
-// findMajorityHash looks for a checksum on which a majority of the voters agrees (of both halves while joint). A member
-// with another checksum differs, voter or not. If all members have answered and no majority agrees, it is unknown which
-// states are wrong.
+// findMajorityHash looks for a checksum on which a quorum of the voters agrees. Every member with a different checksum,
+// voter or not, has diverged. If no checksum can reach a quorum, divergence is only suspected, because it is unknown
+// which members are wrong.
 func (c *Core) findMajorityHash() {
 	sc := &c.stateCheck
-	for _, sum := range sc.sums { // in any order: if a majority agrees on one checksum, all others have lost
+	for _, sum := range sc.sums { // map order is irrelevant: once one checksum wins, all others have lost
 		switch c.voteOn(sum) {
 		case quorum.Won:
 			sc.agreed = StateHash{sc.requested.Index, sum}
@@ -188,13 +190,14 @@ func (c *Core) findMajorityHash() {
 		}
 	}
 
-	reported := sc.suspected > sc.agreed.Index // every later checksum differs too
+	reported := sc.suspected > sc.agreed.Index // report only once, since all later checksums differ too
 	sc.suspected = sc.requested.Index
 	if !reported {
 		c.out.Events = append(c.out.Events, DivergenceSuspected{Index: sc.suspected})
 	}
 }
 
+// voteOn counts the checksums received so far as votes for or against sum.
 func (c *Core) voteOn(sum uint32) quorum.Outcome {
 	agrees := map[MemberID]bool{}
 	for id, got := range c.stateCheck.sums {

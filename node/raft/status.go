@@ -9,22 +9,23 @@ type BasicStatus struct {
 	Durable     Index // entries up to here are durable in this member's own log
 	First, Last Index
 	Config      Index
-	// Lost counts the entries of the log whose content is not durable here, Repaired those whose content was restored
-	// since the start. Rebuilding is set while the store waits for a snapshot.
+	// Lost is the number of damaged log entries whose repair is not durable yet. Repaired is the number of entries
+	// repaired since the member started. Rebuilding is set while the store is waiting for a snapshot.
 	Lost       int
 	Repaired   uint64
 	Rebuilding bool
-	// Rereading is set while entries to be applied are read from the log. More follow once these are applied.
+	// Rereading is set while committed entries are being read back from disk to be applied. More entries follow once
+	// the current ones are applied.
 	Rereading bool
-	// WriteTicks is for how long the oldest batch has been waiting for the log writer; 0 if none waits.
+	// WriteTicks is the age of the oldest batch that the log writer has not completed, or 0 if there is none.
 	WriteTicks int
 	// Space is the state of the cluster's free disk space, as this member knows it.
 	Space Space
-	// Diverged is set if this member's own state differs from the majority's. It must not serve clients then.
+	// Diverged is set if this member's state differs from the majority's state. Such a member must not serve clients.
 	Diverged Divergence
 	// Agreed is the newest index at which this leader has found the same state on a majority. DivergenceSuspected is
-	// the newest index at which states differ and no majority agrees. Differing counts the other members whose states
-	// differ.
+	// the newest index at which states differ and no majority agrees. Differing is the number of other members that
+	// have diverged.
 	Agreed, DivergenceSuspected Index
 	Differing                   int
 }
@@ -36,12 +37,12 @@ type Status struct {
 	Incarnation Incarnation
 	Vote        MemberID
 	Applied     Index
-	LastTerm    Term      // of the last entry in the log
-	StateHash   StateHash // the newest checksum of this member
+	LastTerm    Term      // term of the last entry in the log
+	StateHash   StateHash // this member's newest state checksum
 	Membership  Membership
-	// ConfigCommitted is set if the entry of the membership in force is known to be committed.
+	// ConfigCommitted is set if Membership is known to be committed.
 	ConfigCommitted    bool
-	Progress           []Progress // of each other member; leader only
+	Progress           []Progress // one for each other member; set only on the leader
 	StepDowns          uint64
 	LastStepDownReason string
 }
@@ -57,7 +58,7 @@ type Progress struct {
 	Diverged    Divergence
 }
 
-// BasicStatus returns what the caller needs after every Take.
+// BasicStatus returns the part of the status that the caller needs after every Take.
 func (c *Core) BasicStatus() BasicStatus {
 	return BasicStatus{
 		Role:                c.role,
@@ -81,11 +82,11 @@ func (c *Core) BasicStatus() BasicStatus {
 	}
 }
 
-// Membership returns the membership in force.
+// Membership returns the current membership, which is the newest one in the log, committed or not.
 func (c *Core) Membership() Membership { return c.log.config().membership }
 
-// LogStartAt returns the start of a log that begins after i, to compact it there. It returns false if i is not in the
-// log.
+// LogStartAt returns the LogStart that the log would have if it were compacted up to i. It returns false if i is not in
+// the log.
 func (c *Core) LogStartAt(i Index) (LogStart, bool) { return c.log.startAt(i) }
 
 // Status returns the complete status.

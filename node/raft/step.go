@@ -2,8 +2,8 @@ package raft
 
 import "fmt"
 
-// Step handles one message of a peer. An error matches ErrMalformed: no member that follows the protocol sends this
-// message to this member. Such a message changes neither the log nor the term. No message makes Step panic.
+// Step handles one message from a peer. If no correct member could have sent the message to this member, Step returns
+// an error that matches ErrMalformed, and changes neither the log nor the term. No message makes Step panic.
 func (c *Core) Step(m Message) error {
 	if err := m.Check(); err != nil {
 		return err
@@ -15,15 +15,16 @@ func (c *Core) Step(m Message) error {
 	case m.From == 0 || m.From == c.cfg.ID:
 		return fmt.Errorf("message to member %v names member %v as its sender: %w", m.To, m.From, ErrMalformed)
 	case m.FromIncarnation < c.incarnations[m.From]:
-		return nil // from an earlier incarnation of the sender
+		return nil // sent before the sender's last restart
 	}
 
-	// Record the incarnation also if the message is meant for an earlier incarnation of this member. Otherwise two members that each
-	// know only an earlier incarnation of the other would drop each other's messages for ever.
+	// Record the sender's incarnation (the number of its current run) even if the message is addressed to an earlier
+	// incarnation of this member. Otherwise two members that have both restarted would drop each other's messages
+	// forever.
 	c.RecordIncarnation(m.From, m.FromIncarnation)
 	if m.ToIncarnation != 0 && m.ToIncarnation != c.cfg.Incarnation {
-		// The message belongs to an earlier incarnation and is dropped. A leader or candidate that has not noticed the restart
-		// gets an answer with the new incarnation: it might need this very member.
+		// The message is addressed to an earlier incarnation, so drop it. A leader or candidate that has not noticed
+		// the restart may need this member for its quorum, so send it a reply that carries the new incarnation.
 		switch m.Body.(type) {
 		case Heartbeat, VoteRequest:
 			c.send(m.From, HeartbeatReply{Space: c.space})
@@ -31,8 +32,9 @@ func (c *Core) Step(m Message) error {
 		return nil
 	}
 
-	// A removed member gets no more entries, so it needs to be told. This comes before any rule about terms, so that it
-	// cannot depose the leader. A new leader waits for its no-op, to know which membership is committed.
+	// A removed member receives no more entries, so it must be told explicitly. This check precedes all term handling,
+	// so that a removed member cannot depose the leader. A new leader first waits for its no-op to commit, because only
+	// then does it know which membership is committed.
 	knowsCommitIndex := c.role == RoleLeader && c.commit >= c.noop
 	if knowsCommitIndex && c.peer(m.From) == nil && !c.isMember(m.From) {
 		c.send(m.From, NotMember{Config: c.log.configUpTo(c.commit).index})
@@ -42,7 +44,7 @@ func (c *Core) Step(m Message) error {
 	return c.stepPeer(m)
 }
 
-// isMember reports whether a member is in the membership in force, or in the last membership that is known to be
+// isMember reports whether id is in the newest membership of the log, or in the last membership that is known to be
 // committed.
 func (c *Core) isMember(id MemberID) bool {
 	_, inForce := c.log.config().membership.Find(id)
@@ -50,7 +52,8 @@ func (c *Core) isMember(id MemberID) bool {
 	return inForce || committed
 }
 
-// stepPeer dispatches a message of another member. Messages that have rules of their own about terms are handled here.
+// stepPeer dispatches a message from another member. It handles the message types that have their own rules for terms,
+// and passes the rest to stepLeaderTerm.
 func (c *Core) stepPeer(m Message) error {
 	switch b := m.Body.(type) {
 	case VoteRequest:
@@ -81,9 +84,10 @@ func (c *Core) stepPeer(m Message) error {
 	return nil
 }
 
-// stepLeaderTerm dispatches the messages that belong to one leader's term (thesis §3.3). This member follows a higher
-// term. It answers the leader of a lower term, so that this leader steps down. Otherwise a member that is alone in a
-// higher term could never return: it rejects the leader, and the others ignore its campaigns.
+// stepLeaderTerm dispatches the messages that are valid only within one leader's term (thesis §3.3). If the message has
+// a higher term, this member adopts it. If it comes from a leader with a lower term, this member replies so that the
+// leader steps down. Otherwise a member that is alone in a higher term could never rejoin, because it rejects the
+// leader while the other members ignore its campaigns.
 func (c *Core) stepLeaderTerm(m Message) error {
 	if m.Term < c.hard.Term {
 		switch b := m.Body.(type) {
@@ -113,7 +117,7 @@ func (c *Core) stepLeaderTerm(m Message) error {
 	case HeartbeatReply:
 		c.followHigherTerm(m)
 		if c.role == RoleLeader {
-			if b.Read > c.readSeq { // it would confirm future rounds
+			if b.Read > c.readSeq { // accepting this would confirm future read rounds
 				return fmt.Errorf("member %v answers read round %d, which has not begun: %w",
 					m.From, b.Read, ErrMalformed)
 			}
@@ -127,8 +131,8 @@ func (c *Core) stepLeaderTerm(m Message) error {
 	return nil
 }
 
-// handleTimeoutNow campaigns at once if this member stays a voter, can read its whole log, and is not already the
-// leader or a candidate of that term. The leader repeats the message until the transfer ends.
+// handleTimeoutNow starts an election immediately, provided that this member remains a voter, can read its whole log,
+// and is not already the leader or a candidate in that term. The leader repeats the message until the transfer ends.
 func (c *Core) handleTimeoutNow(m Message) {
 	c.followHigherTerm(m)
 	beforeCampaign := c.role == RoleFollower || c.role == RolePreCandidate
@@ -137,15 +141,16 @@ func (c *Core) handleTimeoutNow(m Message) {
 	}
 }
 
-// followHigherTerm makes this member a follower without a leader if the message is of a higher term.
+// followHigherTerm makes this member a follower without a leader if the message has a higher term.
 func (c *Core) followHigherTerm(m Message) {
 	if m.Term > c.hard.Term {
 		c.becomeFollower(m.Term, 0, fmt.Sprintf("member %v is in the higher term %d", m.From, m.Term))
 	}
 }
 
-// followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first leader is
-// this member, it steps down: after a rollback of disks the second leader may be real.
+// followLeader accepts the sender as the leader of m.Term. It returns an error if that term already has a different
+// leader. If that leader is this member, it also steps down, because the second leader may be real after disks were
+// rolled back.
 func (c *Core) followLeader(m Message) error {
 	if first := c.leader; m.Term == c.hard.Term && first != 0 && first != m.From {
 		if c.role == RoleLeader {
@@ -159,8 +164,8 @@ func (c *Core) followLeader(m Message) error {
 		return nil
 	}
 
-	// An append may have waited behind others for many seconds, so it does not show that its sender still leads. If it
-	// reset the timer, the queue of a slow link would delay the election after that leader has stepped down.
+	// An append may have been queued for many seconds, so it does not prove that its sender is still the leader. If
+	// appends reset the timer, the backlog on a slow link would delay the election after the leader has stepped down.
 	if !m.CarriesData() {
 		c.resetElectionTimer()
 	}
@@ -171,9 +176,9 @@ func (c *Core) refuse(ref uint64, reason Refusal) {
 	c.out.Refused = append(c.out.Refused, Refused{Ref: ref, Reason: reason})
 }
 
-// handleNotMember handles a leader's report that this member was removed from the cluster. If this member leads, it
-// ignores the report: a leader holds everything that is committed. It also ignores a report about an older membership
-// than its own, which may be from before it was added.
+// handleNotMember handles a leader's report that this member was removed from the cluster. A leader ignores the report,
+// because it holds all committed entries itself. Any member ignores a report that is based on an older membership than
+// its own, which may predate the member's addition.
 func (c *Core) handleNotMember(s NotMember) {
 	if c.isMember(c.cfg.ID) && s.Config >= c.configIndex && c.role != RoleLeader {
 		c.out.Removed = true

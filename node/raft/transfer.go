@@ -1,8 +1,9 @@
 package raft
 
-// Transfer starts a leadership transfer to a voter that stays in the membership (thesis §3.10). If to is 0, the core
-// chooses it. Proposals are refused until another member leads or an election timeout has passed. The answer is an
-// Accepted once the transfer has begun, or a Refused, with the same ref.
+// Transfer starts a leadership transfer to the member to, which must be a voter that is not being removed (thesis
+// §3.10). If to is 0, the core chooses the target. Proposals are rejected until another member leads or an election
+// timeout has passed. The result is reported under the request ID ref, in Output.Accepted once the transfer has
+// started, or in Output.Refused.
 func (c *Core) Transfer(ref uint64, to MemberID) {
 	target := c.bestTransferTarget()
 	if to != 0 {
@@ -23,14 +24,15 @@ func (c *Core) Transfer(ref uint64, to MemberID) {
 	}
 }
 
-// startTransfer starts a leadership transfer to a voter that stays in the membership.
+// startTransfer starts a leadership transfer to target, which must be a voter that is not being removed.
 func (c *Core) startTransfer(target *progress, reason string) {
 	c.transferTarget, c.transferTicks = target.id, 0
 	c.out.Events = append(c.out.Events, TransferStarted{To: target.id, Reason: reason})
 	c.maybeFinishTransfer(target)
 }
 
-// tickTransfer gives up a transfer after an election timeout. Without a transfer it checks whether a transfer is due.
+// tickTransfer aborts a transfer that has lasted for an election timeout. If no transfer is in progress, it checks
+// whether this leader should hand over to a healthier member.
 func (c *Core) tickTransfer() {
 	if c.transferTarget != 0 {
 		c.transferTicks++
@@ -38,8 +40,9 @@ func (c *Core) tickTransfer() {
 			return
 		}
 		if c.yielding {
-			// The link of this leader may be too slow for the rest of its log. The faster members are a quorum, and can
-			// elect one of them without those entries, which their origins then propose again.
+			// This leader is handing over because it is slow, and its link may be too slow to deliver the rest of its
+			// log. The faster members form a quorum, so they can elect a leader without those entries. The members that
+			// proposed the entries then propose them again.
 			c.send(c.transferTarget, TimeoutNow{})
 		}
 		c.abortTransfer()
@@ -55,22 +58,24 @@ func (c *Core) abortTransfer() {
 	c.yielding = false
 }
 
-// maybeFinishTransfer sends TimeoutNow to the transfer target once it holds the whole log. With a shorter log its
-// campaign would depose this leader, and might then fail on the election restriction.
+// maybeFinishTransfer sends TimeoutNow to the transfer target once the target holds the whole log. If the target
+// campaigned with a shorter log, it would depose this leader and might then be denied the votes to win.
 func (c *Core) maybeFinishTransfer(p *progress) {
 	if c.transferTarget == p.id && p.match == c.log.last.Index {
 		c.send(p.id, TimeoutNow{})
 	}
 }
 
-// votesInNewHalf reports whether a member votes in the new half of the membership.
+// votesInNewHalf reports whether id is a voter that is not being removed. In a joint membership, that means a member of
+// the new voter set.
 func (c *Core) votesInNewHalf(id MemberID) bool {
 	x, ok := c.log.config().membership.Find(id)
 	return ok && (x.Suffrage == SuffrageVoter || x.Suffrage == SuffrageIncoming)
 }
 
-// bestTransferTarget returns the best target for a leadership transfer among the voters that stay in the membership, or
-// nil if there is none. The cases below are in order of importance: the first difference between two peers decides.
+// bestTransferTarget returns the best target for a leadership transfer among the voters that are not being removed, or
+// nil if there is none. The criteria below are listed in order of importance, and the first one on which two peers
+// differ decides.
 func (c *Core) bestTransferTarget() *progress {
 	var best *progress
 	better := func(p *progress) bool {
