@@ -18,7 +18,7 @@ func mustPanic(t *testing.T, why string, do func()) {
 	do()
 }
 
-// TestAssertionsFire: a state that the protocol rules out makes the member panic. Each assertion must be seen to fire.
+// TestAssertionsFire checks that the core panics on each state transition that the protocol forbids.
 func TestAssertionsFire(t *testing.T) {
 	mustPanic(t, "back from term 5 to 4", func() { inRole(t, RoleFollower).becomeFollower(4, 0, "") })
 	inRole(t, RoleFollower).becomeFollower(5, 2, "") // the same term is allowed
@@ -35,11 +35,10 @@ func TestAssertionsFire(t *testing.T) {
 	})
 }
 
-// TestCommittedConflict: a member rejects appends of a leader whose log conflicts with committed entries, whether
-// these are still in the member's log or were compacted. The leader's log may also end before the committed entries: an
-// ack of those changes nothing on the leader.
+// TestCommittedConflict checks that a member detects appends that conflict with its committed entries, whether those
+// entries are still in its log or were compacted. Positions are written as Position{index, term}.
 func TestCommittedConflict(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1, 2, 3) // from entry 2 on
+	l := newHarness(t, 1, voters(3), 1, 2, 3) // entries 2@1, 3@2 and 4@3, all committed by the next step
 	l.step(2, 3, Append{Prev: Position{4, 3}, Commit: 4})
 
 	compacted := harnessOf(t, Config{ID: 1}, Restored{
@@ -77,6 +76,8 @@ func TestCommittedConflict(t *testing.T) {
 		t.Errorf("the conflict has checksum %d, want %d of the leader's entry", got.Sum, other.Sum)
 	}
 
+	// The leader's log may also end before a follower's committed entries. An ack beyond the end of the log must not
+	// change the leader's state.
 	l = inRole(t, RoleLeader)
 	before := l.Status()
 	l.handleAppendReply(2, AppendReply{Match: l.log.last.Index + 1})
@@ -85,8 +86,7 @@ func TestCommittedConflict(t *testing.T) {
 	}
 }
 
-// TestCommittedEntriesStay: a log can drop entries that are not committed. The member panics if it would drop committed
-// ones.
+// TestCommittedEntriesStay checks that truncating committed entries panics, while uncommitted entries can be truncated.
 func TestCommittedEntriesStay(t *testing.T) {
 	for _, from := range []Index{1, 2} {
 		l := newHarness(t, 1, voters(3), 2, 2)

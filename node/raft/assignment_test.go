@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// leaderWithUnassigned returns the leader of three voters, with the unassigned members 4 and 5.
+// leaderWithUnassigned returns the leader of three voters. Learners 4 and 5 were added in advance, and their IDs are
+// not assigned to a data directory yet (see Assignment).
 func leaderWithUnassigned(t *testing.T) *harness {
 	m := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)
 	m.Members[3].Unassigned = true
@@ -19,6 +20,7 @@ func leaderWithUnassigned(t *testing.T) *harness {
 	return l
 }
 
+// assignmentOf returns a change that assigns the member ID id to the data directory whose own ID is assignee.
 func assignmentOf(id, assignee MemberID) Change {
 	return Change{Assignments: []Assignment{{ID: id, Assignee: assignee, Name: "d"}}}
 }
@@ -49,6 +51,7 @@ func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
 	}
 }
 
+// TestOneDirectoryGetsOneID assigns ID 4 to directory 40, and checks which further changes the leader rejects.
 func TestOneDirectoryGetsOneID(t *testing.T) {
 	l := leaderWithUnassigned(t)
 	l.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
@@ -73,6 +76,7 @@ func TestOneDirectoryGetsOneID(t *testing.T) {
 	}
 }
 
+// TestGoldenAssignments pins the encoding of the membership flags that assignments use.
 func TestGoldenAssignments(t *testing.T) {
 	m := Membership{Members: []Member{
 		{ID: 1, Suffrage: SuffrageLearner, Unassigned: true},

@@ -7,8 +7,11 @@ import (
 	"testing"
 )
 
-// Chaos runs one seed of TestChaos. It returns how often the run has reached each rule and each departure, and how many
-// damaged entries and stores were restored.
+// This file is the random workload and fault injector behind TestChaos (see rules_test.go). It drives a world, which is
+// an in-memory cluster of cores that checks every step against the Raft safety rules (see world_test.go).
+
+// Chaos runs one seed of TestChaos. It returns coverage counters: how often the run exercised each safety rule and each
+// documented departure from the thesis, and how many damaged entries and stores were repaired.
 func Chaos(t *testing.T, seed uint64) (reached map[string]int) {
 	w := newWorld(t, seed, []int{3, 4, 5, 3, 5, 3, 1}[seed%7])
 	w.keepEntries = []Index{0, 2, 8, 8}[seed%4]
@@ -33,9 +36,9 @@ func Chaos(t *testing.T, seed uint64) (reached map[string]int) {
 	return reached
 }
 
-// chaosStep does one random action. The rate of faults changes every 150 steps: without faults the cluster works, with
-// some it is disturbed now and then, and with many it hardly ever has a quorum. In each of these phases half of the
-// faults are of one kind, since the same fault several times in a row reaches states that a mixture does not.
+// chaosStep performs one random action. The fault rate changes every 150 steps, so that a run includes healthy phases,
+// phases with occasional faults, and phases that hardly ever have a quorum. In each phase, half of the faults are of
+// one kind, because repeating a fault reaches states that a random mix does not.
 func (w *world) chaosStep(step int) {
 	if step%150 == 0 {
 		w.faultRate = []int{0, 1, 2, 5, 10}[w.rng.IntN(5)]
@@ -108,7 +111,8 @@ func (w *world) deliverRandom() {
 	w.deliver(i)
 }
 
-// deliverAgain delivers a very late copy of a message. It chooses the kind first, or it would hardly ever be a vote.
+// deliverAgain delivers a very late duplicate of a message. It picks the message type first, because rare types such as
+// votes would otherwise hardly ever be chosen.
 func (w *world) deliverAgain() {
 	kinds := slices.Sorted(maps.Keys(w.delivered))
 	if len(kinds) == 0 {
@@ -135,7 +139,7 @@ func (w *world) syncRandom() {
 	}
 }
 
-// request requests a membership change, a transfer, or the confirmation of claims.
+// request issues a membership change or a leadership transfer, or asks n to confirm assignments.
 func (w *world) request(n *node) {
 	switch w.rng.IntN(5) {
 	case 0, 1:
@@ -151,7 +155,7 @@ func (w *world) request(n *node) {
 	}
 }
 
-// fault injects the fault that a number below 100 selects, or removes the faults of one member.
+// fault injects a fault on n, or heals n. The action is selected by dice, a number in [0, 100).
 func (w *world) fault(n *node, dice int) {
 	other := w.ids[w.rng.IntN(len(w.ids))]
 	report := func(pass func(*Core)) {
@@ -165,7 +169,7 @@ func (w *world) fault(n *node, dice int) {
 		if len(w.inflight) > 0 {
 			w.inflight = append(w.inflight, w.inflight[w.rng.IntN(len(w.inflight))])
 		}
-	case dice < 20: // lose one
+	case dice < 20: // drop a message
 		if len(w.inflight) > 0 {
 			i := w.rng.IntN(len(w.inflight))
 			w.inflight = slices.Delete(w.inflight, i, i+1)
@@ -177,24 +181,24 @@ func (w *world) fault(n *node, dice int) {
 		w.reportStopped(n)
 	case dice < 48:
 		w.isolate(n.id, true)
-	case dice < 58: // the others replace it at once, and a leader goes on accepting entries that they never get
+	case dice < 58: // the others elect a new leader at once, while n keeps accepting entries that they never receive
 		w.isolate(n.id, true)
 		w.reportStopped(n)
 		n.hung = w.rng.IntN(3) == 0
 		for range w.rng.IntN(30) {
 			report(func(core *Core) { core.Propose([]Proposal{{Payload: []byte("cut off")}}) })
 		}
-	case dice < 62: // one direction of one link
+	case dice < 62: // cut one direction of one link
 		w.cut[[2]MemberID{n.id, other}] = true
 	case dice < 68:
 		n.hung = !n.hung
-	case dice < 73: // its clock jumps
+	case dice < 73: // the member's clock jumps ahead
 		for range 2 * w.tuning.ElectionTicks {
 			report((*Core).Tick)
 		}
 	case dice < 76:
 		report(func(core *Core) { core.Unreachable(other) })
-	case dice < 79: // true or false
+	case dice < 79: // the report may be false
 		report(func(core *Core) { core.PeerStopped(other) })
 	case dice < 83:
 		report(func(core *Core) { core.ReportDelay(w.rng.IntN(2 * w.tuning.ElectionTicks)) })
@@ -208,7 +212,7 @@ func (w *world) fault(n *node, dice int) {
 	}
 }
 
-// reportStopped reports to all other members that the process of a member has ended, whether it has or not.
+// reportStopped tells all other members that the given member's process has exited, even if it has not.
 func (w *world) reportStopped(stopped *node) {
 	for _, id := range w.ids {
 		if n := w.nodes[id]; n.up && n != stopped {
@@ -216,15 +220,16 @@ func (w *world) reportStopped(stopped *node) {
 		}
 	}
 
-	// All of them campaign now. Two can pass the pre-vote only if they miss each other's requests.
+	// All other members campaign now. Drop some vote requests, because two members can both pass the pre-vote only if
+	// they miss each other's requests.
 	w.inflight = slices.DeleteFunc(w.inflight, func(m Message) bool {
 		_, isRequest := m.Body.(VoteRequest)
 		return isRequest && w.rng.IntN(3) == 0
 	})
 }
 
-// powerFails stops a member. Some of the batches that its disk had not acknowledged may have been written, and the last
-// one in part. Its store may have lost applied entries that were not flushed.
+// powerFails simulates a power failure on n. A random prefix of its unacknowledged batches reaches the disk, the last
+// of them only partially. The store may lose applied entries that were not flushed.
 func (w *world) powerFails(n *node) {
 	if !n.up {
 		return
@@ -267,7 +272,7 @@ func (w *world) heal() {
 	}
 }
 
-// randomChange requests additions, promotions and removals at once from the leader.
+// randomChange asks the leader for a random combination of additions, assignments, promotions and removals.
 func (w *world) randomChange() {
 	n := w.leader()
 	if n == nil {
@@ -282,7 +287,7 @@ func (w *world) randomChange() {
 		switch {
 		case !ok && dice == 0 && w.nodes[id].core.BasicStatus().Last == 0:
 			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id), Unassigned: id%2 == 0})
-		case m.Unassigned, m.Assignee != 0 && dice == 5: // the leader must refuse a second claim
+		case m.Unassigned, m.Assignee != 0 && dice == 5: // the leader must reject a second assignment
 			c.Assignments = append(c.Assignments, Assignment{ID: id, Assignee: 100*id + MemberID(dice)})
 		case ok && m.Suffrage == SuffrageLearner && dice < 4:
 			c.Promote = append(c.Promote, id)
@@ -294,7 +299,7 @@ func (w *world) randomChange() {
 	w.change(n, c)
 }
 
-// pollAssignments asks a member about each claim that it knows, on behalf of the assignee.
+// pollAssignments asks n to confirm each assignment in its membership, as the assignee would.
 func (w *world) pollAssignments(n *node) {
 	for _, x := range n.core.Membership().Members {
 		if n.core.Answer(x.Assignee, Question{Report: ReportAssigned}).Verdict == VerdictYes {
@@ -303,7 +308,8 @@ func (w *world) pollAssignments(n *node) {
 	}
 }
 
-// checkConverged checks that there is one leader, and that all its members hold and have applied the same log.
+// checkConverged checks that the healed cluster has a leader, commits writes and grants reads, and that all members
+// have applied the whole log.
 func (w *world) checkConverged() {
 	l := w.leader()
 	if l == nil {
@@ -333,6 +339,7 @@ func (w *world) checkConverged() {
 	}
 }
 
+// dump formats the state of all members for a failure message.
 func (w *world) dump() string {
 	s := ""
 	for _, id := range w.ids {

@@ -11,7 +11,7 @@ import (
 	"unsafe"
 )
 
-// sampleMembership has a member in every suffrage, with and without names and URLs.
+// sampleMembership returns a membership with one member of each suffrage, with and without names and URLs.
 func sampleMembership() Membership {
 	return Membership{Members: []Member{
 		{
@@ -36,7 +36,7 @@ func samples() map[string]Entry {
 	}
 }
 
-// TestEntryFormatIsFrozen pins the encoding: if it changes, existing logs and other members cannot be read.
+// TestEntryFormatIsFrozen pins the entry encoding. Changing it would break existing logs and mixed-version clusters.
 func TestEntryFormatIsFrozen(t *testing.T) {
 	golden := map[string]string{
 		"no-op":      "00000000d426f39a0100000000000000020000000000000001",
@@ -164,8 +164,8 @@ func TestOverTheBounds(t *testing.T) {
 	}
 }
 
-// FuzzDecodeEntry: for any input, decoding does not panic and keeps nothing but a slice of the input. Accepted input is
-// the encoding of the decoded entry.
+// FuzzDecodeEntry checks that decoding never panics and does not copy the payload, and that re-encoding a decoded entry
+// reproduces the input.
 func FuzzDecodeEntry(f *testing.F) {
 	for _, e := range samples() {
 		encoded := e.AppendTo(nil)
@@ -178,7 +178,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Add(append([]byte{0xff, 0xff, 0xff, 0x00}, make([]byte, 60)...))
 
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if n := allocated(func() { _, _, _ = DecodeEntry(b) }); n > 16<<10 { // an error's text
+		if n := allocated(func() { _, _, _ = DecodeEntry(b) }); n > 16<<10 { // leaves room for an error message
 			t.Fatalf("decoding %d bytes allocates %d", len(b), n)
 		}
 
@@ -199,8 +199,8 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// FuzzDecodeMembership: for any input, decoding does not panic and keeps at most a fixed multiple of the input's size.
-// An accepted membership is valid and can be encoded and decoded again.
+// FuzzDecodeMembership checks that decoding never panics, that its memory use is proportional to the input's size, and
+// that a decoded membership survives a round trip.
 func FuzzDecodeMembership(f *testing.F) {
 	f.Add(Membership{}.AppendTo(nil))
 	f.Add(voters(5).AppendTo(nil))
@@ -210,7 +210,7 @@ func FuzzDecodeMembership(f *testing.F) {
 	f.Add([]byte{membershipVersion, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0xff, 0x07, 'x'})
 
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Lists grow by doubling.
+		// The generous factor allows for slices that grow by doubling.
 		if n := allocated(func() { _, _ = DecodeMembership(b) }); n > uint64(64*len(b)+16<<10) {
 			t.Fatalf("decoding %d bytes allocates %d", len(b), n)
 		}
@@ -234,7 +234,7 @@ func FuzzDecodeMembership(f *testing.F) {
 	})
 }
 
-// holds returns how much memory a decoded membership keeps, in bytes.
+// holds returns the number of bytes that a decoded membership retains.
 func holds(m Membership) int {
 	n := cap(m.Members) * int(unsafe.Sizeof(Member{}))
 	for _, x := range m.Members {
@@ -246,8 +246,8 @@ func holds(m Membership) int {
 	return n
 }
 
-// TestHostileSizesAllocateNothing: a header that announces more data than there is gets rejected before memory is
-// allocated for it.
+// TestHostileSizesAllocateNothing checks that a header that announces more data than the input contains is rejected
+// before memory is allocated for that data.
 func TestHostileSizesAllocateNothing(t *testing.T) {
 	big := append([]byte{0, 0, 0, 1}, make([]byte, EntryHeaderSize)...) // a payload of 16 MiB
 	many := []byte{membershipVersion, 0xff, 0x07}                       // 1023 members
@@ -265,8 +265,8 @@ func TestHostileSizesAllocateNothing(t *testing.T) {
 	}
 }
 
-// allocated returns how many bytes f allocates. Other goroutines may allocate at the same time, so it returns the least
-// of several tries.
+// allocated returns the number of bytes that f allocates. Other goroutines may allocate at the same time, so it returns
+// the minimum of several runs.
 func allocated(f func()) uint64 {
 	least := uint64(1 << 62)
 	for range 3 {

@@ -8,9 +8,9 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// TestCommitIndexNeedsNoTick: every member applies what a leader has committed before any tick, because a client may
-// wait there for its write, its read or an event. This also holds across changes of leader. Messages are delayed, but
-// as on a connection, none is lost or overtakes another one of the same sender.
+// TestCommitIndexNeedsNoTick checks that every member applies committed entries without waiting for a tick, even across
+// leader changes, because a client may be waiting on any member. Messages are delayed at random but, as on a TCP
+// connection, they are never lost or reordered between two members.
 func TestCommitIndexNeedsNoTick(t *testing.T) {
 	for seed := range uint64(seeds.Count(400)) {
 		w := newWorld(t, seed, 3+int(seed%2)*2)
@@ -20,6 +20,7 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 		w.drain(first)
 		w.runUntilIdle()
 
+		// Each round performs random operations without any tick, and then checks that all members have caught up.
 		for round := range 20 {
 			reads := map[uint64]*node{}
 			for step := range 30 {
@@ -47,7 +48,7 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 	}
 }
 
-// nextInOrder delivers the oldest message from one member to another.
+// nextInOrder delivers the oldest message between a random pair of members.
 func (w *world) nextInOrder() {
 	if len(w.inflight) == 0 {
 		return
@@ -56,8 +57,8 @@ func (w *world) nextInOrder() {
 	w.deliver(slices.IndexFunc(w.inflight, func(x Message) bool { return x.From == m.From && x.To == m.To }))
 }
 
-// allApplied fails the test unless every member has applied all that is committed, and may serve the reads that were
-// granted to it.
+// allApplied fails the test unless every member has applied all committed entries, and has reached the index of every
+// read that it was granted.
 func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
 	w.t.Helper()
 	for ref, n := range reads {
@@ -74,8 +75,8 @@ func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
 	}
 }
 
-// TestCommitNotifyKeepsDivergence: a peer whose state differs receives the commit index like the others, in a heartbeat
-// that needs no answer. The next ordinary heartbeat still reports the difference.
+// TestCommitNotifyKeepsDivergence checks that a peer whose store has diverged is notified of a commit like any other
+// peer, and that the next regular heartbeat still reports the divergence.
 func TestCommitNotifyKeepsDivergence(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestDefaults pins the defaults that are documented at Config.
+// TestDefaults checks that Default sets the documented defaults and keeps explicit values.
 func TestDefaults(t *testing.T) {
 	var got Config
 	got.Default()
@@ -43,7 +43,7 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// TestValidate sets each field to its smallest valid value and to one below it.
+// TestValidate sets each field to its smallest valid value, and to values below that.
 func TestValidate(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(c *Config)
@@ -77,6 +77,7 @@ func TestValidate(t *testing.T) {
 			t.Errorf("%s: error %v, want one: %v", name, err, c.bad)
 		}
 	}
+	// New replaces zero limits with their defaults, but Validate by itself must reject them.
 	for name, zero := range map[string]Config{
 		"append": {
 			ID:                  1,
@@ -136,7 +137,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// TestRestoredMustFitTogether: New rejects a restored state that is inconsistent.
+// TestRestoredMustFitTogether checks that New rejects an inconsistent restored state. The log starts after index 10
+// (term 3), and entries holds 11 (term 3) and 12 (term 4).
 func TestRestoredMustFitTogether(t *testing.T) {
 	start := LogStart{Position: Position{10, 3}, Config: 1, Membership: voters(3)}
 	entries := commands(10, 3, 4)
@@ -199,8 +201,8 @@ func TestRestoredMustFitTogether(t *testing.T) {
 	}
 }
 
-// TestRestoredCommit: a member starts with the commit index of its hard state, at most the end of its log and at least
-// its applied index.
+// TestRestoredCommit checks that a member starts with the stored commit index, limited to the range between its applied
+// index and the end of its log.
 func TestRestoredCommit(t *testing.T) {
 	for _, c := range []struct{ commit, applied, want Index }{{0, 0, 0}, {2, 1, 2}, {9, 1, 3}, {1, 3, 3}, {3, 3, 3}} {
 		entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 1, 1)...)

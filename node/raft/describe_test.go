@@ -6,26 +6,28 @@ import (
 	"strings"
 )
 
-// refusals names every Refusal, in order, for scripts and tables.
+// This file formats messages, entries and state changes for the golden output of TestScripts, and for failure messages.
+
+// refusals holds the name of each Refusal, indexed by its value.
 var refusals = [...]string{
 	"not refused", "no leader", "busy", "transferring", "stale config", "in flight", "unknown member", "exists",
 	"lagging", "invalid", "no space", "no quorum",
 }
 
-// kind returns the name of a message body, as scripts and tables use it.
+// kind returns the type name of a message body, such as "Append".
 func kind(b Body) string { return reflect.TypeOf(b).Name() }
 
-// tracef adds a line to the trace, if there is one.
+// tracef adds a line to the trace, if tracing is enabled.
 func (w *world) tracef(format string, args ...any) {
 	if w.trace != nil {
 		w.trace(format, args...)
 	}
 }
 
-// traced is a message or an entry that is only formatted if there is a trace.
+// traced wraps a Message or an Entry, so that it is formatted only if tracing is enabled.
 type traced struct{ what any }
 
-// String formats it.
+// String formats the wrapped message or entry.
 func (t traced) String() string {
 	if e, ok := t.what.(Entry); ok {
 		return describeEntry(e)
@@ -33,7 +35,8 @@ func (t traced) String() string {
 	return describe(t.what.(Message))
 }
 
-// describe formats a message on one line. Every line names the term of the sender.
+// describe formats a message on one line, such as "1->2 in 3: TimeoutNow" for a message from member 1 to member 2 in
+// term 3.
 func describe(m Message) string {
 	return fmt.Sprintf("%d->%d in %d: %s%s", uint64(m.From), uint64(m.To), m.Term, kind(m.Body), describeBody(m.Body))
 }
@@ -84,6 +87,7 @@ func describeBody(b Body) string {
 	return ""
 }
 
+// describePoint formats a state checksum as " point=INDEX:SUM", or returns "" if there is none.
 func describePoint(p StateHash) string {
 	if p.Index == 0 {
 		return ""
@@ -93,6 +97,7 @@ func describePoint(p StateHash) string {
 
 func describeSpace(s Space) string { return flagged(" low", s.Low) + flagged(" out", s.Out) }
 
+// flagged returns name if on is set, and "" otherwise.
 func flagged(name string, on bool) string {
 	if on {
 		return name
@@ -100,6 +105,7 @@ func flagged(name string, on bool) string {
 	return ""
 }
 
+// numbered returns name followed by n, or "" if n is 0.
 func numbered(name string, n uint64) string {
 	if n == 0 {
 		return ""
@@ -131,7 +137,7 @@ func describeEntry(e Entry) string {
 	return fmt.Sprintf("%v %q", e.Position(), e.Payload)
 }
 
-// describeMembership lists the voters of both halves and the learners.
+// describeMembership lists the voters and the learners. A joint membership is shown as "new voters+old voters".
 func describeMembership(m Membership) string {
 	in, out := m.Voters()
 	s := fmt.Sprintf("voters=%d", in)
@@ -152,7 +158,7 @@ func describeMembership(m Membership) string {
 	return s
 }
 
-// traceDurable traces what a member's disk has made durable.
+// traceDurable traces a batch that has become durable on a member's disk.
 func (w *world) traceDurable(n *node, b Batch) {
 	if b.Empty() || w.trace == nil {
 		return
@@ -176,7 +182,7 @@ func (w *world) traceDurable(n *node, b Batch) {
 	w.tracef("%v: durable: %s", n.id, strings.Join(parts, "; "))
 }
 
-// traceOutput traces the changes of a member's state and the answers to its clients.
+// traceOutput traces a member's state changes and its responses to clients.
 func (w *world) traceOutput(n *node, out Output) {
 	if w.trace == nil {
 		return

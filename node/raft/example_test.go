@@ -7,8 +7,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Three cores elect a leader and replicate a value. The example is their network, their disks and their stores: it
-// delivers every message at once, and pretends that every batch is durable. Package replica does this for real.
+// In this example, three cores elect a leader and replicate a value. The example stands in for their network, disks and
+// stores: it delivers every message immediately and pretends that every batch is durable. In production, package
+// replica does this work.
 func Example() {
 	// All three begin with the same committed entry, which makes them voters.
 	var membership raft.Membership
@@ -40,7 +41,7 @@ func Example() {
 	cores[2].Propose([]raft.Proposal{{Ref: 1, Payload: []byte("x=1")}})
 	run(cores, 2)
 
-	// 3@2 is index 3 of term 2. Entry 2 is the empty entry with which the leader has begun its term.
+	// 3@2 means index 3 in term 2. Entry 2 is the no-op that the leader appended at the start of its term.
 
 	// Unordered output:
 	// member 1 leads term 2
@@ -49,7 +50,7 @@ func Example() {
 	// member 3 applies "x=1" at 3@2
 }
 
-// run does the work that follows from an input of one member, until all cores are idle.
+// run carries out the pending work of member id, and all work that results from it, until every core is idle.
 func run(cores map[raft.MemberID]*raft.Core, id raft.MemberID) {
 	core := cores[id]
 	out := core.Take()
@@ -58,10 +59,10 @@ func run(cores map[raft.MemberID]*raft.Core, id raft.MemberID) {
 		if e.Kind == raft.EntryCommand {
 			fmt.Printf("member %d applies %q at %v\n", id, e.Payload, e.Position())
 		}
-		core.Applied(e.Index, nil, false) // without checksums of the state, and not from a snapshot
+		core.Applied(e.Index, nil, false) // no state checksums, and no snapshot was installed
 	}
 
-	// A real member writes the batch and syncs its log here. Only then may votes and acks leave.
+	// A real member writes the batch and syncs its log here. Only then may it send votes and acks.
 	if !out.Persist.Empty() {
 		core.Persisted(out.Persist.Seq)
 		run(cores, id)

@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// TestLargeForwardsAreSplit checks that a follower splits proposals into Forward messages of at most maxForwardBytes,
+// and sends an oversized proposal alone.
 func TestLargeForwardsAreSplit(t *testing.T) {
 	l := inRole(t, RoleFollower)
 	var ps []Proposal

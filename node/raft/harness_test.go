@@ -7,16 +7,16 @@ import (
 	"testing"
 )
 
-// harness runs a single core: tests pass in the inputs one by one and read the recorded outputs. Its disk and its
-// applier answer at once unless slow is set.
+// harness runs a single Core. A test plays the role of the peers by passing in messages one at a time, and inspects the
+// recorded outputs. The simulated disk and applier complete their work immediately, unless slow is set.
 type harness struct {
 	*Core
 	t            testing.TB
-	slow         bool // the disk answers only when flush is called
+	slow         bool // if set, writes complete only when flush is called
 	seq          uint64
-	batches      []Batch   // queued for the disk
-	afterPersist []Message // wait for the disk, too
-	disk         node      // what is durable
+	batches      []Batch   // writes that are not durable yet
+	afterPersist []Message // messages that are waiting for those writes
+	disk         node      // the durable state
 	sent         []Message // messages sent since the last call of takeSent
 	applied      []Entry
 	reads        []ReadGrant
@@ -28,7 +28,7 @@ type harness struct {
 	events       []Event
 }
 
-// membershipOf returns a membership of members 1, 2, ... with these suffrages.
+// membershipOf returns a membership in which members 1, 2, ... have the given suffrages.
 func membershipOf(of ...Suffrage) Membership {
 	var m Membership
 	for i, s := range of {
@@ -40,14 +40,14 @@ func membershipOf(of ...Suffrage) Membership {
 // voters returns a membership of n voters.
 func voters(n int) Membership { return membershipOf(slices.Repeat([]Suffrage{SuffrageVoter}, n)...) }
 
-// sealed returns an entry with its checksum.
+// sealed returns an entry with a valid checksum.
 func sealed(index Index, term Term, kind EntryKind, payload []byte) Entry {
 	e := Entry{Index: index, Term: term, Kind: kind, Payload: payload}
 	e.Seal()
 	return e
 }
 
-// commands returns consecutive commands after an index, one for each given term.
+// commands returns one command entry for each given term, at consecutive indexes starting at after+1.
 func commands(after Index, terms ...Term) []Entry {
 	var entries []Entry
 	for i, t := range terms {
@@ -57,8 +57,8 @@ func commands(after Index, terms ...Term) []Entry {
 	return entries
 }
 
-// newHarness returns a member whose log holds the membership as the committed entry 1@1, and then one command for each
-// given term.
+// newHarness returns a harness for member id. Its log holds m as the committed entry 1@1 (index 1, term 1), followed by
+// one uncommitted command for each given term.
 func newHarness(t testing.TB, id MemberID, m Membership, terms ...Term) *harness {
 	t.Helper()
 	entries := append([]Entry{sealed(1, 1, EntryMembership, m.AppendTo(nil))}, commands(1, terms...)...)
@@ -68,6 +68,7 @@ func newHarness(t testing.TB, id MemberID, m Membership, terms ...Term) *harness
 	})
 }
 
+// harnessOf returns a harness for a member with the given configuration and restored state.
 func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
 	t.Helper()
 	cfg.Incarnation, cfg.Rand = 1, rand.New(rand.NewPCG(1, uint64(cfg.ID)))
@@ -80,7 +81,7 @@ func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
 	return l
 }
 
-// step passes in a message of a peer.
+// step delivers a message from a peer, and processes the resulting output.
 func (l *harness) step(from MemberID, term Term, b Body) {
 	l.t.Helper()
 	if err := l.Step(Message{
@@ -95,7 +96,7 @@ func (l *harness) step(from MemberID, term Term, b Body) {
 	l.run()
 }
 
-// input passes in an input of this member itself.
+// input calls a method of the core, and processes the resulting output.
 func (l *harness) input(pass func(*Core)) {
 	pass(l.Core)
 	l.run()
@@ -111,6 +112,7 @@ func (l *harness) tick(n int) {
 // fireElectionTimer ticks until the election timer fires.
 func (l *harness) fireElectionTimer() { l.tick(l.timeout - l.elapsed) }
 
+// run records the core's output until the core is idle.
 func (l *harness) run() {
 	for {
 		out := l.Take()
@@ -153,7 +155,7 @@ func (l *harness) flush() {
 	}
 }
 
-// restart returns the member after a power failure: everything that the disk had not acknowledged is lost.
+// restart returns a new harness for the same member after a power failure. All unflushed writes are lost.
 func (l *harness) restart() *harness {
 	l.t.Helper()
 	r := l.disk.disk
@@ -168,7 +170,7 @@ func (l *harness) takeSent() []Message {
 	return sent
 }
 
-// sentTo returns the bodies of one kind that were sent to a member since the last call of takeSent, in order.
+// sentTo returns the messages of type B that were sent to a member since the last call to takeSent, in order.
 func sentTo[B Body](l *harness, to MemberID) []B {
 	var found []B
 	for _, m := range l.sent {
@@ -179,7 +181,7 @@ func sentTo[B Body](l *harness, to MemberID) []B {
 	return found
 }
 
-// onlySent returns the only message of its kind that was sent to a member since the last call of takeSent.
+// onlySent is like sentTo, but fails the test unless there is exactly one such message.
 func onlySent[B Body](l *harness, to MemberID) B {
 	l.t.Helper()
 	found := sentTo[B](l, to)
@@ -206,7 +208,7 @@ func (l *harness) campaign() {
 	}
 }
 
-// lead makes the member leader with the votes of all members.
+// lead makes the member the leader by granting it all votes. The member appends its no-op, which is not committed yet.
 func (l *harness) lead() {
 	l.t.Helper()
 	l.campaign()
@@ -240,7 +242,7 @@ func (l *harness) makeFollower(leader MemberID, term Term) {
 	l.takeSent()
 }
 
-// ack acknowledges the leader's whole log for the given peers.
+// ack makes each given peer acknowledge the leader's whole log.
 func (l *harness) ack(from ...MemberID) {
 	l.t.Helper()
 	for _, id := range from {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// violatedInvariant returns the first invariant of the core that does not hold, or "". The world checks it after every
-// Take.
+// violatedInvariant returns a description of the first invariant that the core's fields violate, or "" if all hold. The
+// cluster tests (see world) call it after every Take.
 func (c *Core) violatedInvariant() string {
 	rules := []struct {
 		holds bool
@@ -87,6 +87,8 @@ func (c *Core) violatedLeaderInvariant() string {
 	return ""
 }
 
+// lostAreListed reports whether repair.lost is sorted, lies within the log and includes all of repair.unknown, and
+// whether repair.unknown lists exactly the lost entries among those in memory.
 func (c *Core) lostAreListed() bool {
 	for _, i := range c.repair.lost {
 		if i <= c.log.start.Position.Index || i > c.log.last.Index {

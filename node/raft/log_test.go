@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// plainLog is a simple model of memlog. It keeps all entries since the start in one slice and searches them for every
-// answer.
+// plainLog is a simple reference model for memlog. It keeps all entries since the log's start in one slice, and answers
+// every query by a linear search.
 type plainLog struct {
 	start   LogStart
 	entries []Entry
-	memory  Index // the first entry that is still in memory
+	memory  Index // index of the first entry that memlog should still hold in memory
 }
 
 func (p *plainLog) last() Position {
@@ -70,7 +70,8 @@ func (p *plainLog) inMemory() []Entry {
 	return kept
 }
 
-// TestMemlogAgainstModel applies the same random changes to memlog and its model, and compares all answers after each.
+// TestMemlogAgainstModel applies the same random operations to memlog and to the model, and compares the results of all
+// queries after each operation.
 func TestMemlogAgainstModel(t *testing.T) {
 	for seed := range uint64(25) {
 		rng := rand.New(rand.NewPCG(seed, 11))
@@ -90,7 +91,7 @@ func TestMemlogAgainstModel(t *testing.T) {
 	}
 }
 
-// change applies one random change to both logs.
+// change applies a random append, truncation, trim or compaction to both logs, and returns a description of it.
 func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 	low, high := p.start.Position.Index, p.last().Index
 	dice := rng.IntN(10)
@@ -140,7 +141,7 @@ func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 	return fmt.Sprintf("compact at %d", at)
 }
 
-// compare compares all answers of both logs and describes the first difference.
+// compare runs all queries on both logs. It describes the first difference, or returns "" if there is none.
 func compare(l *memlog, p *plainLog) string {
 	kept := p.inMemory()
 	switch {
@@ -179,7 +180,7 @@ func compare(l *memlog, p *plainLog) string {
 	return compareSlices(l, kept)
 }
 
-// compareSlices compares all runs of entries in memory, with several limits.
+// compareSlices checks memlog.slice on short ranges of the in-memory entries, with several size limits.
 func compareSlices(l *memlog, kept []Entry) string {
 	for i := range kept {
 		for j := i; j < min(i+6, len(kept)); j++ {
@@ -205,8 +206,8 @@ func compareSlices(l *memlog, kept []Entry) string {
 	return ""
 }
 
-// TestReturnedSlicesDoNotChange: entries that were handed out to the disk or to a peer do not change when the log
-// changes.
+// TestReturnedSlicesDoNotChange checks that a slice of entries, which the log writer or the transport may still be
+// reading, is not modified by a later truncation and append.
 func TestReturnedSlicesDoNotChange(t *testing.T) {
 	l, err := newMemlog(Restored{Entries: commands(0, 1, 1, 1, 1)})
 	if err != nil {

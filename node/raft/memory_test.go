@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// heap returns how many bytes are in use after a garbage collection.
+// heap returns the number of live heap bytes after a garbage collection.
 func heap() int {
 	runtime.GC()
 	runtime.GC()
@@ -15,7 +15,7 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// restored returns a log with n commands of the given size in bytes.
+// restored returns a log with a membership entry and n commands of size bytes each, all committed and applied.
 func restored(n, size int) Restored {
 	entries := []Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}
 	for i := range n {
@@ -24,8 +24,7 @@ func restored(n, size int) Restored {
 	return Restored{Hard: HardState{Term: 1, Commit: Index(n + 1)}, Entries: entries, Applied: Index(n + 1)}
 }
 
-// TestMemoryAfterTheStart: after a start the applied entries are dropped from memory at once, except for the last
-// TailBytes.
+// TestMemoryAfterTheStart checks that New drops applied entries from memory, except for the last TailBytes.
 func TestMemoryAfterTheStart(t *testing.T) {
 	const tail, size = 1 << 20, 1 << 10
 	before := heap()
@@ -43,14 +42,14 @@ func TestMemoryAfterTheStart(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
-// TestMemoryComesBack: a member keeps the tail of its log while a follower lacks it, and frees it afterwards without a
-// further write. A few large entries are freed like many small ones.
+// TestMemoryComesBack checks that a member keeps the tail of its log in memory while a follower may need it, and frees
+// the tail afterwards even if no further writes arrive. It covers both many small entries and a few large ones.
 func TestMemoryComesBack(t *testing.T) {
 	const tail = 8 << 20
 	for _, size := range []int{1 << 10, 500 << 10} {
 		before := heap()
 		l := harnessOf(t, Config{ID: 1, TailBytes: tail}, restored(tail/size, size))
-		c := l.Core // the harness holds the entries, too
+		c := l.Core // use only the core from here on, because the harness also references the entries
 
 		c.Tick()
 		if c.log.bytes < tail-size {
@@ -66,8 +65,8 @@ func TestMemoryComesBack(t *testing.T) {
 	}
 }
 
-// TestMemoryOfALeaderWithASlowFollower: entries that a follower has not acknowledged do not stay in memory. The leader
-// reads them from the log when it sends them.
+// TestMemoryOfALeaderWithASlowFollower checks that the leader does not keep entries in memory for a follower that never
+// acknowledges them (member 3). It can read them from disk when needed.
 func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 	const (
 		tail   = 1 << 20
@@ -120,8 +119,9 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
-// TestRecordedIncarnationsAreBounded: a sender may be a new member that is not known here yet, so its incarnation is recorded. But
-// senders choose their IDs: a flood of them must neither fill the memory nor push out the incarnation of a member.
+// TestRecordedIncarnationsAreBounded floods a member with unknown sender IDs. The core records the incarnation (run
+// number) of any sender, because the sender may be a new member. The flood must neither grow the map without limit nor
+// evict a real member.
 func TestRecordedIncarnationsAreBounded(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	most := 0
@@ -134,8 +134,8 @@ func TestRecordedIncarnationsAreBounded(t *testing.T) {
 	}
 }
 
-// TestMemoryWhileTheStoreCannotKeepUp: a follower accepts new entries while its store waits for a repair, or applies
-// old entries from the disk. The new entries must not stay in memory until the store reaches them.
+// TestMemoryWhileTheStoreCannotKeepUp checks that new entries do not pile up in a follower's memory while its store is
+// waiting for a repair or is applying old entries from disk.
 func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 	const (
 		tail = 10 << 10
@@ -169,8 +169,8 @@ func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 	}
 }
 
-// TestRepairOfAnEntryOnDisk: a lost entry may be older than the entries in memory. It is requested and verified as
-// usual, and the store then reads it from the log.
+// TestRepairOfAnEntryOnDisk damages an entry that is older than the entries in memory. The replacement must be verified
+// and written as usual, and then be read back from disk to be applied.
 func TestRepairOfAnEntryOnDisk(t *testing.T) {
 	found := restored(9, 10)
 	intact := found.Entries[4]

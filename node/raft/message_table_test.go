@@ -13,16 +13,18 @@ import (
 	"testing"
 )
 
-// cell is one row of the table: what a member does with a message, in each role.
+// cell is one row of the behaviour table. It describes how a member reacts to one input, in each of the four roles.
 type cell struct {
+	// kind is a message type with an optional variant, such as "VoteRequest pre", or the name of a Core method.
 	kind string
-	term string // of a peer's message: lower, same or higher than the member's own; empty for the member's own inputs
+	term string // the message's term relative to the member's: lower, same or higher; empty for a method call
+	// does lists the expected effects, as described by observe, indexed by Role.
 	does [4]string
 }
 
-// TestEveryKindInEveryRole checks the core against the tables below. The member is 1 of three voters. Every message
-// comes from member 2, which is the follower's leader. "malformed" means that Step returns an error, because the
-// protocol rules this case out.
+// TestEveryKindInEveryRole checks the core against peerTable and inputTable. The member under test is member 1 of three
+// voters. Every message comes from member 2, which is the leader if member 1 is a follower. "malformed" means that Step
+// returns an error because the protocol forbids the message.
 func TestEveryKindInEveryRole(t *testing.T) {
 	for _, c := range append(peerTable(), inputTable()...) {
 		for role, want := range c.does {
@@ -34,8 +36,7 @@ func TestEveryKindInEveryRole(t *testing.T) {
 	}
 }
 
-// TestEveryKindHasARow fails when a message body is added without a row for every term and role, or another input
-// without a row.
+// TestEveryKindHasARow fails if a message type or an input method of Core is missing from the tables.
 func TestEveryKindHasARow(t *testing.T) {
 	peer, own := map[string]bool{}, map[string]bool{}
 	rows := map[string]bool{}
@@ -65,7 +66,8 @@ func TestEveryKindHasARow(t *testing.T) {
 	}
 }
 
-// TestMessagesWithoutASenderAreMalformed: a message without a sender is malformed and changes nothing, in every role.
+// TestMessagesWithoutASenderAreMalformed checks that, in every role, a message without a sender is rejected and changes
+// nothing.
 func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 	for role := range Role(4) {
 		for _, c := range peerTable() {
@@ -82,13 +84,13 @@ func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 	}
 }
 
-// base returns the kind without its variant.
+// base strips the variant from a row's kind. For example, it turns "VoteRequest pre" into "VoteRequest".
 func base(kind string) string {
 	name, _, _ := strings.Cut(kind, " ")
 	return name
 }
 
-// declaredKinds lists the types of message.go that are message bodies.
+// declaredKinds returns the names of all message types that are declared in message.go.
 func declaredKinds(t *testing.T) map[string]bool {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "message.go", nil, 0)
@@ -109,7 +111,7 @@ func declaredKinds(t *testing.T) map[string]bool {
 	return kinds
 }
 
-// declaredInputs lists the methods of Core that pass in an input other than a tick or a message.
+// declaredInputs returns the names of Core's input methods, other than Tick and Step.
 func declaredInputs() map[string]bool {
 	inputs := map[string]bool{}
 	for method := range reflect.TypeFor[*Core]().Methods() {
@@ -122,13 +124,14 @@ func declaredInputs() map[string]bool {
 	return inputs
 }
 
-// inRole returns member 1 of three voters with a log up to 3@4, in term 5. A leader has committed its no-op.
+// inRole returns member 1 of three voters in the given role, in term 5, with a log up to index 3 (term 4). A leader has
+// also committed its no-op and appended one uncommitted command. A follower and a leader have read 70 pending.
 func inRole(t *testing.T, role Role) *harness {
 	l := newHarness(t, 1, voters(3), 4, 4)
 	switch role {
 	case RoleFollower:
 		l.makeFollower(2, 5)
-		l.input(func(core *Core) { core.Read(70) }) // was sent to the leader
+		l.input(func(core *Core) { core.Read(70) }) // forwarded to the leader
 	case RolePreCandidate:
 		l.makeFollower(2, 5)
 		l.fireElectionTimer()
@@ -150,7 +153,7 @@ func inRole(t *testing.T, role Role) *harness {
 	return l
 }
 
-// body returns a message of a kind, with contents that the member is most likely to accept.
+// body returns a sample message of the given kind, with contents that the member is likely to accept.
 func body(l *harness, kind string, term Term) Body {
 	last := l.log.last
 	switch base(kind) {
@@ -191,7 +194,7 @@ func body(l *harness, kind string, term Term) Body {
 	return nil
 }
 
-// passInput passes in an input of the member itself, with arguments that it is most likely to accept.
+// passInput calls the Core method named by kind, with arguments that the member is likely to accept.
 func passInput(l *harness, kind string) {
 	l.t.Helper()
 	switch kind {
@@ -234,17 +237,17 @@ func passInput(l *harness, kind string) {
 	}
 }
 
-// fingerprint formats the state of a member that messages may change.
+// fingerprint formats the parts of a member's state that an input can change, so that they can be compared.
 func fingerprint(l *harness) string {
 	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v %v",
 		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.incarnations, l.backlogged,
 		l.placement)
 }
 
-// observe passes one message to a member in a role and describes the effects.
+// observe passes the row's input to a member in the given role, and describes the effects in the wording of the tables.
 func observe(t *testing.T, role Role, c cell) (does string) {
 	l := inRole(t, role)
-	l.slow = true // the disk does not answer, so that only the message itself has effects
+	l.slow = true // hold back disk writes, so that only the input itself has effects
 	term := l.hard.Term
 	switch c.term {
 	case "lower":
@@ -307,7 +310,7 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 	return strings.Join(did, ", ")
 }
 
-// sends lists the messages that were sent: replies to member 2 by their content, all others by kind.
+// sends describes the sent messages. Replies are described by their outcome, and other messages by their type.
 func sends(l *harness) []string {
 	var kinds []string
 	for _, m := range l.sent {
@@ -333,10 +336,10 @@ func sends(l *harness) []string {
 	return kinds
 }
 
-// all returns a row with the same text in every role.
+// all returns the same expectation for all four roles.
 func all(what string) [4]string { return [4]string{what, what, what, what} }
 
-// peerTable has the columns follower, pre-candidate, candidate, leader.
+// peerTable lists the expected effects of each message. The columns are follower, pre-candidate, candidate and leader.
 func peerTable() []cell {
 	return []cell{
 		{"VoteRequest", "lower", all("answers no")},
@@ -506,7 +509,7 @@ func peerTable() []cell {
 	}
 }
 
-// inputTable has the same columns.
+// inputTable lists the expected effects of each input method, with the same columns as peerTable.
 func inputTable() []cell {
 	return []cell{
 		{

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestNewCluster: the new log begins after the whole old one, the new member is the only voter, and its term is above
-// any in the log.
+// TestNewCluster checks that the new cluster's log begins after the end of the old log, in a higher term, and that the
+// new member is the only voter and can elect itself.
 func TestNewCluster(t *testing.T) {
 	found := Restored{
 		Hard:    HardState{Term: 8, Vote: 2, Commit: 1},
@@ -42,7 +42,8 @@ func TestNewCluster(t *testing.T) {
 	}
 }
 
-// TestNewClusterNeedsTheWholeLog: a log with lost entries is rejected, since other members may still have them.
+// TestNewClusterNeedsTheWholeLog checks that an empty log is rejected, and so is a log with damaged entries, which only
+// the other members could restore.
 func TestNewClusterNeedsTheWholeLog(t *testing.T) {
 	lost := commands(3, 2, 2)
 	lost[1].Kind, lost[1].Payload = EntryLost, nil
@@ -56,7 +57,8 @@ func TestNewClusterNeedsTheWholeLog(t *testing.T) {
 	}
 }
 
-// TestRestoredHolds: an entry that a restored log leaves out has the term of the entry or the log start before it.
+// TestRestoredHolds checks that an entry omitted from Restored.Entries has the term of the preceding entry, or of the
+// log's start.
 func TestRestoredHolds(t *testing.T) {
 	log := Restored{
 		LogStart: LogStart{Position: Position{Index: 10, Term: 1}},

@@ -2,17 +2,23 @@ package raft
 
 import "testing"
 
-// silent stands for the delay of a follower that does not answer.
+// These tests check when a slow leader hands over leadership (see placement.go). A member's delay is the number of
+// ticks by which it would hold up a write as the leader. The member under test is member 1, and the election timeout is
+// 10 ticks.
+
+// silent is a value for slowLeader.followers that stands for a follower that does not reply.
 const silent = -1
 
-// slowLeader describes a leader of three under a steady load. All times are in ticks.
+// slowLeader describes a leader with two followers under a steady write load. All times are in ticks.
 type slowLeader struct {
-	write     int // each write to its log takes this long
+	write int // duration of each log write
+	// reported is the leader's network delay, as passed to ReportDelay.
 	reported  int
 	followers [2]int // the delays that members 2 and 3 report
 }
 
-// run returns the tick at which the leader begins a transfer, or 0 if it does not within some ticks.
+// run simulates up to the given number of ticks. It returns the tick at which the leader starts a transfer, or 0 if it
+// does not.
 func (s slowLeader) run(l *harness, ticks int) int {
 	l.slow = true
 	l.ReportDelay(s.reported)
@@ -42,11 +48,13 @@ func leaderOfThree(t *testing.T) *harness {
 	return l
 }
 
+// frozen is a write duration that is longer than any test.
 const frozen = 1 << 10
 
 func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 	for name, c := range map[string]struct {
 		slowLeader
+		// The expected tick and target of the transfer, or 0 if there must be none.
 		at int
 		to MemberID
 	}{
@@ -67,7 +75,7 @@ func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 	}
 }
 
-// TestOccasionalSlowWritesKeepLeader: they do not add up.
+// TestOccasionalSlowWritesKeepLeader checks that isolated slow writes do not add up to a transfer.
 func TestOccasionalSlowWritesKeepLeader(t *testing.T) {
 	l := leaderOfThree(t)
 	for range 10 {
@@ -77,7 +85,8 @@ func TestOccasionalSlowWritesKeepLeader(t *testing.T) {
 	}
 }
 
-// TestFailedYieldTriesOtherMember: proposals are refused only during a transfer, which ends after a timeout.
+// TestFailedYieldTriesOtherMember checks that proposals are rejected during a transfer, and that the leader tries the
+// other follower after the first transfer has timed out.
 func TestFailedYieldTriesOtherMember(t *testing.T) {
 	l := leaderOfThree(t)
 	s := slowLeader{write: frozen}
@@ -96,8 +105,8 @@ func TestFailedYieldTriesOtherMember(t *testing.T) {
 	}
 }
 
-// TestYieldDoesNotWaitForSlowLink: unlike a requested transfer, it ends with an election even if the last entries
-// never arrive.
+// TestYieldDoesNotWaitForSlowLink checks that a slow leader asks the target to campaign even if its last entries never
+// arrive there. A transfer that was requested by the user must not do that.
 func TestYieldDoesNotWaitForSlowLink(t *testing.T) {
 	for _, requested := range []bool{false, true} {
 		l := leaderOfThree(t)
@@ -120,14 +129,15 @@ func TestYieldDoesNotWaitForSlowLink(t *testing.T) {
 	}
 }
 
-// reportedDelay returns the delay that a follower of member 2 reports.
+// reportedDelay sends a heartbeat from leader 2 and returns the delay in the member's reply.
 func (l *harness) reportedDelay() int {
 	l.takeSent()
 	l.step(2, 3, Heartbeat{})
 	return onlySent[HeartbeatReply](l, 2).Delay
 }
 
-// TestLeadershipDoesNotReturnAtOnce: a delay that came with the role is still reported without it.
+// TestLeadershipDoesNotReturnAtOnce checks that a former leader keeps reporting its old delay for resignedElections
+// timeouts, even though the delay disappeared when it stepped down.
 func TestLeadershipDoesNotReturnAtOnce(t *testing.T) {
 	l := leaderOfThree(t)
 	slowLeader{reported: 4}.run(l, 100)
@@ -145,11 +155,11 @@ func TestLeadershipDoesNotReturnAtOnce(t *testing.T) {
 	}
 }
 
-// TestSlowDiskCountsBetweenWrites: a follower reports a slow write until a fast one has followed.
+// TestSlowDiskCountsBetweenWrites checks that a follower keeps reporting a slow write until a fast write completes.
 func TestSlowDiskCountsBetweenWrites(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.slow = true
-	l.reportedDelay() // writes the term
+	l.reportedDelay() // the heartbeat's new term starts a write
 	l.tick(7)
 	during := l.reportedDelay()
 	l.flush()
@@ -162,7 +172,8 @@ func TestSlowDiskCountsBetweenWrites(t *testing.T) {
 	}
 }
 
-// TestElectionOnSlowDisks: every write takes longer than the longest election timeout.
+// TestElectionOnSlowDisks checks that a candidate can win when every write takes longer than the longest election
+// timeout.
 func TestElectionOnSlowDisks(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	write := 5 * l.cfg.ElectionTicks / 2
@@ -176,7 +187,8 @@ func TestElectionOnSlowDisks(t *testing.T) {
 	l.wantRole(RoleLeader, 2)
 }
 
-// TestElectionOnSlowLinks: a round trip takes longer than the longest election timeout.
+// TestElectionOnSlowLinks checks that a candidate can win when a round trip takes longer than the longest election
+// timeout.
 func TestElectionOnSlowLinks(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	roundTrip := 5 * l.cfg.ElectionTicks / 2
@@ -188,7 +200,8 @@ func TestElectionOnSlowLinks(t *testing.T) {
 	l.wantRole(RoleLeader, 2)
 }
 
-// TestLateAnswersDeposeOnlyForFasterMember: answers stop for two election timeouts, and then for ever.
+// TestLateAnswersDeposeOnlyForFasterMember stops all replies to the leader. After two election timeouts, the leader
+// must have stepped down only if a fast successor exists. Eventually it must step down in either case.
 func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
 	for delay, want := range map[int]Role{0: RoleFollower, 10: RoleLeader} {
 		l := leaderOfThree(t)
@@ -204,7 +217,8 @@ func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
 	}
 }
 
-// TestOnlyHeartbeatsPreventElection: the appends of a former leader may go on arriving from the queue of a slow link.
+// TestOnlyHeartbeatsPreventElection checks that appends do not reset the election timer, because a former leader's
+// appends may keep arriving from the queue of a slow link.
 func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 	for campaigns, body := range map[bool]Body{false: Heartbeat{}, true: Append{Prev: Position{1, 1}}} {
 		l := newHarness(t, 1, voters(3))
@@ -218,7 +232,8 @@ func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 	}
 }
 
-// TestSilentLearnerHasNotCaughtUp: in an idle cluster its log stays complete, but a quorum could not count on it.
+// TestSilentLearnerHasNotCaughtUp checks that an unresponsive learner cannot be promoted, even though its log stays
+// complete in an idle cluster.
 func TestSilentLearnerHasNotCaughtUp(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	l.lead()

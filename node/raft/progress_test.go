@@ -5,9 +5,11 @@ import (
 	"testing"
 )
 
-// TestProgressWindow moves one peer through all modes.
+// TestProgressWindow moves one peer through all replication modes, and checks the window of in-flight appends after
+// each step.
 func TestProgressWindow(t *testing.T) {
 	cfg := Config{MaxInflightMessages: 3, MaxInflightBytes: 10}
+	// run returns consecutive entries with the given payload sizes.
 	run := func(from Index, sizes ...int) []Entry {
 		var entries []Entry
 		for i, n := range sizes {
@@ -16,6 +18,7 @@ func TestProgressWindow(t *testing.T) {
 		return entries
 	}
 
+	// A probe sends one append, and pauses until it is answered.
 	p := &progress{id: 2}
 	p.becomeProbe(5)
 	if p.mode != ModeProbe || p.next != 5 || p.isPaused(&cfg) {
@@ -30,6 +33,7 @@ func TestProgressWindow(t *testing.T) {
 		t.Fatalf("acks of 4, 4 and 3 make %+v", p)
 	}
 
+	// A stream sends appends until it reaches one of the limits.
 	p.becomeStream()
 	if p.mode != ModeStream || p.next != 5 || p.probeSent || p.isPaused(&cfg) {
 		t.Fatalf("a stream behind 4 begins as %+v", p)
@@ -52,7 +56,7 @@ func TestProgressWindow(t *testing.T) {
 		t.Fatalf("three appends of 10 bytes: %+v", p)
 	}
 
-	p.acked(5) // in the middle of the first append
+	p.acked(5) // index 5 is in the middle of the first append, which stays in flight
 	if len(p.inflight) != 3 || p.match != 5 || p.next != 9 {
 		t.Fatalf("an ack of 5: %+v", p)
 	}
@@ -67,7 +71,7 @@ func TestProgressWindow(t *testing.T) {
 		t.Fatalf("full again: %+v", p)
 	}
 
-	p.acked(20) // the peer has more than was sent
+	p.acked(20) // the peer has more entries than were sent
 	if p.match != 20 || p.next != 21 || len(p.inflight) != 0 || p.inflightBytes != 0 {
 		t.Fatalf("an ack of 20: %+v", p)
 	}
@@ -77,7 +81,7 @@ func TestProgressWindow(t *testing.T) {
 		t.Fatalf("10 bytes in flight of 10: %+v", p)
 	}
 
-	p.becomeProbe(3) // never before the match
+	p.becomeProbe(3) // next must not go below match+1
 	if p.next != 21 || p.probeSent || p.fetching || len(p.inflight) != 0 || p.inflightBytes != 0 {
 		t.Fatalf("a probe behind the match: %+v", p)
 	}
@@ -88,7 +92,8 @@ func TestProgressWindow(t *testing.T) {
 	}
 }
 
-// TestAlive: a peer is alive in the period in which it answered and in the next one.
+// TestAlive checks that a peer counts as alive in the CheckQuorum period in which it replied, and in the following
+// period.
 func TestAlive(t *testing.T) {
 	for _, c := range []struct{ active, recent, want bool }{
 		{false, false, false},

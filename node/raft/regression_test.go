@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// Each test here reproduces an earlier bug of the core and describes what the core did at that time. If a seed of
-// TestChaos found the bug, the comment names it.
+// Each test in this file guards against a bug that the core once had. The tests drive a single core through a harness
+// (see harness_test.go) and play the role of its peers. 2@1 is the entry with index 2 and term 1.
 
-// TestRemovedMemberCampaignsUntilItsRemovalIsCommitted: the leader has appended the membership without itself, and
-// stepped down before any other member received that entry. Its log is the longest of the old half {1, 2}, so no other
-// member can win there. It did not campaign, because it was no voter in its newest membership, and the cluster stayed
-// without a leader. Seed 16788 of TestChaos at that time.
+// TestRemovedMemberCampaignsUntilItsRemovalIsCommitted covers a leader that appended the membership without itself, and
+// stepped down before any other member received that entry. It has the longest log among the old voters {1, 2}, so no
+// other member can win their votes. It must campaign even though it is not a voter in its newest membership, or the
+// cluster stays without a leader.
 func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	joint := membershipOf(SuffrageOutgoing, SuffrageVoter, SuffrageIncoming, SuffrageIncoming)
 	final := Membership{Members: voters(4).Members[1:]}
@@ -27,7 +27,7 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	l := harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: 1, Commit: 2}, Entries: entries})
 	l.lead()
 
-	// Once its removal is committed it steps down and never campaigns again.
+	// Once its removal is committed, the member steps down and never campaigns again.
 	l.ack(2, 3)
 	l.wantRole(RoleFollower, 2)
 	if !l.removed {
@@ -38,8 +38,9 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	l.wantRole(RoleFollower, 2)
 }
 
-// TestRemovedMemberIsNotified: a follower learned of its removal only from the reply to a message of its own. If all
-// its clients were already waiting, it sent none before its election timeout.
+// TestRemovedMemberIsNotified checks that the leader notifies a removed member as soon as the removal is committed.
+// Otherwise a follower whose clients are all waiting would send nothing, and so learn nothing, until its election
+// timeout.
 func TestRemovedMemberIsNotified(t *testing.T) {
 	for suffrage, entries := range map[Suffrage]int{SuffrageVoter: 2, SuffrageLearner: 1} {
 		l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, suffrage))
@@ -60,8 +61,8 @@ func TestRemovedMemberIsNotified(t *testing.T) {
 	}
 }
 
-// TestLongClientURLIsRefused: the leader encoded a membership with an over-long client URL, which no member could
-// decode. Every leader that received such a request panicked.
+// TestLongClientURLIsRefused checks that the leader rejects a member with an oversized client URL. No member could
+// decode the resulting membership, so the request used to make the leader panic.
 func TestLongClientURLIsRefused(t *testing.T) {
 	l := newHarness(t, 1, voters(1))
 	l.lead()
@@ -72,8 +73,8 @@ func TestLongClientURLIsRefused(t *testing.T) {
 	}
 }
 
-// TestVoteRequestsDoNotKeepALeader: a leader whose messages reached no peer, but which received their vote requests,
-// counted these as contact. It did not step down, although it could not commit anything.
+// TestVoteRequestsDoNotKeepALeader checks that incoming vote requests do not count as contact for CheckQuorum. A leader
+// whose own messages reach nobody cannot commit anything, and must step down.
 func TestVoteRequestsDoNotKeepALeader(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -82,14 +83,14 @@ func TestVoteRequestsDoNotKeepALeader(t *testing.T) {
 		l.step(2, 3, VoteRequest{Pre: true, Last: Position{1, 1}})
 		l.step(3, 3, VoteRequest{Pre: true, Last: Position{1, 1}})
 	}
-	l.wantRole(RolePreCandidate, 2) // the peers that campaign lack entries that this member has
+	l.wantRole(RolePreCandidate, 2) // it campaigns at once, because the campaigning peers have shorter logs
 	if l.stepDowns != 1 {
 		t.Errorf("stepped down %d times, want 1", l.stepDowns)
 	}
 }
 
-// TestTimeoutNowIsRepeated: TimeoutNow was sent only once, and a target that was collecting pre-votes ignored it. The
-// transfer then failed after an election timeout.
+// TestTimeoutNowIsRepeated checks that the leader repeats TimeoutNow, and that a target that is collecting pre-votes
+// acts on it. Otherwise the transfer would fail after an election timeout.
 func TestTimeoutNowIsRepeated(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -106,11 +107,12 @@ func TestTimeoutNowIsRepeated(t *testing.T) {
 	target.wantRole(RolePreCandidate, 1)
 	target.step(1, 2, TimeoutNow{})
 	target.wantRole(RoleCandidate, 3)
-	target.step(1, 2, TimeoutNow{}) // a second one is of an earlier term
+	target.step(1, 2, TimeoutNow{}) // by now the duplicate has a stale term
 	target.wantRole(RoleCandidate, 3)
 }
 
-// TestRemovedMemberIgnoresTimeoutNow: a member that was being removed campaigned when it received an old TimeoutNow.
+// TestRemovedMemberIgnoresTimeoutNow checks that a learner, or a member that is being removed, does not campaign when
+// it receives an old TimeoutNow.
 func TestRemovedMemberIgnoresTimeoutNow(t *testing.T) {
 	for _, suffrage := range []Suffrage{SuffrageOutgoing, SuffrageLearner} {
 		l := newHarness(t, 1, membershipOf(suffrage, SuffrageVoter, SuffrageVoter))
@@ -120,8 +122,8 @@ func TestRemovedMemberIgnoresTimeoutNow(t *testing.T) {
 	}
 }
 
-// TestTransferPrefersReachableTarget: a leader that chose the transfer target itself took the first of those with the
-// longest log, even if that member had been down for long.
+// TestTransferPrefersReachableTarget checks that the leader prefers a responsive transfer target to one that has an
+// equally long log but has been down for a while.
 func TestTransferPrefersReachableTarget(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -135,8 +137,8 @@ func TestTransferPrefersReachableTarget(t *testing.T) {
 	onlySent[TimeoutNow](l, 3)
 }
 
-// TestLearnerDropsSilentLeader: a member that may not campaign kept sending reads to a leader that was gone, and
-// waited for the answers for ever.
+// TestLearnerDropsSilentLeader checks that a member that cannot campaign still stops following a silent leader, and
+// rejects the reads that it had forwarded instead of waiting forever.
 func TestLearnerDropsSilentLeader(t *testing.T) {
 	l := newHarness(t, 3, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	l.makeFollower(1, 2)
@@ -149,8 +151,8 @@ func TestLearnerDropsSilentLeader(t *testing.T) {
 	l.wantRole(RoleFollower, 2)
 }
 
-// TestStaleFetchStartsNoSnapshot: if a Fetch found no entries in the log, the leader started a snapshot even if the
-// peer had caught up meanwhile.
+// TestStaleFetchStartsNoSnapshot checks that an empty result from a disk read does not start a snapshot if the peer has
+// caught up in the meantime.
 func TestStaleFetchStartsNoSnapshot(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 1, 1, 1)
 	l.cfg.TailBytes = 1
@@ -169,8 +171,8 @@ func TestStaleFetchStartsNoSnapshot(t *testing.T) {
 	}
 }
 
-// TestProbesAreSmall: a probe with entries that were read from the log was as large as any append, although it may be
-// sent many times.
+// TestProbesAreSmall checks that the size limit for probes also applies to entries that are read from disk, because a
+// probe may be sent many times.
 func TestProbesAreSmall(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 1, 1, 1)
 	l.cfg.TailBytes = 1
@@ -183,7 +185,8 @@ func TestProbesAreSmall(t *testing.T) {
 	}
 }
 
-// TestSilentPeerGetsNoSnapshot: a leader started a snapshot at every heartbeat for a peer that was down.
+// TestSilentPeerGetsNoSnapshot checks that the leader does not start a new snapshot at every heartbeat for a peer that
+// is down.
 func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 	l := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
@@ -193,7 +196,7 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 		l.ack(2)
 	}
 
-	// A new leader finds that 3 has no entries, and then 3 stops answering.
+	// The leader learns that member 3 has no entries. Member 3 then stops replying, and every snapshot fails.
 	l.step(3, 2, AppendReply{Match: 10, Rejected: true})
 	if len(l.streams) != 1 {
 		t.Fatalf("streams to %v, want one to 3", l.streams)
@@ -223,8 +226,8 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 	}
 }
 
-// TestAppendOfAHigherTermThanItsLeader: a follower accepted entries of a higher term than its leader's. Then it could
-// not restart, because its log was ahead of its hard state.
+// TestAppendOfAHigherTermThanItsLeader checks that a follower rejects entries with a higher term than the message.
+// Storing them would put its log ahead of its hard state, and the member could not restart.
 func TestAppendOfAHigherTermThanItsLeader(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	m := Message{
@@ -242,8 +245,8 @@ func TestAppendOfAHigherTermThanItsLeader(t *testing.T) {
 	l.wantRole(RoleFollower, 1)
 }
 
-// TestRoundIsConfirmedByASmallerQuorum: a read round that a quorum of the new membership had answered waited for
-// another answer after the old membership ended.
+// TestRoundIsConfirmedByASmallerQuorum checks that replies to a read round still count after the membership has shrunk,
+// so that the read does not wait for further replies.
 func TestRoundIsConfirmedByASmallerQuorum(t *testing.T) {
 	l := newHarness(t, 1, voters(5))
 	l.lead()
@@ -251,15 +254,15 @@ func TestRoundIsConfirmedByASmallerQuorum(t *testing.T) {
 	l.input(func(core *Core) { core.Read(7) })
 	l.step(2, 2, HeartbeatReply{Read: 1})
 	l.input(func(core *Core) { core.ChangeMembership(8, Change{Remove: []MemberID{4, 5}}) })
-	l.ack(2, 3) // commits the joint membership, begins the final one: voters 1, 2 and 3
+	l.ack(2, 3) // commits the joint membership and appends the final one, with voters 1, 2 and 3
 	l.step(2, 2, HeartbeatReply{})
 	if len(l.reads) != 1 {
 		t.Fatalf("granted %v, want read 7", l.reads)
 	}
 }
 
-// TestForwardOfHigherTermIsRefused: a forwarded proposal of a higher term made a leader step down. Its sender
-// wrongly takes this member for the leader of that term, and gets a refusal.
+// TestForwardOfHigherTermIsRefused checks that a forwarded proposal with a higher term is rejected, and does not make
+// the leader step down. The sender has merely mistaken this member for the leader of that term.
 func TestForwardOfHigherTermIsRefused(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -270,10 +273,9 @@ func TestForwardOfHigherTermIsRefused(t *testing.T) {
 	}
 }
 
-// TestTornBatchCommitsNothing: the hard state contained the commit index of entries that followed it in the same batch.
-// If the batch had lost these entries, the member would have restarted with their index as committed, and applied the
-// entries of a lower term that they were to replace. The log writes a batch as a whole, so this never happened in
-// production code. Seeds 54908 and 65628 of TestChaos at that time, the first one that tore batches.
+// TestTornBatchCommitsNothing checks that the hard state in a batch does not mark the same batch's entries as
+// committed. If the end of the batch were lost, the member would restart and apply the old entries that the batch was
+// meant to replace. The real log writes batches atomically, but the core must not depend on that.
 func TestTornBatchCommitsNothing(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 2, 2)
 	l.slow = true
@@ -282,6 +284,7 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 		t.Fatalf("commit %d, want 3", l.commit)
 	}
 
+	// Only the hard state reaches the disk.
 	for i := range l.batches {
 		l.batches[i].Entries = nil
 	}
@@ -292,8 +295,8 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 	}
 }
 
-// TestRestartedMembersReconnect: member 1 knows an earlier incarnation of member 2, and the messages of member 2 are
-// meant for an earlier incarnation of member 1. Each dropped all messages of the other. Seed 269350650862041 of node/sim.
+// TestRestartedMembersReconnect covers two members that have both restarted, so that each knows only an old incarnation
+// (run number) of the other. They must not drop each other's messages forever.
 func TestRestartedMembersReconnect(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	receive := func(incarnation, to Incarnation) []Message {
@@ -312,14 +315,14 @@ func TestRestartedMembersReconnect(t *testing.T) {
 	}
 
 	mine := l.cfg.Incarnation
-	receive(3, mine) // an earlier incarnation of member 2 is known
+	receive(3, mine) // member 1 learns an old incarnation of member 2
 	replies := receive(4, mine+1)
 	if len(replies) != 1 || replies[0].ToIncarnation != 4 {
 		t.Fatalf("a heartbeat of incarnation 4 to another incarnation is answered by %+v, want an answer to incarnation 4", replies)
 	}
 
-	// A candidate gets an answer, too: it might need this member's vote, and would send its requests to the earlier
-	// incarnation for ever (seed 6).
+	// A candidate gets a reply too. It may need this member's vote, and would otherwise keep addressing the wrong
+	// incarnation.
 	if err := l.Step(Message{
 		From:            2,
 		To:              1,
@@ -341,9 +344,9 @@ func TestRestartedMembersReconnect(t *testing.T) {
 	}
 }
 
-// TestHashesOfReplacedStateAreDropped: the points that the store had passed between the decision to install a snapshot
-// and the switch to it were kept as points of the new state. A member with a correct state then received the report
-// that it differs, compared the wrong points, and agreed.
+// TestHashesOfReplacedStateAreDropped covers state checksums that the old store reports after the core has accepted a
+// snapshot, but before the store has switched to it. They must not be kept as checksums of the new state, or a healthy
+// member would confirm a stale divergence report.
 func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		restored := Restored{
@@ -368,6 +371,7 @@ func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 		l.input(func(core *Core) { core.SnapshotReceived(2, start) })
 		l.input(func(core *Core) { core.Applied(4, []StateHash{{4, 99}}, false) })
 		l.input(func(core *Core) { core.Applied(8, []StateHash{{8, 8}}, true) })
+		// The leader reports a divergence with correct checksums, which the member must not confirm.
 		for _, p := range []StateHash{{4, 4}, {8, 8}} {
 			l.step(2, 2, Heartbeat{StateHash: p, Diverged: true})
 		}
@@ -376,6 +380,7 @@ func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 			t.Errorf("log kept %v: reports a divergence of its new state: %+v", keep, d)
 		}
 
+		// A real difference in the new state is still detected.
 		l.step(2, 2, Heartbeat{StateHash: StateHash{8, 7}, Diverged: true})
 		if d := l.Core.stateCheck.diverged; d.Index != 8 {
 			t.Errorf("log kept %v: reports no divergence at the point of its new state: %+v", keep, d)

@@ -8,8 +8,11 @@ import (
 	"testing"
 )
 
-// newDamagedHarness returns member 1 of three voters. Its log has the membership 1@1 and then one command for each
-// given term, and some of these entries are lost. Entries up to commit are known to be committed.
+// These tests cover members with damaged disks (see repair.go). A "lost" entry is one whose content is unreadable,
+// while its index, term and checksum are still known. 3@1 is the entry with index 3 and term 1.
+
+// newDamagedHarness returns member 1 of three voters. Its log holds the membership at 1@1, followed by one command for
+// each given term. The entries at the indexes in lost are lost, and entries up to commit are committed.
 func newDamagedHarness(t *testing.T, commit Index, terms []Term, lost ...Index) *harness {
 	t.Helper()
 	entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, terms...)...)
@@ -20,7 +23,7 @@ func newDamagedHarness(t *testing.T, commit Index, terms []Term, lost ...Index) 
 	})
 }
 
-// loseEntries replaces entries by lost ones: only index, term and checksum are left.
+// loseEntries returns a copy of entries in which the given indexes are lost.
 func loseEntries(entries []Entry, lost ...Index) []Entry {
 	entries = slices.Clone(entries)
 	for i := range entries {
@@ -31,6 +34,7 @@ func loseEntries(entries []Entry, lost ...Index) []Entry {
 	return entries
 }
 
+// wantLost checks which entries are still lost, and that the core's invariants hold.
 func (l *harness) wantLost(lost ...Index) {
 	l.t.Helper()
 	if !slices.Equal(l.repair.lost, lost) {
@@ -41,6 +45,7 @@ func (l *harness) wantLost(lost ...Index) {
 	}
 }
 
+// wantApplied checks the last index that the core has passed to the applier.
 func (l *harness) wantApplied(upTo Index) {
 	l.t.Helper()
 	if l.applying != upTo {
@@ -48,8 +53,8 @@ func (l *harness) wantApplied(upTo Index) {
 	}
 }
 
-// A vote only depends on positions, which are known, so lost entries change no vote. But a member that cannot read its
-// whole log does not campaign, not even after TimeoutNow.
+// Votes depend only on log positions, so lost entries do not affect them. However, a member that cannot read its whole
+// log must not campaign, even after TimeoutNow.
 func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 	for last, want := range map[Position]bool{{3, 1}: false, {4, 1}: true, {5, 1}: true, {2, 2}: true} {
 		l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 4)
@@ -71,7 +76,8 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 	l.wantRole(RoleCandidate, 3)
 }
 
-// Above the commit index that the member knows, an ack promises content. At or below it, it promises nothing new.
+// An ack for an uncommitted entry promises that the member has its content, so acks stop before the first lost entry
+// above the commit index. Lost entries that are already committed do not limit the ack.
 func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 	for _, c := range []struct {
 		commit Index // known before the append
@@ -83,10 +89,11 @@ func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 		{1, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 1},
 		{3, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 3},
 		{4, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 5},
-		{1, Append{Prev: Position{5, 1}, Commit: 4}, []Index{2, 4}, 5}, // the append itself reports what is committed
+		{1, Append{Prev: Position{5, 1}, Commit: 4}, []Index{2, 4}, 5}, // the append advances the commit index
 		{1, Append{Prev: Position{5, 1}, Entries: commands(5, 2)}, []Index{4}, 3},
-		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 1, 1)}, []Index{4}, 5}, // this one brings the lost entry
-		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 2)}, []Index{4}, 4},    // this one replaces it
+		// The append repairs the lost entry.
+		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 1, 1)}, []Index{4}, 5},
+		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 2)}, []Index{4}, 4}, // the append replaces it
 		{5, Append{Prev: Position{1, 1}, Entries: commands(1, 1)}, []Index{3}, 5},
 	} {
 		l := newDamagedHarness(t, c.commit, []Term{1, 1, 1, 1}, c.lost...)
@@ -126,7 +133,7 @@ func TestRepairCountsOnceDurable(t *testing.T) {
 	}
 }
 
-// A repair only accepts an entry with the index, term and checksum of a lost one, and valid content.
+// A repair accepts only an entry with valid content and with the index, term and checksum of a lost entry.
 func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	good := commands(2, 1)[0]
 	other := sealed(3, 1, EntryCommand, []byte("another"))
@@ -143,7 +150,7 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 		l.step(3, 7, RepairReply{First: 1, Entries: []Entry{e}})
 		l.wantLost(3)
 		l.wantApplied(2)
-		l.wantRole(RoleFollower, 1) // a repair has no term
+		l.wantRole(RoleFollower, 1) // a repair reply does not change the term
 		if !l.log.at(3).Lost() || !bytes.Equal(l.log.at(4).Payload, []byte("c4")) {
 			t.Errorf("%+v was taken for 3@1", e)
 		}
@@ -158,7 +165,7 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	}
 }
 
-// A lost membership is in force as soon as its content is restored, in its order among the others.
+// A lost membership takes effect as soon as it is repaired, in log order rather than in the order of the repairs.
 func TestLostMembershipIsAdopted(t *testing.T) {
 	first := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner)
 	second := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter)
@@ -191,7 +198,7 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 	}
 }
 
-// A lost entry that the leader's log replaces is no longer lost, and a fill for it that is on its way is dropped.
+// A lost entry that the leader overwrites is no longer lost, and a pending repair for it is dropped.
 func TestTruncatedIsNotLost(t *testing.T) {
 	l := newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3, 5)
 	l.slow = true
@@ -229,7 +236,7 @@ func TestTruncatedIsNotLost(t *testing.T) {
 	l.wantLost()
 }
 
-// Any member answers with the undamaged entries of the range, from memory or from its log, in any role.
+// A member in any role answers a repair request with its intact entries in the range, from memory or from disk.
 func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 	l.step(2, 9, RepairRequest{From: 2, To: 9})
@@ -251,7 +258,7 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	if len(l.fetches) != 1 || l.fetches[0].From != 11 || !l.fetches[0].Repair || l.fetches[0].To != 2 {
 		t.Fatalf("fetches %+v, want from 11 on for member 2", l.fetches)
 	}
-	l.step(2, 1, RepairRequest{From: 12, To: 12}) // again before the answer: not read a second time
+	l.step(2, 1, RepairRequest{From: 12, To: 12}) // a second request does not start a second disk read
 	l.input(func(core *Core) {
 		core.Fetched(Fetch{To: 2, Repair: true}, Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)})
 	})
@@ -281,8 +288,8 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	}
 }
 
-// The disk of a restarted peer may have lost entries that an earlier incarnation acknowledged. So its match is reset, and
-// nothing is committed with its help before it acknowledges again. The commit index does not change.
+// A restarted peer may have lost entries that it acknowledged before the restart. The leader therefore resets the
+// peer's match index, and commits nothing with its help until it acknowledges again. The commit index does not change.
 func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -321,8 +328,8 @@ func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 	}
 }
 
-// newCompactedHarness returns member 1 of three voters. Its log begins after 10@1 and continues with entries of term 1.
-// If applied is 0, its store must be rebuilt.
+// newCompactedHarness returns member 1 of three voters. Its log begins after 10@1 and holds entries 11 to 14 of term 1.
+// If applied is 0, its store must be rebuilt from a snapshot.
 func newCompactedHarness(t *testing.T, applied Index, lost ...Index) *harness {
 	t.Helper()
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
@@ -334,8 +341,8 @@ func newCompactedHarness(t *testing.T, applied Index, lost ...Index) *harness {
 	})
 }
 
-// While its store is lost a member votes, follows and acknowledges, but it does not apply entries, campaign or send a
-// snapshot. It requests a snapshot at its log's start or later, and then continues with its own log.
+// A member that has lost its store still votes, follows and acknowledges, but does not apply entries, campaign or send
+// snapshots. It requests a snapshot at or after its log's start, and then continues with its own log.
 func TestRebuilding(t *testing.T) {
 	l := newCompactedHarness(t, 0)
 	l.tick(5 * l.cfg.ElectionTicks)
@@ -365,6 +372,7 @@ func TestRebuilding(t *testing.T) {
 		t.Fatalf("applied %d entries, streams to %v, without a store", len(l.applied), l.streams)
 	}
 
+	// A snapshot from before the log's start is useless, because it would leave a gap.
 	early := LogStart{Position: Position{9, 1}, Config: 1, Membership: voters(3)}
 	l.input(func(core *Core) { core.SnapshotReceived(3, early) })
 	if !l.BasicStatus().Rebuilding || l.log.start.Position.Index != 10 {
@@ -408,8 +416,8 @@ func TestSnapshotReplacesLostEntries(t *testing.T) {
 	}
 }
 
-// A snapshot holds committed state and gives no authority: its receiver does not follow the sender. A leader ignores
-// it.
+// A snapshot contains only committed state, so its receiver does not treat the sender as the leader. A leader ignores
+// snapshots.
 func TestSnapshotHasNoAuthority(t *testing.T) {
 	l := newCompactedHarness(t, 10)
 	l.input(func(core *Core) {
@@ -431,8 +439,8 @@ func TestSnapshotHasNoAuthority(t *testing.T) {
 	}
 }
 
-// A snapshot request reports a committed position. A member whose log has that position may apply entries up to there,
-// and sends a snapshot once it has. A leader only relies on its own count.
+// A snapshot request includes a committed position. A member whose log holds that position applies entries up to it,
+// and can then send the snapshot. A leader ignores the position, because it commits only by counting acks.
 func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 	l := newCompactedHarness(t, 10)
 	l.wantApplied(11)
@@ -506,8 +514,8 @@ func TestRereadEndsAtTheCommitIndex(t *testing.T) {
 	}
 }
 
-// TestStartReadsChunks: entries that are committed at the start need not be in memory. The member reads them from the
-// log in chunks, and at most two chunks wait to be applied.
+// TestStartReadsChunks checks that committed entries need not be in memory at startup. The member reads them from disk
+// in chunks, and at most two chunks wait to be applied.
 func TestStartReadsChunks(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 	entries := commands(10, slices.Repeat([]Term{1}, 20)...)
@@ -583,7 +591,7 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 		l.fetches = nil
 		from := l.applying
 		if from == 20 {
-			// The log could not be read: tried again later.
+			// Simulate a failed disk read, which is retried only after a delay.
 			l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, Span{}) })
 			if len(l.fetches) > 0 {
 				t.Fatal("tries again at once")

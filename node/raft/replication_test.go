@@ -8,7 +8,10 @@ import (
 	"testing"
 )
 
-// TestTakeFillsInflightWindow: one Take sends as many appends as the limit on appends in flight allows.
+// These tests drive a single core through a harness (see harness_test.go) and play the role of its peers. Positions are
+// written as Position{index, term}.
+
+// TestTakeFillsInflightWindow checks that one Take sends as many appends as MaxInflightMessages allows.
 func TestTakeFillsInflightWindow(t *testing.T) {
 	l := harnessOf(t, Config{ID: 1, MaxAppendBytes: 1, MaxInflightMessages: 3}, Restored{
 		Hard:    HardState{Term: 1, Commit: 1},
@@ -34,8 +37,8 @@ func TestTakeFillsInflightWindow(t *testing.T) {
 	}
 }
 
-// TestProposalsAtTheBounds: a payload of MaxPayload is accepted, one more byte is not. A payload above
-// MaxUncommittedBytes is accepted if it is the only uncommitted one.
+// TestProposalsAtTheBounds checks that a payload of MaxPayload is accepted and a larger one is rejected. A payload
+// above MaxUncommittedBytes is accepted if nothing else is uncommitted.
 func TestProposalsAtTheBounds(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -54,7 +57,7 @@ func TestProposalsAtTheBounds(t *testing.T) {
 	l.lead()
 	l.ack(2, 3)
 	l.cfg.MaxUncommittedBytes = 10
-	l.propose("01234567890") // 11 bytes, alone
+	l.propose("01234567890") // over the limit, but the only uncommitted entry
 	if len(l.refused) != 0 {
 		t.Fatalf("refused %v: a large command would never be taken", l.refused)
 	}
@@ -72,7 +75,8 @@ func TestProposalsAtTheBounds(t *testing.T) {
 	}
 }
 
-// leaderWithTrimmedLog returns a leader that no longer has in memory what member 3 lacks: entries 2 to 5.
+// leaderWithTrimmedLog returns a leader that has started to read entries 2 to 5 from disk, because member 3 lacks them
+// and they are no longer in memory.
 func leaderWithTrimmedLog(t *testing.T) *harness {
 	l := newHarness(t, 1, voters(3), 1, 1, 1, 1)
 	l.cfg.TailBytes = 1
@@ -87,7 +91,7 @@ func leaderWithTrimmedLog(t *testing.T) *harness {
 	return l
 }
 
-// TestFetchedEntriesAreSent: entries that were read from the log are sent once, if the peer still needs them.
+// TestFetchedEntriesAreSent checks that entries read from disk are sent once, and only if the peer still needs them.
 func TestFetchedEntriesAreSent(t *testing.T) {
 	entries := commands(1, 1, 1, 1, 1)
 	for name, c := range map[string]struct {
@@ -121,15 +125,15 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 		}
 
 		l.takeSent()
-		l.input(func(core *Core) { core.Fetched(f, c.span) }) // the same answer a second time
+		l.input(func(core *Core) { core.Fetched(f, c.span) }) // deliver the same result again
 		if n := len(sentTo[Append](l, 3)); n != 0 {
 			t.Errorf("%s: sent again, %d times", name, n)
 		}
 	}
 }
 
-// TestFullFollowerAcknowledgesWhatItHas: it takes no new command, but answers a repeated append, whose first ack may
-// have been lost.
+// TestFullFollowerAcknowledgesWhatItHas checks that a follower with a full disk ignores new commands, but still
+// acknowledges a repeated append, because the first ack may have been lost.
 func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 1)
 	l.ReportSpace(Space{Out: true})
@@ -141,7 +145,7 @@ func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
 	}
 }
 
-// TestFetchThatFindsNothing: a peer that needs compacted entries gets a snapshot.
+// TestFetchThatFindsNothing checks that a peer gets a snapshot if the entries that it needs were compacted.
 func TestFetchThatFindsNothing(t *testing.T) {
 	l := leaderWithTrimmedLog(t)
 	l.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
@@ -150,7 +154,7 @@ func TestFetchThatFindsNothing(t *testing.T) {
 	}
 }
 
-// TestFetchIsAskedOnce: while entries are being read for a peer, no second read is started.
+// TestFetchIsAskedOnce checks that no second disk read starts while entries are being read for a peer.
 func TestFetchIsAskedOnce(t *testing.T) {
 	l := leaderWithTrimmedLog(t)
 	l.step(3, 2, HeartbeatReply{})
@@ -160,22 +164,22 @@ func TestFetchIsAskedOnce(t *testing.T) {
 	}
 }
 
-// TestMembershipIsReadToItsEnd: an encoded membership with trailing bytes is malformed.
+// TestMembershipIsReadToItsEnd checks that an encoded membership with trailing bytes is rejected.
 func TestMembershipIsReadToItsEnd(t *testing.T) {
 	if _, err := DecodeMembership(append(sampleMembership().AppendTo(nil), 0)); !errors.Is(err, ErrMalformed) {
 		t.Errorf("a byte too many: error %v, want %v", err, ErrMalformed)
 	}
 }
 
-// TestTransferOutlivesTheEndOfAJointMembership: if a joint membership ends during a leadership transfer, the transfer
-// continues, since the target stays in the final membership.
+// TestTransferOutlivesTheEndOfAJointMembership checks that a leadership transfer continues when a joint membership
+// ends, provided that the target is in the final membership.
 func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
 	l := newHarness(t, 1, voters(4))
 	l.lead()
 	l.ack(2, 3, 4)
 	l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{4}}) })
 	l.input(func(core *Core) { core.Transfer(6, 2) })
-	l.ack(3, 4) // commits the joint membership; the final one begins
+	l.ack(3, 4) // commits the joint membership and appends the final one
 	if l.Membership().Joint() || l.transferTarget != 2 {
 		t.Fatalf("membership %v, transferee %v; want the final one and 2", l.Membership(), l.transferTarget)
 	}
@@ -185,7 +189,8 @@ func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
 	onlySent[TimeoutNow](l, 2)
 }
 
-// TestPlansOfMembership: the membership that a change leads to, or the reason why it is refused.
+// TestPlansOfMembership checks the membership that each change produces, or the reason for rejecting the change. The
+// cluster has voters 1 to 3, learner 4, which has caught up, and learner 5, which has not.
 func TestPlansOfMembership(t *testing.T) {
 	url := Member{
 		ID:          7,
@@ -196,7 +201,7 @@ func TestPlansOfMembership(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change Change
-		want   Membership // no members: the change is refused
+		want   Membership // empty if the change is rejected
 		reason Refusal
 	}{
 		"a learner more": {
@@ -310,7 +315,8 @@ func TestPlansOfMembership(t *testing.T) {
 	}
 }
 
-// TestChangeNeedsAnActiveQuorum: however member 3 has failed, it is the only voter of three that can be removed.
+// TestChangeNeedsAnActiveQuorum makes one of three voters fail in various ways. In each case, the failed voter is the
+// only one that can be removed without a replacement.
 func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 	report := func(r HeartbeatReply) func(*harness) {
 		return func(l *harness) {
@@ -355,7 +361,8 @@ func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 	}
 }
 
-// TestTransferEndsWhenItsTargetExits: the next transfer need not wait for the election timeout.
+// TestTransferEndsWhenItsTargetExits checks that a new transfer can start as soon as the target's process exits,
+// without waiting for the election timeout.
 func TestTransferEndsWhenItsTargetExits(t *testing.T) {
 	l := newHarness(t, 1, voters(5))
 	l.lead()
@@ -375,8 +382,8 @@ func TestTransferEndsWhenItsTargetExits(t *testing.T) {
 	}
 }
 
-// TestCaughtUpAtTheBound: a learner in stream mode may be promoted if it lacks CaughtUpLag entries, and not if it lacks
-// one more.
+// TestCaughtUpAtTheBound checks that a learner in stream mode may be promoted if it lacks CaughtUpLag entries, but not
+// if it lacks more.
 func TestCaughtUpAtTheBound(t *testing.T) {
 	l := newHarness(t, 1, voters(3), slices.Repeat([]Term{1}, 19)...)
 	l.commit, l.cfg.CaughtUpLag = 20, 5
@@ -398,8 +405,8 @@ func TestCaughtUpAtTheBound(t *testing.T) {
 	}
 }
 
-// TestEncodingRoundTrip: entries and memberships are the same after encoding and decoding, up to the limits of the
-// format.
+// TestEncodingRoundTrip checks that entries and memberships survive encoding and decoding, up to the format's size
+// limits.
 func TestEncodingRoundTrip(t *testing.T) {
 	wide := Membership{}
 	for i := range maxMembers {
@@ -438,8 +445,7 @@ func TestEncodingRoundTrip(t *testing.T) {
 	}
 }
 
-// TestBatchesHaveNoSpareCapacity: a batch for the disk has no spare capacity that it would share with the log's next
-// entries.
+// TestBatchesHaveNoSpareCapacity checks that appending to a batch's entries cannot overwrite later entries in the log.
 func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -454,7 +460,8 @@ func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 	}
 }
 
-// TestDiskTimeoutToTheTick: a member campaigns one tick before maxWaitElections have passed, and not after that.
+// TestDiskTimeoutToTheTick checks that a member stops campaigning exactly when a write has been pending for
+// maxWaitElections election timeouts.
 func TestDiskTimeoutToTheTick(t *testing.T) {
 	for _, c := range []struct {
 		age  int
@@ -473,8 +480,8 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 	}
 }
 
-// TestIgnoredAppendsAreRequestedAgain: a follower asks for them once when its backlog ends, and the leader sends them
-// without a tick.
+// TestIgnoredAppendsAreRequestedAgain checks that a follower that ignored appends during an apply backlog requests them
+// once when the backlog ends, and that the leader resends them without waiting for a tick.
 func TestIgnoredAppendsAreRequestedAgain(t *testing.T) {
 	leader := newHarness(t, 1, voters(3))
 	leader.lead()

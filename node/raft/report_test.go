@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// TestAnswers checks the verdict that a member gives when a peer asks it to confirm each kind of Report. The member is
+// one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at that index.
 func TestAnswers(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 2, 2)
 	l.step(2, 2, Heartbeat{Commit: 2})
@@ -22,7 +24,7 @@ func TestAnswers(t *testing.T) {
 		{4, Question{Report: ReportAdded}, VerdictNo},
 		{3, Question{Report: ReportRemoved, Index: 1}, VerdictNo},
 		{4, Question{Report: ReportRemoved, Index: 1}, VerdictYes},
-		{4, Question{Report: ReportRemoved, Index: 2}, VerdictUnknown}, // it may have been added later
+		{4, Question{Report: ReportRemoved, Index: 2}, VerdictUnknown}, // member 4 may have been added later
 		{3, Question{ReportConflict, 2, 2, 0}, VerdictYes},
 		{3, Question{ReportConflict, 2, 2, sum}, VerdictYes},
 		{3, Question{ReportConflict, 2, 2, sum + 1}, VerdictNo},
@@ -41,7 +43,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// TestSecondLeaderOfATerm: its entries are rejected. A follower keeps its leader, and a leader steps down.
+// TestSecondLeaderOfATerm checks that an append from a second leader of the current term is rejected. A follower keeps
+// its leader, and a leader steps down.
 func TestSecondLeaderOfATerm(t *testing.T) {
 	for role, leader := range map[Role]MemberID{RoleFollower: 2, RoleLeader: 0} {
 		l := inRole(t, role)
@@ -100,7 +103,8 @@ func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 	}
 }
 
-// fuzzInput draws values from bytes: mostly small ones, near the state of the member, and sometimes the largest ones.
+// fuzzInput turns the fuzzer's bytes into values. Most values are small, and therefore close to the member's state, but
+// some are near the maximum.
 type fuzzInput []byte
 
 func (in *fuzzInput) number() uint64 {
@@ -162,8 +166,8 @@ func (in *fuzzInput) body(l *harness) Body {
 	return all[kind%uint64(len(all))]
 }
 
-// FuzzStep: no sequence of messages, snapshots and questions makes a member panic, lowers its term or its commit index,
-// or leaves a disk from which it cannot start.
+// FuzzStep checks that no sequence of messages, snapshots and questions makes a member panic, lowers its term or commit
+// index, or leaves its disk in a state from which it cannot restart.
 func FuzzStep(f *testing.F) {
 	for seed := range uint64(200) {
 		rng, data := rand.New(rand.NewPCG(seed, 0)), make([]byte, 1000)

@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/raft/rules"
 )
 
-// A longer run: go test ./node/raft -run TestChaos -v -chaos.from=1000 -chaos.for=10m
+// For a longer run: go test ./node/raft -run TestChaos -v -chaos.from=1000 -chaos.for=10m
 var (
 	chaosFrom  = flag.Uint64("chaos.from", 0, "first seed of TestChaos")
 	chaosSeeds = flag.Uint64("chaos.seeds", uint64(seeds.Count(1000)), "number of seeds of TestChaos")
@@ -30,7 +30,7 @@ func init() {
 // data, damaged disks, membership changes, transfers, reads and compactions. It checks every step against package
 // rules. Then it removes all faults and checks that the cluster converges.
 //
-// With -v it prints how often the search has reached each rule and each departure from the thesis.
+// With -v it prints how often each rule, and each departure from the thesis (see divergence.md), was exercised.
 func TestChaos(t *testing.T) {
 	began := time.Now()
 	goesOn := func(done uint64) bool {
@@ -68,10 +68,11 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// enoughSeeds is the number of seeds within which the search must reach everything.
+// enoughSeeds is the number of seeds that must suffice to exercise every rule and departure.
 const enoughSeeds = 100
 
-// requireAllReached keeps the generator honest: a rule that never applies has checked nothing.
+// requireAllReached checks that the random runs exercised every rule and departure, because a rule that never applies
+// checks nothing. It reads the rule names from the source of package rules.
 func requireAllReached(t *testing.T, reached map[string]int) {
 	source, err := os.ReadFile("rules/rules.go")
 	if err != nil {

@@ -11,11 +11,12 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestScripts runs the scripts in testdata/stories. Each shows one part of the protocol. To update the expected output:
-// go test ./node/raft -run TestScripts -rewrite.
+// TestScripts runs the data-driven scripts in testdata/stories, each of which demonstrates one part of the protocol. To
+// update the expected output, run: go test ./node/raft -run TestScripts -rewrite.
 //
-// A line "1->2 in 3: Append ..." is a message of term 3 when it is delivered, or with "is lost" when it is dropped. A
-// line "1: ..." is a state change of member 1, or an answer to its clients. Without a command nothing happens.
+// In the output, "1->2 in 3: Append ..." is a message from member 1 to member 2 in term 3. It is printed when it is
+// delivered, or with "is lost" when it is dropped. "1: ..." is a state change on member 1, or a response to its
+// clients. The cluster makes progress only through these commands:
 //
 //	cluster [voters=N] [learners=N] [empty=N] [TUNING=N]   create a cluster whose members share their first entry;
 //	                         empty members are in no membership yet. TUNING: keep, uncommitted, inflight,
@@ -36,14 +37,14 @@ import (
 //	propose ID PAYLOAD... [grows]   propose in one batch; grows: the commands can make the data grow
 //	propose ID PAYLOAD... repairs   the commands may use the last disk space
 //	points [every=N]         from now on the stores compute a state checksum at every Nth entry
-//	spoil ID                 from now on the state of its store is wrong
+//	spoil ID                 make its store diverge from now on
 //	space ID [low] [out]     set the free space of its disk
 //	read ID
 //	change ID [add=(ID,...)] [promote=(ID,...)] [remove=(ID,...)] [planned=INDEX]
 //	transfer ID [to=ID]
 //	isolate ID, heal         partition a member in both directions; remove all partitions
 //	cut from=ID to=ID        cut one direction of one link
-//	crash ID keep=synced|all power failure: what the disk had not acknowledged is lost, or was just written
+//	crash ID keep=synced|all power failure: the disk keeps only acknowledged batches, or all queued batches
 //	start ID
 //	damage ID [lost=(INDEX,...)] [store]   a member that is down loses the content of entries, or its store
 //	compact ID at=INDEX      compact its log
@@ -72,7 +73,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// script runs one script.
+// script holds the state of one running script.
 type script struct {
 	t     *testing.T
 	d     *datadriven.TestData
@@ -84,7 +85,7 @@ func (s *script) printf(format string, args ...any) {
 	s.lines = append(s.lines, fmt.Sprintf(format, args...))
 }
 
-// text returns the output of the command, with short IDs.
+// text returns the output of the command, with the leading zeros of member IDs removed.
 func (s *script) text() string {
 	if s.d.HasArg("quiet") {
 		return ""
@@ -277,6 +278,7 @@ func (s *script) bootstrap(n *node) {
 	s.w.start(n.id)
 }
 
+// fire makes the member's election timer fire.
 func (s *script) fire(n *node) {
 	n.core.elapsed = n.core.timeout - 1
 	n.core.Tick()
@@ -408,7 +410,7 @@ func describeLog(n *node) string {
 	return text + describeEntries(n.core.log.entries)
 }
 
-// node returns the first member that the command names.
+// node returns the member that is specified by the command's first argument.
 func (s *script) node() *node {
 	if len(s.d.CmdArgs) == 0 {
 		s.d.Fatalf(s.t, "%s needs a member", s.d.Cmd)
@@ -424,7 +426,7 @@ func (s *script) member(name string) *node {
 	return s.w.nodes[MemberID(id)]
 }
 
-// members returns the members that the command names, or all.
+// members returns the members that the command specifies, or all members if it specifies none.
 func (s *script) members() []*node {
 	var found []*node
 	for _, arg := range s.d.CmdArgs {
@@ -442,6 +444,7 @@ func (s *script) members() []*node {
 	return found
 }
 
+// number returns the value of the argument key, or n if the argument is missing.
 func (s *script) number(key string, n int) int {
 	s.d.MaybeScanArgs(s.t, key, &n)
 	return n

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// The tests of thesis_test.go continue here: leadership transfer, membership, snapshots, clients, pre-vote and
-// pipelining.
+// These tests continue thesis_test.go. Each checks one statement of the Raft thesis (Ongaro, 2014) about leadership
+// transfer, membership changes, snapshots, clients, pre-votes or pipelining. They drive a single core through a harness
+// (see harness_test.go) and play the role of its peers. 3@2 is the entry with index 3 and term 2.
 
 // ---- §3.10, leadership transfer
 
@@ -70,8 +71,8 @@ func TestSection310TransferIsGivenUp(t *testing.T) {
 
 // ---- §4, membership
 
-// §4.1: a configuration is in force as soon as it is in the log, committed or not. If the entry is replaced, the
-// configuration before it is in force again.
+// §4.1: a configuration takes effect as soon as it is in the log, committed or not. If its entry is overwritten, the
+// previous configuration applies again.
 func TestSection41ConfigurationIsInForceAtOnce(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	five := sealed(2, 2, EntryMembership, voters(5).AppendTo(nil))
@@ -85,8 +86,8 @@ func TestSection41ConfigurationIsInForceAtOnce(t *testing.T) {
 	}
 }
 
-// §4.1: one change at a time, and none before an entry of the leader's own term is committed. That was the bug in
-// single-server changes.
+// §4.1: only one change may be in progress, and none may start before the leader has committed an entry of its own
+// term. The second condition fixes the known bug in single-server changes.
 func TestSection41OneChangeAtATime(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -112,8 +113,8 @@ func TestSection41OneChangeAtATime(t *testing.T) {
 	request(NotRefused)
 }
 
-// §4.2.1: a new server catches up before it counts. A learner counts for nothing, and it is promoted only when it has
-// nearly all entries.
+// §4.2.1: a new server must catch up before it counts. A learner is not part of any quorum, and is promoted only when
+// it has nearly all entries.
 func TestSection421LearnersCountForNothing(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
 	l.campaign()
@@ -146,8 +147,8 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	learner.wantRole(RoleFollower, 1)
 }
 
-// §4.2: a server answers vote requests of any candidate, also if it is not a voter in its own log: the entry that made
-// it one may not have reached it.
+// §4.2: a server answers any candidate's vote request, even if its own log does not list it as a voter, because the
+// entry that promoted it may not have arrived yet.
 func TestSection42LearnersVote(t *testing.T) {
 	for name, m := range map[string]Membership{
 		"learner":      membershipOf(SuffrageLearner, SuffrageVoter, SuffrageVoter),
@@ -161,8 +162,8 @@ func TestSection42LearnersVote(t *testing.T) {
 	}
 }
 
-// §4.2.2: a leader that removes itself does not count itself once the new configuration is in its log. It leads until
-// that is committed, and then steps down.
+// §4.2.2: a leader that removes itself stops counting itself once the new configuration is in its log. It keeps leading
+// until that configuration is committed, and then steps down.
 func TestSection422LeaderRemovesItself(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -255,8 +256,8 @@ func TestSection43BothHalvesDecide(t *testing.T) {
 	}
 }
 
-// §4.3: the new configuration is appended only once the joint one is committed. Any leader does this, also one that
-// found the joint entry in its log.
+// §4.3: the new configuration is appended only after the joint configuration is committed. Every leader does this,
+// including one that found the joint entry in its log.
 func TestSection43AnyLeaderLeavesTheJointConfiguration(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageVoter, SuffrageIncoming))
 	l.lead()
@@ -274,7 +275,7 @@ func TestSection43AnyLeaderLeavesTheJointConfiguration(t *testing.T) {
 	}
 }
 
-// §4.3: acks are counted by the configuration in force when they are counted, not when they were sent.
+// §4.3: acks are counted against the current configuration, not the one under which the entry was sent.
 func TestSection43AcksAreJudgedByTheConfigurationInForce(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
 	l.lead()
@@ -328,8 +329,8 @@ func TestFigure53Snapshot(t *testing.T) {
 	}
 }
 
-// §5.4: a follower gets a snapshot only if the log no longer has what it needs. While the snapshot is sent, no appends
-// are. Success and failure both end this.
+// §5.4: a follower gets a snapshot only if the log no longer has the entries that it needs. No appends are sent to it
+// until the snapshot transfer has succeeded or failed.
 func TestSection54SnapshotIsSentOnce(t *testing.T) {
 	for _, ok := range []bool{true, false} {
 		start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
@@ -551,8 +552,8 @@ func TestSection1022AppendsArePipelined(t *testing.T) {
 	}
 }
 
-// §10.2.1: the leader writes its own copy in parallel with the followers. It counts once it is durable, which may be
-// after theirs. The leader applies only what is durable in its own log.
+// §10.2.1: the leader writes its own copy in parallel with the followers. That copy counts once it is durable, which
+// may be after the followers' copies. The leader applies only entries that are durable in its own log.
 func TestSection1021ParallelWrites(t *testing.T) {
 	l := newHarness(t, 1, voters(5))
 	l.lead()

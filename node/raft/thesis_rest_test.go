@@ -6,11 +6,13 @@ import (
 	"testing"
 )
 
-// Assignments of the thesis that thesis_test.go and thesis_change_test.go do not cover, in its order.
+// These tests check the statements of the Raft thesis (Ongaro, 2014) that thesis_test.go and thesis_change_test.go do
+// not cover. They drive a single core through a harness (see harness_test.go) and play the role of its peers. 3@2 is
+// the entry with index 3 and term 2.
 
 // ---- §3.4, elections
 
-// A vote counts only for the campaign and the kind that it was requested for: a pre-vote is not a vote.
+// A reply counts only for the campaign that requested it, and a pre-vote does not count as a vote.
 func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 	for _, role := range []Role{RolePreCandidate, RoleCandidate} {
 		for name, c := range map[string]struct {
@@ -30,6 +32,8 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 			}
 
 			l.wantRole(role, l.hard.Term)
+			// A zero Campaign in the table becomes the current campaign, and any other value becomes a different
+			// campaign.
 			c.reply.Campaign ^= l.Core.campaign
 			before := len(l.votes)
 			l.step(2, l.hard.Term+c.by, c.reply)
@@ -42,7 +46,8 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 
 // ---- §3.7, §3.8: crashes
 
-// §3.7: lost messages are sent again: until a follower answers, the leader asks at every heartbeat what it holds.
+// §3.7: the leader recovers from lost messages. Until a follower replies, the leader sends it an empty append at every
+// heartbeat to find out which entries it has.
 func TestSection37AppendsAreRepeated(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -63,11 +68,10 @@ func TestSection37AppendsAreRepeated(t *testing.T) {
 	}
 }
 
-// §3.8: a vote is durable before it is sent, also in a term that was already durable: the term and the vote are
-// persisted separately.
+// §3.8: a vote must be durable before it is sent, even if its term was already persisted earlier.
 func TestSection38AVoteInAKnownTermIsDurable(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
-	l.step(2, 5, VoteRequest{Last: Position{0, 0}}) // refused, but the term is known now
+	l.step(2, 5, VoteRequest{Last: Position{0, 0}}) // denied, but term 5 is persisted
 	if onlySent[VoteReply](l, 2).Granted || l.disk.disk.Hard != (HardState{Term: 5, Commit: 1}) {
 		t.Fatalf("durable %+v, want term 5 without a vote", l.disk.disk.Hard)
 	}
@@ -91,7 +95,7 @@ func TestSection38AVoteInAKnownTermIsDurable(t *testing.T) {
 	}
 }
 
-// §3.8: a candidate's durable vote of an earlier term does not count in this one.
+// §3.8: a candidate's durable vote from an earlier term does not count in the current term.
 func TestSection38OwnVoteOfAnEarlierTerm(t *testing.T) {
 	l := newHarness(t, 1, voters(2))
 	l.campaign() // term 2, its own vote durable
@@ -108,8 +112,8 @@ func TestSection38OwnVoteOfAnEarlierTerm(t *testing.T) {
 	l.wantRole(RoleLeader, 3)
 }
 
-// §3.8: the commit index may be lost. Applied entries are not applied again, and the rest follows from the leader's
-// commit index.
+// §3.8: the commit index may be lost in a restart. Applied entries are not applied again, and the member learns the
+// rest from the leader.
 func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 2, 2, 2)
 	l.step(2, 2, Append{Prev: Position{4, 2}, Commit: 4})
@@ -128,15 +132,15 @@ func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
 
 // ---- §5, snapshots
 
-// received makes a snapshot of the leader of a term ready to be installed.
+// received makes the member a follower of leader, and delivers a snapshot from that leader.
 func (l *harness) received(leader MemberID, term Term, start LogStart) {
 	l.t.Helper()
 	l.makeFollower(leader, term)
 	l.input(func(core *Core) { core.SnapshotReceived(leader, start) })
 }
 
-// §5.1: a snapshot has the configuration in force at its last entry, and the position that the next append is checked
-// against.
+// §5.1: a snapshot includes the configuration at its last entry, and the position against which the next append is
+// checked.
 func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 2, 2)
 	l.received(2, 5, LogStart{Position: Position{9, 4}, Config: 7, Membership: voters(5)})
@@ -161,7 +165,8 @@ func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
 	}
 }
 
-// §5.2: batches that were on their way to the disk when a snapshot restarted the log do not count for the new log.
+// §5.2: batches that were still being written when a snapshot restarted the log do not make entries of the new log
+// durable.
 func TestSection52BatchesOfTheLogBefore(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.slow = true
@@ -186,12 +191,12 @@ func TestSection52BatchesOfTheLogBefore(t *testing.T) {
 
 // ---- §6, clients
 
-// §6.2: contact is checked once per election timeout. A leader that no peer answers leads for at least one election
-// timeout and at most two.
+// §6.2: CheckQuorum runs once per election timeout, so a leader that gets no replies steps down after between one and
+// two election timeouts.
 func TestSection62ContactIsJudgedInTime(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
-	l.tick(l.cfg.ElectionTicks) // the first check counts contact before the election
+	l.tick(l.cfg.ElectionTicks) // all peers count as active in a new leader's first check
 	l.wantRole(RoleLeader, 2)
 	l.tick(l.cfg.ElectionTicks - 1)
 	l.wantRole(RoleLeader, 2)
@@ -199,8 +204,8 @@ func TestSection62ContactIsJudgedInTime(t *testing.T) {
 	l.wantRole(RoleFollower, 2)
 }
 
-// §6.4: a read that is requested while a round is in flight waits for a round of its own: an answer that was sent
-// before the request confirms nothing.
+// §6.4: a read that arrives while a round is in flight needs its own round, because replies that were sent before the
+// read confirm nothing.
 func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -259,8 +264,8 @@ func TestSection1023ProposalsAreBatched(t *testing.T) {
 	}
 }
 
-// §6.4: a leader that steps down refuses all waiting reads, also those whose round has not begun because the no-op is
-// not committed.
+// §6.4: a leader that steps down rejects all pending reads, including those that are still waiting for the no-op to
+// commit.
 func TestSection64WaitingReadsAreRefused(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()

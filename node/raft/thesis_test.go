@@ -5,10 +5,13 @@ import (
 	"testing"
 )
 
-// One test for each claim of the Raft thesis (Ongaro, 2014) that the core relies on, in its order, with the section.
-// Where the core differs from the thesis, the test follows the core; divergence.md has the reason. Sections 3.10 and
-// later are in thesis_change_test.go. In most tests the member is number 1 of three voters, and the first entry 1@1 is
-// committed.
+// Each test checks one statement of the Raft thesis (Ongaro, 2014) that the core relies on, in the order of the thesis.
+// Where the core deliberately differs, the test follows the core, and divergence.md gives the reason. Sections 3.10 and
+// later are in thesis_change_test.go.
+//
+// The tests drive a single core through a harness (see harness_test.go) and play the role of its peers. Usually the
+// core is member 1 of three voters. Its log begins with the committed membership entry 1@1 (index 1, term 1), followed
+// by one command for each term that is passed to newHarness.
 
 // ---- Figure 3.1, AppendEntries: receiver
 
@@ -152,9 +155,8 @@ func TestFigure31CommittedIsAppliedInOrder(t *testing.T) {
 	}
 }
 
-// All servers: a higher term in an RPC makes a server a follower of that term (§3.3). The table in
-// message_table_test.go lists for which messages this holds. Here: the term is durable before the server makes a
-// promise in it.
+// All servers: an RPC with a higher term makes a server a follower in that term (§3.3). message_table_test.go lists the
+// messages to which this applies. This test also checks that the new term is persisted.
 func TestFigure31HigherTermMakesAFollower(t *testing.T) {
 	for _, role := range []Role{RoleFollower, RolePreCandidate, RoleCandidate, RoleLeader} {
 		l := inRole(t, role)
@@ -167,8 +169,8 @@ func TestFigure31HigherTermMakesAFollower(t *testing.T) {
 	}
 }
 
-// Followers: an election timeout without AppendEntries and without granting a vote starts an election. Each of them
-// restarts the timer (§3.4).
+// Followers: a follower starts an election if an election timeout passes in which it neither receives AppendEntries nor
+// grants a vote. Either event resets the timer (§3.4).
 func TestFigure31FollowerTimesOut(t *testing.T) {
 	for name, receive := range map[string]func(l *harness){
 		"append":       func(l *harness) { l.step(2, 1, Append{Prev: l.log.last}) },
@@ -219,7 +221,8 @@ func TestFigure31CandidateAsksForVotes(t *testing.T) {
 	}
 }
 
-// Candidates: votes of a majority make a leader. The first answer of each member counts (§3.4).
+// Candidates: a candidate becomes the leader with the votes of a majority. Only each member's first reply counts
+// (§3.4).
 func TestFigure31MajorityWins(t *testing.T) {
 	for _, c := range []struct {
 		yes, no []MemberID
@@ -244,7 +247,7 @@ func TestFigure31MajorityWins(t *testing.T) {
 	}
 }
 
-// Candidates: AppendEntries of the term's leader makes a server a follower (§3.4).
+// Candidates: AppendEntries from the leader of the current term makes a candidate a follower (§3.4).
 func TestFigure31CandidateYieldsToTheLeader(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.campaign()
@@ -337,8 +340,8 @@ func TestFigure31NextIndexFindsTheLog(t *testing.T) {
 	}
 }
 
-// Leaders: an N above commitIndex that a majority holds, with log[N].term == currentTerm, is committed. An entry of an
-// earlier term is not, however many members hold it, until one of the current term is (§3.6.2).
+// Leaders: an index N is committed if a majority holds it and log[N].term == currentTerm. An entry from an earlier term
+// is committed only together with an entry from the current term, no matter how many members hold it (§3.6.2).
 func TestFigure31CommitOnlyTheOwnTerm(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 1, 1)
 	l.lead() // the no-op is 4@2

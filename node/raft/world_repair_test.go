@@ -2,7 +2,11 @@ package raft
 
 import "slices"
 
-// repair restores the content of lost entries on a disk.
+// This file adds disk damage to the test cluster in world_test.go. A member can lose the content of log entries, or its
+// whole store. The damage is limited so that the cluster can always recover, which lets TestChaos require convergence
+// at the end.
+
+// repair writes the restored content of lost entries to the member's disk.
 func (n *node) repair(repairs []Entry) {
 	if len(repairs) == 0 {
 		return
@@ -33,12 +37,12 @@ func (n *node) lose(i Index) {
 // rebuilding reports whether the store waits for a snapshot.
 func (n *node) rebuilding() bool { return n.applied < n.disk.LogStart.Position.Index }
 
-// lost returns the lost entries of a disk.
+// lost returns the lost entries on the member's disk.
 func (n *node) lost() []Entry {
 	return slices.DeleteFunc(slices.Clone(n.disk.Entries), func(e Entry) bool { return !e.Lost() })
 }
 
-// holds reports whether a member has the content of an entry on its disk, or has applied it.
+// holds reports whether the member has the content of e on its disk, or has applied e.
 func (n *node) holds(e Entry) bool {
 	start := n.disk.LogStart.Position.Index
 	switch {
@@ -51,8 +55,8 @@ func (n *node) holds(e Entry) bool {
 	return !mine.Lost() && mine.Position() == e.Position()
 }
 
-// damage makes the disk of a member that is down lose entries, or its store, if the other members can still restore
-// them.
+// damage destroys random entries, and sometimes the store, of a member that is down, provided that the other members
+// can restore them.
 func (w *world) damage(n *node) {
 	if w.rng.IntN(3) == 0 {
 		w.loseStore(n)
@@ -64,8 +68,8 @@ func (w *world) damage(n *node) {
 	}
 }
 
-// mayLose reports whether a member may lose an entry: another member holds it, or it is not committed and the others
-// form a quorum without this member.
+// mayLose reports whether the cluster could recover if n lost e. A committed entry needs a copy on another member. For
+// an uncommitted entry, the other members must be undamaged and able to form a quorum without n.
 func (w *world) mayLose(n *node, e Entry) bool {
 	if int(e.Index) <= len(w.committed) && w.committed[e.Index-1].Position() == e.Position() {
 		return w.heldByOther(n, e)
@@ -83,7 +87,8 @@ func (w *world) heldByOther(n *node, e Entry) bool {
 	return slices.ContainsFunc(w.ids, func(id MemberID) bool { return w.nodes[id] != n && w.nodes[id].holds(e) })
 }
 
-// threeVoters reports whether every membership on a disk has at least three voters in each half, and no entry is lost.
+// threeVoters reports whether no entry on the member's disk is lost, and every membership on it has at least three
+// voters (in both halves, if it is joint).
 func (n *node) threeVoters() bool {
 	all := []Membership{n.disk.LogStart.Membership}
 	for _, e := range n.disk.Entries {
@@ -106,8 +111,8 @@ func (n *node) threeVoters() bool {
 	return len(n.lost()) == 0
 }
 
-// loseStore removes a member's store, if another member's state can replace it and it is not needed to restore lost
-// entries.
+// loseStore destroys the member's store, provided that another member can supply a snapshot and no lost entry depends
+// on this store for its repair.
 func (w *world) loseStore(n *node) {
 	start := n.disk.LogStart.Position.Index
 	before, replaced := n.applied, start == 0
@@ -134,7 +139,7 @@ func (w *world) loseStore(n *node) {
 	}
 }
 
-// committedLoss reports whether all lost entries of a disk are committed.
+// committedLoss reports whether all of the member's lost entries are committed.
 func (n *node) committedLoss(w *world) bool {
 	return !slices.ContainsFunc(n.lost(), func(e Entry) bool {
 		return int(e.Index) > len(w.committed) || w.committed[e.Index-1].Position() != e.Position()

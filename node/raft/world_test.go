@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// world is a small deterministic cluster of cores. Tests deliver its messages, sync its disks and advance its time. It
-// checks every step against the rules of Raft, and the invariants of the core.
+// world is a small, deterministic in-memory cluster of cores. Tests deliver its messages, sync its disks and advance
+// its time explicitly. It checks every step against the Raft safety rules and the core's invariants.
 type world struct {
 	t            testing.TB
 	rng          *rand.Rand
@@ -17,13 +17,13 @@ type world struct {
 	inflight     []Message
 	cut          map[[2]MemberID]bool
 	rules        Rules
-	forged       bool    // a script has made up a message, so the rules no longer apply
+	forged       bool    // a script has injected a fake message, so rule violations are ignored
 	batching     bool    // several inputs of a member may share one Take
 	committed    []Entry // committed entries by index-1, as first applied by any member
 	nextRef      uint64
 	granted      map[uint64]Index
 	refused      map[uint64]Refusal
-	reads        map[uint64]int                   // for the ref of each read, its number in the rules
+	reads        map[uint64]int                   // maps each read's ref to the ID from Rules.ReadBegan
 	faultRate    int                              // rate of faults, see chaosStep
 	commonFault  int                              // the most frequent fault of this phase, see chaosStep
 	delivered    map[string][]Message             // by kind, see deliverAgain
@@ -34,11 +34,11 @@ type world struct {
 	tuning       Config                           // settings of all members; ID, Incarnation and Rand are filled in
 	trace        func(format string, args ...any) // receives the trace; nil: no trace
 
-	repaired struct{ entries, stores int } // how many that disks had lost were restored
+	repaired struct{ entries, stores int } // number of lost entries and stores that were repaired
 }
 
-// Rules is rules.Checker. That package imports this one, so only the external test package can import it, and it sets
-// NewRules.
+// Rules is implemented by rules.Checker. Package rules imports this package, so only the external test package can
+// import it, and it provides the checker through NewRules.
 type Rules interface {
 	Assume(log []Entry)
 	Started(s Status, applied Index)
@@ -62,25 +62,27 @@ var NewRules func(first Membership, fail func(error)) Rules
 // stream is one snapshot that is being sent to a peer, with the sender's state when the stream began.
 type stream struct {
 	from, to    MemberID
-	incarnation Incarnation // of the sender: a restart of the sender ends the stream
+	incarnation Incarnation // the sender's run; a restart of the sender ends the stream
 	start       LogStart
 }
 
+// node is one member of a world, with its simulated disk and store.
 type node struct {
 	id          MemberID
 	core        *Core
 	up          bool
 	incarnation Incarnation
-	disk        Restored // durable
-	queue       []job    // given to the writer, not durable
+	disk        Restored // the durable state
+	queue       []job    // writes that are not durable yet
 	applied     Index
-	reads       uint64 // requested by chaosStep in this incarnation
+	reads       uint64 // number of reads that chaosStep has issued since the last restart
 	removed     bool
-	hung        bool   // the disk answers nothing
-	commit      Index  // as last traced
+	hung        bool   // the disk completes no writes
+	commit      Index  // the commit index that was last traced
 	hashOffset  uint32 // added to the store's checksums to make its state differ; survives a restart
 }
 
+// job is a queued disk write, with the messages that are sent once it is durable.
 type job struct {
 	batch        Batch
 	afterPersist []Message
@@ -136,6 +138,7 @@ func (w *world) add(id MemberID, r Restored) {
 	w.start(id)
 }
 
+// start starts or restarts a member from the contents of its disk.
 func (w *world) start(id MemberID) {
 	n := w.nodes[id]
 	n.incarnation++
@@ -161,7 +164,7 @@ func (w *world) start(id MemberID) {
 	w.connect()
 }
 
-// reportDisk reports the disk of a member to the rules. written are the entries at the end of its log that may be new.
+// reportDisk reports the member's durable state to the rule checker. written is the suffix of its log that may be new.
 func (w *world) reportDisk(n *node, written []Entry) {
 	last, lost := n.disk.LogStart.Position, []Index(nil)
 	for i, e := range n.disk.Entries {
@@ -176,7 +179,8 @@ func (w *world) reportDisk(n *node, written []Entry) {
 	w.rules.Synced(n.id, n.disk.Hard, last, lost)
 }
 
-// connect reports to all members that can reach each other which incarnations they run, as the transport's handshake does.
+// connect tells each running member the current incarnation of every peer that it can reach, as the transport's
+// handshake does.
 func (w *world) connect() {
 	for _, a := range w.ids {
 		for _, b := range w.ids {
@@ -240,7 +244,8 @@ func (w *world) send(messages []Message) {
 	w.inflight = append(w.inflight, messages...)
 }
 
-// input passes in an input of a member. A real member often handles several inputs before it calls Take.
+// input calls a method of the member's core, and usually processes the output. With batching it sometimes skips that,
+// because a real member often handles several inputs before it calls Take.
 func (w *world) input(n *node, pass func(*Core)) {
 	pass(n.core)
 	if w.batching && w.rng.IntN(2) == 0 {
@@ -250,7 +255,7 @@ func (w *world) input(n *node, pass func(*Core)) {
 	w.drain(n)
 }
 
-// drain does what a member's core returns until there is nothing left.
+// drain carries out the core's pending work until none is left.
 func (w *world) drain(n *node) {
 	for {
 		out := n.core.Take()
@@ -283,8 +288,8 @@ func (w *world) drain(n *node) {
 	}
 }
 
-// install switches the store to a received snapshot, and restarts or compacts the log at once. No crash can happen in
-// between here.
+// install switches the store to a received snapshot, and restarts or compacts the log in the same step. This harness
+// does not simulate a crash between the two.
 func (w *world) install(n *node, in *Install) {
 	if in == nil {
 		return
@@ -314,6 +319,7 @@ func (w *world) recordAnswers(n *node, out Output) {
 	}
 }
 
+// fetch answers a Fetch with up to three entries from the member's disk, stopping at a lost entry.
 func (w *world) fetch(n *node, f Fetch) {
 	start := n.disk.LogStart.Position
 	span := Span{}
@@ -391,8 +397,8 @@ func (w *world) apply(n *node, entries []Entry) {
 	}
 }
 
-// stateHashes returns the state checksums that a member's store computes for these entries: the checksum at an index is
-// the index.
+// stateHashes returns the state checksums that the member's store reports for the entries. A healthy store simply uses
+// the index as the checksum.
 func (w *world) stateHashes(n *node, entries []Entry) []StateHash {
 	var hashes []StateHash
 	for _, e := range entries {
@@ -458,8 +464,7 @@ func (w *world) deliver(i int) {
 	})
 }
 
-// settle syncs disks and delivers messages in order until nothing is left to do, then ticks, for the given number of
-// ticks.
+// settle runs the cluster until it is idle, and then repeats that after each of the given number of ticks.
 func (w *world) settle(ticks int) {
 	for range ticks {
 		w.runUntilIdle()
@@ -473,6 +478,7 @@ func (w *world) settle(ticks int) {
 	w.runUntilIdle()
 }
 
+// runUntilIdle syncs disks and delivers messages and snapshots in order, until nothing is left to do.
 func (w *world) runUntilIdle() {
 	for rounds := 0; ; rounds++ {
 		if rounds > 100_000 {
@@ -501,6 +507,7 @@ func (w *world) runUntilIdle() {
 	}
 }
 
+// leader returns the running leader with the highest term, or nil if there is none.
 func (w *world) leader() *node {
 	var best *node
 	for _, id := range w.ids {
