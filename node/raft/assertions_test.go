@@ -53,27 +53,27 @@ func TestCommittedConflict(t *testing.T) {
 		a    Append
 		at   Index
 	}{
-		{"the same entries", l, Append{Prev: Position{1, 1}, Entries: commands(1, 1, 2, 3)}, 0},
+		{"identical entries", l, Append{Prev: Position{1, 1}, Entries: commands(1, 1, 2, 3)}, 0},
 		{
-			"another entry of the same term",
+			"different content in the same term",
 			l,
 			Append{Prev: Position{2, 1}, Entries: []Entry{sealed(3, 2, EntryCommand, []byte("another"))}},
 			3,
 		},
-		{"an entry of a later term", l, Append{Prev: Position{2, 1}, Entries: commands(2, 5)}, 3},
-		{"another entry before them", l, Append{Prev: Position{4, 2}, Entries: commands(4, 5)}, 4},
-		{"what may have been compacted", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 3)}, 0},
-		{"what cannot have been compacted", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 5)}, 6},
+		{"entry from a later term", l, Append{Prev: Position{2, 1}, Entries: commands(2, 5)}, 3},
+		{"conflicting Prev", l, Append{Prev: Position{4, 2}, Entries: commands(4, 5)}, 4},
+		{"compacted, plausible terms", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 3)}, 0},
+		{"compacted, term too high", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 5)}, 6},
 	} {
 		if got := c.l.committedConflict(c.a); got != c.at {
-			t.Errorf("%s: entry %d contradicts, want %d", c.name, got, c.at)
+			t.Errorf("%s: committedConflict = %d, want %d", c.name, got, c.at)
 		}
 	}
 
 	// If both entries have the same term, only the checksum lets another member confirm the conflict.
 	other := sealed(3, 2, EntryCommand, []byte("another"))
 	if got := l.conflictAt(2, Append{Prev: Position{2, 1}, Entries: []Entry{other}}, 3); got.Sum != other.Sum {
-		t.Errorf("the conflict has checksum %d, want %d of the leader's entry", got.Sum, other.Sum)
+		t.Errorf("conflictAt: Sum = %d, want the checksum of the leader's entry, %d", got.Sum, other.Sum)
 	}
 
 	// The leader's log may also end before a follower's committed entries. An ack beyond the end of the log must not
@@ -81,9 +81,9 @@ func TestCommittedConflict(t *testing.T) {
 	l = inRole(t, RoleLeader)
 	before := l.Status()
 	l.handleAppendReply(2, AppendReply{Match: l.log.last.Index + 1})
-	if after := l.Status(); after.Commit != before.Commit || after.Progress[0].Match != before.Progress[0].Match {
-		t.Errorf("an ack of an entry that is not there: from %+v to %+v", before, after)
-	}
+	after := l.Status()
+	checkEqual(t, "commit index after an ack beyond the log", after.Commit, before.Commit)
+	checkEqual(t, "match index after an ack beyond the log", after.Progress[0].Match, before.Progress[0].Match)
 }
 
 // TestCommittedEntriesStay checks that truncating committed entries panics, while uncommitted entries can be truncated.

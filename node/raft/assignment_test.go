@@ -61,17 +61,17 @@ func TestOneDirectoryGetsOneID(t *testing.T) {
 		change Change
 		want   Refusal
 	}{
-		"a second assignee":             {assignmentOf(4, 41), RefusedUnknownMember},
-		"a claim of a voter":            {assignmentOf(2, 41), RefusedUnknownMember},
-		"a second claim":                {assignmentOf(5, 40), RefusedExists},
-		"a claim by a member":           {assignmentOf(5, 2), RefusedExists},
-		"a claim without a assignee":    {assignmentOf(5, 0), RefusedInvalid},
-		"the assignee added":            {Change{AddLearners: []Member{{ID: 40}}}, RefusedExists},
-		"an unassigned member promoted": {Change{Promote: []MemberID{5}}, RefusedLagging},
-		"another directory and member":  {assignmentOf(5, 41), NotRefused},
+		"ID already assigned":         {assignmentOf(4, 41), RefusedUnknownMember},
+		"ID belongs to a voter":       {assignmentOf(2, 41), RefusedUnknownMember},
+		"directory already has an ID": {assignmentOf(5, 40), RefusedExists},
+		"directory is a member":       {assignmentOf(5, 2), RefusedExists},
+		"no assignee":                 {assignmentOf(5, 0), RefusedInvalid},
+		"add assignee as a learner":   {Change{AddLearners: []Member{{ID: 40}}}, RefusedExists},
+		"promote unassigned member":   {Change{Promote: []MemberID{5}}, RefusedLagging},
+		"other ID, other directory":   {assignmentOf(5, 41), NotRefused},
 	} {
 		if _, got := l.planChange(c.change); got != c.want {
-			t.Errorf("%s: %s, want %s", name, refusals[got], refusals[c.want])
+			t.Errorf("%s: planChange = %q, want %q", name, refusals[got], refusals[c.want])
 		}
 	}
 }
@@ -90,6 +90,6 @@ func TestGoldenAssignments(t *testing.T) {
 		t.Errorf("encoded as %s, want %s", got, want)
 	}
 	if decoded, err := DecodeMembership(encoded); err != nil || !reflect.DeepEqual(decoded, m) {
-		t.Errorf("decoded as %+v, %v", decoded.Members, err)
+		t.Errorf("DecodeMembership = %+v, %v; want %+v", decoded.Members, err, m.Members)
 	}
 }

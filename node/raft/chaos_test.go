@@ -334,7 +334,7 @@ func (w *world) checkConverged() {
 
 	for _, x := range in.Members {
 		if got := w.nodes[x.ID].applied; got != Index(len(w.committed)) {
-			w.t.Fatalf("member %v applied %d of %d:\n%s", x.ID, got, len(w.committed), w.dump())
+			w.t.Fatalf("member %v: applied index = %d, want %d:\n%s", x.ID, got, len(w.committed), w.dump())
 		}
 	}
 }
@@ -344,7 +344,8 @@ func (w *world) dump() string {
 	s := ""
 	for _, id := range w.ids {
 		n := w.nodes[id]
-		s += fmt.Sprintf("%v up=%v incarnation=%d applied=%d %+v\n", id, n.up, n.incarnation, n.applied, n.core.Status())
+		s += fmt.Sprintf("%v up=%v incarnation=%d applied=%d %+v\n",
+			id, n.up, n.incarnation, n.applied, n.core.Status())
 	}
 	return s
 }

@@ -45,10 +45,10 @@ func TestEntryFormatIsFrozen(t *testing.T) {
 	}
 	for name, e := range samples() {
 		if got := hex.EncodeToString(e.AppendTo(nil)); got != golden[name] {
-			t.Errorf("%s: the form is frozen:\n%s, want\n%s", name, got, golden[name])
+			t.Errorf("%s: encoding =\n%s, want the frozen encoding\n%s", name, got, golden[name])
 		}
 		if e.Size() != len(e.AppendTo(nil)) {
-			t.Errorf("%s: size %d, the form has %d bytes", name, e.Size(), len(e.AppendTo(nil)))
+			t.Errorf("%s: Size = %d, want the encoded length %d", name, e.Size(), len(e.AppendTo(nil)))
 		}
 	}
 }
@@ -61,7 +61,7 @@ func TestMembershipFormatIsFrozen(t *testing.T) {
 		"0807060504030201" + "03" + "00" + "00" + "00" +
 		"ffffffffffffffff" + "01" + "00" + "00" + "02" + "00" + "08" + "687474703a2f2f78"
 	if got := hex.EncodeToString(sampleMembership().AppendTo(nil)); got != golden {
-		t.Errorf("the form of version %d is frozen:\n%s, want\n%s", membershipVersion, got, golden)
+		t.Errorf("version %d: encoding =\n%s, want the frozen encoding\n%s", membershipVersion, got, golden)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestFrozenNumbers(t *testing.T) {
 	}
 	want := []int{1, 2, 3, 1, 2, 3, 4, 25, 16 << 20, 1}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%v, want %v: these are frozen", got, want)
+		t.Errorf("format constants = %v, want the frozen values %v", got, want)
 	}
 }
 
@@ -113,13 +113,13 @@ func TestEntriesFollowEachOther(t *testing.T) {
 	for _, want := range entries {
 		got, rest, err := DecodeEntry(b)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("read %+v, error %v; want %+v", got, err, want)
+			t.Fatalf("DecodeEntry = %+v, %v; want %+v", got, err, want)
 		}
 		b = rest
 	}
 
 	if len(b) != 0 {
-		t.Fatalf("%d bytes are left over", len(b))
+		t.Fatalf("%d bytes are left after the last entry, want 0", len(b))
 	}
 }
 
@@ -148,7 +148,7 @@ func TestOverTheBounds(t *testing.T) {
 		"number of URLs": {
 			Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: make([]string, maxClientURLs+1)}},
 		},
-		"number of suffrages": {Members: make([]Member, maxMembers+1)},
+		"number of members": {Members: make([]Member, maxMembers+1)},
 	} {
 		if err := m.Check(); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: error %v, want %v", name, err, ErrMalformed)
@@ -160,7 +160,7 @@ func TestOverTheBounds(t *testing.T) {
 
 	newer := append([]byte{membershipVersion + 1}, sampleMembership().AppendTo(nil)[1:]...)
 	if _, err := DecodeMembership(newer); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "version 2") {
-		t.Errorf("newer version: error %v, want the version named", err)
+		t.Errorf("newer format version: error = %v, want ErrMalformed that mentions version 2", err)
 	}
 }
 
@@ -179,7 +179,7 @@ func FuzzDecodeEntry(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if n := allocated(func() { _, _, _ = DecodeEntry(b) }); n > 16<<10 { // leaves room for an error message
-			t.Fatalf("decoding %d bytes allocates %d", len(b), n)
+			t.Fatalf("decoding %d bytes allocated %d bytes, want at most 16 KiB", len(b), n)
 		}
 
 		e, rest, err := DecodeEntry(b)
@@ -191,10 +191,10 @@ func FuzzDecodeEntry(f *testing.F) {
 		}
 
 		if cap(e.Payload) != len(e.Payload) || (len(e.Payload) > 0 && &e.Payload[0] != &b[EntryHeaderSize]) {
-			t.Fatal("the payload is not its own part of the input")
+			t.Fatal("the payload must alias the input and have no spare capacity")
 		}
 		if again := e.AppendTo(nil); !bytes.Equal(again, b[:len(b)-len(rest)]) {
-			t.Fatalf("encodes to %x, was read from %x", again, b[:len(b)-len(rest)])
+			t.Fatalf("re-encoded entry = %x, want the input %x", again, b[:len(b)-len(rest)])
 		}
 	})
 }
@@ -211,13 +211,14 @@ func FuzzDecodeMembership(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		// The generous factor allows for slices that grow by doubling.
-		if n := allocated(func() { _, _ = DecodeMembership(b) }); n > uint64(64*len(b)+16<<10) {
-			t.Fatalf("decoding %d bytes allocates %d", len(b), n)
+		limit := uint64(64*len(b) + 16<<10)
+		if n := allocated(func() { _, _ = DecodeMembership(b) }); n > limit {
+			t.Fatalf("decoding %d bytes allocated %d bytes, want at most %d", len(b), n, limit)
 		}
 
 		m, err := DecodeMembership(b)
-		if held := holds(m); held > 32*len(b)+1024 {
-			t.Fatalf("holds %d bytes for an input of %d", held, len(b))
+		if got, limit := holds(m), 32*len(b)+1024; got > limit {
+			t.Fatalf("decoding %d bytes retains %d bytes, want at most %d", len(b), got, limit)
 		}
 
 		if err != nil {
@@ -229,7 +230,7 @@ func FuzzDecodeMembership(f *testing.F) {
 
 		again, err := DecodeMembership(m.AppendTo(nil))
 		if err != nil || !reflect.DeepEqual(again, m) {
-			t.Fatalf("%+v comes back as %+v, error %v", m, again, err)
+			t.Fatalf("round trip = %+v, %v; want %+v", again, err, m)
 		}
 	})
 }
@@ -260,7 +261,7 @@ func TestHostileSizesAllocateNothing(t *testing.T) {
 				decode()
 			}
 		}) / 1000; each > 4096 {
-			t.Errorf("%s: %d bytes are allocated", name, each)
+			t.Errorf("%s: decoding allocated %d bytes, want at most 4096", name, each)
 		}
 	}
 }

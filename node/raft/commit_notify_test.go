@@ -63,14 +63,14 @@ func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
 	w.t.Helper()
 	for ref, n := range reads {
 		if at, ok := w.granted[ref]; ok && n.applied < at {
-			w.t.Fatalf("seed %d: member %v may read at %d, and has applied only %d", seed, n.id, at, n.applied)
+			w.t.Fatalf("seed %d: member %v: applied index = %d, want the read index %d", seed, n.id, n.applied, at)
 		}
 	}
 
 	leader := w.leader()
 	for _, id := range w.ids {
 		if n := w.nodes[id]; n.applied < leader.core.commit {
-			w.t.Fatalf("seed %d: member %v has applied only %d of %d", seed, id, n.applied, leader.core.commit)
+			w.t.Fatalf("seed %d: member %v: applied index = %d, want %d", seed, id, n.applied, leader.core.commit)
 		}
 	}
 }
@@ -95,6 +95,6 @@ func TestCommitNotifyKeepsDivergence(t *testing.T) {
 	l.tick(l.cfg.HeartbeatTicks)
 	want := Heartbeat{Commit: l.commit, StateHash: StateHash{1, 3}, Diverged: true, Replicated: l.commit}
 	if got := onlySent[Heartbeat](l, 2); got != want {
-		t.Errorf("after a tick the peer that differs receives %+v, want %+v", got, want)
+		t.Errorf("regular heartbeat to the diverged peer = %+v, want %+v", got, want)
 	}
 }

@@ -22,7 +22,7 @@ func TestDefaults(t *testing.T) {
 		CaughtUpLag:         64,
 	}
 	if got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("Default on a zero Config = %+v, want %+v", got, want)
 	}
 
 	given := Config{
@@ -39,7 +39,7 @@ func TestDefaults(t *testing.T) {
 	kept := given
 	kept.Default()
 	if kept != given {
-		t.Errorf("%+v became %+v: what is given stays", given, kept)
+		t.Errorf("Default on explicit values = %+v, want them unchanged: %+v", kept, given)
 	}
 }
 
@@ -49,90 +49,49 @@ func TestValidate(t *testing.T) {
 		change func(c *Config)
 		bad    bool
 	}{
-		"as it is":                         {func(*Config) {}, false},
-		"no ID":                            {func(c *Config) { c.ID = 0 }, true},
-		"no incarnation":                   {func(c *Config) { c.Incarnation = 0 }, true},
-		"no random source":                 {func(c *Config) { c.Rand = nil }, true},
-		"heartbeat of 1":                   {func(c *Config) { c.HeartbeatTicks = 1 }, false},
-		"heartbeat below 1":                {func(c *Config) { c.HeartbeatTicks = -1 }, true},
-		"election one above the heartbeat": {func(c *Config) { c.ElectionTicks, c.HeartbeatTicks = 5, 4 }, false},
-		"election as the heartbeat":        {func(c *Config) { c.ElectionTicks, c.HeartbeatTicks = 5, 5 }, true},
-		"election below the heartbeat":     {func(c *Config) { c.ElectionTicks, c.HeartbeatTicks = 5, 6 }, true},
-		"append of 1":                      {func(c *Config) { c.MaxAppendBytes = 1 }, false},
-		"append below 1":                   {func(c *Config) { c.MaxAppendBytes = -1 }, true},
-		"messages of 1":                    {func(c *Config) { c.MaxInflightMessages = 1 }, false},
-		"messages below 1":                 {func(c *Config) { c.MaxInflightMessages = -1 }, true},
-		"bytes of 1":                       {func(c *Config) { c.MaxInflightBytes = 1 }, false},
-		"bytes below 1":                    {func(c *Config) { c.MaxInflightBytes = -1 }, true},
-		"uncommitted of 1":                 {func(c *Config) { c.MaxUncommittedBytes = 1 }, false},
-		"uncommitted below 1":              {func(c *Config) { c.MaxUncommittedBytes = -1 }, true},
-		"tail of 1":                        {func(c *Config) { c.TailBytes = 1 }, false},
-		"tail below 1":                     {func(c *Config) { c.TailBytes = -1 }, true},
+		"defaults":                  {func(*Config) {}, false},
+		"no ID":                     {func(c *Config) { c.ID = 0 }, true},
+		"no incarnation":            {func(c *Config) { c.Incarnation = 0 }, true},
+		"no random source":          {func(c *Config) { c.Rand = nil }, true},
+		"HeartbeatTicks 1":          {func(c *Config) { c.HeartbeatTicks = 1 }, false},
+		"HeartbeatTicks -1":         {func(c *Config) { c.HeartbeatTicks = -1 }, true},
+		"election above heartbeat":  {func(c *Config) { c.ElectionTicks, c.HeartbeatTicks = 5, 4 }, false},
+		"election equals heartbeat": {func(c *Config) { c.ElectionTicks, c.HeartbeatTicks = 5, 5 }, true},
+		"election below heartbeat":  {func(c *Config) { c.ElectionTicks, c.HeartbeatTicks = 5, 6 }, true},
+		"MaxAppendBytes 1":          {func(c *Config) { c.MaxAppendBytes = 1 }, false},
+		"MaxAppendBytes -1":         {func(c *Config) { c.MaxAppendBytes = -1 }, true},
+		"MaxInflightMessages 1":     {func(c *Config) { c.MaxInflightMessages = 1 }, false},
+		"MaxInflightMessages -1":    {func(c *Config) { c.MaxInflightMessages = -1 }, true},
+		"MaxInflightBytes 1":        {func(c *Config) { c.MaxInflightBytes = 1 }, false},
+		"MaxInflightBytes -1":       {func(c *Config) { c.MaxInflightBytes = -1 }, true},
+		"MaxUncommittedBytes 1":     {func(c *Config) { c.MaxUncommittedBytes = 1 }, false},
+		"MaxUncommittedBytes -1":    {func(c *Config) { c.MaxUncommittedBytes = -1 }, true},
+		"TailBytes 1":               {func(c *Config) { c.TailBytes = 1 }, false},
+		"TailBytes -1":              {func(c *Config) { c.TailBytes = -1 }, true},
 	} {
 		cfg := Config{ID: 1, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}
 		cfg.Default()
 		c.change(&cfg)
-		_, err := New(cfg, Restored{})
-		if (err != nil) != c.bad || (cfg.Validate() != nil) != c.bad {
-			t.Errorf("%s: error %v, want one: %v", name, err, c.bad)
+		if _, err := New(cfg, Restored{}); (err != nil) != c.bad {
+			t.Errorf("%s: New: error = %v, want error: %v", name, err, c.bad)
+		}
+		if err := cfg.Validate(); (err != nil) != c.bad {
+			t.Errorf("%s: Validate: error = %v, want error: %v", name, err, c.bad)
 		}
 	}
 	// New replaces zero limits with their defaults, but Validate by itself must reject them.
-	for name, zero := range map[string]Config{
-		"append": {
-			ID:                  1,
-			Incarnation:         1,
-			ElectionTicks:       10,
-			HeartbeatTicks:      1,
-			MaxInflightMessages: 1,
-			MaxInflightBytes:    1,
-			MaxUncommittedBytes: 1,
-			TailBytes:           1,
-		},
-		"messages": {
-			ID:                  1,
-			Incarnation:         1,
-			ElectionTicks:       10,
-			HeartbeatTicks:      1,
-			MaxAppendBytes:      1,
-			MaxInflightBytes:    1,
-			MaxUncommittedBytes: 1,
-			TailBytes:           1,
-		},
-		"bytes": {
-			ID:                  1,
-			Incarnation:         1,
-			ElectionTicks:       10,
-			HeartbeatTicks:      1,
-			MaxAppendBytes:      1,
-			MaxInflightMessages: 1,
-			MaxUncommittedBytes: 1,
-			TailBytes:           1,
-		},
-		"pending": {
-			ID:                  1,
-			Incarnation:         1,
-			ElectionTicks:       10,
-			HeartbeatTicks:      1,
-			MaxAppendBytes:      1,
-			MaxInflightMessages: 1,
-			MaxInflightBytes:    1,
-			TailBytes:           1,
-		},
-		"tail": {
-			ID:                  1,
-			Incarnation:         1,
-			ElectionTicks:       10,
-			HeartbeatTicks:      1,
-			MaxAppendBytes:      1,
-			MaxInflightMessages: 1,
-			MaxInflightBytes:    1,
-			MaxUncommittedBytes: 1,
-		},
+	for name, setToZero := range map[string]func(*Config){
+		"MaxAppendBytes":      func(c *Config) { c.MaxAppendBytes = 0 },
+		"MaxInflightMessages": func(c *Config) { c.MaxInflightMessages = 0 },
+		"MaxInflightBytes":    func(c *Config) { c.MaxInflightBytes = 0 },
+		"MaxUncommittedBytes": func(c *Config) { c.MaxUncommittedBytes = 0 },
+		"TailBytes":           func(c *Config) { c.TailBytes = 0 },
 	} {
-		zero.Rand = rand.New(rand.NewPCG(1, 1))
-		if zero.Validate() == nil {
-			t.Errorf("%s of 0 is accepted", name)
+		cfg := Config{ID: 1, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}
+		cfg.Default()
+		setToZero(&cfg)
+		if cfg.Validate() == nil {
+			t.Errorf("Validate with %s = 0 succeeded, want an error", name)
 		}
 	}
 }
@@ -146,7 +105,7 @@ func TestRestoredMustFitTogether(t *testing.T) {
 		r   Restored
 		bad bool
 	}{
-		"applied at the base": {
+		"applied at the log start": {
 			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 10},
 			false,
 		},
@@ -162,12 +121,12 @@ func TestRestoredMustFitTogether(t *testing.T) {
 			Restored{LogStart: start, Hard: HardState{Term: 3}, Entries: entries, Applied: 10},
 			true,
 		},
-		"hard state behind the base": {Restored{LogStart: start, Hard: HardState{Term: 2}, Applied: 10}, true},
-		"a gap behind the base": {
+		"hard state older than the log start": {Restored{LogStart: start, Hard: HardState{Term: 2}, Applied: 10}, true},
+		"gap after the log start": {
 			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries[1:], Applied: 10},
 			true,
 		},
-		"an entry twice": {
+		"duplicate entry": {
 			Restored{
 				LogStart: start,
 				Hard:     HardState{Term: 4},
@@ -176,15 +135,15 @@ func TestRestoredMustFitTogether(t *testing.T) {
 			},
 			true,
 		},
-		"a term that goes back": {
+		"decreasing term": {
 			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: commands(10, 4, 3), Applied: 10},
 			true,
 		},
-		"a term before the base's": {
+		"term below the log start's term": {
 			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: commands(10, 2), Applied: 10},
 			true,
 		},
-		"a membership that is none": {
+		"undecodable membership": {
 			Restored{
 				LogStart: start,
 				Hard:     HardState{Term: 4},
@@ -195,8 +154,13 @@ func TestRestoredMustFitTogether(t *testing.T) {
 		},
 	} {
 		core, err := New(Config{ID: 1, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}, c.r)
-		if (err != nil) != c.bad || (err != nil && (!errors.Is(err, ErrMalformed) || core != nil)) {
-			t.Errorf("%s: error %v, want one: %v", name, err, c.bad)
+		switch {
+		case !c.bad && err != nil:
+			t.Errorf("%s: New: error = %v, want nil", name, err)
+		case c.bad && !errors.Is(err, ErrMalformed):
+			t.Errorf("%s: New: error = %v, want ErrMalformed", name, err)
+		case c.bad && core != nil:
+			t.Errorf("%s: New returned a core together with an error", name)
 		}
 	}
 }
@@ -212,10 +176,10 @@ func TestRestoredCommit(t *testing.T) {
 			Applied: c.applied,
 		})
 		if l.commit != c.want || l.BasicStatus().Commit != c.want {
-			t.Errorf("hard state's commit %d, applied %d: commit %d, want %d", c.commit, c.applied, l.commit, c.want)
+			t.Errorf("stored commit %d, applied %d: commit index = %d, want %d", c.commit, c.applied, l.commit, c.want)
 		}
 		if n := Index(len(l.applied)); n != c.want-c.applied {
-			t.Errorf("hard state's commit %d, applied %d: %d entries are applied at once, want %d",
+			t.Errorf("stored commit %d, applied %d: applied %d entries at startup, want %d",
 				c.commit, c.applied, n, c.want-c.applied)
 		}
 	}

@@ -27,6 +27,6 @@ func TestLargeForwardsAreSplit(t *testing.T) {
 	}
 
 	if want := [][]uint64{{1, 2}, {3}, {4}, {5, 6}}; !reflect.DeepEqual(got, want) {
-		t.Errorf("the messages hold the proposals %v, want %v", got, want)
+		t.Errorf("proposal refs by Forward message = %v, want %v", got, want)
 	}
 }

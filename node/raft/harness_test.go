@@ -7,6 +7,39 @@ import (
 	"testing"
 )
 
+// checkEqual reports an error if got differs from want. what describes the value that is being checked.
+func checkEqual[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s = %+v, want %+v", what, got, want)
+	}
+}
+
+// requireEqual is like checkEqual, but stops the test.
+func requireEqual[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("%s = %+v, want %+v", what, got, want)
+	}
+}
+
+// requireSlice stops the test unless got consists of exactly the wanted elements.
+func requireSlice[T comparable](t testing.TB, what string, got []T, want ...T) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Fatalf("%s = %+v, want %+v", what, got, want)
+	}
+}
+
+// indexesOf returns the index of each entry.
+func indexesOf(entries []Entry) []Index {
+	var indexes []Index
+	for _, e := range entries {
+		indexes = append(indexes, e.Index)
+	}
+	return indexes
+}
+
 // harness runs a single Core. A test plays the role of the peers by passing in messages one at a time, and inspects the
 // recorded outputs. The simulated disk and applier complete their work immediately, unless slow is set.
 type harness struct {
@@ -91,7 +124,7 @@ func (l *harness) step(from MemberID, term Term, b Body) {
 		Term:            term,
 		Body:            b,
 	}); err != nil {
-		l.t.Fatalf("%T from %d: %v", b, uint64(from), err)
+		l.t.Fatalf("Step(%T from member %d): %v", b, uint64(from), err)
 	}
 	l.run()
 }
@@ -187,7 +220,7 @@ func onlySent[B Body](l *harness, to MemberID) B {
 	found := sentTo[B](l, to)
 	if len(found) != 1 {
 		var none B
-		l.t.Fatalf("%d messages of kind %T left for %d, want 1: %v", len(found), none, uint64(to), l.sent)
+		l.t.Fatalf("sent %d %T messages to member %d, want 1; all messages: %v", len(found), none, uint64(to), l.sent)
 	}
 	return found[0]
 }
@@ -195,8 +228,21 @@ func onlySent[B Body](l *harness, to MemberID) B {
 func (l *harness) wantRole(r Role, term Term) {
 	l.t.Helper()
 	if l.role != r || l.hard.Term != term {
-		l.t.Fatalf("%v in term %d, want %v in term %d", l.role, l.hard.Term, r, term)
+		l.t.Fatalf("role = %v in term %d, want %v in term %d", l.role, l.hard.Term, r, term)
 	}
+}
+
+// wantRefused stops the test unless the requests rejected so far had exactly the given reasons.
+func (l *harness) wantRefused(want ...Refusal) {
+	l.t.Helper()
+	var gotNames, wantNames []string
+	for _, r := range l.refused {
+		gotNames = append(gotNames, refusals[r.Reason])
+	}
+	for _, reason := range want {
+		wantNames = append(wantNames, refusals[reason])
+	}
+	requireSlice(l.t, "reasons of rejected requests", gotNames, wantNames...)
 }
 
 // campaign makes the member a candidate: its election timer fires, and all other voters grant their pre-votes.
@@ -216,7 +262,7 @@ func (l *harness) lead() {
 		l.grantVotes(false)
 	}
 	if l.role != RoleLeader {
-		l.t.Fatalf("%v after all members voted for it", l.role)
+		l.t.Fatalf("role after receiving all votes = %v, want leader", l.role)
 	}
 	l.takeSent()
 }

@@ -14,14 +14,14 @@ func (c *Core) violatedInvariant() string {
 		rule  string
 	}{
 		{c.commit <= c.log.last.Index, "the commit index is within the log"},
-		{c.writer.submitted == c.log.last.Index, "the whole log was handed to the log writer"},
-		{c.writer.durable <= c.writer.submitted, "only entries that were handed to the log writer are durable"},
+		{c.writer.submitted == c.log.last.Index, "the whole log was submitted to the log writer"},
+		{c.writer.durable <= c.writer.submitted, "only entries that were submitted to the log writer are durable"},
 		{
 			c.applying <= c.commit && c.applying <= max(c.writer.durable, c.log.start.Position.Index),
-			"entries handed out to apply are committed, and durable here or in a snapshot",
+			"entries passed to the applier are committed, and are durable in the log or in a snapshot",
 		},
-		{c.hard.Term >= c.log.last.Term, "no entry is of a higher term than the member"},
-		{c.hard.Commit == c.commit, "the hard state has the commit index"},
+		{c.hard.Term >= c.log.last.Term, "no entry has a higher term than the member"},
+		{c.hard.Commit == c.commit, "the hard state's commit index equals the core's commit index"},
 		{(c.role == RoleLeader) == (c.leader == c.cfg.ID), "a member is its own leader if and only if it leads"},
 		{
 			c.role == RoleLeader || reflect.ValueOf(c.leaderState).IsZero(),
@@ -31,8 +31,8 @@ func (c *Core) violatedInvariant() string {
 			c.transferTarget == 0 || (c.votesInNewHalf(c.transferTarget) && c.peer(c.transferTarget) != nil),
 			"the transfer target stays in the membership",
 		},
-		{c.role == RoleFollower || len(c.remoteReads) == 0, "only a follower waits for read indexes of a leader"},
-		{c.configIndex == c.log.config().index, "the membership in force is the newest in the log"},
+		{c.role == RoleFollower || len(c.remoteReads) == 0, "only a follower waits for read indexes from a leader"},
+		{c.configIndex == c.log.config().index, "the active membership is the newest one in the log"},
 		{payload(c.log.entries) == c.log.bytes, "the count of payload bytes in memory is correct"},
 		{c.lostAreListed(), "every lost entry is listed, and within the log"},
 		{c.intact() || c.role == RoleFollower, "only a member that can read its whole log campaigns or leads"},
@@ -56,14 +56,14 @@ func (c *Core) violatedLeaderInvariant() string {
 		uncommitted = payload(c.log.slice(c.commit+1, c.log.last.Index, 1<<40))
 	}
 	if uncommitted != c.uncommitted {
-		return fmt.Sprintf("the count of uncommitted bytes is correct: %d, not %d", uncommitted, c.uncommitted)
+		return fmt.Sprintf("the count of uncommitted bytes is correct: got %d, want %d", c.uncommitted, uncommitted)
 	}
 	if t, ok := c.log.term(c.noop); (ok && t != c.hard.Term) || c.noop > c.log.last.Index {
-		return "the no-op is of the leader's term"
+		return "the no-op has the leader's term"
 	}
 
 	if !slices.IsSortedFunc(c.rounds, func(a, b readRound) int { return int(a.number) - int(b.number) }) {
-		return "rounds are numbered upwards"
+		return "read rounds are in ascending order"
 	}
 
 	for _, p := range c.peers {
@@ -106,12 +106,4 @@ func (c *Core) lostAreListed() bool {
 		}
 	}
 	return slices.IsSorted(c.repair.lost)
-}
-
-func payload(entries []Entry) int {
-	n := 0
-	for i := range entries {
-		n += len(entries[i].Payload)
-	}
-	return n
 }

@@ -129,7 +129,7 @@ func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 	at := low + Index(rng.IntN(int(high-low)+1))
 	cut, ok := l.startAt(at)
 	if !ok {
-		return fmt.Sprintf("no base at %d", at)
+		return fmt.Sprintf("startAt(%d) failed", at)
 	}
 
 	l.compact(cut)
@@ -146,34 +146,34 @@ func compare(l *memlog, p *plainLog) string {
 	kept := p.inMemory()
 	switch {
 	case l.last != p.last():
-		return fmt.Sprintf("ends at %v, the model at %v", l.last, p.last())
+		return fmt.Sprintf("last = %v, want %v", l.last, p.last())
 	case !reflect.DeepEqual(l.start, p.start):
-		return fmt.Sprintf("begins after %+v, the model after %+v", l.start, p.start)
+		return fmt.Sprintf("start = %+v, want %+v", l.start, p.start)
 	case len(l.entries) != len(kept) || l.bytes != payload(kept):
-		return fmt.Sprintf("%d entries of %d bytes in memory, the model has %d of %d",
+		return fmt.Sprintf("%d entries with %d bytes in memory, want %d with %d bytes",
 			len(l.entries), l.bytes, len(kept), payload(kept))
 	case !reflect.DeepEqual(l.config(), p.configUpTo(p.last().Index)):
-		return fmt.Sprintf("configuration %+v, the model has %+v", l.config(), p.configUpTo(p.last().Index))
+		return fmt.Sprintf("config() = %+v, want %+v", l.config(), p.configUpTo(p.last().Index))
 	}
 
 	for i := range p.last().Index + 3 {
 		gotTerm, got := l.term(i)
 		wantTerm, want := p.term(i)
 		if gotTerm != wantTerm || got != want {
-			return fmt.Sprintf("term at %d is %d (%v), the model has %d (%v)", i, gotTerm, got, wantTerm, want)
+			return fmt.Sprintf("term(%d) = %d, %v; want %d, %v", i, gotTerm, got, wantTerm, want)
 		}
 
 		for term := range p.last().Term + 2 {
-			if l.holds(Position{i, term}) != (want && wantTerm == term) {
-				return fmt.Sprintf("holds %d@%d: %v", i, term, l.holds(Position{i, term}))
+			if got, want := l.holds(Position{i, term}), want && wantTerm == term; got != want {
+				return fmt.Sprintf("holds(%d@%d) = %v, want %v", i, term, got, want)
 			}
 			if got, want := l.findConflictByTerm(i, term), p.findConflictByTerm(i, term); got != want {
-				return fmt.Sprintf("agrees with %d@%d up to %v, the model has %v", i, term, got, want)
+				return fmt.Sprintf("findConflictByTerm(%d, %d) = %v, want %v", i, term, got, want)
 			}
 		}
 
 		if want && !reflect.DeepEqual(l.configUpTo(i), p.configUpTo(i)) {
-			return fmt.Sprintf("configuration up to %d is %+v, the model has %+v", i, l.configUpTo(i), p.configUpTo(i))
+			return fmt.Sprintf("configUpTo(%d) = %+v, want %+v", i, l.configUpTo(i), p.configUpTo(i))
 		}
 	}
 
@@ -197,8 +197,8 @@ func compareSlices(l *memlog, kept []Entry) string {
 
 				got := l.slice(kept[i].Index, kept[j].Index, most)
 				if !reflect.DeepEqual(got, want) || cap(got) != len(got) {
-					return fmt.Sprintf("entries %d to %d within %d bytes: %d, want %d",
-						kept[i].Index, kept[j].Index, most, len(got), len(want))
+					return fmt.Sprintf("slice(%d, %d, %d) has length %d and capacity %d, want %d of each",
+						kept[i].Index, kept[j].Index, most, len(got), cap(got), len(want))
 				}
 			}
 		}
@@ -222,7 +222,7 @@ func TestReturnedSlicesDoNotChange(t *testing.T) {
 
 	for i, e := range out {
 		if e.Position() != (Position{Index(i + 2), 1}) || e.Check() != nil {
-			t.Errorf("entry %d was handed out as %d@1 and has become %v", i, i+2, e.Position())
+			t.Errorf("element %d of the returned slice = %v, want the intact entry %d@1", i, e.Position(), i+2)
 		}
 	}
 }

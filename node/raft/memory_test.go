@@ -28,16 +28,21 @@ func restored(n, size int) Restored {
 func TestMemoryAfterTheStart(t *testing.T) {
 	const tail, size = 1 << 20, 1 << 10
 	before := heap()
-	c, err := New(Config{ID: 1, Incarnation: 1, TailBytes: tail, Rand: rand.New(rand.NewPCG(1, 1))}, restored(50_000, size))
+	cfg := Config{ID: 1, Incarnation: 1, TailBytes: tail, Rand: rand.New(rand.NewPCG(1, 1))}
+	c, err := New(cfg, restored(50_000, size))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if held := heap() - before; held > 4*tail {
-		t.Errorf("a core with a tail of %d bytes holds %d after a start with 50 MB of log", tail, held)
+		t.Errorf("heap growth after starting with 50 MB of log = %d bytes, want at most %d", held, 4*tail)
 	}
-	if c.log.bytes > tail || c.log.last.Index != 50_001 || len(c.log.entries) < tail/size {
-		t.Errorf("%d bytes in %d entries up to %v in memory", c.log.bytes, len(c.log.entries), c.log.last)
+	if c.log.bytes > tail {
+		t.Errorf("payload in memory = %d bytes, want at most %d", c.log.bytes, tail)
 	}
+	if got := len(c.log.entries); got < tail/size {
+		t.Errorf("entries in memory = %d, want at least %d", got, tail/size)
+	}
+	checkEqual(t, "last index", c.log.last.Index, 50_001)
 
 	runtime.KeepAlive(c)
 }
@@ -53,13 +58,13 @@ func TestMemoryComesBack(t *testing.T) {
 
 		c.Tick()
 		if c.log.bytes < tail-size {
-			t.Errorf("entries of %d bytes: only %d bytes are kept for the followers", size, c.log.bytes)
+			t.Errorf("entry size %d: %d bytes are kept for followers, want at least %d", size, c.log.bytes, tail-size)
 		}
 
 		c.handleHeartbeat(2, Heartbeat{Replicated: c.log.last.Index})
 		c.Tick()
 		if held := heap() - before; held > tail/8 {
-			t.Errorf("entries of %d bytes: the core holds %d bytes that no follower needs", size, held)
+			t.Errorf("entry size %d: %d bytes are held after full replication, want at most %d", size, held, tail/8)
 		}
 		runtime.KeepAlive(c)
 	}
@@ -110,10 +115,10 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 	}
 
 	if c.commit < rounds*batch {
-		t.Fatalf("only %d entries were committed", c.commit)
+		t.Fatalf("commit index = %d, want at least %d", c.commit, rounds*batch)
 	}
 	if most > 8*tail {
-		t.Errorf("a leader with a tail of %d bytes holds %d after %d bytes of log", tail, most, rounds*batch*size)
+		t.Errorf("peak heap growth after %d bytes of log = %d bytes, want at most %d", rounds*batch*size, most, 8*tail)
 	}
 
 	runtime.KeepAlive(c)
@@ -129,9 +134,8 @@ func TestRecordedIncarnationsAreBounded(t *testing.T) {
 		l.RecordIncarnation(id, 7)
 		most = max(most, len(l.incarnations))
 	}
-	if most != maxRecordedIncarnations+1 || l.incarnations[2] != 7 {
-		t.Errorf("up to %d incarnations, and member 2 has incarnation %d; want %d and 7", most, l.incarnations[2], maxRecordedIncarnations+1)
-	}
+	checkEqual(t, "peak number of recorded incarnations", most, maxRecordedIncarnations+1)
+	checkEqual(t, "recorded incarnation of member 2", l.incarnations[2], 7)
 }
 
 // TestMemoryWhileTheStoreCannotKeepUp checks that new entries do not pile up in a follower's memory while its store is

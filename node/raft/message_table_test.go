@@ -30,7 +30,7 @@ func TestEveryKindInEveryRole(t *testing.T) {
 		for role, want := range c.does {
 			got := observe(t, Role(role), c)
 			if got != want {
-				t.Errorf("%s of the %s term to a %v: %s; want: %s", c.kind, c.term, Role(role), got, want)
+				t.Errorf("%s (term: %s) in role %v: effects = %q, want %q", c.kind, c.term, Role(role), got, want)
 			}
 		}
 	}
@@ -59,10 +59,10 @@ func TestEveryKindHasARow(t *testing.T) {
 	}
 
 	if declared := declaredKinds(t); !maps.Equal(peer, declared) {
-		t.Errorf("rows for the messages %v, but message.go declares %v", peer, declared)
+		t.Errorf("peerTable covers %v, want all message types in message.go: %v", peer, declared)
 	}
 	if declared := declaredInputs(); !maps.Equal(own, declared) {
-		t.Errorf("rows for the inputs %v, but Core has %v", own, declared)
+		t.Errorf("inputTable covers %v, want all input methods of Core: %v", own, declared)
 	}
 }
 
@@ -76,9 +76,11 @@ func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 			before := fingerprint(l)
 			err := l.Step(Message{To: 1, FromIncarnation: 1, Term: l.hard.Term, Body: b})
 			l.run()
-			if !errors.Is(err, ErrMalformed) || fingerprint(l) != before {
-				t.Errorf("%s without a sender to a %v: error %v, want %v and no change",
-					c.kind, role, err, ErrMalformed)
+			if !errors.Is(err, ErrMalformed) {
+				t.Errorf("%s without a sender, role %v: error = %v, want ErrMalformed", c.kind, role, err)
+			}
+			if got := fingerprint(l); got != before {
+				t.Errorf("%s without a sender, role %v: state = %s, want it unchanged: %s", c.kind, role, got, before)
 			}
 		}
 	}
@@ -240,8 +242,8 @@ func passInput(l *harness, kind string) {
 // fingerprint formats the parts of a member's state that an input can change, so that they can be compared.
 func fingerprint(l *harness) string {
 	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v %v",
-		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.incarnations, l.backlogged,
-		l.placement)
+		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads,
+		l.rounds, l.newReads, l.incarnations, l.backlogged, l.placement)
 }
 
 // observe passes the row's input to a member in the given role, and describes the effects in the wording of the tables.
@@ -537,7 +539,9 @@ func inputTable() []cell {
 		}},
 		{"SnapshotSent", "", all("ignored")},
 		{"Compacted", "", all("updates its state")},
-		{"RecordIncarnation", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
+		{"RecordIncarnation", "", [4]string{
+			"updates its state", "updates its state", "updates its state", "sends Append",
+		}},
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
 		{"PeerStopped", "", [4]string{

@@ -13,7 +13,7 @@ func TestNewCluster(t *testing.T) {
 		Entries: append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 2, 5)...),
 	}
 	if m, err := found.Membership(); err != nil || len(m.Members) != 3 {
-		t.Errorf("membership %v, %v", m, err)
+		t.Errorf("old membership = %v, %v; want 3 members", m, err)
 	}
 
 	start, err := NewCluster(found, Member{ID: 77, Name: "a", PeerAddress: "a:1"})
@@ -28,18 +28,16 @@ func TestNewCluster(t *testing.T) {
 	}
 
 	if m, err := found.Membership(); err != nil || len(m.Members) != 1 || m.Members[0].PeerAddress != "a:1" {
-		t.Errorf("membership %v, %v", m, err)
+		t.Errorf("new membership = %+v, %v; want one member with peer address a:1", m.Members, err)
 	}
 
 	l := harnessOf(t, Config{ID: 77}, found)
-	if l.commit != 4 || l.hard.Term != 9 {
-		t.Errorf("commit %d in term %d, want 4 in 9", l.commit, l.hard.Term)
-	}
+	checkEqual(t, "initial commit index", l.commit, 4)
+	checkEqual(t, "initial term", l.hard.Term, 9)
 
 	l.campaign()
-	if l.role != RoleLeader || l.commit != 5 {
-		t.Errorf("%v, committed to %d", l.role, l.commit)
-	}
+	checkEqual(t, "role after the election", l.role, RoleLeader)
+	checkEqual(t, "commit index after the election", l.commit, 5)
 }
 
 // TestNewClusterNeedsTheWholeLog checks that an empty log is rejected, and so is a log with damaged entries, which only

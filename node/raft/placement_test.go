@@ -68,10 +68,9 @@ func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 		"every quorum needs the leader": {slowLeader{write: frozen, followers: [2]int{0, silent}}, 0, 0},
 	} {
 		l := leaderOfThree(t)
-		if at := c.run(l, 400); at != c.at || l.transferTarget != c.to || l.role != RoleLeader {
-			t.Errorf("%s: the %v transfers at tick %d to %v, want tick %d and %v",
-				name, l.role, at, l.transferTarget, c.at, c.to)
-		}
+		checkEqual(t, name+": tick of the transfer", c.run(l, 400), c.at)
+		checkEqual(t, name+": transfer target", l.transferTarget, c.to)
+		checkEqual(t, name+": role", l.role, RoleLeader)
 	}
 }
 
@@ -79,9 +78,8 @@ func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 func TestOccasionalSlowWritesKeepLeader(t *testing.T) {
 	l := leaderOfThree(t)
 	for range 10 {
-		if (slowLeader{write: 10}).run(l, 10)+(slowLeader{}).run(l, 50) != 0 {
-			t.Fatal("transfers leadership")
-		}
+		requireEqual(t, "tick of a transfer during a slow write", slowLeader{write: 10}.run(l, 10), 0)
+		requireEqual(t, "tick of a transfer during fast writes", slowLeader{}.run(l, 50), 0)
 	}
 }
 
@@ -93,15 +91,15 @@ func TestFailedYieldTriesOtherMember(t *testing.T) {
 	s.run(l, 100)
 
 	l.propose("more")
-	if len(l.refused) != 1 || l.refused[0].Reason != RefusedTransferring {
-		t.Fatalf("refused %v, want a proposal refused as transferring", l.refused)
-	}
+	l.wantRefused(RefusedTransferring)
 
 	for range l.cfg.ElectionTicks {
 		s.run(l, 1)
 	}
-	if len(sentTo[TimeoutNow](l, 2)) == 0 || len(sentTo[TimeoutNow](l, 3)) == 0 {
-		t.Fatal("has not asked both members to campaign")
+	for _, id := range []MemberID{2, 3} {
+		if len(sentTo[TimeoutNow](l, id)) == 0 {
+			t.Errorf("the leader sent no TimeoutNow to member %d, want at least one", id)
+		}
 	}
 }
 
@@ -124,7 +122,7 @@ func TestYieldDoesNotWaitForSlowLink(t *testing.T) {
 			l.tick(1)
 		}
 		if asked := len(sentTo[TimeoutNow](l, 2)) > 0; asked == requested {
-			t.Errorf("requested: %v; member 2 is asked to campaign: %v", requested, asked)
+			t.Errorf("requested transfer = %v: sent TimeoutNow = %v, want %v", requested, asked, !requested)
 		}
 	}
 }
@@ -151,7 +149,7 @@ func TestLeadershipDoesNotReturnAtOnce(t *testing.T) {
 		l.tick(1)
 	}
 	if got := l.reportedDelay(); got != 0 {
-		t.Errorf("still reports a delay of %d", got)
+		t.Errorf("reported delay after resignedElections = %d, want 0", got)
 	}
 }
 
@@ -167,9 +165,9 @@ func TestSlowDiskCountsBetweenWrites(t *testing.T) {
 
 	l.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3)})
 	l.flush()
-	if recovered := l.reportedDelay(); during != 7 || after != 7 || recovered != 0 {
-		t.Errorf("reports the delays %d, %d and %d, want 7, 7 and 0", during, after, recovered)
-	}
+	checkEqual(t, "delay during the slow write", during, 7)
+	checkEqual(t, "delay after the slow write", after, 7)
+	checkEqual(t, "delay after a fast write", l.reportedDelay(), 0)
 }
 
 // TestElectionOnSlowDisks checks that a candidate can win when every write takes longer than the longest election
@@ -212,7 +210,7 @@ func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
 
 		l.tick(2 * maxWaitElections * l.cfg.ElectionTicks)
 		if l.role == RoleLeader {
-			t.Errorf("with a delay of %d it leads without a quorum", delay)
+			t.Errorf("follower delay %d: the leader never stepped down, although it has no quorum", delay)
 		}
 	}
 }
@@ -227,7 +225,7 @@ func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 			l.tick(1)
 		}
 		if got := len(sentTo[VoteRequest](l, 3)) > 0; got != campaigns {
-			t.Errorf("with a %T at every tick it campaigns: %v", body, got)
+			t.Errorf("with a %T at every tick: campaigned = %v, want %v", body, got, campaigns)
 		}
 	}
 }
@@ -238,13 +236,11 @@ func TestSilentLearnerHasNotCaughtUp(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	l.lead()
 	l.ack(2, 3)
-	before := l.caughtUp(l.peer(3))
+	checkEqual(t, "caughtUp while the learner replies", l.caughtUp(l.peer(3)), true)
 
 	for range 2 * l.cfg.ElectionTicks {
 		l.ack(2)
 		l.tick(1)
 	}
-	if after := l.caughtUp(l.peer(3)); !before || after {
-		t.Errorf("caught up while it answers: %v, and after a silence: %v", before, after)
-	}
+	checkEqual(t, "caughtUp after the learner fell silent", l.caughtUp(l.peer(3)), false)
 }

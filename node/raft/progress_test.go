@@ -1,9 +1,6 @@
 package raft
 
-import (
-	"slices"
-	"testing"
-)
+import "testing"
 
 // TestProgressWindow moves one peer through all replication modes, and checks the window of in-flight appends after
 // each step.
@@ -21,75 +18,76 @@ func TestProgressWindow(t *testing.T) {
 	// A probe sends one append, and pauses until it is answered.
 	p := &progress{id: 2}
 	p.becomeProbe(5)
-	if p.mode != ModeProbe || p.next != 5 || p.isPaused(&cfg) {
-		t.Fatalf("a probe at 5 begins as %+v", p)
-	}
+	requireEqual(t, "mode of a new probe", p.mode, ModeProbe)
+	requireEqual(t, "next of a new probe", p.next, 5)
+	requireEqual(t, "paused before the probe is sent", p.isPaused(&cfg), false)
 
 	p.sent(run(5, 1))
-	if !p.isPaused(&cfg) || p.next != 5 || len(p.inflight) != 0 {
-		t.Fatalf("after one probe %+v, want no second one before an answer", p)
-	}
-	if !p.acked(4) || p.match != 4 || p.next != 5 || p.acked(4) || p.acked(3) || p.match != 4 {
-		t.Fatalf("acks of 4, 4 and 3 make %+v", p)
-	}
+	requireEqual(t, "paused after the probe is sent", p.isPaused(&cfg), true)
+	requireEqual(t, "next after the probe is sent", p.next, 5)
+	requireSlice(t, "in-flight appends while probing", p.inflight)
+
+	requireEqual(t, "acked(4)", p.acked(4), true)
+	requireEqual(t, "match after acked(4)", p.match, 4)
+	requireEqual(t, "next after acked(4)", p.next, 5)
+	requireEqual(t, "duplicate acked(4)", p.acked(4), false)
+	requireEqual(t, "late acked(3)", p.acked(3), false)
+	requireEqual(t, "match after a late ack", p.match, 4)
 
 	// A stream sends appends until it reaches one of the limits.
 	p.becomeStream()
-	if p.mode != ModeStream || p.next != 5 || p.probeSent || p.isPaused(&cfg) {
-		t.Fatalf("a stream behind 4 begins as %+v", p)
-	}
+	requireEqual(t, "mode of a new stream", p.mode, ModeStream)
+	requireEqual(t, "next of a new stream", p.next, 5)
+	requireEqual(t, "probeSent of a new stream", p.probeSent, false)
+	requireEqual(t, "paused in a new stream", p.isPaused(&cfg), false)
 
 	p.sent(nil)
-	if len(p.inflight) != 0 || p.next != 5 {
-		t.Fatalf("an empty append counts as in flight: %+v", p)
-	}
+	requireSlice(t, "in-flight appends after an empty append", p.inflight)
+	requireEqual(t, "next after an empty append", p.next, 5)
 
 	p.sent(run(5, 2, 3))
 	p.sent(run(7, 4))
-	if p.next != 8 || p.inflightBytes != 9 || !slices.Equal(p.inflight, []inflightAppend{{6, 5}, {7, 4}}) ||
-		p.isPaused(&cfg) {
-		t.Fatalf("two appends in flight: %+v", p)
-	}
+	requireEqual(t, "next after two appends", p.next, 8)
+	requireEqual(t, "in-flight bytes after two appends", p.inflightBytes, 9)
+	requireSlice(t, "in-flight appends", p.inflight, inflightAppend{6, 5}, inflightAppend{7, 4})
+	requireEqual(t, "paused after two appends", p.isPaused(&cfg), false)
 
 	p.sent(run(8, 1)) // reaches both limits
-	if !p.isPaused(&cfg) || p.inflightBytes != 10 {
-		t.Fatalf("three appends of 10 bytes: %+v", p)
-	}
+	requireEqual(t, "in-flight bytes after three appends", p.inflightBytes, 10)
+	requireEqual(t, "paused after three appends", p.isPaused(&cfg), true)
 
 	p.acked(5) // index 5 is in the middle of the first append, which stays in flight
-	if len(p.inflight) != 3 || p.match != 5 || p.next != 9 {
-		t.Fatalf("an ack of 5: %+v", p)
-	}
+	requireEqual(t, "in-flight appends after acked(5)", len(p.inflight), 3)
+	requireEqual(t, "match after acked(5)", p.match, 5)
+	requireEqual(t, "next after acked(5)", p.next, 9)
 
 	p.acked(6)
-	if !slices.Equal(p.inflight, []inflightAppend{{7, 4}, {8, 1}}) || p.inflightBytes != 5 || p.isPaused(&cfg) {
-		t.Fatalf("an ack of 6: %+v", p)
-	}
+	requireSlice(t, "in-flight appends after acked(6)", p.inflight, inflightAppend{7, 4}, inflightAppend{8, 1})
+	requireEqual(t, "in-flight bytes after acked(6)", p.inflightBytes, 5)
+	requireEqual(t, "paused after acked(6)", p.isPaused(&cfg), false)
 
 	p.sent(run(9, 5))
-	if len(p.inflight) != 3 || !p.isPaused(&cfg) {
-		t.Fatalf("full again: %+v", p)
-	}
+	requireEqual(t, "in-flight appends after refilling the window", len(p.inflight), 3)
+	requireEqual(t, "paused after refilling the window", p.isPaused(&cfg), true)
 
 	p.acked(20) // the peer has more entries than were sent
-	if p.match != 20 || p.next != 21 || len(p.inflight) != 0 || p.inflightBytes != 0 {
-		t.Fatalf("an ack of 20: %+v", p)
-	}
+	requireEqual(t, "match after acked(20)", p.match, 20)
+	requireEqual(t, "next after acked(20)", p.next, 21)
+	requireSlice(t, "in-flight appends after acked(20)", p.inflight)
+	requireEqual(t, "in-flight bytes after acked(20)", p.inflightBytes, 0)
 
 	p.sent(run(21, 10))
-	if !p.isPaused(&cfg) {
-		t.Fatalf("10 bytes in flight of 10: %+v", p)
-	}
+	requireEqual(t, "paused after one append that reaches the byte limit", p.isPaused(&cfg), true)
 
 	p.becomeProbe(3) // next must not go below match+1
-	if p.next != 21 || p.probeSent || p.fetching || len(p.inflight) != 0 || p.inflightBytes != 0 {
-		t.Fatalf("a probe behind the match: %+v", p)
-	}
+	requireEqual(t, "next after becomeProbe(3)", p.next, 21)
+	requireEqual(t, "probeSent after becomeProbe", p.probeSent, false)
+	requireEqual(t, "fetching after becomeProbe", p.fetching, false)
+	requireSlice(t, "in-flight appends after becomeProbe", p.inflight)
+	requireEqual(t, "in-flight bytes after becomeProbe", p.inflightBytes, 0)
 
 	p.mode = ModeSnapshot
-	if !p.isPaused(&cfg) {
-		t.Fatal("more could be sent during a snapshot")
-	}
+	requireEqual(t, "paused during a snapshot", p.isPaused(&cfg), true)
 }
 
 // TestAlive checks that a peer counts as alive in the CheckQuorum period in which it replied, and in the following
@@ -102,7 +100,7 @@ func TestAlive(t *testing.T) {
 		{true, true, true},
 	} {
 		if got := (&progress{active: c.active, activeBefore: c.recent}).alive(); got != c.want {
-			t.Errorf("active %v, recent %v: alive %v", c.active, c.recent, got)
+			t.Errorf("active = %v, activeBefore = %v: alive = %v, want %v", c.active, c.recent, got, c.want)
 		}
 	}
 }

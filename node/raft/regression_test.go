@@ -31,7 +31,7 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	l.ack(2, 3)
 	l.wantRole(RoleFollower, 2)
 	if !l.removed {
-		t.Error("the member does not learn that it was removed")
+		t.Error("Output.Removed was not set after the removal was committed")
 	}
 
 	l.tick(100)
@@ -68,9 +68,7 @@ func TestLongClientURLIsRefused(t *testing.T) {
 	l.lead()
 	long := Member{ID: 9, ClientURLs: []string{strings.Repeat("u", maxString+1)}}
 	l.input(func(core *Core) { core.ChangeMembership(5, Change{AddLearners: []Member{long}}) })
-	if len(l.refused) != 1 || l.refused[0].Reason != RefusedInvalid {
-		t.Fatalf("refused %v, want one invalid change", l.refused)
-	}
+	l.wantRefused(RefusedInvalid)
 }
 
 // TestVoteRequestsDoNotKeepALeader checks that incoming vote requests do not count as contact for CheckQuorum. A leader
@@ -145,9 +143,8 @@ func TestLearnerDropsSilentLeader(t *testing.T) {
 	l.input(func(core *Core) { core.Read(7) })
 	onlySent[ReadRequest](l, 1)
 	l.fireElectionTimer()
-	if l.leader != 0 || len(l.refused) != 1 || l.refused[0] != (Refused{Ref: 7, Reason: RefusedNoLeader}) {
-		t.Fatalf("leader %v, refused %v; want no leader and read 7 refused", l.leader, l.refused)
-	}
+	requireEqual(t, "leader", l.leader, 0)
+	requireSlice(t, "rejected requests", l.refused, Refused{Ref: 7, Reason: RefusedNoLeader})
 	l.wantRole(RoleFollower, 2)
 }
 
@@ -181,7 +178,7 @@ func TestProbesAreSmall(t *testing.T) {
 	l.input(func(core *Core) { core.Applied(5, nil, false) })
 	l.step(3, 2, AppendReply{Match: 4, Rejected: true, Hint: Position{1, 1}})
 	if got := l.fetches[0].MaxBytes; got != maxProbeBytes {
-		t.Fatalf("fetches %d bytes for a probe, the bound is %d", got, maxProbeBytes)
+		t.Fatalf("MaxBytes of the fetch for a probe = %d, want %d", got, maxProbeBytes)
 	}
 }
 
@@ -216,14 +213,12 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 	}
 
 	if len(l.streams) != begun {
-		t.Fatalf("%d streams were started to a peer that is down", len(l.streams)-begun)
+		t.Fatalf("started %d more snapshots for a peer that is down, want 0", len(l.streams)-begun)
 	}
 
 	l.step(3, 2, HeartbeatReply{})
 	l.tick(1)
-	if len(l.streams) != begun+1 {
-		t.Fatal("no stream is started to the peer that answers again")
-	}
+	requireEqual(t, "snapshots started after the peer replied again", len(l.streams)-begun, 1)
 }
 
 // TestAppendOfAHigherTermThanItsLeader checks that a follower rejects entries with a higher term than the message.
@@ -290,9 +285,9 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 	}
 
 	l.flush()
-	if again := l.restart(); again.commit != 1 || len(again.Core.log.entries) != 3 {
-		t.Fatalf("starts with commit %d, want 1: 2@2 and 3@2 are in its log", again.commit)
-	}
+	again := l.restart()
+	requireEqual(t, "commit index after the restart", again.commit, 1)
+	requireEqual(t, "entries in the log after the restart", len(again.log.entries), 3)
 }
 
 // TestRestartedMembersReconnect covers two members that have both restarted, so that each knows only an old incarnation
@@ -317,9 +312,8 @@ func TestRestartedMembersReconnect(t *testing.T) {
 	mine := l.cfg.Incarnation
 	receive(3, mine) // member 1 learns an old incarnation of member 2
 	replies := receive(4, mine+1)
-	if len(replies) != 1 || replies[0].ToIncarnation != 4 {
-		t.Fatalf("a heartbeat of incarnation 4 to another incarnation is answered by %+v, want an answer to incarnation 4", replies)
-	}
+	requireEqual(t, "replies to a heartbeat for another incarnation", len(replies), 1)
+	requireEqual(t, "ToIncarnation of the reply to the heartbeat", replies[0].ToIncarnation, 4)
 
 	// A candidate gets a reply too. It may need this member's vote, and would otherwise keep addressing the wrong
 	// incarnation.
@@ -334,13 +328,12 @@ func TestRestartedMembersReconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if replies := l.Take(); len(replies.Messages) != 1 || replies.Messages[0].ToIncarnation != 4 ||
-		len(replies.MessagesAfterPersist) != 0 {
-		t.Fatalf("a vote request to another incarnation is answered by %+v and %+v, want one message with the new incarnation",
-			replies.Messages, replies.MessagesAfterPersist)
-	}
+	out := l.Take()
+	requireEqual(t, "immediate replies to a vote request for another incarnation", len(out.Messages), 1)
+	requireEqual(t, "ToIncarnation of the reply to the vote request", out.Messages[0].ToIncarnation, 4)
+	requireEqual(t, "votes sent in reply", len(out.MessagesAfterPersist), 0)
 	if late := receive(3, mine); len(late) != 0 {
-		t.Fatalf("a heartbeat of incarnation 3 after one of incarnation 4 is answered by %+v", late)
+		t.Fatalf("replies to a late heartbeat from incarnation 3 = %+v, want none", late)
 	}
 }
 
@@ -377,13 +370,13 @@ func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 		}
 
 		if d := l.Core.stateCheck.diverged; d != (Divergence{}) {
-			t.Errorf("log kept %v: reports a divergence of its new state: %+v", keep, d)
+			t.Errorf("KeepLog = %v: divergence after false reports = %+v, want none", keep, d)
 		}
 
 		// A real difference in the new state is still detected.
 		l.step(2, 2, Heartbeat{StateHash: StateHash{8, 7}, Diverged: true})
 		if d := l.Core.stateCheck.diverged; d.Index != 8 {
-			t.Errorf("log kept %v: reports no divergence at the point of its new state: %+v", keep, d)
+			t.Errorf("KeepLog = %v: divergence after a true report = %+v, want one at index 8", keep, d)
 		}
 	}
 }

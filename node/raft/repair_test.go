@@ -38,7 +38,7 @@ func loseEntries(entries []Entry, lost ...Index) []Entry {
 func (l *harness) wantLost(lost ...Index) {
 	l.t.Helper()
 	if !slices.Equal(l.repair.lost, lost) {
-		l.t.Fatalf("lost %d, want %d", l.repair.lost, lost)
+		l.t.Fatalf("lost entries = %d, want %d", l.repair.lost, lost)
 	}
 	if rule := l.violatedInvariant(); rule != "" {
 		l.t.Fatalf("this invariant does not hold: %s", rule)
@@ -49,7 +49,7 @@ func (l *harness) wantLost(lost ...Index) {
 func (l *harness) wantApplied(upTo Index) {
 	l.t.Helper()
 	if l.applying != upTo {
-		l.t.Fatalf("has given out entries up to %d to apply, want %d", l.applying, upTo)
+		l.t.Fatalf("last index passed to the applier = %d, want %d", l.applying, upTo)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 		l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 4)
 		l.step(2, 2, VoteRequest{Campaign: 1, Last: last})
 		if got := onlySent[VoteReply](l, 2); got.Granted != want {
-			t.Errorf("a vote for a log up to %v: %v, want %v", last, got.Granted, want)
+			t.Errorf("candidate whose log ends at %v: vote granted = %v, want %v", last, got.Granted, want)
 		}
 	}
 
@@ -113,21 +113,19 @@ func TestRepairCountsOnceDurable(t *testing.T) {
 	l.wantLost(3)
 	l.wantApplied(2)
 	if acks := sentTo[AppendReply](l, 2); len(acks) > 0 {
-		t.Fatalf("%+v has left before the fill is durable", acks)
+		t.Fatalf("acks before the repair is durable = %+v, want none", acks)
 	}
 
-	given := slices.DeleteFunc(slices.Clone(l.batches), Batch.Empty)
-	if len(given) != 1 || len(given[0].Repairs) != 1 || given[0].Repairs[0].Position() != (Position{3, 1}) ||
-		len(given[0].Entries) > 0 {
-		t.Fatalf("%+v is given to the disk, want a fill of 3@1 and no entries", given)
-	}
+	batches := slices.DeleteFunc(slices.Clone(l.batches), Batch.Empty)
+	requireEqual(t, "pending batches", len(batches), 1)
+	requireEqual(t, "repairs in the batch", len(batches[0].Repairs), 1)
+	requireEqual(t, "repaired position", batches[0].Repairs[0].Position(), Position{3, 1})
+	requireEqual(t, "new entries in the batch", len(batches[0].Entries), 0)
 
 	l.flush()
 	l.wantLost()
 	l.wantApplied(4)
-	if got := onlySent[AppendReply](l, 2); got.Match != 4 {
-		t.Fatalf("%+v, want an ack of 4", got)
-	}
+	requireEqual(t, "acknowledged index", onlySent[AppendReply](l, 2).Match, 4)
 	if l.BasicStatus().Repaired != 1 {
 		t.Errorf("%d entries repaired, want 1", l.BasicStatus().Repaired)
 	}
@@ -136,23 +134,22 @@ func TestRepairCountsOnceDurable(t *testing.T) {
 // A repair accepts only an entry with valid content and with the index, term and checksum of a lost entry.
 func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	good := commands(2, 1)[0]
-	other := sealed(3, 1, EntryCommand, []byte("another"))
-	torn := good
-	elsewhere := commands(2, 2)[0]
-	unsealed := good
-	torn.Payload = []byte("c4")
-	unsealed.Payload = nil
-	unsealed.Kind = EntryLost
-	unsealed.Sum = good.Sum
+	otherContent := sealed(3, 1, EntryCommand, []byte("another"))
+	otherTerm := commands(2, 2)[0]
+	corrupt := good
+	corrupt.Payload = []byte("c4")
+	alsoLost := good
+	alsoLost.Payload = nil
+	alsoLost.Kind = EntryLost
 
-	for _, e := range []Entry{other, torn, elsewhere, unsealed, commands(3, 1)[0], commands(9, 1)[0]} {
+	for _, e := range []Entry{otherContent, corrupt, otherTerm, alsoLost, commands(3, 1)[0], commands(9, 1)[0]} {
 		l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 		l.step(3, 7, RepairReply{First: 1, Entries: []Entry{e}})
 		l.wantLost(3)
 		l.wantApplied(2)
 		l.wantRole(RoleFollower, 1) // a repair reply does not change the term
 		if !l.log.at(3).Lost() || !bytes.Equal(l.log.at(4).Payload, []byte("c4")) {
-			t.Errorf("%+v was taken for 3@1", e)
+			t.Errorf("the invalid repair %+v changed the log", e)
 		}
 	}
 
@@ -161,7 +158,7 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	l.wantLost()
 	l.wantApplied(4)
 	if !bytes.Equal(l.applied[1].Payload, []byte("c3")) {
-		t.Errorf("%q was applied at 3", l.applied[1].Payload)
+		t.Errorf("payload applied at index 3 = %q, want \"c3\"", l.applied[1].Payload)
 	}
 }
 
@@ -188,13 +185,13 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 	}{{entries[2], 3}, {entries[1], 3}} {
 		l.step(2, 1, RepairReply{First: 1, Entries: []Entry{c.bring}})
 		if l.configIndex != c.want || l.log.configUpTo(2).index > 2 {
-			t.Fatalf("after %v: membership of %d in force, want %d", c.bring.Position(), l.configIndex, c.want)
+			t.Fatalf("after repairing %v: membership index = %d, want %d", c.bring.Position(), l.configIndex, c.want)
 		}
 	}
 
 	l.wantLost()
 	if at := l.log.configUpTo(2); at.index != 2 || len(at.membership.Members) != 4 {
-		t.Errorf("the membership in force at 2 is from index %d: %v", at.index, at.membership)
+		t.Errorf("configUpTo(2) = %v from index %d, want four members from index 2", at.membership, at.index)
 	}
 }
 
@@ -231,7 +228,7 @@ func TestTruncatedIsNotLost(t *testing.T) {
 		}
 	}
 	if b := c.Take().Persist; len(b.Repairs) > 0 || len(b.Entries) != 1 {
-		t.Errorf("the disk is given %+v: it would fill a place that the same batch replaces", b)
+		t.Errorf("batch = %+v, want one new entry and no repair of the entry that it replaces", b)
 	}
 	l.wantLost()
 }
@@ -241,9 +238,8 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 	l.step(2, 9, RepairRequest{From: 2, To: 9})
 	got := onlySent[RepairReply](l, 2)
-	if len(got.Entries) != 2 || got.Entries[0].Index != 2 || got.Entries[1].Index != 4 || got.First != 1 {
-		t.Fatalf("%+v, want 2 and 4", got)
-	}
+	requireSlice(t, "entries in the reply from memory", indexesOf(got.Entries), 2, 4)
+	requireEqual(t, "First in the reply from memory", got.First, 1)
 	l.wantRole(RoleFollower, 1)
 
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
@@ -262,10 +258,10 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	l.input(func(core *Core) {
 		core.Fetched(Fetch{To: 2, Repair: true}, Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)})
 	})
-	if got := onlySent[RepairReply](l, 2); len(got.Entries) != 2 || got.Entries[1].Index != 12 || got.First != 11 ||
-		len(l.fetches) != 1 {
-		t.Fatalf("%+v with %d fetches, want 11 and 12 with 1", got, len(l.fetches))
-	}
+	got = onlySent[RepairReply](l, 2)
+	requireSlice(t, "entries in the reply from disk", indexesOf(got.Entries), 11, 12)
+	requireEqual(t, "First in the reply from disk", got.First, 11)
+	requireEqual(t, "disk reads", len(l.fetches), 1)
 	for _, bad := range []RepairRequest{{From: 0, To: 1}, {From: 2, To: 1}} {
 		if err := l.Step(Message{
 			From:            2,
@@ -284,7 +280,7 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 		Term:            1,
 		Body:            Append{Prev: l.log.last, Entries: []Entry{{Index: 15, Term: 1}}},
 	}); !errors.Is(err, ErrMalformed) {
-		t.Errorf("an append of a lost entry: %v", err)
+		t.Errorf("append with a lost entry: error = %v, want ErrMalformed", err)
 	}
 }
 
@@ -303,9 +299,8 @@ func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 
 	l.input(func(core *Core) { core.RecordIncarnation(2, 7) })
 	l.flush()
-	if l.commit != 2 || l.peer(2).match != 0 {
-		t.Fatalf("commit %d with match %d of the new incarnation, want 2 and 0", l.commit, l.peer(2).match)
-	}
+	requireEqual(t, "commit index after the peer's restart", l.commit, 2)
+	requireEqual(t, "match index after the peer's restart", l.peer(2).match, 0)
 
 	if err := l.Step(Message{
 		From:            2,
@@ -318,9 +313,8 @@ func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 	}
 
 	l.run()
-	if l.commit != 2 || l.peer(2).match != 2 {
-		t.Fatalf("commit %d, match %d after an ack up to the hole", l.commit, l.peer(2).match)
-	}
+	requireEqual(t, "commit index after the restarted peer acknowledged 2", l.commit, 2)
+	requireEqual(t, "match index after the restarted peer acknowledged 2", l.peer(2).match, 2)
 
 	l.ack(3)
 	if l.commit != 3 {
@@ -353,44 +347,41 @@ func TestRebuilding(t *testing.T) {
 		if r, ok := m.Body.(SnapshotRequest); ok {
 			asked[m.To]++
 			if r.Min != 10 || r.Committed != (Position{10, 1}) {
-				t.Errorf("asks for %+v, want 10 and nothing less", r)
+				t.Errorf("snapshot request = %+v, want Min 10 and Committed 10@1", r)
 			}
 		}
 	}
 
 	if asked[2] == 0 || asked[3] == 0 || asked[2]+asked[3] > 4 {
-		t.Errorf("has asked %v in five election timeouts, want each peer in turn", asked)
+		t.Errorf("snapshot requests by peer = %v, want at least one for each peer and at most 4 in total", asked)
 	}
 
 	l.step(2, 2, Append{Prev: Position{14, 1}, Commit: 14, Entries: commands(14, 2)})
-	if got := onlySent[AppendReply](l, 2); got.Match != 15 {
-		t.Errorf("%+v, want an ack of 15", got)
-	}
+	checkEqual(t, "acknowledged index", onlySent[AppendReply](l, 2).Match, 15)
 
 	l.step(3, 2, SnapshotRequest{Min: 1})
-	if len(l.applied) > 0 || len(l.streams) > 0 || !l.BasicStatus().Rebuilding {
-		t.Fatalf("applied %d entries, streams to %v, without a store", len(l.applied), l.streams)
-	}
+	requireSlice(t, "entries applied without a store", indexesOf(l.applied))
+	requireSlice(t, "snapshots sent without a store", l.streams)
+	requireEqual(t, "Rebuilding", l.BasicStatus().Rebuilding, true)
 
 	// A snapshot from before the log's start is useless, because it would leave a gap.
 	early := LogStart{Position: Position{9, 1}, Config: 1, Membership: voters(3)}
 	l.input(func(core *Core) { core.SnapshotReceived(3, early) })
-	if !l.BasicStatus().Rebuilding || l.log.start.Position.Index != 10 {
-		t.Fatal("took a snapshot that its log does not go on from")
-	}
+	requireEqual(t, "Rebuilding after a snapshot that is too old", l.BasicStatus().Rebuilding, true)
+	requireEqual(t, "log start after a snapshot that is too old", l.log.start.Position.Index, 10)
 
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
 	l.input(func(core *Core) { core.SnapshotReceived(3, at) })
 	l.wantApplied(14)
 	l.input(func(core *Core) { core.Applied(14, nil, false) })
-	if b := l.BasicStatus(); b.Rebuilding || b.First != 13 || b.Last != 15 || len(l.applied) != 2 {
-		t.Fatalf("%+v with %d entries applied, want a log from 13 to 15 and 13 and 14 applied", b, len(l.applied))
-	}
+	status := l.BasicStatus()
+	requireEqual(t, "Rebuilding after the snapshot", status.Rebuilding, false)
+	requireEqual(t, "first index after the snapshot", status.First, 13)
+	requireEqual(t, "last index after the snapshot", status.Last, 15)
+	requireSlice(t, "entries applied after the snapshot", indexesOf(l.applied), 13, 14)
 
 	l.step(3, 2, SnapshotRequest{Min: 12})
-	if !slices.Equal(l.streams, []MemberID{3}) {
-		t.Errorf("streams to %v, want 3: its store is whole again", l.streams)
-	}
+	requireSlice(t, "snapshot receivers after the rebuild", l.streams, 3)
 }
 
 // A snapshot replaces lost entries up to its position. The log is kept, with the entries after the snapshot.
@@ -406,14 +397,12 @@ func TestSnapshotReplacesLostEntries(t *testing.T) {
 	})
 	l.wantLost(14)
 	l.wantApplied(13)
-	if l.log.last != (Position{14, 1}) || l.log.start.Position.Index != 13 || l.commit != 13 {
-		t.Fatalf("log behind %v up to %v, commit %d; want behind 13 up to 14@1",
-			l.log.start.Position, l.log.last, l.commit)
-	}
+	requireEqual(t, "last position", l.log.last, Position{14, 1})
+	requireEqual(t, "log start", l.log.start.Position.Index, 13)
+	requireEqual(t, "commit index", l.commit, 13)
 
-	if l.writer.restart != nil || len(l.disk.disk.Entries) != 4 {
-		t.Errorf("the log was restarted: %d entries left on disk", len(l.disk.disk.Entries))
-	}
+	checkEqual(t, "pending log restart", l.writer.restart, nil)
+	checkEqual(t, "entries on disk", len(l.disk.disk.Entries), 4)
 }
 
 // A snapshot contains only committed state, so its receiver does not treat the sender as the leader. A leader ignores
@@ -424,9 +413,9 @@ func TestSnapshotHasNoAuthority(t *testing.T) {
 		core.SnapshotReceived(3, LogStart{Position: Position{30, 4}, Config: 1, Membership: voters(3)})
 	})
 	l.wantRole(RoleFollower, 4)
-	if l.leader != 0 || l.log.last.Index != 30 || len(sentTo[AppendReply](l, 3)) > 0 {
-		t.Errorf("follows %v with a log up to %v; sent %v", l.leader, l.log.last, l.sent)
-	}
+	checkEqual(t, "leader after the snapshot", l.leader, 0)
+	checkEqual(t, "last index after the snapshot", l.log.last.Index, 30)
+	checkEqual(t, "acks to the snapshot's sender", len(sentTo[AppendReply](l, 3)), 0)
 
 	l = newCompactedHarness(t, 10)
 	l.lead()
@@ -434,9 +423,7 @@ func TestSnapshotHasNoAuthority(t *testing.T) {
 		core.SnapshotReceived(3, LogStart{Position: Position{30, 4}, Config: 1, Membership: voters(3)})
 	})
 	l.wantRole(RoleLeader, 2)
-	if l.log.last.Index != 15 {
-		t.Errorf("a leader's log ends at %v after a snapshot", l.log.last)
-	}
+	checkEqual(t, "leader's last index after the snapshot", l.log.last.Index, 15)
 }
 
 // A snapshot request includes a committed position. A member whose log holds that position applies entries up to it,
@@ -456,16 +443,12 @@ func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 
 	l.input(func(core *Core) { core.SnapshotSent(2, Position{}, false) })
 	l.step(2, 1, SnapshotRequest{Min: 14})
-	if len(l.streams) != 1 {
-		t.Fatalf("streams to %v: it has not applied 14", l.streams)
-	}
+	requireEqual(t, "snapshots after a request for an unapplied index", len(l.streams), 1)
 
 	l = newCompactedHarness(t, 10)
 	l.lead()
 	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
-	if l.commit != 11 {
-		t.Errorf("a leader's commit index moved to %d because of a request", l.commit)
-	}
+	checkEqual(t, "leader's commit index after a snapshot request", l.commit, 11)
 }
 
 // A voter that did not take over after TimeoutNow is the last choice for the next transfer.
@@ -482,7 +465,7 @@ func TestTransferAvoidsFailedTarget(t *testing.T) {
 	l.takeSent()
 	l.input(func(core *Core) { core.Transfer(2, 0) })
 	if l.transferTarget == first || l.transferTarget == 0 {
-		t.Errorf("hands over to %v, after %v did not take over", l.transferTarget, first)
+		t.Errorf("second transfer target = %v, want a voter other than the failed target %v", l.transferTarget, first)
 	}
 }
 
@@ -509,9 +492,7 @@ func TestRereadEndsAtTheCommitIndex(t *testing.T) {
 
 	read := Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)}
 	l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, read) })
-	if len(l.applied) != 2 {
-		t.Errorf("%d entries are applied, want 11 and 12", len(l.applied))
-	}
+	requireSlice(t, "applied entries", indexesOf(l.applied), 11, 12)
 }
 
 // TestStartReadsChunks checks that committed entries need not be in memory at startup. The member reads them from disk
@@ -535,7 +516,7 @@ func TestStartReadsChunks(t *testing.T) {
 	}
 
 	if len(c.log.entries) != 4 {
-		t.Errorf("%d entries are in memory, want the 4 that came with their content", len(c.log.entries))
+		t.Errorf("entries in memory = %d, want the 4 entries after OnDisk", len(c.log.entries))
 	}
 
 	next := Index(11)
@@ -543,7 +524,7 @@ func TestStartReadsChunks(t *testing.T) {
 		out := c.Take()
 		if chunks >= 2 {
 			if len(out.Fetches) > 0 {
-				t.Fatalf("fetches %+v while the store has two chunks to apply", out.Fetches)
+				t.Fatalf("fetches while two chunks are waiting to be applied = %+v, want none", out.Fetches)
 			}
 			c.Applied(next-5, nil, false)
 			out = c.Take()
@@ -555,16 +536,12 @@ func TestStartReadsChunks(t *testing.T) {
 
 		c.Fetched(Fetch{To: 1}, Span{Prev: Position{next - 1, 1}, Entries: commands(next-1, 1, 1, 1, 1)})
 		out = c.Take()
-		if len(out.Commit) != 4 || out.Commit[0].Index != next {
-			t.Fatalf("gives out %d entries to apply, want 4 from %d on", len(out.Commit), next)
-		}
+		requireSlice(t, "entries to apply", indexesOf(out.Commit), next, next+1, next+2, next+3)
 
 		next += 4
 	}
 
-	if out := c.Take(); len(out.Commit) != 2 || out.Commit[0].Index != 27 {
-		t.Errorf("gives out %d entries from memory at the end, want 2", len(out.Commit))
-	}
+	requireSlice(t, "entries to apply from memory", indexesOf(c.Take().Commit), 27, 28)
 }
 
 // While the store is being rebuilt, committed and durable entries are dropped from memory. Once the store can apply
@@ -577,7 +554,7 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 	}
 
 	if len(l.log.entries) > 8 {
-		t.Fatalf("%d entries are in memory", len(l.log.entries))
+		t.Fatalf("entries in memory = %d, want at most 8", len(l.log.entries))
 	}
 
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
@@ -585,7 +562,7 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 	l.input(func(core *Core) { core.Applied(12, nil, false) })
 	for l.applying < 39 {
 		if n := len(l.fetches); n != 1 || l.fetches[0].To != 1 || l.fetches[0].From != l.applying+1 {
-			t.Fatalf("%d entries applied, and it fetches %+v", len(l.applied), l.fetches)
+			t.Fatalf("fetches = %+v, want one for this member from index %d", l.fetches, l.applying+1)
 		}
 
 		l.fetches = nil
@@ -594,7 +571,7 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 			// Simulate a failed disk read, which is retried only after a delay.
 			l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, Span{}) })
 			if len(l.fetches) > 0 {
-				t.Fatal("tries again at once")
+				t.Fatal("the failed disk read was retried immediately, want a delay")
 			}
 			l.tick(l.cfg.ElectionTicks)
 			l.fetches = nil
@@ -607,7 +584,7 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 
 	for i, e := range l.applied {
 		if e.Index != Index(13+i) {
-			t.Fatalf("applied %d at place %d", e.Index, i)
+			t.Fatalf("applied entry %d has index %d, want %d", i, e.Index, 13+i)
 		}
 	}
 

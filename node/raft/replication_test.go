@@ -58,21 +58,15 @@ func TestProposalsAtTheBounds(t *testing.T) {
 	l.ack(2, 3)
 	l.cfg.MaxUncommittedBytes = 10
 	l.propose("01234567890") // over the limit, but the only uncommitted entry
-	if len(l.refused) != 0 {
-		t.Fatalf("refused %v: a large command would never be taken", l.refused)
-	}
+	l.wantRefused()
 
 	l.propose("a")
-	if len(l.refused) != 1 || l.refused[0].Reason != RefusedBusy {
-		t.Fatalf("refused %v, want the second as busy", l.refused)
-	}
+	l.wantRefused(RefusedBusy)
 
 	l.ack(2)
 	l.propose("0123456789") // exactly the limit
 	l.propose("b")
-	if len(l.refused) != 2 {
-		t.Fatalf("refused %v, want 10 bytes taken and one more not", l.refused)
-	}
+	l.wantRefused(RefusedBusy, RefusedBusy)
 }
 
 // leaderWithTrimmedLog returns a leader that has started to read entries 2 to 5 from disk, because member 3 lacks them
@@ -98,11 +92,11 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 		span Span
 		sent int
 	}{
-		"one entry":            {Span{Prev: Position{1, 1}, Entries: entries[:1]}, 1},
-		"all of them":          {Span{Prev: Position{1, 1}, Entries: entries}, 1},
-		"behind another place": {Span{Prev: Position{2, 1}, Entries: entries[1:]}, 0},
-		"behind another term":  {Span{Prev: Position{1, 7}, Entries: entries}, 0},
-		"of another term":      {Span{Prev: Position{1, 1}, Entries: commands(1, 7)}, 0},
+		"one entry":        {Span{Prev: Position{1, 1}, Entries: entries[:1]}, 1},
+		"all of them":      {Span{Prev: Position{1, 1}, Entries: entries}, 1},
+		"wrong Prev index": {Span{Prev: Position{2, 1}, Entries: entries[1:]}, 0},
+		"wrong Prev term":  {Span{Prev: Position{1, 7}, Entries: entries}, 0},
+		"wrong entry term": {Span{Prev: Position{1, 1}, Entries: commands(1, 7)}, 0},
 		"past the end of the log": {
 			Span{Prev: Position{1, 1}, Entries: commands(1, slices.Repeat([]Term{1}, 9)...)},
 			0,
@@ -121,13 +115,13 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 
 		l.input(func(core *Core) { core.Fetched(f, c.span) })
 		if n := len(sentTo[Append](l, 3)); n != c.sent {
-			t.Errorf("%s: %d appends leave, want %d", name, n, c.sent)
+			t.Errorf("%s: sent %d appends, want %d", name, n, c.sent)
 		}
 
 		l.takeSent()
 		l.input(func(core *Core) { core.Fetched(f, c.span) }) // deliver the same result again
 		if n := len(sentTo[Append](l, 3)); n != 0 {
-			t.Errorf("%s: sent again, %d times", name, n)
+			t.Errorf("%s: sent %d appends for a duplicate result, want 0", name, n)
 		}
 	}
 }
@@ -149,9 +143,8 @@ func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
 func TestFetchThatFindsNothing(t *testing.T) {
 	l := leaderWithTrimmedLog(t)
 	l.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
-	if !slices.Equal(l.streams, []MemberID{3}) || l.peer(3).mode != ModeSnapshot {
-		t.Fatalf("streams to %v, want one to 3", l.streams)
-	}
+	requireSlice(t, "snapshot receivers", l.streams, 3)
+	requireEqual(t, "replication mode", l.peer(3).mode, ModeSnapshot)
 }
 
 // TestFetchIsAskedOnce checks that no second disk read starts while entries are being read for a peer.
@@ -180,9 +173,8 @@ func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
 	l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{4}}) })
 	l.input(func(core *Core) { core.Transfer(6, 2) })
 	l.ack(3, 4) // commits the joint membership and appends the final one
-	if l.Membership().Joint() || l.transferTarget != 2 {
-		t.Fatalf("membership %v, transferee %v; want the final one and 2", l.Membership(), l.transferTarget)
-	}
+	requireEqual(t, "membership is joint", l.Membership().Joint(), false)
+	requireEqual(t, "transfer target", l.transferTarget, 2)
 
 	l.takeSent()
 	l.ack(2)
@@ -192,7 +184,7 @@ func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
 // TestPlansOfMembership checks the membership that each change produces, or the reason for rejecting the change. The
 // cluster has voters 1 to 3, learner 4, which has caught up, and learner 5, which has not.
 func TestPlansOfMembership(t *testing.T) {
-	url := Member{
+	newMember := Member{
 		ID:          7,
 		Name:        "m7",
 		PeerAddress: "h:1",
@@ -204,13 +196,13 @@ func TestPlansOfMembership(t *testing.T) {
 		want   Membership // empty if the change is rejected
 		reason Refusal
 	}{
-		"a learner more": {
-			change: Change{AddLearners: []Member{url}},
+		"add a learner": {
+			change: Change{AddLearners: []Member{newMember}},
 			want: func() Membership {
 				m := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)
-				url := url
-				url.Suffrage = SuffrageLearner
-				m.Members = append(m.Members, url)
+				learner := newMember
+				learner.Suffrage = SuffrageLearner
+				m.Members = append(m.Members, learner)
 				return m
 			}(),
 		},
@@ -232,23 +224,23 @@ func TestPlansOfMembership(t *testing.T) {
 			change: Change{Remove: []MemberID{5}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner),
 		},
-		"one for another": {
+		"replace a voter": {
 			change: Change{Promote: []MemberID{4}, Remove: []MemberID{1}},
 			want:   membershipOf(SuffrageOutgoing, SuffrageVoter, SuffrageVoter, SuffrageIncoming, SuffrageLearner),
 		},
-		"a voter moved": {
+		"change a voter's address": {
 			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, PeerAddress: "there:1"}}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner),
 		},
-		"moved and removed": {
+		"change an address and remove": {
 			change: Change{UpdateAddresses: []AddressUpdate{{ID: 3, PeerAddress: "there:1"}}, Remove: []MemberID{3}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner),
 		},
-		"an unknown member moved": {
+		"change an unknown member's address": {
 			change: Change{UpdateAddresses: []AddressUpdate{{ID: 9, PeerAddress: "there:1"}}},
 			reason: RefusedUnknownMember,
 		},
-		"moved too far": {
+		"address too long": {
 			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, PeerAddress: string(make([]byte, maxString+1))}}},
 			reason: RefusedInvalid,
 		},
@@ -256,11 +248,11 @@ func TestPlansOfMembership(t *testing.T) {
 			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, ClientURLs: []string{"u", "v"}}}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner),
 		},
-		"planned on this": {
+		"planned against the current membership": {
 			change: Change{ExpectedConfig: 1, Remove: []MemberID{3}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner),
 		},
-		"planned on another": {
+		"planned against another membership": {
 			change: Change{ExpectedConfig: 2, Remove: []MemberID{3}},
 			reason: RefusedStaleConfig,
 		},
@@ -287,9 +279,9 @@ func TestPlansOfMembership(t *testing.T) {
 			change: Change{AddLearners: []Member{{ID: 9, Name: string(make([]byte, maxString+1))}}},
 			reason: RefusedInvalid,
 		},
-		"a learner that lags":       {change: Change{Promote: []MemberID{5}}, reason: RefusedLagging},
-		"beside one that lags":      {change: Change{Promote: []MemberID{4, 5}}, reason: RefusedLagging},
-		"a learner removed, lagged": {change: Change{Remove: []MemberID{5, 4}}, want: voters(3)},
+		"promote a lagging learner": {change: Change{Promote: []MemberID{5}}, reason: RefusedLagging},
+		"promote both learners":     {change: Change{Promote: []MemberID{4, 5}}, reason: RefusedLagging},
+		"remove both learners":      {change: Change{Remove: []MemberID{5, 4}}, want: voters(3)},
 	} {
 		l := newHarness(t,
 			1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
@@ -297,19 +289,19 @@ func TestPlansOfMembership(t *testing.T) {
 		l.ack(2, 3, 4) // 5 has not answered
 		got, reason := l.planChange(c.change)
 		if reason != c.reason || got.String() != c.want.String() {
-			t.Errorf("%s: %v, %s; want %v, %s", name, got, refusals[reason], c.want, refusals[c.reason])
+			t.Errorf("%s: planChange = %v, %q; want %v, %q", name, got, refusals[reason], c.want, refusals[c.reason])
 		}
 		if x, ok := got.Find(7); ok && (x.Name != "m7" || x.PeerAddress != "h:1" || len(x.ClientURLs) != 1) {
-			t.Errorf("%s: the newcomer is recorded as %+v", name, x)
+			t.Errorf("%s: new member = %+v, want the name and addresses of %+v", name, x, newMember)
 		}
 
 		for _, move := range c.change.UpdateAddresses {
 			x, ok := got.Find(move.ID)
 			if ok && (x.PeerAddress != move.PeerAddress || !slices.Equal(x.ClientURLs, move.ClientURLs)) {
-				t.Errorf("%s: moved to %q, %q", name, x.PeerAddress, x.ClientURLs)
+				t.Errorf("%s: updated member = %+v, want the addresses of %+v", name, x, move)
 			}
 			if x, _ := l.log.config().membership.Find(move.ID); x.PeerAddress != "" || x.ClientURLs != nil {
-				t.Errorf("%s: the membership in force has moved too, to %q, %q", name, x.PeerAddress, x.ClientURLs)
+				t.Errorf("%s: planChange modified the current membership: member = %+v, want no addresses", name, x)
 			}
 		}
 	}
@@ -355,7 +347,7 @@ func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 			{Change{AddLearners: []Member{{ID: 5}}}, NotRefused},
 		} {
 			if _, got := l.planChange(c.change); got != c.want {
-				t.Errorf("%s: %+v: %s, want %s", name, c.change, refusals[got], refusals[c.want])
+				t.Errorf("%s: planChange(%+v) = %q, want %q", name, c.change, refusals[got], refusals[c.want])
 			}
 		}
 	}
@@ -400,7 +392,7 @@ func TestCaughtUpAtTheBound(t *testing.T) {
 		{ModeSnapshot, 20, false},
 	} {
 		if got := l.caughtUp(&progress{active: true, mode: c.mode, match: c.match}); got != c.want {
-			t.Errorf("%v at %d of 20: caught up %v", c.mode, c.match, got)
+			t.Errorf("mode %v, match %d, commit 20: caughtUp = %v, want %v", c.mode, c.match, got, c.want)
 		}
 	}
 }
@@ -423,14 +415,16 @@ func TestEncodingRoundTrip(t *testing.T) {
 	}}}
 
 	for name, m := range map[string]Membership{
-		"sample":                    sampleMembership(),
-		"empty":                     {},
-		"as many members as may be": wide,
-		"as long as may be":         full,
+		"sample":         sampleMembership(),
+		"empty":          {},
+		"most members":   wide,
+		"longest fields": full,
 	} {
 		got, err := DecodeMembership(m.AppendTo(nil))
-		if err != nil || !reflect.DeepEqual(got, m) || m.Check() != nil {
-			t.Errorf("%s: error %v, check %v, or it has changed", name, err, m.Check())
+		checkEqual(t, name+": DecodeMembership error", err, nil)
+		checkEqual(t, name+": Check error", m.Check(), nil)
+		if !reflect.DeepEqual(got, m) {
+			t.Errorf("%s: the decoded membership differs from the original", name)
 		}
 	}
 
@@ -439,8 +433,11 @@ func TestEncodingRoundTrip(t *testing.T) {
 		"largest": sealed(9, 2, EntryCommand, make([]byte, MaxPayload)),
 	} {
 		got, rest, err := DecodeEntry(e.AppendTo(nil))
-		if err != nil || len(rest) != 0 || !reflect.DeepEqual(got, e) || e.Check() != nil {
-			t.Errorf("%s: error %v, %d bytes left, check %v, or it has changed", name, err, len(rest), e.Check())
+		checkEqual(t, name+": DecodeEntry error", err, nil)
+		checkEqual(t, name+": bytes left over", len(rest), 0)
+		checkEqual(t, name+": Check error", e.Check(), nil)
+		if !reflect.DeepEqual(got, e) {
+			t.Errorf("%s: the decoded entry differs from the original", name)
 		}
 	}
 }
@@ -455,7 +452,7 @@ func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 	}
 	for _, b := range l.batches {
 		if cap(b.Entries) != len(b.Entries) {
-			t.Fatalf("a batch of %d entries has room for %d", len(b.Entries), cap(b.Entries))
+			t.Fatalf("capacity of a batch = %d, want its length %d", cap(b.Entries), len(b.Entries))
 		}
 	}
 }
@@ -474,7 +471,7 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		l.writer.pending[0].at = l.now + 1 - uint64(c.age)
 		l.tick(1)
 		if l.role != c.want {
-			t.Errorf("a disk that owes an answer for %d of %d ticks: %v, want %v",
+			t.Errorf("write pending for %d ticks (limit %d): role = %v, want %v",
 				c.age, maxWaitElections*l.cfg.ElectionTicks, l.role, c.want)
 		}
 	}
@@ -496,7 +493,7 @@ func TestIgnoredAppendsAreRequestedAgain(t *testing.T) {
 	follower.step(1, term, onlySent[Append](leader, 2))
 	leader.takeSent()
 	if sent := follower.takeSent(); len(sent) > 0 {
-		t.Fatalf("a backlogged follower sends %v", sent)
+		t.Fatalf("a backlogged follower sent %v, want nothing", sent)
 	}
 
 	for range 2 {

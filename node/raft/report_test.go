@@ -38,7 +38,7 @@ func TestAnswers(t *testing.T) {
 		{3, Question{Report: 200}, VerdictUnknown},
 	} {
 		if got := l.Answer(c.from, c.q).Verdict; got != c.want {
-			t.Errorf("%+v of member %d: verdict %d, want %d", c.q, c.from, got, c.want)
+			t.Errorf("Answer(%d, %+v): verdict = %d, want %d", c.from, c.q, got, c.want)
 		}
 	}
 }
@@ -59,9 +59,11 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 		})
 
 		l.wantRole(RoleFollower, 5)
-		if !errors.Is(err, ErrMalformed) || l.leader != leader || l.log.last != last {
-			t.Errorf("%v: error %v, leader %v, log up to %v", role, err, l.leader, l.log.last)
+		if !errors.Is(err, ErrMalformed) {
+			t.Errorf("%v: error = %v, want ErrMalformed", role, err)
 		}
+		checkEqual(t, role.String()+": leader", l.leader, leader)
+		checkEqual(t, role.String()+": last position", l.log.last, last)
 	}
 }
 
@@ -76,9 +78,10 @@ func TestFutureReadRoundIsRejected(t *testing.T) {
 	})
 
 	l.run()
-	if !errors.Is(err, ErrMalformed) || len(l.reads) > 0 {
-		t.Errorf("error %v, granted reads %v", err, l.reads)
+	if !errors.Is(err, ErrMalformed) {
+		t.Errorf("Step: error = %v, want ErrMalformed", err)
 	}
+	requireSlice(t, "granted reads", l.reads)
 }
 
 func TestCommitBeyondTheLogIsIgnored(t *testing.T) {
@@ -98,7 +101,7 @@ func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 		l := inRole(t, RoleFollower)
 		l.SnapshotReceived(2, start)
 		if l.Take().Install != nil {
-			t.Errorf("%+v is installed", start)
+			t.Errorf("the implausible snapshot %+v was installed, want it ignored", start)
 		}
 	}
 }
@@ -200,14 +203,15 @@ func FuzzStep(f *testing.F) {
 				}
 				err := l.Step(m)
 				if err != nil && (!errors.Is(err, ErrMalformed) || l.hard.Term != term || l.commit != commit) {
-					t.Fatalf("%+v: %v; term from %d to %d, commit index from %d to %d",
+					t.Fatalf("Step(%+v) = %v, term %d -> %d, commit index %d -> %d; want ErrMalformed and no change",
 						m, err, term, l.hard.Term, commit, l.commit)
 				}
 			}
 
 			l.run()
 			if l.hard.Term < term || l.commit < commit {
-				t.Fatalf("term from %d to %d, commit index from %d to %d", term, l.hard.Term, commit, l.commit)
+				t.Fatalf("term %d -> %d, commit index %d -> %d; neither may decrease",
+					term, l.hard.Term, commit, l.commit)
 			}
 		}
 

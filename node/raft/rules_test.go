@@ -89,7 +89,7 @@ func requireAllReached(t *testing.T, reached map[string]int) {
 
 	for _, name := range wanted {
 		if reached[name] == 0 {
-			t.Errorf("the search has never reached this: %s", name)
+			t.Errorf("no seed exercised %q, want at least one", name)
 		}
 	}
 }

@@ -20,12 +20,9 @@ func TestSection310TransferSteps(t *testing.T) {
 	l.takeSent()
 	l.input(func(core *Core) { core.Transfer(5, 2) })
 	l.propose("a")
-	if len(l.accepted) != 1 || len(l.refused) != 1 || l.refused[0].Reason != RefusedTransferring {
-		t.Fatalf("accepted %v, refused %v; want the transfer and the proposal", l.accepted, l.refused)
-	}
-	if n := len(sentTo[TimeoutNow](l, 2)); n != 0 {
-		t.Fatal("sends TimeoutNow to 2 before it has the log")
-	}
+	requireEqual(t, "accepted transfers", len(l.accepted), 1)
+	l.wantRefused(RefusedTransferring)
+	requireEqual(t, "TimeoutNow messages before the target has caught up", len(sentTo[TimeoutNow](l, 2)), 0)
 
 	l.ack(2)
 	onlySent[TimeoutNow](l, 2)
@@ -42,7 +39,7 @@ func TestSection310TargetCampaigns(t *testing.T) {
 	other.makeFollower(1, 5)
 	other.step(2, 6, req)
 	if !onlySent[VoteReply](other, 2).Granted {
-		t.Fatal("a member that follows the old leader refuses the target")
+		t.Fatal("a follower of the old leader denied its vote to the transfer target, want it granted")
 	}
 }
 
@@ -64,9 +61,8 @@ func TestSection310TransferIsGivenUp(t *testing.T) {
 	}
 
 	l.propose("b")
-	if len(l.refused) != l.cfg.ElectionTicks || string(l.log.entries[len(l.log.entries)-1].Payload) != "b" {
-		t.Fatal("proposals are still refused after an election timeout")
-	}
+	requireEqual(t, "rejected proposals after the transfer timed out", len(l.refused), l.cfg.ElectionTicks)
+	requireEqual(t, "payload of the last entry", string(l.log.entries[len(l.log.entries)-1].Payload), "b")
 }
 
 // ---- §4, membership
@@ -77,13 +73,11 @@ func TestSection41ConfigurationIsInForceAtOnce(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	five := sealed(2, 2, EntryMembership, voters(5).AppendTo(nil))
 	l.step(2, 2, Append{Prev: Position{1, 1}, Entries: []Entry{five}})
-	if len(l.voters.Incoming) != 5 || l.commit != 1 {
-		t.Fatalf("voters %v at commit %d, want five, uncommitted", l.voters, l.commit)
-	}
+	requireEqual(t, "voters after the append", len(l.voters.Incoming), 5)
+	requireEqual(t, "commit index", l.commit, 1)
 	l.step(3, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3)})
-	if len(l.voters.Incoming) != 3 || l.configIndex != 1 {
-		t.Fatalf("voters %v of configuration %d, want the three of 1 again", l.voters, l.configIndex)
-	}
+	requireEqual(t, "voters after the entry was overwritten", len(l.voters.Incoming), 3)
+	requireEqual(t, "configuration index", l.configIndex, 1)
 }
 
 // §4.1: only one change may be in progress, and none may start before the leader has committed an entry of its own
@@ -98,10 +92,10 @@ func TestSection41OneChangeAtATime(t *testing.T) {
 		l.input(func(core *Core) {
 			core.ChangeMembership(5, Change{AddLearners: []Member{{ID: MemberID(10 + l.log.last.Index)}}})
 		})
-		switch {
-		case want == NotRefused && len(l.accepted) != 1, want != NotRefused &&
-			(len(l.refused) != 1 || l.refused[0].Reason != want):
-			t.Fatalf("accepted %v, refused %v; want %s", l.accepted, l.refused, refusals[want])
+		if want == NotRefused {
+			requireEqual(t, "accepted changes", len(l.accepted), 1)
+		} else {
+			l.wantRefused(want)
 		}
 	}
 
@@ -118,29 +112,21 @@ func TestSection41OneChangeAtATime(t *testing.T) {
 func TestSection421LearnersCountForNothing(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
 	l.campaign()
-	if len(sentTo[VoteRequest](l, 4)) != 0 {
-		t.Error("asks a learner for its vote")
-	}
+	checkEqual(t, "vote requests to a learner", len(sentTo[VoteRequest](l, 4)), 0)
 
 	l.grantVotes(false)
 	l.ack(4, 5)
-	if l.commit != 1 {
-		t.Fatalf("commit %d: learners are counted", l.commit)
-	}
+	requireEqual(t, "commit index after acks from learners only", l.commit, 1)
 
 	l.ack(2)
-	if l.commit != 2 {
-		t.Fatalf("commit %d, want 2", l.commit)
-	}
+	requireEqual(t, "commit index after an ack from a voter", l.commit, 2)
 
 	l.cfg.CaughtUpLag = 2
 	l.peer(4).match = 0
 	l.propose("a")
 	l.ack(2, 5)
 	l.input(func(core *Core) { core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}}) })
-	if len(l.refused) != 1 || l.refused[0].Reason != RefusedLagging {
-		t.Fatalf("refused %v, want 4 refused as lagging", l.refused)
-	}
+	l.wantRefused(RefusedLagging)
 
 	learner := newHarness(t, 4, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	learner.tick(100)
@@ -157,7 +143,7 @@ func TestSection42LearnersVote(t *testing.T) {
 		l := newHarness(t, 1, m)
 		l.step(9, 5, VoteRequest{Last: Position{1, 1}}) // 9 is in no membership that this member knows
 		if !onlySent[VoteReply](l, 9).Granted {
-			t.Errorf("%s: refuses its vote", name)
+			t.Errorf("%s: the vote was denied, want it granted", name)
 		}
 	}
 }
@@ -170,26 +156,20 @@ func TestSection422LeaderRemovesItself(t *testing.T) {
 	l.ack(2, 3)
 	l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{1}}) })
 	l.ack(2) // with the leader's own copy a majority of {1, 2, 3}, but only one of {2, 3}
-	if l.commit != 2 {
-		t.Fatalf("commit %d: the joint membership is committed without a majority of the new half", l.commit)
-	}
+	requireEqual(t, "commit index without a majority of the new voters", l.commit, 2)
 
 	l.ack(3) // commits the joint membership; the final one is appended
-	if l.log.last.Index != 4 || l.commit != 3 {
-		t.Fatalf("log up to %v, commit %d; want the final membership at 4 and commit 3", l.log.last, l.commit)
-	}
+	requireEqual(t, "commit index with both majorities", l.commit, 3)
+	requireEqual(t, "index of the final membership", l.log.last.Index, 4)
 
 	l.ack(2)
 	l.wantRole(RoleLeader, 2) // its own copy does not count: 2 alone is no majority of {2, 3}
-	if l.commit != 3 {
-		t.Fatalf("commit %d: the leader counts itself", l.commit)
-	}
+	requireEqual(t, "commit index after one of two new voters acknowledged", l.commit, 3)
 
 	l.ack(3)
 	l.wantRole(RoleFollower, 2)
-	if l.commit != 4 || !l.removed {
-		t.Fatalf("commit %d, removed %v; want 4 and true", l.commit, l.removed)
-	}
+	requireEqual(t, "commit index after both new voters acknowledged", l.commit, 4)
+	requireEqual(t, "Output.Removed", l.removed, true)
 }
 
 // §4.2.3: a removed or partitioned server cannot disturb the cluster: a member that has a leader ignores vote requests
@@ -204,7 +184,7 @@ func TestSection423DisruptiveServers(t *testing.T) {
 		}
 		l.wantRole(role, 5)
 		if n := len(sentTo[VoteReply](l, 3)); n != 0 {
-			t.Errorf("%v: answers a disruptive server %d times", role, n)
+			t.Errorf("%v: sent %d replies to a disruptive server, want 0", role, n)
 		}
 	}
 
@@ -212,7 +192,7 @@ func TestSection423DisruptiveServers(t *testing.T) {
 	l.elapsed = l.cfg.ElectionTicks // the minimum election timeout has passed
 	l.step(3, 99, VoteRequest{Last: Position{99, 98}})
 	if !onlySent[VoteReply](l, 3).Granted {
-		t.Error("refuses its vote although its leader has sent nothing for an election timeout")
+		t.Error("the vote was denied after the leader was silent for an election timeout, want it granted")
 	}
 }
 
@@ -262,16 +242,16 @@ func TestSection43AnyLeaderLeavesTheJointConfiguration(t *testing.T) {
 	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageVoter, SuffrageIncoming))
 	l.lead()
 	if !l.Membership().Joint() {
-		t.Fatal("leaves the joint configuration before its no-op is committed")
+		t.Fatal("the leader left the joint configuration before its no-op was committed")
 	}
 
 	l.ack(3)
 	l.ack(4) // {1 3 4} and {1 2 3}: 1 and 3 are a majority of both
 	if l.Membership().Joint() {
-		t.Fatalf("still joint: %v", l.Membership())
+		t.Fatalf("membership = %v, want it to be no longer joint", l.Membership())
 	}
 	if _, ok := l.Membership().Find(2); ok || l.Membership().Members[2].Suffrage != SuffrageVoter {
-		t.Fatalf("%v, want voters 1, 3 and 4", l.Membership())
+		t.Fatalf("membership = %v, want voters 1, 3 and 4", l.Membership())
 	}
 }
 
@@ -287,15 +267,11 @@ func TestSection43AcksAreJudgedByTheConfigurationInForce(t *testing.T) {
 	})
 	l.step(2, 2, AppendReply{Match: 3})
 	l.step(3, 2, AppendReply{Match: 3})
-	if l.commit != 2 {
-		t.Fatalf("commit %d: 3 was proposed under {1 2 3}, but a majority of {1 4 5} is needed by now", l.commit)
-	}
+	requireEqual(t, "commit index after acks from the old voters only", l.commit, 2)
 
 	l.step(4, 2, AppendReply{Match: 3})
 	l.step(5, 2, AppendReply{Match: 3})
-	if l.commit != 3 {
-		t.Fatalf("commit %d, want 3", l.commit)
-	}
+	requireEqual(t, "commit index after acks from the new voters", l.commit, 3)
 }
 
 // ---- §5, snapshots
@@ -319,9 +295,10 @@ func TestFigure53Snapshot(t *testing.T) {
 		l.input(func(core *Core) {
 			core.SnapshotReceived(2, LogStart{Position: c.at, Config: 1, Membership: voters(3)})
 		})
-		if l.log.last != c.last || l.log.start.Position.Index != c.base || l.commit < c.at.Index {
-			t.Errorf("%s: log behind %v up to %v, commit %d; want behind %d up to %v",
-				c.name, l.log.start.Position, l.log.last, l.commit, c.base, c.last)
+		checkEqual(t, c.name+": last position", l.log.last, c.last)
+		checkEqual(t, c.name+": log start", l.log.start.Position.Index, c.base)
+		if l.commit < c.at.Index {
+			t.Errorf("%s: commit index = %d, want at least %d", c.name, l.commit, c.at.Index)
 		}
 		if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match < c.at.Index {
 			t.Errorf("%s: answers %+v, want an ack of %d at least", c.name, r, c.at.Index)
@@ -347,28 +324,21 @@ func TestSection54SnapshotIsSentOnce(t *testing.T) {
 			l.step(3, 2, HeartbeatReply{})
 		}
 
-		if len(l.streams) != 1 || len(sentTo[Append](l, 3)) > 0 {
-			t.Fatalf("%d streams, %d appends while the snapshot is on its way; want 1 and none",
-				len(l.streams), len(sentTo[Append](l, 3)))
-		}
+		requireEqual(t, "snapshots started", len(l.streams), 1)
+		requireEqual(t, "appends sent during the snapshot", len(sentTo[Append](l, 3)), 0)
 
 		l.input(func(core *Core) { core.SnapshotSent(3, Position{10, 1}, ok) })
 		if !ok {
 			l.tick(1)
-			if len(l.streams) != 2 {
-				t.Fatalf("%d streams after a failure, want another one", len(l.streams))
-			}
+			requireEqual(t, "snapshots started after a failure", len(l.streams), 2)
 			continue
 		}
 
-		if a := onlySent[Append](l, 3); a.Prev.Index != 10 {
-			t.Fatalf("goes on with %+v, want behind the snapshot", a)
-		}
+		requireEqual(t, "Prev.Index of the append after the snapshot", onlySent[Append](l, 3).Prev.Index, 10)
 
 		l.ack(3)
-		if p := l.peer(3); p.mode != ModeStream || len(l.streams) != 1 {
-			t.Fatalf("%v after %d streams, want stream after 1", p.mode, len(l.streams))
-		}
+		requireEqual(t, "replication mode after the ack", l.peer(3).mode, ModeStream)
+		requireEqual(t, "snapshots started in total", len(l.streams), 1)
 	}
 }
 
@@ -391,9 +361,8 @@ func TestSection62LeaderWithoutQuorumStepsDown(t *testing.T) {
 	}
 
 	l.wantRole(RoleFollower, 2)
-	if l.leader != 0 || l.stepDowns != 1 {
-		t.Errorf("leader %v, %d step-downs; want none, 1", l.leader, l.stepDowns)
-	}
+	checkEqual(t, "leader", l.leader, 0)
+	checkEqual(t, "step-downs", l.stepDowns, 1)
 }
 
 // §6.4, step 1: reads wait until an entry of the leader's term is committed.
@@ -406,21 +375,17 @@ func TestSection64ReadIndex(t *testing.T) {
 	l.input(func(core *Core) { core.Read(7) })
 	l.input(func(core *Core) { core.Read(8) })
 	l.step(2, 2, HeartbeatReply{})
-	if len(l.rounds) != 0 {
-		t.Fatal("a round begins before the no-op is committed")
-	}
+	requireEqual(t, "read rounds before the no-op is committed", len(l.rounds), 0)
 
 	l.ack(2, 3)
-	if len(l.rounds) != 1 || l.rounds[0].index != 4 || len(l.rounds[0].reads) != 2 {
-		t.Fatalf("rounds %+v, want one at 4 for both reads", l.rounds)
-	}
+	requireEqual(t, "read rounds after the no-op is committed", len(l.rounds), 1)
+	requireEqual(t, "index of the round", l.rounds[0].index, 4)
+	requireEqual(t, "reads in the round", len(l.rounds[0].reads), 2)
 
 	l.step(2, 2, HeartbeatReply{}) // answers a heartbeat that was sent before the round
 	l.step(3, 2, HeartbeatReply{})
 	l.step(2, 2, HeartbeatReply{Read: 1})
-	if len(l.reads) != 0 {
-		t.Fatal("granted by less than a majority of answers to the round")
-	}
+	requireSlice(t, "reads granted before a majority answered the round", l.reads)
 
 	l.propose("later")
 	l.ack(2, 3)
@@ -445,14 +410,10 @@ func TestSection64JointRead(t *testing.T) {
 		l.step(id, 2, HeartbeatReply{Read: 1})
 	}
 
-	if len(l.reads) != 0 {
-		t.Fatal("granted by the old half alone")
-	}
+	requireSlice(t, "reads granted by the old voters alone", l.reads)
 
 	l.step(5, 2, HeartbeatReply{Read: 1})
-	if len(l.reads) != 1 {
-		t.Fatal("not granted by majorities of both halves")
-	}
+	requireEqual(t, "reads granted by majorities of both halves", len(l.reads), 1)
 }
 
 // §6.4: round numbers are never used twice, not even by a member that becomes leader again.
@@ -467,7 +428,7 @@ func TestSection64RoundsAreNeverUsedTwice(t *testing.T) {
 			l.input(func(core *Core) { core.Read(7) })
 			round := onlySent[Heartbeat](l, 2).Read
 			if round == 0 || seen[round] {
-				t.Fatalf("term %d: round %d is used twice", term, round)
+				t.Fatalf("election %d: read round = %d, want a new, non-zero number", term, round)
 			}
 			seen[round] = true
 		}
@@ -503,15 +464,14 @@ func TestSection64FollowerRead(t *testing.T) {
 func TestSection96PreVoteChangesNothing(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.step(2, 5, VoteRequest{Pre: true, Last: l.log.last})
-	if !onlySent[VoteReply](l, 2).Granted || l.hard.Term != 1 || l.hard.Vote != 0 || len(l.disk.disk.Entries) != 1 {
-		t.Fatalf("hard state %+v after a pre-vote, want no change", l.hard)
-	}
+	requireEqual(t, "pre-vote granted", onlySent[VoteReply](l, 2).Granted, true)
+	requireEqual(t, "term after a pre-vote", l.hard.Term, 1)
+	requireEqual(t, "vote after a pre-vote", l.hard.Vote, 0)
+	requireEqual(t, "entries on disk after a pre-vote", len(l.disk.disk.Entries), 1)
 
 	l.takeSent()
 	l.step(3, 5, VoteRequest{Pre: true, Last: l.log.last})
-	if !onlySent[VoteReply](l, 3).Granted {
-		t.Fatal("a pre-vote is no promise: it may be given twice")
-	}
+	requireEqual(t, "second pre-vote for the same term granted", onlySent[VoteReply](l, 3).Granted, true)
 
 	for range 5 {
 		l.fireElectionTimer()
@@ -532,7 +492,7 @@ func TestSection1022AppendsArePipelined(t *testing.T) {
 
 	sent := sentTo[Append](l, 2)
 	if len(sent) != 5 {
-		t.Fatalf("%d appends left before any ack, want 5", len(sent))
+		t.Fatalf("sent %d appends before any ack, want 5", len(sent))
 	}
 
 	f := newHarness(t, 2, voters(3))
@@ -548,7 +508,7 @@ func TestSection1022AppendsArePipelined(t *testing.T) {
 	f.takeSent()
 	f.step(1, 2, Append{Prev: Position{9, 2}, Entries: commands(9, 2)}) // one is missing before it
 	if !onlySent[AppendReply](f, 1).Rejected {
-		t.Fatal("takes an append that leaves a gap")
+		t.Fatal("the follower accepted an append that leaves a gap, want it rejected")
 	}
 }
 
@@ -561,30 +521,21 @@ func TestSection1021ParallelWrites(t *testing.T) {
 	l.slow = true
 	l.takeSent()
 	l.propose("a")
-	if len(sentTo[Append](l, 2)) != 1 {
-		t.Fatal("the append waits for the leader's own disk")
-	}
+	requireEqual(t, "appends sent before the leader's write completes", len(sentTo[Append](l, 2)), 1)
 
 	l.ack(2, 3)
-	if l.commit != 2 {
-		t.Fatalf("commit %d: the leader's copy counts before it is durable", l.commit)
-	}
+	requireEqual(t, "commit index with two durable copies", l.commit, 2)
 
 	l.ack(4)
-	if l.commit != 3 || l.applied[len(l.applied)-1].Index != 2 {
-		t.Fatalf("commit %d, applied %v; want 3, and 3 not applied before it is durable here", l.commit, l.applied)
-	}
+	requireEqual(t, "commit index with three durable copies", l.commit, 3)
+	requireEqual(t, "applied index before the leader's write completes", l.applied[len(l.applied)-1].Index, 2)
 
 	l.flush()
-	if l.applied[len(l.applied)-1].Index != 3 {
-		t.Fatal("not applied once it is durable")
-	}
+	requireEqual(t, "applied index after the leader's write completes", l.applied[len(l.applied)-1].Index, 3)
 
 	l.propose("b")
 	l.ack(2)
 	l.ack(3)
 	l.flush()
-	if l.commit != 4 {
-		t.Fatalf("commit %d, want 4: the own durable copy is the third", l.commit)
-	}
+	requireEqual(t, "commit index when the leader's copy is the third", l.commit, 4)
 }

@@ -16,14 +16,13 @@ import (
 func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 	for _, role := range []Role{RolePreCandidate, RoleCandidate} {
 		for name, c := range map[string]struct {
-			by     Term // added to the member's term
 			reply  VoteReply
 			counts bool
 		}{
-			"as asked":                  {0, VoteReply{Pre: role == RolePreCandidate}, true},
-			"of the other kind":         {0, VoteReply{Pre: role != RolePreCandidate}, false},
-			"of the campaign before":    {0, VoteReply{Pre: role == RolePreCandidate, Campaign: 1 << 40}, false},
-			"granted in the wrong term": {0, VoteReply{Pre: true, Granted: true}, false},
+			"matching":                  {VoteReply{Pre: role == RolePreCandidate}, true},
+			"of the other kind":         {VoteReply{Pre: role != RolePreCandidate}, false},
+			"from another campaign":     {VoteReply{Pre: role == RolePreCandidate, Campaign: 1 << 40}, false},
+			"granted in the wrong term": {VoteReply{Pre: true, Granted: true}, false},
 		} {
 			l := newHarness(t, 1, voters(5))
 			l.fireElectionTimer()
@@ -36,9 +35,9 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 			// campaign.
 			c.reply.Campaign ^= l.Core.campaign
 			before := len(l.votes)
-			l.step(2, l.hard.Term+c.by, c.reply)
+			l.step(2, l.hard.Term, c.reply)
 			if counted := len(l.votes) > before; counted != c.counts {
-				t.Errorf("%v, an answer %s: counted %v, want %v", role, name, counted, c.counts)
+				t.Errorf("%v, reply %s: counted = %v, want %v", role, name, counted, c.counts)
 			}
 		}
 	}
@@ -72,27 +71,21 @@ func TestSection37AppendsAreRepeated(t *testing.T) {
 func TestSection38AVoteInAKnownTermIsDurable(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.step(2, 5, VoteRequest{Last: Position{0, 0}}) // denied, but term 5 is persisted
-	if onlySent[VoteReply](l, 2).Granted || l.disk.disk.Hard != (HardState{Term: 5, Commit: 1}) {
-		t.Fatalf("durable %+v, want term 5 without a vote", l.disk.disk.Hard)
-	}
+	requireEqual(t, "vote for an outdated log granted", onlySent[VoteReply](l, 2).Granted, false)
+	requireEqual(t, "durable hard state", l.disk.disk.Hard, HardState{Term: 5, Commit: 1})
 
 	l.takeSent()
 	l.slow = true
 	l.step(3, 5, VoteRequest{Last: l.log.last})
-	if len(l.sent) > 0 {
-		t.Fatal("the vote is sent before it is durable")
-	}
+	requireEqual(t, "messages sent before the vote is durable", len(l.sent), 0)
 
 	l.flush()
-	if !onlySent[VoteReply](l, 3).Granted || l.disk.disk.Hard.Vote != 3 {
-		t.Fatalf("durable %+v after the vote for 3 was sent", l.disk.disk.Hard)
-	}
+	requireEqual(t, "vote for member 3 granted", onlySent[VoteReply](l, 3).Granted, true)
+	requireEqual(t, "durable vote", l.disk.disk.Hard.Vote, 3)
 
 	again := l.restart()
 	again.step(2, 5, VoteRequest{Last: Position{9, 4}})
-	if onlySent[VoteReply](again, 2).Granted {
-		t.Fatal("votes twice in term 5")
-	}
+	requireEqual(t, "second vote in term 5 granted after a restart", onlySent[VoteReply](again, 2).Granted, false)
 }
 
 // §3.8: a candidate's durable vote from an earlier term does not count in the current term.
@@ -120,14 +113,11 @@ func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
 	r := l.disk.disk
 	r.Hard.Commit, r.Applied = 0, 3
 	again := harnessOf(t, Config{ID: 1}, r)
-	if again.commit != 3 || len(again.applied) != 0 {
-		t.Fatalf("starts with commit %d and applies %v, want 3 and nothing", again.commit, again.applied)
-	}
+	requireEqual(t, "commit index after the restart", again.commit, 3)
+	requireSlice(t, "entries applied at the restart", indexesOf(again.applied))
 
 	again.step(2, 2, Append{Prev: Position{4, 2}, Commit: 4})
-	if len(again.applied) != 1 || again.applied[0].Index != 4 {
-		t.Fatalf("applies %v, want 4", again.applied)
-	}
+	requireSlice(t, "entries applied after the leader's append", indexesOf(again.applied), 4)
 }
 
 // ---- §5, snapshots
@@ -144,24 +134,24 @@ func (l *harness) received(leader MemberID, term Term, start LogStart) {
 func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 2, 2)
 	l.received(2, 5, LogStart{Position: Position{9, 4}, Config: 7, Membership: voters(5)})
-	if l.configIndex != 7 || len(l.voters.Incoming) != 5 || l.writer.durable != 9 || l.hard.Term != 5 || l.leader != 2 {
-		t.Fatalf("configuration %d with voters %v, durable %d, term %d, leader %v",
-			l.configIndex, l.voters.Incoming, l.writer.durable, l.hard.Term, l.leader)
-	}
-	if at := l.disk.disk.LogStart; at.Position != (Position{9, 4}) || at.Config != 7 {
-		t.Fatalf("the log begins behind %+v", at)
-	}
+	requireEqual(t, "configuration index", l.configIndex, 7)
+	requireEqual(t, "voters", len(l.voters.Incoming), 5)
+	requireEqual(t, "durable index", l.writer.durable, 9)
+	requireEqual(t, "term", l.hard.Term, 5)
+	requireEqual(t, "leader", l.leader, 2)
+	requireEqual(t, "log start on disk", l.disk.disk.LogStart.Position, Position{9, 4})
+	requireEqual(t, "configuration index on disk", l.disk.disk.LogStart.Config, 7)
 
 	l.takeSent()
 	l.step(2, 5, Append{Prev: Position{9, 3}, Entries: commands(9, 5)})
 	if !onlySent[AppendReply](l, 2).Rejected {
-		t.Fatal("takes an append that does not follow the snapshot")
+		t.Fatal("an append that conflicts with the snapshot's position was accepted, want it rejected")
 	}
 
 	l.takeSent()
 	l.step(2, 5, Append{Prev: Position{9, 4}, Entries: commands(9, 5)})
 	if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match != 10 {
-		t.Fatalf("%+v, want the append behind the snapshot taken", r)
+		t.Fatalf("reply to an append that follows the snapshot = %+v, want an ack of 10", r)
 	}
 }
 
@@ -174,19 +164,13 @@ func TestSection52BatchesOfTheLogBefore(t *testing.T) {
 	before := l.seq
 	l.received(3, 3, LogStart{Position: Position{5, 3}, Config: 1, Membership: voters(3)})
 	l.step(3, 3, Append{Prev: Position{5, 3}, Entries: commands(5, 3, 3)})
-	if l.writer.durable != 5 {
-		t.Fatalf("durable up to %d behind the snapshot, want 5", l.writer.durable)
-	}
+	requireEqual(t, "durable index after the snapshot", l.writer.durable, 5)
 
 	l.input(func(core *Core) { core.Persisted(before) })
-	if l.writer.durable != 5 {
-		t.Fatalf("a batch of the log before makes %d durable, want 5", l.writer.durable)
-	}
+	requireEqual(t, "durable index after a batch of the old log completes", l.writer.durable, 5)
 
 	l.flush()
-	if l.writer.durable != 7 {
-		t.Fatalf("durable up to %d, want 7", l.writer.durable)
-	}
+	requireEqual(t, "durable index after all batches complete", l.writer.durable, 7)
 }
 
 // ---- §6, clients
@@ -213,20 +197,15 @@ func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
 	l.input(func(core *Core) { core.Read(7) })
 	l.input(func(core *Core) { core.Read(8) })
 	l.step(2, 2, HeartbeatReply{Read: 1})
-	if !slices.Equal(l.reads, []ReadGrant{{Ref: 7, Index: 2}}) {
-		t.Fatalf("granted %v by an answer to round 1, want read 7", l.reads)
-	}
+	requireSlice(t, "reads granted by a reply to round 1", l.reads, ReadGrant{Ref: 7, Index: 2})
 
 	l.step(3, 2, HeartbeatReply{Read: 1}) // answers the same round
-	if len(l.reads) != 1 {
-		t.Fatalf("granted %v, want no more", l.reads)
-	}
+	requireEqual(t, "reads granted after a second reply to round 1", len(l.reads), 1)
 
 	l.input(func(core *Core) { core.Read(9) })
 	l.step(3, 2, HeartbeatReply{Read: 3}) // also confirms the earlier rounds
-	if len(l.reads) != 3 || len(l.rounds) != 0 {
-		t.Fatalf("granted %v, %d rounds open; want all three and none", l.reads, len(l.rounds))
-	}
+	requireEqual(t, "reads granted after a reply to round 3", len(l.reads), 3)
+	requireEqual(t, "open rounds", len(l.rounds), 0)
 }
 
 // ---- §10.2, performance
@@ -253,15 +232,14 @@ func TestSection1023ProposalsAreBatched(t *testing.T) {
 
 	for _, a := range sent {
 		if a.Prev != at {
-			t.Fatalf("an append behind %v, want behind %v", a.Prev, at)
+			t.Fatalf("Prev of an append = %v, want %v", a.Prev, at)
 		}
 		sizes = append(sizes, len(a.Entries))
 		at = a.Entries[len(a.Entries)-1].Position()
 	}
 
-	if !slices.Equal(sizes, []int{2, 2, 2, 1}) || at != (Position{9, 2}) {
-		t.Fatalf("appends of %v entries up to %v, want two each of 10 bytes, up to 9@2", sizes, at)
-	}
+	requireSlice(t, "entries per append", sizes, 2, 2, 2, 1)
+	requireEqual(t, "last position sent", at, Position{9, 2})
 }
 
 // §6.4: a leader that steps down rejects all pending reads, including those that are still waiting for the no-op to

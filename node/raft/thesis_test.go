@@ -19,12 +19,10 @@ import (
 func TestFigure31AppendOfALowerTermIsRejected(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 4)
 	l.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3, 3)})
-	if r := onlySent[AppendReply](l, 2); !r.Rejected || l.sent[0].Term != 4 {
-		t.Errorf("%v, want a rejection in term 4", l.sent)
-	}
-	if l.log.last != (Position{2, 4}) || l.leader != 0 {
-		t.Errorf("log ends at %v, leader %v; want no change", l.log.last, l.leader)
-	}
+	checkEqual(t, "append rejected", onlySent[AppendReply](l, 2).Rejected, true)
+	checkEqual(t, "term of the reply", l.sent[0].Term, 4)
+	checkEqual(t, "last position", l.log.last, Position{2, 4})
+	checkEqual(t, "leader", l.leader, 0)
 }
 
 // 2. Reply false if the log has no entry at prevLogIndex whose term matches prevLogTerm.
@@ -33,10 +31,10 @@ func TestFigure31AppendMustFollowTheLog(t *testing.T) {
 		l := newHarness(t, 1, voters(3), 4, 4)
 		l.step(2, 5, Append{Prev: prev, Entries: commands(prev.Index, 5)})
 		if r := onlySent[AppendReply](l, 2); !r.Rejected || r.Match != prev.Index {
-			t.Errorf("prev %v: %+v, want a rejection of it", prev, r)
+			t.Errorf("prev %v: reply = %+v, want a rejection of that index", prev, r)
 		}
 		if l.log.last != (Position{3, 4}) {
-			t.Errorf("prev %v: log ends at %v, want no change", prev, l.log.last)
+			t.Errorf("prev %v: last position = %v, want 3@4", prev, l.log.last)
 		}
 	}
 }
@@ -61,7 +59,7 @@ func TestFigure31ConflictsAreReplaced(t *testing.T) {
 		l := newHarness(t, 1, voters(3), 2, 2, 3)
 		l.step(2, 4, Append{Prev: c.prev, Entries: commands(c.prev.Index, c.sent...)})
 		if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match != c.prev.Index+Index(len(c.sent)) {
-			t.Errorf("%s: %+v, want an ack of what was sent", c.name, r)
+			t.Errorf("%s: reply = %+v, want an ack of the last entry sent", c.name, r)
 		}
 
 		var got []Term
@@ -73,7 +71,7 @@ func TestFigure31ConflictsAreReplaced(t *testing.T) {
 			t.Errorf("%s: terms %v, want %v", c.name, got, c.want)
 		}
 		if last := l.disk.disk.Entries[len(l.disk.disk.Entries)-1]; last.Position() != l.log.last {
-			t.Errorf("%s: the disk ends at %v, the log at %v", c.name, last.Position(), l.log.last)
+			t.Errorf("%s: last position on disk = %v, want %v", c.name, last.Position(), l.log.last)
 		}
 	}
 }
@@ -109,9 +107,8 @@ func TestFigure31CommitFollowsTheLeader(t *testing.T) {
 func TestFigure31VoteOfALowerTermIsRefused(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 4)
 	l.step(2, 3, VoteRequest{Last: Position{9, 9}})
-	if r := onlySent[VoteReply](l, 2); r.Granted || l.sent[0].Term != 4 {
-		t.Errorf("%v, want a refusal in term 4", l.sent)
-	}
+	checkEqual(t, "vote granted", onlySent[VoteReply](l, 2).Granted, false)
+	checkEqual(t, "term of the reply", l.sent[0].Term, 4)
 }
 
 // 2. Grant if votedFor is null or the candidate, and the candidate's log is at least as up to date (§3.6.1).
@@ -130,9 +127,7 @@ func TestFigure31OneVoteInATerm(t *testing.T) {
 
 	l.takeSent()
 	l.step(3, 6, VoteRequest{Last: l.log.last})
-	if r := onlySent[VoteReply](l, 3); !r.Granted {
-		t.Error("a new term brings a new vote")
-	}
+	checkEqual(t, "vote in a new term granted", onlySent[VoteReply](l, 3).Granted, true)
 }
 
 // ---- Figure 3.1, rules for servers
@@ -145,14 +140,7 @@ func TestFigure31CommittedIsAppliedInOrder(t *testing.T) {
 		l.step(2, 2, Append{Prev: Position{4, 2}, Commit: commit})
 	}
 
-	var got []Index
-	for _, e := range l.applied {
-		got = append(got, e.Index)
-	}
-
-	if !slices.Equal(got, []Index{2, 3, 4}) {
-		t.Errorf("applied %v, want 2, 3, 4", got)
-	}
+	requireSlice(t, "applied entries", indexesOf(l.applied), 2, 3, 4)
 }
 
 // All servers: an RPC with a higher term makes a server a follower in that term (§3.3). message_table_test.go lists the
@@ -162,10 +150,9 @@ func TestFigure31HigherTermMakesAFollower(t *testing.T) {
 		l := inRole(t, role)
 		l.step(3, 8, Append{Prev: l.log.last})
 		l.wantRole(RoleFollower, 8)
-		if l.leader != 3 || l.disk.disk.Hard.Term != 8 || l.hard.Vote != 0 {
-			t.Errorf("%v: leader %v, vote %v, durable term %d; want 3, none, 8",
-				role, l.leader, l.hard.Vote, l.disk.disk.Hard.Term)
-		}
+		checkEqual(t, role.String()+": leader", l.leader, 3)
+		checkEqual(t, role.String()+": durable term", l.disk.disk.Hard.Term, 8)
+		checkEqual(t, role.String()+": vote", l.hard.Vote, 0)
 	}
 }
 
@@ -191,9 +178,7 @@ func TestFigure31FollowerTimesOut(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 4)
 	l.tick(3)
 	l.step(2, 4, VoteRequest{Last: Position{1, 1}}) // refused: not up to date
-	if l.elapsed != 3 {
-		t.Error("a refused vote resets the election timer")
-	}
+	checkEqual(t, "election timer after denying a vote", l.elapsed, 3)
 }
 
 // Candidates: on conversion, the term grows by one, the server votes for itself, the timer restarts, and all others get
@@ -205,9 +190,7 @@ func TestFigure31CandidateAsksForVotes(t *testing.T) {
 	l.takeSent()
 	l.grantVotes(true)
 	l.wantRole(RoleCandidate, 3)
-	if len(l.takeSent()) > 0 {
-		t.Error("asks for votes before its term and vote are durable")
-	}
+	checkEqual(t, "messages sent before the term and vote are durable", len(l.takeSent()), 0)
 
 	l.flush()
 	for id := MemberID(2); id <= 5; id++ {
@@ -216,9 +199,9 @@ func TestFigure31CandidateAsksForVotes(t *testing.T) {
 		}
 	}
 
-	if h := l.disk.disk.Hard; h.Term != 3 || h.Vote != 1 || l.elapsed != 0 {
-		t.Errorf("durable %+v, waited %d ticks; want term 3, its own vote, 0", h, l.elapsed)
-	}
+	checkEqual(t, "durable term", l.disk.disk.Hard.Term, 3)
+	checkEqual(t, "durable vote", l.disk.disk.Hard.Vote, 1)
+	checkEqual(t, "election timer", l.elapsed, 0)
 }
 
 // Candidates: a candidate becomes the leader with the votes of a majority. Only each member's first reply counts
@@ -242,7 +225,7 @@ func TestFigure31MajorityWins(t *testing.T) {
 			l.step(id, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
 		}
 		if l.role != c.want {
-			t.Errorf("yes %v, no %v: %v, want %v", c.yes, c.no, l.role, c.want)
+			t.Errorf("granted by %d, denied by %d: role = %v, want %v", c.yes, c.no, l.role, c.want)
 		}
 	}
 }
@@ -253,9 +236,7 @@ func TestFigure31CandidateYieldsToTheLeader(t *testing.T) {
 	l.campaign()
 	l.step(3, 2, Append{Prev: l.log.last})
 	l.wantRole(RoleFollower, 2)
-	if l.leader != 3 {
-		t.Errorf("follows %v, want 3", l.leader)
-	}
+	checkEqual(t, "leader", l.leader, 3)
 }
 
 // Candidates: an election timeout without an outcome starts a new election (here: with its pre-votes).
@@ -286,8 +267,8 @@ func TestFigure31LeaderSendsHeartbeats(t *testing.T) {
 	l.ack(2, 3)
 	l.takeSent()
 	l.tick(l.cfg.ElectionTicks - 1)
-	if n := len(sentTo[Heartbeat](l, 2)); n < (l.cfg.ElectionTicks-1)/l.cfg.HeartbeatTicks {
-		t.Errorf("%d heartbeats in %d ticks", n, l.cfg.ElectionTicks-1)
+	if n, want := len(sentTo[Heartbeat](l, 2)), (l.cfg.ElectionTicks-1)/l.cfg.HeartbeatTicks; n < want {
+		t.Errorf("sent %d heartbeats in %d ticks, want at least %d", n, l.cfg.ElectionTicks-1, want)
 	}
 }
 
@@ -301,7 +282,7 @@ func TestFigure31CommandsAreReplicated(t *testing.T) {
 	for id := MemberID(2); id <= 3; id++ {
 		a := onlySent[Append](l, id)
 		if a.Prev != (Position{2, 2}) || len(a.Entries) != 1 || string(a.Entries[0].Payload) != "a" {
-			t.Errorf("%d gets %+v, want the command behind 2@2", uint64(id), a)
+			t.Errorf("append to member %d = %+v, want the command after 2@2", uint64(id), a)
 		}
 	}
 }
@@ -328,16 +309,15 @@ func TestFigure31NextIndexFindsTheLog(t *testing.T) {
 			break
 		}
 		if rounds > 5 {
-			t.Fatalf("still probes at %v", prev)
+			t.Fatalf("after %d rejections the leader probes at %v, want index 1", rounds, prev)
 		}
 
 		l.step(3, 2, AppendReply{Match: prev.Index, Rejected: true, Hint: Position{1, 1}})
 	}
 
 	l.step(3, 2, AppendReply{Match: 6})
-	if p := l.peer(3); p.match != 6 || p.next != 7 {
-		t.Errorf("match %d, next %d; want 6, 7", p.match, p.next)
-	}
+	checkEqual(t, "match index", l.peer(3).match, 6)
+	checkEqual(t, "next index", l.peer(3).next, 7)
 }
 
 // Leaders: an index N is committed if a majority holds it and log[N].term == currentTerm. An entry from an earlier term
@@ -347,13 +327,9 @@ func TestFigure31CommitOnlyTheOwnTerm(t *testing.T) {
 	l.lead() // the no-op is 4@2
 	l.step(2, 2, AppendReply{Match: 3})
 	l.step(3, 2, AppendReply{Match: 3})
-	if l.commit != 1 {
-		t.Fatalf("commit %d: entries of term 1 are counted in term 2", l.commit)
-	}
+	requireEqual(t, "commit index when a majority holds only entries of term 1", l.commit, 1)
 	l.step(2, 2, AppendReply{Match: 4})
-	if l.commit != 4 {
-		t.Fatalf("commit %d, want 4: a majority holds the no-op and all before it", l.commit)
-	}
+	requireEqual(t, "commit index when a majority holds the no-op", l.commit, 4)
 }
 
 // ---- §3.3 to §3.8
@@ -407,7 +383,7 @@ func TestSection35HintsSkipTerms(t *testing.T) {
 	for follower.log.last.Term != leader.hard.Term {
 		questions++
 		if questions > 4 {
-			t.Fatalf("the leader has sent %d probes", questions)
+			t.Fatalf("the leader sent %d probes, want at most 4", questions)
 		}
 
 		for _, m := range leader.takeSent() {
@@ -450,27 +426,23 @@ func TestFigure37(t *testing.T) {
 	s1.lead()
 	s1.step(2, 4, AppendReply{Match: 2})
 	s1.step(3, 4, AppendReply{Match: 2})
-	if s1.commit != 1 {
-		t.Fatalf("commit %d: 2@2 is counted as committed in term 4", s1.commit)
-	}
+	requireEqual(t, "commit index when a majority holds 2@2 in term 4", s1.commit, 1)
 
 	// (d) S5, whose last entry is 2@3, gets the votes of the members whose logs end at 2@2.
 	s2 := newHarness(t, 2, voters(5), 2)
 	s2.step(5, 5, VoteRequest{Last: Position{2, 3}})
 	if !onlySent[VoteReply](s2, 5).Granted {
-		t.Fatal("S2 does not vote for S5, whose log is more up to date")
+		t.Fatal("S2 denied its vote to S5, whose log is more up to date; want it granted")
 	}
 
 	// (e) A majority that holds the entry of term 4 refuses S5.
 	s1.ack(2, 3)
-	if s1.commit != 3 {
-		t.Fatalf("commit %d, want 3", s1.commit)
-	}
+	requireEqual(t, "commit index when a majority holds 3@4", s1.commit, 3)
 
 	s2 = newHarness(t, 2, voters(5), 2, 4)
 	s2.step(5, 5, VoteRequest{Last: Position{2, 3}})
 	if onlySent[VoteReply](s2, 5).Granted {
-		t.Fatal("S2 votes for S5, whose log lacks a committed entry")
+		t.Fatal("S2 voted for S5, whose log lacks a committed entry; want the vote denied")
 	}
 }
 
@@ -481,26 +453,23 @@ func TestSection38PromisesAreDurable(t *testing.T) {
 	l.step(2, 5, VoteRequest{Last: l.log.last})
 	l.step(2, 5, Append{Prev: l.log.last, Entries: commands(1, 5)})
 	if len(l.sent) > 0 {
-		t.Fatalf("promises before the disk has answered: %v", l.sent)
+		t.Fatalf("messages sent before the write completed = %v, want none", l.sent)
 	}
-	if lost := l.restart(); lost.hard.Term != 1 || lost.log.last != (Position{1, 1}) {
-		t.Fatalf("restarts with %+v and a log up to %v, want what it had before", lost.hard, lost.log.last)
-	}
+	lost := l.restart()
+	requireEqual(t, "term after a crash before the write", lost.hard.Term, 1)
+	requireEqual(t, "last position after a crash before the write", lost.log.last, Position{1, 1})
 
 	l.flush()
-	if !onlySent[VoteReply](l, 2).Granted || onlySent[AppendReply](l, 2).Match != 2 {
-		t.Fatalf("sent %v, want the vote and the ack", l.sent)
-	}
+	requireEqual(t, "vote granted", onlySent[VoteReply](l, 2).Granted, true)
+	requireEqual(t, "acknowledged index", onlySent[AppendReply](l, 2).Match, 2)
 
 	again := l.restart()
-	if again.hard.Term != 5 || again.hard.Vote != 2 || again.log.last != (Position{2, 5}) {
-		t.Fatalf("restarts with %+v and a log up to %v", again.hard, again.log.last)
-	}
+	requireEqual(t, "term after a restart", again.hard.Term, 5)
+	requireEqual(t, "vote after a restart", again.hard.Vote, 2)
+	requireEqual(t, "last position after a restart", again.log.last, Position{2, 5})
 
 	again.step(3, 5, VoteRequest{Last: Position{9, 5}})
-	if onlySent[VoteReply](again, 3).Granted {
-		t.Fatal("votes twice in term 5")
-	}
+	requireEqual(t, "second vote in term 5 granted after a restart", onlySent[VoteReply](again, 3).Granted, false)
 }
 
 // §3.8: a candidate's vote for itself counts once that vote is durable, not when an earlier batch is.

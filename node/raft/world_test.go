@@ -375,7 +375,7 @@ func (w *world) endStream(i int, ok bool) {
 func (w *world) apply(n *node, entries []Entry) {
 	for _, e := range entries {
 		if e.Index != n.applied+1 {
-			w.t.Fatalf("member %v: applies %d after %d", n.id, e.Index, n.applied)
+			w.t.Fatalf("member %v: applied index %d, want %d", n.id, e.Index, n.applied+1)
 		}
 
 		w.rules.Applied(n.id, e.Position())
@@ -383,7 +383,7 @@ func (w *world) apply(n *node, entries []Entry) {
 			w.committed = append(w.committed, e)
 		}
 		if was := w.committed[e.Index-1]; was.Sum != e.Sum {
-			w.t.Fatalf("member %v: applies another content of %v than an earlier member", n.id, e.Position())
+			w.t.Fatalf("member %v: checksum of applied entry %v = %x, want %x", n.id, e.Position(), e.Sum, was.Sum)
 		}
 
 		n.applied = e.Index
@@ -437,7 +437,7 @@ func (w *world) check(n *node, out Output) {
 	for _, m := range out.Messages {
 		ack, isAck := m.Body.(AppendReply)
 		if strings.HasPrefix(kind(m.Body), "Vote") || (isAck && !ack.Rejected) {
-			w.t.Fatalf("member %v: %T does not wait for the disk", n.id, m.Body)
+			w.t.Fatalf("member %v: %T is in Messages, want it in MessagesAfterPersist", n.id, m.Body)
 		}
 	}
 
