@@ -49,7 +49,7 @@
 //
 // # Invariants
 //
-// The function in parentheses explains what goes wrong otherwise.
+// Each invariant names the function whose comment explains what would go wrong without it.
 //   - A member votes for one candidate in a term (decideVote), and the vote is durable before it is sent (sendVote).
 //   - A member votes only for a log that is at least as up to date as its own (handleVoteRequest).
 //   - A copy of an entry counts only when it is durable, on a follower (handleAppend) and on the leader (maybeCommit).

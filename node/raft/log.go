@@ -11,7 +11,7 @@ import (
 // slices that its methods return share the underlying array of entries. That is safe because returned elements are
 // never overwritten: the array is only appended to or replaced.
 //
-// For example:
+// For example (7@2 is the entry with index 7 and term 2):
 //
 //	log           ... 4@1 | 5@1 6@2 | 7@2 8@5
 //	            compacted | on disk | also in memory

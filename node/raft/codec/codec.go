@@ -1,5 +1,6 @@
-// Package codec reads and writes the values of which memberships, commands, rows of the store, and users and roles are
-// made. It imports nothing of Raftsman. The packages that own those formats specify them.
+// Package codec provides the binary encoding primitives that Raftsman's formats share. Memberships, commands, store
+// rows, users and roles are all encoded with them; each format is specified in the package that owns it. This package
+// imports no other Raftsman package.
 //
 //	uvarint      unsigned varint, as in package encoding/binary
 //	varint       signed (zigzag) varint
@@ -30,14 +31,14 @@ func AppendBool(dst []byte, v bool) []byte {
 
 // Decoder reads values from the front of untrusted input. It never panics, and only Text allocates memory.
 //
-// The first value that is invalid or does not fit makes the decoder fail: it drops the remaining input, and all later
-// reads return zero values. A caller can therefore read a whole structure, and check Failed or Done once at the end.
+// The first invalid or truncated value makes the decoder fail. It then drops the remaining input, and all later reads
+// return zero values. A caller can therefore read a whole structure, and check Failed or Done once at the end.
 type Decoder struct {
 	rest   []byte
 	failed bool
 }
 
-// NewDecoder returns a decoder of b. It does not copy b.
+// NewDecoder returns a decoder that reads from b. It does not copy b.
 func NewDecoder(b []byte) Decoder { return Decoder{rest: b} }
 
 // Fail makes the decoder fail.
@@ -46,14 +47,14 @@ func (d *Decoder) Fail() {
 	d.failed = true
 }
 
-// Require makes the decoder fail unless a condition on the values that were read holds.
+// Require makes the decoder fail unless valid is true. Callers use it to validate the values that they have read.
 func (d *Decoder) Require(valid bool) {
 	if !valid {
 		d.Fail()
 	}
 }
 
-// Failed reports whether a value was invalid or did not fit.
+// Failed reports whether a value was invalid or truncated.
 func (d *Decoder) Failed() bool { return d.failed }
 
 // Done reports whether all input was read without a failure.
@@ -136,8 +137,9 @@ func (d *Decoder) Bool() bool {
 	return v == 1
 }
 
-// Count reads the length of a list of at most limit elements. Each element must take at least one byte: a length above
-// the number of unread bytes is invalid too, so that the size of the input bounds what the caller allocates.
+// Count reads the length of a list with at most limit elements. Every element takes at least one byte, so a length
+// above the number of unread bytes is also invalid. This ensures that the caller's allocations are bounded by the size
+// of the input.
 func (d *Decoder) Count(limit int) int {
 	n := d.Uvarint()
 	if n > uint64(min(limit, len(d.rest))) {

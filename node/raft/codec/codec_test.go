@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// reads has one function for each kind of value, by name.
+// reads returns a decoding function for each kind of value, keyed by name.
 func reads() map[string]func(*Decoder) any {
 	return map[string]func(*Decoder) any{
 		"byte":    func(d *Decoder) any { return d.Byte() },
@@ -34,7 +34,7 @@ func fromHex(t *testing.T, s string) []byte {
 	return b
 }
 
-// TestValues pins the form of each value. No prefix of it is valid.
+// TestValues pins the encoding of each kind of value, and checks that truncated input is rejected.
 func TestValues(t *testing.T) {
 	for _, c := range []struct {
 		kind  string
@@ -71,7 +71,7 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// TestFailureIsFinal: after an invalid value every read returns a zero value, although input is left.
+// TestFailureIsFinal checks that after an invalid value, every read returns a zero value even though input remains.
 func TestFailureIsFinal(t *testing.T) {
 	for _, c := range []struct{ kind, input string }{
 		{"flags", "02"},
@@ -121,7 +121,8 @@ func TestBytesAreNotCopied(t *testing.T) {
 	}
 }
 
-// FuzzDecoder: reads in any order never panic, always advance, and return zero values after a failure.
+// FuzzDecoder checks that reads in any order never panic, consume input when they succeed, and return zero values after
+// a failure.
 func FuzzDecoder(f *testing.F) {
 	kinds := []string{"byte", "flags", "uint32", "uint64", "uvarint", "varint", "bool", "count", "bytes", "text"}
 	all := reads()
@@ -144,7 +145,7 @@ func FuzzDecoder(f *testing.F) {
 	})
 }
 
-// FuzzRoundTrip: what is appended is read again.
+// FuzzRoundTrip checks that appended values decode to the same values.
 func FuzzRoundTrip(f *testing.F) {
 	f.Add([]byte("key"), "name", true, int64(-300))
 	f.Add([]byte{}, "", false, int64(math.MaxInt64))

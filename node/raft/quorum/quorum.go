@@ -7,23 +7,24 @@ import (
 	"slices"
 )
 
-// Outcome is the state of a vote. The values are in ascending order: a joint vote is as good as the worse of its
-// halves.
+// Outcome is the state of a vote. The values are ordered from worst to best, so the outcome of a joint vote is the
+// minimum of the outcomes in its two halves.
 type Outcome uint8
 
 const (
-	// Lost: in at least one half a majority can no longer answer yes.
+	// Lost means that in at least one half, a majority can no longer vote yes.
 	Lost Outcome = iota
-	// Pending: the outcome depends on answers that are still missing.
+	// Pending means that the outcome depends on votes that are still missing.
 	Pending
-	// Won: a majority of each half has answered yes.
+	// Won means that a majority of each half has voted yes.
 	Won
 )
 
 // Size returns the size of a majority of n voters.
 func Size(n int) int { return n/2 + 1 }
 
-// Joint is a set of voters. If Outgoing is not empty, every decision needs a majority of both halves.
+// Joint is a set of voters. During a membership change it has two halves, the new voters (Incoming) and the old voters
+// (Outgoing), and every decision needs a majority of both. Otherwise Outgoing is empty.
 type Joint[ID comparable] struct {
 	Incoming, Outgoing []ID
 }
@@ -34,6 +35,8 @@ func (j Joint[ID]) Has(id ID) bool {
 }
 
 // Reached returns the largest value that a majority of each half has reached, or the zero value if there are no voters.
+// For example, if value returns each voter's match index, the result is the highest index that is replicated on a
+// quorum.
 func Reached[ID comparable, V cmp.Ordered](j Joint[ID], value func(ID) V) V {
 	in := reached(j.Incoming, value)
 	if len(j.Outgoing) == 0 {
@@ -53,15 +56,15 @@ func reached[ID comparable, V cmp.Ordered](ids []ID, value func(ID) V) V {
 		sorted = append(sorted, value(id))
 	}
 
-	// A majority has reached the smallest of the Size largest values. Of 2 4 7 8 9, three of five have reached 7.
+	// For example, with the values 2 4 7 8 9, three of five voters have reached 7.
 	slices.Sort(sorted)
 	return sorted[len(ids)-Size(len(ids))]
 }
 
-// Vote returns the state of an election. A voter without an entry in answers has not answered yet.
+// Vote returns the state of an election. A voter that is missing from answers has not voted yet.
 //
-// Outcomes are ordered, so a vote is counted like a commit index: Lost Pending Won gives Pending, Lost Won Won gives
-// Won.
+// Because outcomes are ordered, votes are counted in the same way as match indexes. For example, {Lost, Pending, Won}
+// gives Pending, and {Lost, Won, Won} gives Won.
 func Vote[ID comparable](j Joint[ID], answers map[ID]bool) Outcome {
 	return Reached(j, func(id ID) Outcome {
 		yes, ok := answers[id]

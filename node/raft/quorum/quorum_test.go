@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The naive functions below try every set of voters: they are slow, but simple enough to be correct.
+// The naive reference functions below enumerate every subset of the voters. They are slow, but obviously correct.
 
 // subsets calls visit with every subset of ids.
 func subsets(ids []int, visit func(set map[int]bool)) {
@@ -21,7 +21,7 @@ func subsets(ids []int, visit func(set map[int]bool)) {
 	}
 }
 
-// isQuorum reports whether a set of voters can decide alone: it is a majority of each half.
+// isQuorum reports whether set contains a majority of each half of j.
 func isQuorum(j Joint[int], set map[int]bool) bool {
 	of := func(ids []int) bool {
 		n := 0
@@ -35,7 +35,7 @@ func isQuorum(j Joint[int], set map[int]bool) bool {
 	return of(j.Incoming) && (len(j.Outgoing) == 0 || of(j.Outgoing))
 }
 
-// naiveReached returns the largest value that all members of some deciding set have reached.
+// naiveReached returns the largest value that all members of some quorum have reached.
 func naiveReached(j Joint[int], values map[int]int) int {
 	best := 0
 	subsets(allVoters(j), func(set map[int]bool) {
@@ -102,7 +102,8 @@ func allVoters(j Joint[int]) []int {
 	return all
 }
 
-// randomCase returns two random halves of up to 7 voters each, which may overlap.
+// randomCase returns a random configuration, with a random value and vote for each ID. Each half has up to 7 voters,
+// and the halves may overlap.
 func randomCase(rng *rand.Rand) (Joint[int], map[int]int, map[int]bool) {
 	half := func() []int {
 		return rng.Perm(9)[:rng.IntN(8)]
@@ -145,8 +146,8 @@ func TestAgainstNaive(t *testing.T) {
 	}
 }
 
-// TestQuorumsIntersect: any two deciding sets of one configuration have a common member. A deciding set of a joint
-// configuration also meets every majority of either half (thesis §4.3).
+// TestQuorumsIntersect checks that any two quorums of a configuration share a member, and that a quorum of a joint
+// configuration also intersects every majority of either half (thesis §4.3).
 func TestQuorumsIntersect(t *testing.T) {
 	for seed := range uint64(40) {
 		j, _, _ := randomCase(rand.New(rand.NewPCG(seed, 8)))
@@ -154,7 +155,7 @@ func TestQuorumsIntersect(t *testing.T) {
 			if len(j.Incoming) == 0 || len(other.Incoming) == 0 {
 				continue
 			}
-			// The members outside a deciding set cannot decide without it.
+			// The members outside a quorum must not form a quorum themselves.
 			subsets(allVoters(j), func(set map[int]bool) {
 				if !isQuorum(j, set) {
 					return
@@ -192,7 +193,7 @@ func TestSize(t *testing.T) {
 	}
 }
 
-// TestManyVoters uses more voters than fit into the array that Reached has on its stack.
+// TestManyVoters uses more voters than fit into Reached's stack buffer.
 func TestManyVoters(t *testing.T) {
 	var j Joint[int]
 	for id := range 101 {
@@ -203,7 +204,7 @@ func TestManyVoters(t *testing.T) {
 	}
 }
 
-// TestReachedIsValueOfVoter: Reached returns a value of a voter, also if all values are negative.
+// TestReachedIsValueOfVoter checks that Reached returns a voter's value, not zero, when all values are negative.
 func TestReachedIsValueOfVoter(t *testing.T) {
 	for n := 1; n <= 20; n++ {
 		var j Joint[int]

@@ -6,8 +6,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// New returns a Checker for a cluster that was bootstrapped with a membership, as its committed entry 1@1. fail is
-// called for each broken rule.
+// This file holds the Checker's constructor and bookkeeping. The rules themselves are in rules.go. A "departure" is a
+// documented difference from the Raft thesis (see ../divergence.md).
+
+// New returns a Checker for a cluster that was bootstrapped with the membership first, as its committed entry at index
+// 1 in term 1. fail is called for each rule violation.
 func New(first raft.Membership, fail func(error)) *Checker {
 	root := raft.Position{Index: 1, Term: 1}
 	return &Checker{
@@ -21,7 +24,8 @@ func New(first raft.Membership, fail func(error)) *Checker {
 	}
 }
 
-// Assume adds the terms of a log that a test has made up, as if leaders had been elected in them.
+// Assume registers the terms of a log that a test has constructed by hand, as if a leader had been elected in each of
+// them.
 func (c *Checker) Assume(log []raft.Entry) {
 	for i := 1; i < len(log); i++ {
 		if c.terms[log[i].Term] == nil {
@@ -30,14 +34,14 @@ func (c *Checker) Assume(log []raft.Entry) {
 	}
 }
 
-// report is where the results of a Checker go.
+// report collects a Checker's results: rule violations and coverage counts.
 type report struct {
 	fail    func(error)
 	reached map[string]int
 	recent  map[raft.MemberID]*recent
 }
 
-// require counts that a rule applies to a member, and fails unless the rule holds. It returns holds.
+// require counts that the rule was evaluated, and reports a violation by m unless holds is true. It returns holds.
 func (r *report) require(m *member, rule string, holds bool) bool {
 	r.reached[rule]++
 	if !holds {
@@ -47,8 +51,7 @@ func (r *report) require(m *member, rule string, holds bool) bool {
 	return holds
 }
 
-// Reached returns how often each rule has applied, by its text, and how often each departure has, by the name that
-// Departure returns.
+// Reached returns coverage counts. Rules are keyed by their text, and departures by the name that Departure returns.
 func (c *Checker) Reached() map[string]int { return c.reached }
 
 // Committed returns the newest entry that any leader has committed.
@@ -57,6 +60,7 @@ func (c *Checker) Committed() raft.Position { return c.committed }
 // CommittedAt returns the position of the committed entry at an index, which must not be after Committed.
 func (c *Checker) CommittedAt(index raft.Index) raft.Position { return c.entryAt(c.committed, index) }
 
+// member returns the record for id, and creates it on first use.
 func (c *Checker) member(id raft.MemberID) *member {
 	if c.members[id] == nil {
 		c.members[id] = &member{id: id}
@@ -87,7 +91,7 @@ func stateOf(s raft.Status) state {
 	}
 }
 
-// String describes what a memory and a disk have in common.
+// String formats the fields that are meaningful both in memory and on disk.
 func (s state) String() string {
 	return fmt.Sprintf("term %d, vote %d, log up to %v", s.term, s.vote, s.log)
 }

@@ -7,36 +7,38 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// A rule proves little about a departure from the thesis if the searches never get there. This file counts how often
-// they do. It checks nothing. The numbers are the rows of ../divergence.md.
+// This file measures coverage and checks nothing. A "departure" is a place where the core deliberately differs from the
+// Raft thesis. The safety rules say little about a departure unless the randomized tests actually exercise it, so each
+// call to note counts one situation in which a departure applies. The first argument of note is the departure's row in
+// ../divergence.md.
 
-// Departures is the number of departures that a search can reach. The last row of the table needs a forged message, and
-// has tests of its own.
+// Departures is the number of departures that the randomized tests can exercise. The last row of the table requires a
+// forged message, and has its own tests.
 const Departures = 29
 
 // Departure returns the name under which Checker.Reached counts a departure.
 func Departure(row int) string { return fmt.Sprintf("departure %02d of divergence.md", row) }
 
-// recent is what the counts need to remember about a member.
+// recent holds the history of one member that is needed to recognize departures.
 type recent struct {
-	status     raft.Status  // after its last step
-	input      raft.Message // that its next step handles; zero for any other input
-	fromLeader raft.Body    // the last message of its leader
-	timeoutNow origin       // the receiver and the term of the last TimeoutNow that it has sent
-	newestRead uint64       // the newest read round that it has sent
-	failover   bool         // it has had no leader since the report that its leader has stopped
+	status     raft.Status  // the status after the member's last step
+	input      raft.Message // the message that the next step handles; zero for any other input
+	fromLeader raft.Body    // the last message from the member's leader
+	timeoutNow origin       // the receiver and term of the last TimeoutNow that the member sent
+	newestRead uint64       // the newest read round that the member has sent
+	failover   bool         // the member has had no leader since its leader was reported as stopped
 
-	delays map[raft.MemberID]int // as its peers have last reported them
+	delays map[raft.MemberID]int // the delay that each peer last reported
 }
 
-// note counts a departure if the situation in which it applies has occurred.
+// note counts the departure in the given row if occurred is true.
 func (r *report) note(row int, occurred bool) {
 	if occurred {
 		r.reached[Departure(row)]++
 	}
 }
 
-// Emitted reports an event of a member, for the counts.
+// Emitted records an event that a member has emitted. Events are used only for coverage counts.
 func (c *Checker) Emitted(id raft.MemberID, e raft.Event) {
 	switch e := e.(type) {
 	case raft.TransferStarted:

@@ -1,30 +1,33 @@
-// Package rules is an executable specification of Raft's safety, for tests. The searches (TestChaos in package raft,
-// and package sim) report to a Checker what each member does, and the Checker requires that a rule allows it. A broken
-// rule shows at once, while its harm may need a rare schedule of faults.
+// Package rules is an executable specification of Raft's safety properties, for use in tests. The randomized tests
+// (TestChaos in package raft, and package sim) report each member's actions to a Checker, which verifies that the rules
+// allow them. A rule violation is therefore detected immediately, even if it would take a rare sequence of faults to
+// cause visible damage.
 //
-// This file has all rules. It uses the data types of package raft, and none of its logic. Sections (§) are those of
-// the thesis (Ongaro, "Consensus: Bridging Theory and Practice", 2014), whose §3.3 to §3.6 are §5.1 to §5.4 of the Raft
-// paper. A "departure" is a numbered row of ../divergence.md. A rule is a call of require, with its text and its
-// condition. The calls of note methods only count departures, and can be skipped.
+// This file contains all the rules. It uses the data types of package raft, but none of its logic. Section numbers (§)
+// refer to the thesis (Ongaro, "Consensus: Bridging Theory and Practice", 2014), whose §3.3 to §3.6 are §5.1 to §5.4 of
+// the Raft paper. A "departure" is a deliberate difference from the thesis, numbered as in ../divergence.md. Each rule
+// is one call to require, with a description and a condition. Calls to the note methods only measure coverage, and can
+// be skipped when reading.
 //
 // # The model
 //
-// A server of the paper writes to its disk before it does anything else. A member here has two states. Its memory
-// changes first, in a step: the handling of one message, tick or request. Its disk follows later. After a crash only
-// the disk is left, and the member begins a new incarnation. So the rules restrict both what a member decides in a step, and
-// what must be on its disk before it tells others.
+// A server in the paper writes to its disk before it does anything else. Here, a member has two states. Its memory
+// changes first, in a step, which is the handling of one message, tick or request. Its disk follows later. After a
+// crash only the disk is left, and the member starts a new incarnation (run). The rules therefore restrict both what a
+// member may decide in a step, and what must be on its disk before it sends a message.
 //
-// The paper's AppendEntries is two messages here. An append carries entries, and an ack is its successful reply. A
-// heartbeat carries none. While reads wait, a leader numbers its heartbeats: those with one number are a round.
+// The paper's AppendEntries is split into two messages. An append carries entries, and an ack is a successful reply to
+// an append. A heartbeat carries no entries. While reads are waiting, a leader numbers its heartbeats, and the
+// heartbeats with the same number form a round.
 //
 // 7@3 is the position of the entry with index 7 and term 3. Each term has one leader, which only appends to the log
-// with which it was elected: its base. So all entries that ever existed form a tree, and each log is a path from its
-// root. The root holds the first membership, and is committed from the start:
+// that it had when it was elected. The end of that log is the term's base. All entries that ever existed therefore form
+// a tree, and each log is a path from the root. The root holds the first membership, and is committed from the start:
 //
 //	1@1 ── 2@1 ─┬─ 3@2 ── 4@2    the base of term 2 is 2@1
 //	            └─ 3@3 ── 4@4    the base of term 3 is 2@1, and the base of term 4 is 3@3
 //
-// The last position therefore names a whole log, whether a part of it was compacted or not.
+// A log's last position therefore identifies the whole log, even if part of it was compacted.
 package rules
 
 import (
@@ -42,7 +45,7 @@ type Checker struct {
 	memberships []membership             // each membership entry, in the order of their creation
 	committed   raft.Position            // the newest entry that any leader has committed
 
-	// owners holds, for each member that was added before its start, the directory whose claim was confirmed.
+	// owners maps each member that was added in advance to the data directory whose assignment was confirmed.
 	owners map[raft.MemberID]raft.MemberID
 
 	// Reads are numbered in the order in which they begin.
@@ -52,12 +55,12 @@ type Checker struct {
 	report
 }
 
-// term is what the leader of one term has done.
+// term records what the leader of one term has done.
 type term struct {
 	leader    raft.MemberID
 	base      raft.Position
-	committed raft.Position  // the newest entry that it has committed
-	rounds    map[uint64]int // for each of its read rounds, how many reads had begun when it first sent the round
+	committed raft.Position  // the newest entry that this leader has committed
+	rounds    map[uint64]int // for each read round, the number of reads begun before it was first sent
 }
 
 // membership is an entry that changes the membership: a configuration, in the paper. The old and the new voters differ
@@ -68,21 +71,22 @@ type membership struct {
 	members              []raft.Member
 }
 
-// member is what is known about one member.
+// member is the Checker's model of one member.
 type member struct {
 	id     raft.MemberID
 	memory state
 	disk   state
-	// history is its memory at the end of each term that it has been in during this incarnation, and in its current term.
+	// history holds the member's in-memory state at the end of each term since its last restart, and in the current
+	// term.
 	history map[raft.Term]state
-	// lost lists the entries of which a damaged disk has kept only the position (departure 13).
+	// lost lists the entries whose content a damaged disk has lost (departure 13).
 	lost []raft.Index
 	// applied is the index up to which its store, the state machine of the paper, has applied the log.
 	applied raft.Index
 	inbox   inbox
 }
 
-// state is the state of figure 3.1 of the thesis (figure 2 of the paper). A disk has no role.
+// state is the server state from figure 3.1 of the thesis (figure 2 of the paper). role is unused for a disk.
 type state struct {
 	term   raft.Term
 	vote   raft.MemberID
@@ -91,29 +95,29 @@ type state struct {
 	commit raft.Index
 }
 
-// inbox is what a member has received in its current incarnation.
+// inbox summarizes the messages that a member has received since its last restart.
 type inbox struct {
 	incarnation      raft.Incarnation
 	peerIncarnations map[raft.MemberID]raft.Incarnation
-	candidates       map[origin]raft.Position // the logs of the candidates that have requested its vote
+	candidates       map[origin]raft.Position // the last position of each candidate that has requested a vote
 	preVotes         map[origin]bool
 	votes            map[origin]bool
 	acks             map[origin]raft.Index // the highest index that a follower has acknowledged
 	rounds           map[origin]uint64     // the newest read round that a follower has answered
-	asked            map[origin]uint64     // a leader's newest read round, unless the member had left its term
-	timeoutNow       raft.Term             // the last term whose leader has told it to campaign
+	asked            map[origin]uint64     // a leader's newest read round, unless the member had left that term
+	timeoutNow       raft.Term             // the last term in which the member received TimeoutNow
 }
 
-// origin is the sender of a message, and the term that the message names.
+// origin identifies a message's sender and term.
 type origin struct {
 	from raft.MemberID
 	term raft.Term
 }
 
-// What the searches report. Each method names the rules that apply.
+// The tests report events through the following methods, each of which evaluates the rules that apply.
 
-// Started reports that a member has started, with a store that has applied the log up to an index. Synced must have
-// reported its disk.
+// Started reports that a member has started, with a store that has applied the log up to applied. Its disk must already
+// have been reported through Synced.
 func (c *Checker) Started(s raft.Status, applied raft.Index) {
 	m := c.member(s.ID)
 	m.memory = stateOf(s)
@@ -128,7 +132,7 @@ func (c *Checker) Started(s raft.Status, applied raft.Index) {
 	c.checkCommitIndex(m)
 }
 
-// Received reports that a message is about to be handled. Handling it is the next step of its receiver.
+// Received reports that a message is about to be handled, in the receiver's next step.
 func (c *Checker) Received(msg raft.Message) {
 	m := c.member(msg.To)
 	in := &m.inbox
@@ -140,8 +144,8 @@ func (c *Checker) Received(msg raft.Message) {
 		delete(in.acks, origin{msg.From, m.memory.term})
 	}
 
-	// A message from an earlier incarnation, or for an earlier incarnation, allows nothing (departure 7). ToIncarnation is 0 if the
-	// sender knows no incarnation of the receiver yet.
+	// A message from or for an earlier incarnation must be ignored (departure 7). ToIncarnation is 0 if the sender does
+	// not know the receiver's incarnation yet.
 	forThisIncarnation := msg.ToIncarnation == 0 || msg.ToIncarnation == in.incarnation
 	if !forThisIncarnation || msg.FromIncarnation < in.peerIncarnations[msg.From] {
 		return
@@ -175,7 +179,7 @@ func (c *Checker) Received(msg raft.Message) {
 	}
 }
 
-// Stepped reports the memory of a member after a step, before anything else that follows from this step.
+// Stepped reports a member's in-memory state after a step. It must be called before the step's outputs are reported.
 func (c *Checker) Stepped(s raft.Status) {
 	m := c.member(s.ID)
 	before := m.memory
@@ -204,8 +208,8 @@ func (c *Checker) Stepped(s raft.Status) {
 	}
 	c.checkCommitIndex(m)
 
-	// s.Membership is the membership that the member uses, and s.Config the index of its entry. If the member leads and
-	// has just appended that entry, the entry is of its term.
+	// s.Membership is the membership that the member uses, and s.Config is the index of its entry. The term is only
+	// needed if the member is the leader and has just appended that entry, in which case it is the current term.
 	inForce := membershipOf(raft.Position{Index: s.Config, Term: now.term}, s.Membership)
 	if led && s.Config > before.log.Index {
 		c.checkMembershipChange(m, before, inForce)
@@ -221,8 +225,8 @@ func (c *Checker) Stepped(s raft.Status) {
 	}
 }
 
-// Synced reports what is durable on a member's disk: term and vote, the last entry, and the indexes of lost entries.
-// Wrote must have reported the entries.
+// Synced reports the durable state on a member's disk: the hard state, the last entry, and the indexes of lost entries.
+// The entries must already have been reported through Wrote.
 func (c *Checker) Synced(id raft.MemberID, hard raft.HardState, last raft.Position, lost []raft.Index) {
 	m := c.member(id)
 	before := m.disk
@@ -232,15 +236,15 @@ func (c *Checker) Synced(id raft.MemberID, hard raft.HardState, last raft.Positi
 	c.checkTermAndVote(m, before, m.disk)
 	c.checkTruncation(m, before, m.disk)
 
-	// A crash may keep the commit index of a write and lose its entries. Older entries at their indexes would then
-	// count as committed. The root and a snapshot are durable by themselves.
+	// A crash may preserve a batch's commit index but lose its entries. Older entries at the same indexes would then
+	// count as committed. The root entry and snapshots are always durable, so they are exempt.
 	if hard.Commit > max(before.commit, 1, m.applied) {
 		c.require(m, "a commit index is stored only for committed entries that are durable already (departure 3)",
 			hard.Commit <= c.committed.Index && c.holds(before.log, c.entryAt(c.committed, hard.Commit)))
 	}
 }
 
-// Sent reports that a message leaves its sender.
+// Sent reports that a message has been sent.
 func (c *Checker) Sent(msg raft.Message) {
 	m := c.member(msg.From)
 	c.noteSent(m, msg)
@@ -250,7 +254,7 @@ func (c *Checker) Sent(msg raft.Message) {
 		if !b.Pre {
 			c.checkSentVote(m, msg.Term, m.id)
 
-			// A request waits for the disk, and its sender may have become a follower and taken entries meanwhile.
+			// A request waits for the disk, during which its sender may have become a follower and accepted entries.
 			stillCampaigns := m.memory.role == raft.RoleCandidate && m.memory.term == msg.Term
 			c.require(m, "a candidate names the last entry of its log (§3.6.1)",
 				!stillCampaigns || b.Last == m.memory.log)
@@ -279,9 +283,9 @@ func (c *Checker) Sent(msg raft.Message) {
 	}
 }
 
-// Voting. Two quorums share a member, so one vote for each member and term elects at most one leader.
+// Voting. Any two quorums share a member, so one vote per member and term elects at most one leader.
 
-// checkTermAndVote checks a change of a member's memory, or of its disk.
+// checkTermAndVote checks a change to a member's term and vote, in memory or on disk.
 func (c *Checker) checkTermAndVote(m *member, before, now state) {
 	c.require(m, "a term never decreases (§3.3)", now.term >= before.term)
 	if now.term == before.term && before.vote != 0 {
@@ -293,7 +297,7 @@ func (c *Checker) checkTermAndVote(m *member, before, now state) {
 func (c *Checker) checkVote(m *member, before state) {
 	now := m.memory
 	if now.vote == m.id {
-		// Safety does not need this rule. It keeps a member that is cut off from raising its term.
+		// Safety does not depend on this rule. It keeps a partitioned member from raising its term.
 		wonPreVote := c.membershipIn(before.log).isQuorum(func(id raft.MemberID) bool {
 			return id == m.id || m.inbox.preVotes[origin{id, now.term}]
 		})
@@ -311,7 +315,7 @@ func (c *Checker) checkVote(m *member, before state) {
 		requested && (laterTerm || notShorter))
 }
 
-// checkSentVote checks a member that tells others about its vote in a term.
+// checkSentVote checks a member that announces its vote for candidate in term t.
 func (c *Checker) checkSentVote(m *member, t raft.Term, candidate raft.MemberID) {
 	c.require(m, "a member sends only the vote that it has cast while it was in that term (§3.3, §3.4)",
 		m.history[t].vote == candidate)
@@ -337,15 +341,16 @@ func (c *Checker) checkElection(m *member, before state) {
 	c.require(m, "a member leads only if it can read the entries that it has not applied (departure 14)",
 		!m.hasLost(m.applied, before.log.Index))
 
-	// These two properties of figure 3.2 should follow from the rules. They are checked, since the rules may be wrong.
+	// These two properties from figure 3.2 should follow from the rules. They are checked in case the rules are wrong.
 	if c.require(m, "Election Safety: a term has at most one leader (§3.4)", c.terms[t] == nil && before.log.Term < t) {
 		c.terms[t] = &term{leader: m.id, base: before.log, rounds: map[uint64]int{}}
 		c.checkLeaderCompleteness(m)
 	}
 }
 
-// checkLeaderCompleteness compares terms, not times. Late votes may elect the leader of term 3 after the leader of term
-// 4 has committed entries, and that leader need not hold them: it can commit nothing.
+// checkLeaderCompleteness orders leaders by term, not by the time of their election. Late votes may elect the leader of
+// term 3 after the leader of term 4 has committed entries. The leader of term 3 need not hold those entries, because it
+// cannot commit anything.
 func (c *Checker) checkLeaderCompleteness(m *member) {
 	own, holds := c.terms[m.memory.term], true
 	for t, other := range c.terms {
@@ -364,8 +369,8 @@ func (c *Checker) checkLeads(m *member, t raft.Term) bool {
 		c.terms[t] != nil && c.terms[t].leader == m.id)
 }
 
-// checkHeartbeat checks a heartbeat. Unlike the paper's AppendEntries, it names no previous entry, so the follower
-// cannot check that the logs agree up to the commit index that it carries.
+// checkHeartbeat checks a heartbeat. Unlike the paper's AppendEntries, a heartbeat specifies no previous entry, so the
+// follower cannot verify that the logs agree up to the heartbeat's commit index.
 func (c *Checker) checkHeartbeat(m *member, msg raft.Message, b raft.Heartbeat) {
 	if !c.checkLeads(m, msg.Term) {
 		return
@@ -393,8 +398,8 @@ func (c *Checker) checkLogChange(m *member, before, now state) {
 	c.checkTruncation(m, before, now)
 }
 
-// checkTruncation checks a change of the log in a member's memory, or on its disk. A leader lacks none of its own
-// entries, so the rule includes Leader Append-Only of figure 3.2.
+// checkTruncation checks a change to a member's log, in memory or on disk. A leader always has all of its own entries,
+// so this rule also covers Leader Append-Only from figure 3.2.
 func (c *Checker) checkTruncation(m *member, before, now state) {
 	if dropped, found := c.firstMissing(now.log, before.log); found {
 		c.require(m, "a log drops an entry only if the member's leader lacks it, or another is committed there (§3.5)",
@@ -402,7 +407,7 @@ func (c *Checker) checkTruncation(m *member, before, now state) {
 	}
 }
 
-// mayDrop reports whether a member may have dropped an entry while it went from one term to another.
+// mayDrop reports whether a member was allowed to drop entry e while moving from term from to term to.
 func (c *Checker) mayDrop(e raft.Position, from, to raft.Term) bool {
 	for t := from; t <= to; t++ {
 		if c.terms[t] != nil && !c.holds(logOfLeader(t), e) {
@@ -412,7 +417,7 @@ func (c *Checker) mayDrop(e raft.Position, from, to raft.Term) bool {
 	return e.Index <= c.committed.Index && !c.isCommitted(e)
 }
 
-// checkAck checks a follower that tells the leader of a term that it holds this leader's log up to an index.
+// checkAck checks a follower that acknowledges the log of the leader of term t up to index.
 func (c *Checker) checkAck(m *member, t raft.Term, index raft.Index) {
 	entry := c.entryAt(logOfLeader(t), index)
 
@@ -421,9 +426,10 @@ func (c *Checker) checkAck(m *member, t raft.Term, index raft.Index) {
 	c.require(m, "a follower acknowledges only entries that it held while it was in its leader's term (§3.3, §3.5)",
 		!found || c.mayDrop(missing, t, t))
 
-	// One write to the disk may cover several steps, so a later leader's entries may replace an entry before its ack
-	// leaves. That ack is harmless. The earlier leader can only commit entries of its own term that follow this entry,
-	// and the first later leader without them was elected by a quorum that lacks them and will not acknowledge them.
+	// One disk write may cover several steps, so a later leader's entries may replace an entry before its ack is sent.
+	// Such an ack is harmless. The earlier leader could only commit this entry together with later entries of its own
+	// term. The first later leader without those entries was elected by a quorum that lacks them, and that quorum will
+	// never acknowledge them.
 	missing, found = c.firstMissing(m.disk.log, entry)
 	c.require(m, "a follower acknowledges only entries of its leader that are on its disk (§3.8, departure 3)",
 		m.disk.term >= t && (!found || c.mayDrop(missing, t, m.disk.term)))
@@ -476,7 +482,7 @@ func (c *Checker) checkCommit(m *member, before state) {
 	c.require(m, "a leader commits only what a quorum has acknowledged in its term (§3.5, departure 3)",
 		acknowledged)
 
-	// The next three should follow from the rules, too.
+	// The next three properties should also follow from the rules.
 	durable := voters.isQuorum(func(id raft.MemberID) bool { return c.holds(c.member(id).disk.log, entry) })
 	c.require(m, "a committed entry is on the disks of a quorum (§3.5)", durable)
 	c.require(m, "all committed entries are in one log (§3.6.3)", c.isCommitted(entry) || c.holds(entry, c.committed))
@@ -488,7 +494,7 @@ func (c *Checker) checkCommit(m *member, before state) {
 	}
 }
 
-// checkCommitIndex checks the commit index of any member, however it has learned it.
+// checkCommitIndex checks a member's commit index, regardless of how the member learned it.
 func (c *Checker) checkCommitIndex(m *member) {
 	now := m.memory
 	c.require(m, "a member's commit index names an entry of its log that a leader has committed (§3.5)",
@@ -557,10 +563,11 @@ func (ms membership) isQuorum(meets func(raft.MemberID) bool) bool {
 	return true
 }
 
-// Claiming an ID. All rules above assume that a member has one disk. A member that is added before its start gets its
-// disk later: an empty data directory, the assignee, takes its ID once members confirm the claim.
+// Assigning an ID. All rules above assume that a member has exactly one disk. A member that is added in advance gets
+// its disk later: an empty data directory, the assignee, takes the member's ID once other members confirm the
+// assignment.
 
-// checkAssignments checks the members that a leader keeps from one membership to the next.
+// checkAssignments checks that a membership change does not reassign a member that already has a data directory.
 func (c *Checker) checkAssignments(m *member, previous, next membership) {
 	for _, now := range next.members {
 		i := slices.IndexFunc(previous.members, func(x raft.Member) bool { return x.ID == now.ID })
@@ -574,7 +581,7 @@ func (c *Checker) checkAssignments(m *member, previous, next membership) {
 	}
 }
 
-// ConfirmedAssignment reports that a member has told a assignee that it may take an ID.
+// ConfirmedAssignment reports that member by has told the data directory assignee that it may take the given ID.
 func (c *Checker) ConfirmedAssignment(by, id, assignee raft.MemberID) {
 	m := c.member(by)
 	c.note(29, true)
@@ -591,8 +598,8 @@ func (c *Checker) ConfirmedAssignment(by, id, assignee raft.MemberID) {
 	c.owners[id] = assignee
 }
 
-// Reading. A leader may have been deposed without noticing. So it sends a numbered round of heartbeats, and if a quorum
-// answers in its term, there was no later leader when it sent the round.
+// Reading. A leader may have been deposed without noticing, so it sends a numbered round of heartbeats. If a quorum
+// replies in the leader's term, no later leader existed when the round was sent.
 
 // ReadBegan reports that a client has begun a linearizable read at any member. It returns the number of the read.
 func (c *Checker) ReadBegan() int {
@@ -600,8 +607,8 @@ func (c *Checker) ReadBegan() int {
 	return len(c.reads) - 1
 }
 
-// confirmReads records the reads that a leader may grant by now. The answer to a round also counts for all earlier
-// rounds (departure 6). A leader that is the only voter needs no answer.
+// confirmReads records which reads the leader may now grant. A reply to a round also counts for all earlier rounds
+// (departure 6). A leader that is the only voter needs no replies.
 func (c *Checker) confirmReads(m *member) {
 	t := c.terms[m.memory.term]
 	if t == nil || t.committed.Index == 0 {
@@ -627,7 +634,7 @@ func (c *Checker) ReadGranted(id raft.MemberID, read int, index raft.Index) {
 
 // The tree of entries. A position stands for the log that ends there.
 
-// logOfLeader returns the log of the leader of a term, however long it grows.
+// logOfLeader returns a position that stands for the log of the leader of term t, however long that log grows.
 func logOfLeader(t raft.Term) raft.Position { return raft.Position{Index: math.MaxInt64, Term: t} }
 
 // entryAt returns the position of the entry that a log has at an index. The index must not be after the log's end.
@@ -638,14 +645,14 @@ func (c *Checker) entryAt(log raft.Position, index raft.Index) raft.Position {
 	return raft.Position{Index: index, Term: log.Term}
 }
 
-// holds reports whether a log has an entry, and so all entries before it.
+// holds reports whether log contains entry, and therefore all entries before it.
 func (c *Checker) holds(log, entry raft.Position) bool {
 	return entry.Index <= log.Index && c.entryAt(log, entry.Index) == entry
 }
 
 func (c *Checker) isCommitted(entry raft.Position) bool { return c.holds(c.committed, entry) }
 
-// firstMissing returns the first entry of the log want that the log have lacks, if there is any.
+// firstMissing returns the first entry that is in the log want but not in the log have, if there is one.
 func (c *Checker) firstMissing(have, want raft.Position) (first raft.Position, found bool) {
 	for ; want.Index > 0 && !c.holds(have, want); want = c.entryAt(want, want.Index-1) {
 		first, found = want, true
@@ -682,7 +689,7 @@ func (ms membership) sameVoters(other membership) bool {
 	return slices.Equal(ms.oldVoters, other.oldVoters) && slices.Equal(ms.newVoters, other.newVoters)
 }
 
-// hasLost reports whether a member's disk has lost an entry after one index and up to another.
+// hasLost reports whether the member's disk has lost an entry in the range (after, upTo].
 func (m *member) hasLost(after, upTo raft.Index) bool {
 	return slices.ContainsFunc(m.lost, func(i raft.Index) bool { return i > after && i <= upTo })
 }
