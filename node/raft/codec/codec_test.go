@@ -57,15 +57,18 @@ func TestValues(t *testing.T) {
 	} {
 		read, input := reads()[c.kind], fromHex(t, c.input)
 		d := NewDecoder(input)
-		if got := read(&d); !reflect.DeepEqual(got, c.want) || !d.Done() {
-			t.Errorf("%s %s: read %#v, want %#v; done: %t", c.kind, c.input, got, c.want, d.Done())
+		if got := read(&d); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s %s: decoded %#v, want %#v", c.kind, c.input, got, c.want)
+		}
+		if !d.Done() {
+			t.Errorf("%s %s: Done = false, want true", c.kind, c.input)
 		}
 
 		for n := range input {
 			d := NewDecoder(input[:n])
 			got := read(&d)
 			if !d.Failed() {
-				t.Errorf("%s %x: read %#v from a prefix", c.kind, input[:n], got)
+				t.Errorf("%s %x (truncated): decoded %#v, want a failure", c.kind, input[:n], got)
 			}
 		}
 	}
@@ -86,10 +89,15 @@ func TestFailureIsFinal(t *testing.T) {
 			d := NewDecoder(append(fromHex(t, c.input), bytes.Repeat([]byte{1}, 16)...))
 			invalid := reads()[c.kind](&d)
 			later := read(&d)
-			zeros := reflect.ValueOf(invalid).IsZero() && reflect.ValueOf(later).IsZero()
-			if !zeros || !d.Failed() || d.Done() || len(d.Rest()) > 0 {
-				t.Errorf("%s %s, then %s: read %#v and %#v; failed: %t",
-					c.kind, c.input, next, invalid, later, d.Failed())
+			if !reflect.ValueOf(invalid).IsZero() || !reflect.ValueOf(later).IsZero() {
+				t.Errorf("%s %s, then %s: decoded %#v and %#v, want zero values", c.kind, c.input, next, invalid, later)
+			}
+			if !d.Failed() || d.Done() {
+				t.Errorf("%s %s, then %s: Failed = %t, Done = %t; want true, false",
+					c.kind, c.input, next, d.Failed(), d.Done())
+			}
+			if rest := d.Rest(); len(rest) > 0 {
+				t.Errorf("%s %s, then %s: Rest = %x, want nothing", c.kind, c.input, next, rest)
 			}
 		}
 	}
@@ -98,11 +106,11 @@ func TestFailureIsFinal(t *testing.T) {
 func TestCountIsBoundedByInput(t *testing.T) {
 	fits := NewDecoder([]byte{2, 0, 0})
 	if n := fits.Count(2); n != 2 || fits.Failed() || fits.Done() {
-		t.Errorf("two elements in two bytes: %d, %+v", n, fits)
+		t.Errorf("two elements in two bytes: Count = %d, decoder = %+v; want 2 and unread input", n, fits)
 	}
 	short := NewDecoder([]byte{2, 0})
 	if n := short.Count(2); n != 0 || !short.Failed() {
-		t.Errorf("two elements in one byte: %d, %+v", n, short)
+		t.Errorf("two elements in one byte: Count = %d, Failed = %t; want 0, true", n, short.Failed())
 	}
 }
 
@@ -114,10 +122,10 @@ func TestBytesAreNotCopied(t *testing.T) {
 		got = d.Bytes()
 	})
 	if allocations != 0 || &got[0] != &input[1] {
-		t.Errorf("the bytes were copied: %v allocations", allocations)
+		t.Errorf("Bytes made %v allocations, want none and a result that aliases the input", allocations)
 	}
 	if cap(got) != len(got) {
-		t.Errorf("an append to %q would overwrite the input", got)
+		t.Errorf("capacity of the result = %d, want its length %d", cap(got), len(got))
 	}
 }
 
@@ -136,10 +144,10 @@ func FuzzDecoder(f *testing.F) {
 			before := d
 			got := all[kind](&d)
 			if d.Failed() && !reflect.ValueOf(got).IsZero() {
-				t.Fatalf("%s: read %#v from %x and failed", kind, got, before.rest)
+				t.Fatalf("%s: failed read of %x returned %#v, want the zero value", kind, before.rest, got)
 			}
 			if !d.Failed() && (before.Failed() || d.Len() >= before.Len()) {
-				t.Fatalf("%s: %+v became %+v", kind, before, d)
+				t.Fatalf("%s: decoder went from %+v to %+v, want it to fail or consume input", kind, before, d)
 			}
 		}
 	})
@@ -158,7 +166,7 @@ func FuzzRoundTrip(f *testing.F) {
 		d := NewDecoder(b)
 		same := bytes.Equal(d.Bytes(), value) && d.Text() == text && d.Bool() == flag && d.Varint() == number
 		if !same || !d.Done() {
-			t.Fatalf("%x is not read as %q, %q, %t, %d", b, value, text, flag, number)
+			t.Fatalf("%x did not decode to %q, %q, %t, %d", b, value, text, flag, number)
 		}
 	})
 }

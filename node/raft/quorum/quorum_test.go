@@ -129,7 +129,7 @@ func TestAgainstNaive(t *testing.T) {
 		j, values, answers := randomCase(rand.New(rand.NewPCG(seed, 7)))
 		what := fmt.Sprintf("seed=%d voters=%v values=%v answers=%v", seed, j, values, answers)
 		if got, want := Reached(j, func(id int) int { return values[id] }), naiveReached(j, values); got != want {
-			t.Errorf("%s: reached %d, want %d", what, got, want)
+			t.Errorf("%s: Reached = %d, want %d", what, got, want)
 		}
 
 		voted := map[int]bool{}
@@ -141,7 +141,7 @@ func TestAgainstNaive(t *testing.T) {
 
 		got := Vote(j, answers)
 		if want := naiveVote(j, voted); got != want {
-			t.Errorf("%s: vote %d, want %d", what, got, want)
+			t.Errorf("%s: Vote = %d, want %d", what, got, want)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestQuorumsIntersect(t *testing.T) {
 				}
 
 				if isQuorum(other, rest) {
-					t.Fatalf("seed=%d: %v decides in %v, and %v in %v without it", seed, set, j, rest, other)
+					t.Fatalf("seed=%d: quorum %v of %v does not intersect quorum %v of %v", seed, set, j, rest, other)
 				}
 			})
 		}
@@ -178,17 +178,17 @@ func TestQuorumsIntersect(t *testing.T) {
 
 func TestNoVoters(t *testing.T) {
 	if got := Reached(Joint[int]{}, func(int) int { return 5 }); got != 0 {
-		t.Errorf("without voters %d is reached", got)
+		t.Errorf("Reached without voters = %d, want 0", got)
 	}
 	if got := Vote(Joint[int]{}, map[int]bool{1: true}); got != Lost {
-		t.Errorf("without voters the vote is %d, want lost: it cannot be won", got)
+		t.Errorf("Vote without voters = %d, want Lost", got)
 	}
 }
 
 func TestSize(t *testing.T) {
 	for n, want := range []int{1, 1, 2, 2, 3, 3, 4, 4} {
 		if got := Size(n); got != want {
-			t.Errorf("a majority of %d is %d, want %d", n, got, want)
+			t.Errorf("Size(%d) = %d, want %d", n, got, want)
 		}
 	}
 }
@@ -200,7 +200,7 @@ func TestManyVoters(t *testing.T) {
 		j.Incoming = append(j.Incoming, id)
 	}
 	if got := Reached(j, func(id int) int { return id }); got != 50 {
-		t.Errorf("reached %d, want 50: 51 of 101 hold 50 or more", got)
+		t.Errorf("Reached for the values 0 to 100 = %d, want 50", got)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestReachedIsValueOfVoter(t *testing.T) {
 			j.Incoming = append(j.Incoming, id)
 		}
 		if got := Reached(j, func(int) int { return -5 }); got != -5 {
-			t.Errorf("%d voters at -5 have reached %d", n, got)
+			t.Errorf("Reached for %d voters at -5 = %d, want -5", n, got)
 		}
 	}
 }

@@ -590,7 +590,7 @@ func (c *Checker) ConfirmedAssignment(by, id, assignee raft.MemberID) {
 	committed := slices.ContainsFunc(c.memberships, func(ms membership) bool {
 		return c.isCommitted(ms.at) && slices.ContainsFunc(ms.members, isAssignment)
 	})
-	c.require(m, "a member confirms only a committed claim (departure 29)", committed)
+	c.require(m, "a member confirms only a committed assignment (departure 29)", committed)
 
 	// This should follow from the two rules before.
 	c.require(m, "a member ID belongs to at most one data directory (departure 29)",
