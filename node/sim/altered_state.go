@@ -10,22 +10,25 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// alteration records that the simulator has altered a row of a host's store. The member does not know of it. The
-// record survives the process.
+// This file simulates silent data corruption. The simulator changes one row in a member's store without the member's
+// knowledge. The cluster must detect the change by comparing state checksums, and the member must then rebuild its
+// store from a peer's snapshot.
+
+// alteration records that the simulator has silently changed a row in a host's store. It survives process restarts.
 type alteration struct {
-	active   bool // until another state has replaced the altered one
-	recorded bool // the change was detected and the store marked as damaged: the next start rebuilds it
-	occurred bool // the store was altered at some time
-	// key is the key of the altered row, and value its newest value before the change.
+	active   bool // the store still contains the change
+	recorded bool // the change was detected and the store was marked as damaged, so the next start rebuilds it
+	occurred bool // the store was altered at some point in this simulation
+	// key is the altered row's key, and value is that key's latest value before the change.
 	key, value string
 }
 
 // pending reports whether the store still has to be rebuilt, because it is altered or marked as damaged.
 func (a *alteration) pending() bool { return a.active || a.recorded }
 
-// alterStore changes a row of a voter's store without the member's knowledge. Only one store at a time is altered: with
-// two of five, the altered stores could be the only sources of a snapshot. It also schedules commands that depend
-// on the row, because the effects of other commands do not reveal the change.
+// alterStore silently changes a row in a voter's store. Only one store is altered at a time, because with two altered
+// stores out of five, those two could be the only sources for a snapshot. It also schedules commands that read the row,
+// because no other command would reveal the change.
 func (h *host) alterStore() {
 	w := h.w
 	v, _ := w.voters()
@@ -47,7 +50,7 @@ func (h *host) alterStore() {
 	}
 
 	h.alteration = alteration{active: true, occurred: true, recorded: h.alteration.recorded, key: string(key)}
-	value, _, err := h.readKey(h.alteration.key) // readers keep their snapshot until the next commit
+	value, _, err := h.readKey(h.alteration.key) // reads still see the old value until the next commit
 	if h.stoppedBy(err) {
 		return
 	}
@@ -60,8 +63,8 @@ func (h *host) alterStore() {
 	}
 }
 
-// probe proposes a command whose result depends on the altered row: it writes a different value on the altered
-// member.
+// probe proposes a transaction that compares the altered row, and therefore writes a different value on the altered
+// member than on the others.
 func (w *World) probe(h *host) {
 	if !h.alteration.active {
 		return
@@ -71,7 +74,7 @@ func (w *World) probe(h *host) {
 		Target: command.CompareValue,
 		Value:  []byte(h.alteration.value),
 	}
-	// An error is ignored: probe runs several times.
+	// Errors can be ignored, because probe runs several times.
 	_, _ = w.propose(command.Command{
 		Txn: command.Txn{
 			Compares: []command.Compare{is},
@@ -81,23 +84,23 @@ func (w *World) probe(h *host) {
 	})
 }
 
-// exposeAlterations makes sure that an altered row is detected in the second phase. It proposes a command that
-// depends on the row. Commands cannot depend on a version that was overwritten, so it also flushes
-// the store and compacts the history, which removes such a version from the disk.
+// exposeAlterations ensures that an altered row is either detected or removed during the recovery phase. It proposes a
+// command that reads the row. No command can read a version that has been overwritten, so it also flushes the store and
+// compacts the history, which removes such a version from the disk.
 func (w *World) exposeAlterations() {
 	for _, h := range w.members() {
 		w.probe(h)
 		if h.up() && h.alteration.active {
 			h.later(0, h.purge)
 			h.later(0, h.flush)
-			// Repeated every second.
+			// Errors can be ignored, because this runs every second.
 			_, _ = w.propose(command.Command{Compact: &command.Compaction{Revision: h.store.Revision()}})
 		}
 	}
 }
 
-// purge removes compacted history as an idle applier does. The few writes of the second phase remove only two events
-// each, and would not reach a recent version in time.
+// purge garbage-collects compacted history, as an idle applier does. Each write removes only two old events, so the few
+// writes of the recovery phase would not reach a recent version in time.
 func (h *host) purge() {
 	_, err := h.replica.Applier().GC()
 	h.stoppedBy(err)
@@ -111,9 +114,9 @@ func (h *host) flush() {
 	h.flushed()
 }
 
-// handleDivergence models how a member reacts when state checksums differ (see package node). It stops serving clients
-// and marks its store as damaged; under an operator it restarts at once. Only a member whose store was altered may be
-// reported.
+// handleDivergence models a real member's reaction to differing state checksums (see package node). The member stops
+// serving clients and marks its store as damaged, and under an operator it restarts immediately. The run fails if a
+// member is reported whose store was never altered.
 func (h *host) handleDivergence(e raft.Event) {
 	w := h.w
 	switch e := e.(type) {
@@ -133,6 +136,8 @@ func (h *host) handleDivergence(e raft.Event) {
 	}
 }
 
+// recordDivergence marks the host's store as damaged on disk, and then kills the process, either immediately or after a
+// delay.
 func (h *host) recordDivergence(e raft.Diverged) {
 	w := h.w
 	if !h.alteration.active {
@@ -168,18 +173,18 @@ func (v voters) logsOverlap() bool {
 	return first <= last
 }
 
-// mustKeepLogs reports whether logs must not be truncated. While a voter's store is altered, the entries that a log
-// drops would be available only in a snapshot of that store, and it sends none.
+// mustKeepLogs reports whether log compaction must be postponed. While a voter's store is altered, compacted entries
+// might be available only as a snapshot of that store, which sends no snapshots.
 func (w *World) mustKeepLogs() bool {
 	v, _ := w.voters()
 	return slices.ContainsFunc(v.all(), func(x *host) bool { return x.alteration.pending() })
 }
 
-// endAlteration is called when another state has replaced the altered one.
+// endAlteration records that the altered state was replaced.
 func (h *host) endAlteration() { h.alteration.active = false }
 
-// checkAlteredStore checks an altered store after it has applied entries. If GC has removed the altered row,
-// and no command had a different effect than on other members, the store is no longer altered.
+// checkAlteredStore checks an altered store after it has applied entries. The store no longer counts as altered if
+// garbage collection has removed the altered row before it affected any command.
 func (c *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
 	first, known := c.stateHashes[applied.Index]
 	if known && first.sum == applied.StateHash && !h.backend().Altered() {
@@ -188,8 +193,8 @@ func (c *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
 	}
 }
 
-// pauseLeadership prevents an altered store from being sent as a snapshot before it is detected, since a majority could
-// have the altered state by then. It pauses the leader until another member leads.
+// pauseLeadership pauses a leader with an undetected alteration long enough for another member to take over. Otherwise
+// the leader could spread the altered state to a majority through snapshots.
 func (h *host) pauseLeadership() {
 	if !h.diverged {
 		h.pauseFor(3 * second)

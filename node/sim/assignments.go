@@ -9,16 +9,18 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// A member that is added before its start has a host without a data directory. Two empty directories compete for its
-// ID, as if both answered at its address. The host starts on the directory that takes the ID (see raft.Assignment).
+// This file simulates a member that is added before it starts, as etcd's tools do. Its host has no data directory at
+// first. Two empty directories compete for the member's ID, as if both answered at its address. The cluster must assign
+// the ID to at most one of them (see raft.Assignment), and the host then starts on that directory.
 
-// contender is an empty data directory at the address of an added member.
+// contender is an empty data directory that competes for the ID of an added member.
 type contender struct {
-	id   raft.MemberID // that it has generated
-	disk *vfstest.Mem  // nil once it is lost, or has become the disk of the host
+	id   raft.MemberID // the ID that the directory generated for itself
+	disk *vfstest.Mem  // nil once the directory has become the host's disk
 }
 
-// notStarted is the diskFault.kind of a host without a data directory. It keeps other disk faults away from the host.
+// notStarted is the diskFault.kind of a host without a data directory. Setting it prevents other disk faults on that
+// host.
 const notStarted = "added, but not started"
 
 // addUnstarted creates a host without a data directory, and returns it as a new member.
@@ -32,7 +34,7 @@ func (w *World) addUnstarted() raft.Member {
 	return raft.Member{ID: h.id, Unassigned: true}
 }
 
-// contend lets a directory take steps at random intervals, until it has the ID or is lost.
+// contend makes the directory request the ID at random intervals, until it gets the ID or its disk is lost.
 func (h *host) contend(c *contender) {
 	w := h.w
 	w.after(w.between(millisecond, second), func() {
@@ -53,7 +55,8 @@ func (h *host) contend(c *contender) {
 	})
 }
 
-// abandonUnlessStarted makes the operator remove the member a little later, unless the other directory has started it.
+// abandonUnlessStarted makes the operator remove the member a little later, unless the other directory has taken the ID
+// by then.
 func (h *host) abandonUnlessStarted() {
 	h.w.after(5*second, func() {
 		if h.diskFault.kind == notStarted {
@@ -62,8 +65,8 @@ func (h *host) abandonUnlessStarted() {
 	})
 }
 
-// requestAssignment sends a claim to every member that considers itself the leader. Unlike package membership it checks
-// nothing first, so that safety rests on the core alone.
+// requestAssignment proposes an assignment to every member that considers itself the leader. Unlike package membership,
+// it performs no checks first, so that safety depends on the core alone.
 func (h *host) requestAssignment(c *contender) {
 	w := h.w
 	change := raft.Change{Assignments: []raft.Assignment{{ID: h.id, Assignee: c.id, Name: h.name}}}
@@ -74,7 +77,8 @@ func (h *host) requestAssignment(c *contender) {
 	}
 }
 
-// isAssignmentConfirmed polls the members that a directory can reach, like transport.Transport.ConfirmAssignment.
+// isAssignmentConfirmed reports whether a quorum of reachable members confirms the directory's assignment, like
+// transport.Transport.ConfirmAssignment.
 func (h *host) isAssignmentConfirmed(c *contender) bool {
 	w := h.w
 	var agree []*host
@@ -93,7 +97,7 @@ func (h *host) isAssignmentConfirmed(c *contender) bool {
 	return false
 }
 
-// takeID gives a directory the ID of the host, and starts the host on it after a power loss.
+// takeID writes the host's ID to the directory, simulates a power loss, and then starts the host on that directory.
 func (h *host) takeID(c *contender) {
 	w := h.w
 	disk := c.disk
@@ -119,6 +123,6 @@ func (h *host) takeID(c *contender) {
 	h.disk = disk.Crash(w.rng)
 	h.diskFault = diskFault{}
 	h.upgraded = w.finalizing
-	h.runID++ // the process that has taken the ID was the first run
+	h.runID++ // the process that took the ID counts as the first run
 	h.start()
 }

@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestNoFaultsAfterChaosPhase: a fault that the chaos phase has scheduled does not occur in the second phase. Nothing
-// would end it there.
+// TestNoFaultsAfterChaosPhase checks that faults that were scheduled during the chaos phase are dropped once the
+// recovery phase has begun, because nothing would heal them.
 func TestNoFaultsAfterChaosPhase(t *testing.T) {
 	const always = 1_000_000
 	plan := FaultPlan{
@@ -25,6 +25,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// Wait until the leader's disk is idle, and then schedule one fault of each delayed kind.
 		l := w.leader()
 		w.noFaults = true
 		w.runUntil(w.now+second, func() bool { return !l.writing })
@@ -41,6 +42,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 			t.Fatalf("seed %d: %d events are scheduled, want 6", seed, got)
 		}
 
+		// End the chaos phase before any of the faults is due.
 		w.heal()
 		w.runUntil(w.now+second, nil)
 		for _, name := range []string{

@@ -11,21 +11,22 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// Operation is one request of a client, as the client observed it. Times are on the virtual clock.
+// Operation is one client request, as the client observed it. The linearizability check runs on these records. Times
+// are virtual.
 type Operation struct {
 	Client       int
 	Key          string
 	Kind         Kind
 	Value        string // the value written or read
-	Expected     string // of a compare-and-swap: the expected value
-	Swapped      bool   // of a compare-and-swap: whether the key held the expected value
+	Expected     string // for Swap: the expected value
+	Swapped      bool   // for Swap: whether the key held the expected value
 	Call, Return int64
-	// Unknown reports that the client received no answer or an unknown outcome: the operation may have happened or
-	// may still happen.
+	// Unknown is set if the client received no reply, or a reply with an unknown outcome. The operation may have
+	// happened, or may still happen.
 	Unknown bool
 }
 
-// Kind is what an operation does.
+// Kind is the type of an Operation. Swap is a compare-and-swap.
 type Kind uint8
 
 // The kinds of operations.
@@ -35,24 +36,26 @@ const (
 	Swap
 )
 
-// String names the kind.
+// String returns the name of the kind.
 func (k Kind) String() string { return [...]string{"put", "get", "swap"}[k] }
 
-// client sends one request after the other, each to a random member.
+// client is a simulated client that sends one request at a time, each to a random member. It uses two kinds of keys.
+// All clients read and write the "shared-" keys. Each "own-" key is written only once, which lets the final checks
+// verify that no write was lost or applied twice.
 type client struct {
 	w         *World
 	id        int
 	pending   *Operation
 	member    *host
 	history   []Operation
-	lastRead  map[string]string // the value it last read of each key, for a compare-and-swap
-	requestID int               // numbers the requests: an answer to an earlier request is ignored
-	retry     *Operation        // a request of unknown outcome, to be repeated
-	ownKeys   []string          // acknowledged keys that only this client writes
+	lastRead  map[string]string // the value last read from each key, used for compare-and-swap
+	requestID int               // identifies the current request, so that late replies are ignored
+	retry     *Operation        // a request with an unknown outcome that will be retried
+	ownKeys   []string          // the "own-" keys whose writes were acknowledged
 	lastWrite ackedWrite
 }
 
-// ackedWrite is the last write that a member acknowledged to a client. That member's own store must hold it.
+// ackedWrite is the last write that a member acknowledged to a client. That member's own store must contain the write.
 type ackedWrite struct {
 	member     *host
 	runID      int
@@ -65,8 +68,8 @@ func (w *World) addClient(id int) *client {
 	return c
 }
 
-// sharedKeys is the number of keys that all clients write, and keyLifetime the time after which they use new ones. The
-// cost of the linearizability check grows steeply with the operations of unknown outcome on one key.
+// sharedKeys is the number of keys that all clients write. The clients switch to new keys after keyLifetime, because
+// the cost of the linearizability check grows steeply with the number of unknown outcomes on one key.
 const (
 	sharedKeys  = 3
 	keyLifetime = 10 * second
@@ -106,8 +109,8 @@ func (c *client) sendRequest() {
 	}
 }
 
-// chooseRequest chooses the next request. Now and then it repeats one of unknown outcome. A repetition does not change
-// the result, since no other request writes the same value.
+// chooseRequest chooses the next request. It sometimes retries a request with an unknown outcome. The retry is
+// idempotent, because no other request writes the same value.
 func (c *client) chooseRequest() *Operation {
 	w := c.w
 	if retry := c.retry; retry != nil {
@@ -128,7 +131,7 @@ func (c *client) chooseRequest() *Operation {
 	op := &Operation{Client: c.id, Key: key, Value: fmt.Sprintf("%d.%d", c.id, c.requestID), Call: w.now}
 	switch w.rng.IntN(6) {
 	case 0:
-		op.Key = "own-" + op.Value // written once: every member must hold it at the end
+		op.Key = "own-" + op.Value // written only once, so every member must have it at the end
 	case 1: // a put of the shared key
 	case 2:
 		op.Kind, op.Expected = Swap, c.lastRead[key]
@@ -144,7 +147,7 @@ func (c *client) chooseRequest() *Operation {
 	return op
 }
 
-// timeOut ends the wait for an answer.
+// timeOut gives up on the given request, if it is still pending.
 func (c *client) timeOut(requested int) {
 	if c.requestID == requested {
 		c.w.countFault("client gave up")
@@ -152,7 +155,8 @@ func (c *client) timeOut(requested int) {
 	}
 }
 
-// swap writes value if the key holds the expected value; "" stands for a key that does not exist.
+// swap returns a transaction that writes value if the key holds the expected value. An empty expected value means that
+// the key must not exist.
 func swap(key, expected, value string) command.Txn {
 	is := command.Compare{Key: []byte(key), Target: command.CompareValue, Value: []byte(expected)}
 	if expected == "" {
@@ -173,7 +177,7 @@ func (c *client) propose(txn command.Txn) {
 		return
 	}
 	awaitAnswer(c, p.Done(), func(o replica.Outcome) {
-		if errors.Is(o.Err, outcome.ErrNoSpace) { // also where the outcome is unknown
+		if errors.Is(o.Err, outcome.ErrNoSpace) { // count this even if the outcome is unknown
 			c.w.countFault("write rejected: no space")
 		}
 		switch {
@@ -214,8 +218,8 @@ func (c *client) read() {
 	})
 }
 
-// awaitAnswer calls f with the answer to the pending request, unless the client has given up by then. The outcome is
-// unknown if the member's process has ended in the meantime.
+// awaitAnswer calls f with the reply to the pending request, unless the client has timed out by then. If the member's
+// process has exited in the meantime, the outcome is recorded as unknown instead.
 func awaitAnswer[T any](c *client, answer <-chan T, f func(T)) {
 	requested, runID := c.requestID, c.member.runID
 	await(c.w, answer, func(x T) {
@@ -257,14 +261,14 @@ func (c *client) rejected() {
 	c.scheduleNext()
 }
 
-// unknown records a request of unknown outcome and continues with the next one.
+// unknown records the pending request as having an unknown outcome, and continues with the next request.
 func (c *client) unknown() {
 	c.recordUnknown()
 	c.scheduleNext()
 }
 
-// recordUnknown records a write that may have happened or may still happen, until the end of the run. A read without an
-// answer is not recorded.
+// recordUnknown records a write that may take effect at any time until the end of the run. Unanswered reads are not
+// recorded.
 func (c *client) recordUnknown() {
 	if op := c.pending; op.Kind != Get {
 		op.Unknown = true

@@ -11,12 +11,16 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file corrupts the write-ahead log and the identity file of a stopped member. Some damage is impossible to detect
+// or to recover from, so each corruption is first tried on a copy of the disk and classified. It is applied only if the
+// cluster is expected to survive it.
+
 const (
 	logDir = "data/member/log"
 	block  = 512
 )
 
-// openLog opens an existing log with the options of a member, on any disk.
+// openLog opens the host's existing log on the given file system, with the same options that the member uses.
 func (h *host) openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
 	return wal.Open(fsys, logDir, wal.Options{
 		Salt:         h.salt,
@@ -26,12 +30,12 @@ func (h *host) openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Resto
 	})
 }
 
-// corruptLog corrupts the log or the identity of a host while its process is down. The damage is first tried on a copy
-// of the disk. Damage that cannot be detected, because no later write proves what was there, is skipped.
+// corruptLog stops the host's process and corrupts its log or identity file. It skips damage that cannot be detected
+// because no later write proves that the data was ever durable.
 func (h *host) corruptLog() {
 	w := h.w
 	hasOtherFault := h.diskFault.kind != "" || h.storeCorrupt || h.alteration.pending()
-	// An unjoined member has no data to lose.
+	// A member that has not joined the cluster has no data to lose.
 	if !h.joined || hasOtherFault || !w.isMembershipCommitted() {
 		return
 	}
@@ -47,8 +51,8 @@ func (h *host) corruptLog() {
 // corruptTries is the number of attempts to find damage that has an effect.
 const corruptTries = 8
 
-// tryCorruptLog damages a copy of the disk, and keeps it if the group must survive that damage. done is false if
-// another attempt may follow.
+// tryCorruptLog damages a copy of the disk, and installs the copy if the cluster is expected to survive the damage. It
+// returns false if the caller may try again.
 func (h *host) tryCorruptLog() (done bool) {
 	w := h.w
 	disk := h.disk.Clone()
@@ -57,7 +61,7 @@ func (h *host) tryCorruptLog() (done bool) {
 		return false
 	}
 
-	// Earlier damage may have left a second copy as the only proof of an entry.
+	// After earlier damage, a redundant copy may be the only remaining evidence of an entry.
 	intact := !h.harmlessDamage && h.checked.log.nextLost(0) == 0
 	v, lost := h.classifyDamage(disk, single && intact)
 	switch v {
@@ -94,7 +98,7 @@ type verdict int
 const (
 	harmless   verdict = iota
 	repairable         // the log opens and reports the lost entries
-	fatal              // the start fails
+	fatal              // the member fails to start
 	unprovable         // nothing shows that data is missing
 )
 
@@ -102,11 +106,12 @@ func (v verdict) String() string {
 	return [...]string{"harmless", "repairable", "fatal", "undetectable"}[v]
 }
 
-// classifyDamage returns the consequences of the damage on a disk, and the entries lost. single reports that at most
-// one record is affected: then the loss of anything that a later write proves must be detected.
+// classifyDamage returns the consequences of the damage on disk, and the positions of the lost entries. If single is
+// set, at most one record was damaged, and the log must detect the loss of anything that a later write recorded as
+// durable.
 func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.Position) {
 	if compareFiles(disk, h.disk, "data/member/identity") != nil {
-		return fatal, nil // the identity has a checksum of its own
+		return fatal, nil // the identity file has its own checksum
 	}
 
 	start, err := h.coveredByStore()
@@ -136,9 +141,9 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 	return harmless, nil
 }
 
-// differsFromIntact reports whether a damaged log differs from the intact one in its end, its terms or its hard state.
-// The log checker does not see a write in which the process ended: its entries may have been acknowledged, and be
-// committed only later.
+// differsFromIntact reports whether the damaged log differs from the intact log in its length, terms or hard state.
+// This catches damage to a write during which the process crashed. The log checker never saw that write, but its
+// entries may have been acknowledged and may be committed later.
 func (h *host) differsFromIntact(start raft.LogStart, found raft.Restored) bool {
 	log, whole, err := h.openLog(h.disk.Clone(), start)
 	if err != nil {
@@ -176,8 +181,8 @@ func compareFiles(a, b *vfstest.Mem, name string) error {
 	return nil
 }
 
-// damage changes something on the disk of a stopped process; kind is empty if there is nothing to change. single
-// reports that at most one record is affected.
+// damage applies a random corruption to disk, and returns its name. kind is empty if there was nothing to corrupt.
+// single reports whether at most one record is affected.
 func (h *host) damage(disk *vfstest.Mem) (kind string, single bool) {
 	w := h.w
 	names, err := disk.List(logDir)
@@ -214,14 +219,14 @@ func (h *host) damage(disk *vfstest.Mem) (kind string, single bool) {
 	return kind, single
 }
 
-// damageSegment damages a segment of which the first used bytes are in use.
+// damageSegment corrupts the contents b of a log segment file, whose first used bytes hold data.
 func (w *World) damageSegment(b []byte, used int) (kind string, single bool, after []byte) {
 	at := w.rng.IntN(used)
 	blockAt := at / block * block
 	switch w.rng.IntN(6) {
 	case 0:
 		kind = "bit flip in metadata"
-		at = w.rng.IntN(32) // header of the segment, or of a write
+		at = w.rng.IntN(32) // the header of the segment or of a write
 		if w.rng.IntN(4) > 0 {
 			at += blockAt
 		}

@@ -9,13 +9,14 @@ import (
 	"time"
 )
 
-// coveredFault is a fault that the simulator must cover. counters are prefixes of the names under which it is counted.
+// coveredFault is a fault that long simulator runs must exercise. counters holds prefixes of the names under which
+// World.Faults counts it.
 type coveredFault struct {
 	name     string
 	counters []string
 }
 
-// coveredFaults returns all of them.
+// coveredFaults lists all faults that the simulator must exercise.
 func coveredFaults() []coveredFault {
 	damage := func(kind string) []string { return []string{kind + ": repairable", kind + ": fatal"} }
 	return []coveredFault{
@@ -151,8 +152,8 @@ func (s *summary) checkCoverage(t *testing.T) {
 	}
 }
 
-// TestEveryRecoveryOccurs: a search in which members never needed one of their ways to recover would pass without
-// testing it. The seeds are fixed, so that the result does not depend on chance.
+// TestEveryRecoveryOccurs checks that the simulator exercises each of the main recovery mechanisms, because a run that
+// never needs a mechanism would pass without testing it. The seeds are fixed, so that the result is deterministic.
 func TestEveryRecoveryOccurs(t *testing.T) {
 	t.Parallel()
 	const maxSeeds = 100

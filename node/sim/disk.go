@@ -9,28 +9,31 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 )
 
-// diskFault is the current fault of a host's disk. It survives the process.
+// diskFault describes the current fault on a host's disk, if any. It survives process restarts.
 type diskFault struct {
+	// kind is the name of the fault, or "" if the disk is healthy.
 	kind string
-	// rule is the fault that operations on files meet.
+	// rule is the error that is injected into file operations.
 	rule vfstest.Rule
-	// store is the fault that operations of the store meet.
+	// store is the error that is injected into the store's engine.
 	store memory.Rule
-	// once: the fault affects one operation. Otherwise it lasts for a while, or for ever with forever.
+	// once is set if the fault affects a single operation, and forever if it is permanent. Otherwise it lasts for a few
+	// seconds.
 	once, forever bool
-	// full: there is no space for a new segment, or none at all.
+	// full is set if there is no space for a new log segment, or no space at all.
 	full bool
-	// flushFails: a flush of the store finds no space.
+	// flushFails is set if flushing the store fails for lack of space.
 	flushFails bool
-	// damaged: data on the disk was changed, and the start must fail.
+	// damaged is set if data on the disk was corrupted in such a way that the member must fail to start.
 	damaged bool
-	// rolledBack: the volume was replaced by an older copy.
+	// rolledBack is set if the volume was replaced with an older copy.
 	rolledBack bool
-	// dataLost: the data is gone or cannot be trusted. The process stays down, and the member must be replaced.
+	// dataLost is set if the data is gone or cannot be trusted. The process stays down, and the member must be
+	// replaced.
 	dataLost bool
 }
 
-// explains reports whether the fault accounts for an error.
+// explains reports whether err is an expected consequence of the fault.
 func (f *diskFault) explains(err error) bool {
 	if f.rolledBack {
 		return errors.Is(err, transport.ErrRolledBack) || errors.Is(err, errRollbackUnknown)
@@ -47,7 +50,7 @@ func (h *host) losesData() bool {
 	return h.diskFault.dataLost || h.diskFault.damaged || h.diskFault.forever || h.diskFault.rolledBack
 }
 
-// injectDiskFault puts a random fault on the disk of a host.
+// injectDiskFault injects a random fault into the host's disk, unless it already has one.
 func (h *host) injectDiskFault() {
 	w := h.w
 	if h.diskFault.kind != "" {
@@ -70,7 +73,7 @@ func (h *host) injectDiskFault() {
 		h.fillDisk()
 	}
 
-	if fault.full { // so that the end of the last segment is reached with several batches in the queue
+	if fault.full { // write bursts fill the last segment while several batches are queued
 		for range 4 {
 			w.injectAfter(w.between(0, second), w.writeBurst)
 		}
@@ -82,7 +85,7 @@ func (h *host) injectDiskFault() {
 	}
 }
 
-// fileFaults returns the disk faults that operations on files meet. One that is listed twice is twice as likely.
+// fileFaults returns the possible faults for file operations. A fault that is listed twice is twice as likely.
 func (w *World) fileFaults() []diskFault {
 	return []diskFault{
 		{
@@ -132,13 +135,13 @@ func (h *host) tearWrite() {
 		Err:   errPower,
 		Torn:  true,
 	}
-	if h.w.rng.IntN(3) == 0 { // in the sync of a directory
+	if h.w.rng.IntN(3) == 0 { // lose power during a directory sync
 		rule.Ops, rule.After = vfstest.OpSyncDir, 0
 	}
 	h.faulty.Set(h.diskFault.rule, rule)
 }
 
-// storeFaults returns the disk faults of a store.
+// storeFaults returns the possible faults for the store's engine.
 func (w *World) storeFaults() []diskFault {
 	once := func(kind string, ops memory.Op) diskFault {
 		r := memory.Rule{
@@ -163,8 +166,8 @@ func (w *World) storeFaults() []diskFault {
 	}
 }
 
-// tearStore schedules a power loss in one of the next operations of the store: on a received snapshot, the switch to
-// it, a commit or a flush.
+// tearStore schedules a power loss during one of the store's next operations: writing a received snapshot, switching to
+// it, committing or flushing.
 func (h *host) tearStore() {
 	ops := pick(h.w, []memory.Op{
 		memory.OpSwitch,
@@ -175,7 +178,7 @@ func (h *host) tearStore() {
 	h.backend().Set(r, h.diskFault.store)
 }
 
-// startFailed handles a failed start. The run fails if no simulated fault accounts for the error.
+// startFailed handles a failed process start. The run fails unless a simulated fault explains the error.
 func (h *host) startFailed(err error) {
 	w := h.w
 	if h.dir != nil {
@@ -198,7 +201,7 @@ func (h *host) startFailed(err error) {
 	h.afterDiskFault()
 }
 
-// afterDiskFault is called when the fault has ended the process, or its start.
+// afterDiskFault updates the fault after it has stopped the process or prevented it from starting.
 func (h *host) afterDiskFault() {
 	switch {
 	case h.diskFault.once:
@@ -208,7 +211,7 @@ func (h *host) afterDiskFault() {
 	}
 }
 
-// markDataLost marks the data of a host as lost.
+// markDataLost records that the host's data is lost, so that the simulated operator replaces the member.
 func (h *host) markDataLost() {
 	if !h.diskFault.dataLost {
 		h.diskFault.dataLost = true

@@ -1,11 +1,13 @@
-// Package sim runs whole groups of members in a simulated world. Each member runs the production replica with its core,
-// log, store and data directory. A seed determines everything around them: time, network, disks, clients and an
-// operator. Everything runs on one goroutine, one event after the other.
+// Package sim is a deterministic simulator that tests whole clusters under injected faults. Each member runs the
+// production replica, with its Raft core, log, store and data directory. Everything around the members is simulated and
+// determined by a seed: time, the network, disks, clients and an operator. All events run one after another on a single
+// goroutine. A World is one simulated cluster, and a host is the simulated machine of one member.
 //
-// A run has two phases. In the chaos phase the fault plan (see FaultPlan) says which faults the run has and how often
-// they occur; safety is checked at every step. Then all faults end, and the group must converge within a bound of
-// virtual time: one leader, every entry applied on every member, equal states. After that no request, message or
-// snapshot may remain pending. Finally the histories of the clients are checked for linearizability.
+// A run has two phases. In the chaos phase, the FaultPlan determines which faults occur and how often, and safety is
+// checked at every step. In the recovery phase all faults end, and the cluster must converge within a fixed amount of
+// virtual time: it must have one leader, every member must have applied every entry, and all stores must be equal.
+// After that, no request, message or snapshot may remain pending. Finally, the client histories are checked for
+// linearizability.
 //
 // # Production code
 //
@@ -88,47 +90,48 @@
 //
 // # Faults
 //
-// The end of a process is reported to its peers (raft.Core.PeerStopped), a power loss is not. These reports may be
-// lost, late or false. failover_test.go checks that true ones lead to a new leader at once, and that false ones at a
-// minority do not.
+// When a process exits, its peers are notified (raft.Core.PeerStopped). They are not notified of a power loss. These
+// notifications may be lost, late or false. failover_test.go checks that true notifications lead to an immediate
+// election, and that false notifications to a minority do not.
 //
-// Links may have a bandwidth and a queue. steady_load_test.go checks that a load which such a cluster serves is served
-// again after a burst or a fault, although it never pauses.
+// Links can have a limited bandwidth and a queue. steady_load_test.go checks that such a cluster recovers from a burst
+// or a fault even though the load never pauses.
 //
-// A fault is counted when it has taken effect. The data of a member is destroyed only if each half of the current
-// membership keeps a majority of intact copies; the simulated operator then replaces the member by one with a new ID
-// and an empty disk. Damage to a log is first tried on a copy of the disk. The damaged log must refuse to open, report
-// the entries that it lost, or still hold everything that matters. Only the last write before a crash can disappear
-// without a trace, until a later write records it as durable. Nothing is promised for such a write, and damage to it is
-// skipped.
+// A fault is counted only once it has taken effect. A member's data is destroyed only if each half of the current
+// membership keeps a majority of intact copies. The simulated operator then replaces the member with a new member that
+// has a new ID and an empty disk. Log damage is first tried on a copy of the disk. The damaged log must fail to open,
+// report the entries that it lost, or still hold everything that matters. The exception is the last write before a
+// crash, which can disappear without a trace until a later write records it as durable. There is no guarantee for such
+// a write, so the simulator does not damage it.
 //
-// Any number of members may lose an entry if another voter still holds it intact or has a store that includes it, or if
-// a quorum never received it (see tolerated_faults.go). By the end of the second phase each lost entry must be
+// Any number of members may lose an entry, provided that another voter still has it in its log or store, or that a
+// quorum never received it (see tolerated_faults.go). By the end of the recovery phase, each lost entry must be
 // repaired, replaced or truncated. A minority of the stores may be damaged at any time. More stores are damaged only if
-// the damage is detected at once and an intact store covers the start of their logs.
+// the damage is detected immediately and an intact store covers the start of their logs.
 //
-// The simulator may alter a row of a store without the member's knowledge, in one store at a time. Until the change is
-// detected, that member sends no snapshot, so that the altered state does not spread. It must be detected by the end of
-// the second phase, and no other member may be reported. Reads from an altered store are not checked.
+// The simulator may also silently alter a row in one store at a time. Until the change is detected, that member sends
+// no snapshots, so that the altered state does not spread. The change must be detected by the end of the recovery
+// phase, and no other member may be reported as diverged. Reads from an altered store are not checked.
 //
 // # Checks
 //
-// Package raft/rules states what a member may do. The simulator reports to it every step and every message of every
-// member (see state_checker.go), and every write of every log, which it reads back (see log_checker.go). It also checks
-// that stores are equal at equal index, and that a log holds after a restart everything that was durable. At its end a
-// search prints how often it has reached each fault, each rule and each departure from the thesis.
+// Package raft/rules specifies what a member may do. The simulator reports every step and message of every member to
+// that package (see state_checker.go), as well as every log write, which it reads back from the disk (see
+// log_checker.go). It also checks that stores are equal at the same index, and that a restarted log still holds
+// everything that was durable. At the end, the test prints how often it exercised each fault, each rule and each
+// departure from the Raft thesis.
 //
-// A failure names its seed, and the seed replays the run exactly, since the stores use the in-memory engine. In a
-// second mode (FaultPlan.Pebble) they use a real Pebble on an in-memory file system that simulates power loss. Pebble's
-// own goroutines decide when it flushes, so that a run with power losses does not always replay exactly.
+// A failure message includes the seed. The seed replays the run exactly, because the stores use a deterministic
+// in-memory engine. With FaultPlan.Pebble, the stores use real Pebble on an in-memory file system that simulates power
+// loss. Pebble's own goroutines decide when to flush, so such a run does not always replay exactly.
 //
-// Only the tests of this package import it.
+// Only this package's own tests use it.
 //
 // # Replay a seed
 //
-// `make sim` runs random seeds for two minutes, or for FOR=10m or HOURS=1. A failure ends with a command such as
-// `make sim SEED=6`, which repeats the run and prints every event. Use the same commit: after any change of the code,
-// a seed may lead to another run.
+// `make sim` runs random seeds for two minutes, or longer with FOR=10m or HOURS=1. A failure ends with a command such
+// as `make sim SEED=6`, which repeats the run and prints every event. Use the same commit, because after any code
+// change the same seed may produce a different run.
 //
 // When you have fixed a bug that the simulator found, add a line to BUGS.md. All seeds there run with every
 // `go test ./node/sim`.

@@ -11,9 +11,9 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// backend is the storage backend of one store: what survives the process. The store uses the simulated disk of the
-// deterministic in-memory engine or, with FaultPlan.Pebble, the file system of a real Pebble. Faults of the disk have
-// no effect on Pebble.
+// backend holds the data of one store, which survives process restarts. The store normally uses the simulated disk of
+// the deterministic in-memory engine. With FaultPlan.Pebble it uses real Pebble on an in-memory file system instead,
+// which injected disk faults do not affect.
 type backend struct {
 	*memory.Disk
 	pebble *pebblefs.MemFS
@@ -24,19 +24,19 @@ func newBackend() backend { return backend{memory.New(), pebblefs.NewCrashableMe
 // exportChunkBytes is the size of a snapshot chunk. It is small, so that a snapshot has many chunks and can be resumed.
 const exportChunkBytes = 512
 
-// valueSeparationThreshold is the smallest value that is stored in a separate row. About half of the values are that
-// large.
+// valueSeparationThreshold is the smallest value size, in bytes, that is stored in a separate row. About half of the
+// simulated values reach it.
 const valueSeparationThreshold = 5
 
-// partialBatchBytes is so small that each key of a large deletion is a partial batch.
+// partialBatchBytes is so small that a large deletion is committed one key at a time.
 const partialBatchBytes = 1
 
-// options returns the options that open the store.
+// options returns the options for opening a store on this backend.
 func (b backend) options(pebble bool) kv.Options {
 	o := kv.Options{
 		CacheSlots:               64,
 		ValueSeparationThreshold: valueSeparationThreshold,
-		RegionKeys:               2, // so that they are split and merged
+		RegionKeys:               2, // tiny, so that the store's key regions are often split and merged
 		PartialBatchBytes:        partialBatchBytes,
 		ExportChunkBytes:         exportChunkBytes,
 		Versions:                 version.Range{Lowest: version.First, Highest: nextVersion},
@@ -51,20 +51,23 @@ func (b backend) options(pebble bool) kv.Options {
 	return o
 }
 
-// flushSometimes makes some of the pending data durable now and then. Pebble decides about this itself.
+// flushSometimes occasionally makes some of the in-memory engine's pending data durable. Pebble schedules its own
+// flushes.
 func (b backend) flushSometimes(w *World) {
 	if w.rng.IntN(64) == 0 {
 		b.FlushSome(w.rng)
 	}
 }
 
-// crash returns the backend as it is found after a power loss at this moment. The dying process keeps the old one.
+// crash returns a copy of the backend as it would be after a power loss at this moment. The dying process keeps using
+// the original.
 func (b backend) crash(w *World) backend {
 	return backend{b.Disk.Crash(w.rng), b.pebble.CrashClone(pebblefs.CrashCloneCfg{})}
 }
 
-// alter changes the last byte of a version's value without the store's knowledge, and returns its key; ok is false if
-// it cannot. Separated values are left alone: the store finds such a change itself, by their checksum.
+// alter silently flips a bit in the value of a random key version, and returns the key. ok is false if there is no
+// suitable row. Values that are stored in separate rows are skipped, because the store detects changes to them through
+// their own checksum.
 func (b backend) alter(w *World) (key []byte, ok bool) {
 	row, ok := b.Alter(w.rng, func(key, row []byte) []byte {
 		hasValue := key[0] == engine.VersionedKind && len(row) >= 5 && row[0] != 0
@@ -78,5 +81,6 @@ func (b backend) alter(w *World) (key []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	return row[1 : engine.Split(row)-len(engine.PrefixEnd)], true // no key of the simulator has a zero byte
+	// Simulated keys contain no zero bytes, so nothing is escaped.
+	return row[1 : engine.Split(row)-len(engine.PrefixEnd)], true
 }

@@ -8,8 +8,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// stopsHere reports whether the process has stopped in the middle of its work. With CrashAnywhere in the fault plan it
-// may stop before any effect. Effects that follow are dropped.
+// This file implements replica.Env for a simulated host. In production, package runner runs the log writer, the applier
+// and the transport on their own goroutines. Here each of them is a scheduled event with a random delay, in
+// microseconds of virtual time.
+
+// stopsHere is a crash point. It reports whether the process has crashed in the middle of its work, in which case the
+// caller must drop its side effect. With FaultPlan.CrashAnywhere, any call may trigger such a crash.
 func (h *host) stopsHere() bool {
 	if !h.stopped && !h.w.noFaults && h.w.chance(h.w.plan.CrashAnywhere) {
 		h.stopped = true
@@ -19,9 +23,9 @@ func (h *host) stopsHere() bool {
 	return h.stopped
 }
 
-// Send implements replica.Env, as do the methods below.
+// Send passes messages to the simulated network.
 func (h *host) Send(msgs []raft.Message) {
-	for len(msgs) > 0 && !h.stopsHere() { // the process may stop after some of them
+	for len(msgs) > 0 && !h.stopsHere() { // the process may crash after sending only some of them
 		n := 1 + h.w.rng.IntN(len(msgs))
 		h.w.checker.checkSent(h, msgs[:n])
 		h.w.net.send(h, msgs[:n])
@@ -37,7 +41,7 @@ func (h *host) WriterReady() {
 	}
 	h.writing = true
 	delay := h.diskTime()
-	// Reveals promises that are not durable yet.
+	// A fault before the write exposes any promise that was made before it was durable.
 	h.strike(h.w.plan.CrashInWrite, delay, "power lost before a write", h.crash)
 	h.strike(h.w.plan.PauseInWrite, delay, "paused in an fsync", h.pause)
 	h.later(delay, h.write)
@@ -67,8 +71,8 @@ func (h *host) write() {
 	h.sealSoon()
 }
 
-// deliverResult delivers a result of the log writer or the applier to the replica. Results arrive in order but with a
-// delay, so that both may have run again by then.
+// deliverResult passes a result from the log writer or the applier to the replica. Results arrive in order but with a
+// delay, so the writer and the applier may have run again in the meantime.
 func (h *host) deliverResult(report func()) {
 	h.results = append(h.results, report)
 	h.stepLater(h.w.between(0, 200), func() {
@@ -83,7 +87,7 @@ func (h *host) deliverResult(report func()) {
 // sealAfter is the time after which an idle log is sealed, as in package runner.
 const sealAfter = 20 * millisecond
 
-// sealSoon seals the log after sealAfter, unless something is written before.
+// sealSoon seals the log after sealAfter, unless another write happens first.
 func (h *host) sealSoon() {
 	if !h.up() {
 		return
@@ -97,7 +101,7 @@ func (h *host) sealSoon() {
 	})
 }
 
-// diskTime returns the duration of one write. It is mostly short, and now and then as long as an election.
+// diskTime returns the duration of one write. Writes are usually fast, but occasionally take as long as an election.
 func (h *host) diskTime() int64 {
 	d := h.w.between(30, 300) + h.diskDelay
 	if !h.w.healed && h.w.chance(h.w.plan.DiskStutter) {
@@ -107,13 +111,14 @@ func (h *host) diskTime() int64 {
 	return d
 }
 
-// ApplierReady schedules the applier, which then runs as long as there is work.
+// ApplierReady schedules the applier, which then keeps running until it has no more work.
 func (h *host) ApplierReady() {
 	if h.applying || h.stopsHere() {
 		return
 	}
 
-	// The switch to a snapshot takes longer than applying entries. The replica holds back its writes meanwhile.
+	// Switching to a snapshot takes longer than applying entries. The replica holds back its log writes during the
+	// switch.
 	delay := h.w.between(10, 2000)
 	if h.incoming != nil && h.incoming.installing {
 		delay += h.w.between(0, 100*millisecond)
@@ -123,6 +128,7 @@ func (h *host) ApplierReady() {
 	h.later(delay, h.apply)
 }
 
+// apply runs the applier once, checks the store, and schedules the next run.
 func (h *host) apply() {
 	if h.applierWaits() {
 		h.later(second, h.apply)
@@ -163,7 +169,7 @@ func (h *host) apply() {
 	h.later(h.w.between(10, 500), h.apply)
 }
 
-// Fetch reads from the log.
+// Fetch reads entries from the log after a simulated disk delay.
 func (h *host) Fetch(f raft.Fetch) {
 	if h.stopsHere() {
 		return
@@ -217,10 +223,10 @@ func (h *host) compactLog(start raft.LogStart) {
 // MembershipChanged does nothing: the simulated network knows every host.
 func (h *host) MembershipChanged(raft.Membership) {}
 
-// Removed does nothing: a removed host keeps running, and must not disturb the others.
+// Removed does nothing. A removed host keeps running, to verify that it does not disturb the other members.
 func (h *host) Removed() {}
 
-// Events writes the events to the trace and passes them to the checks and the targeted faults.
+// Events traces the events, checks them, and uses them to trigger targeted faults.
 func (h *host) Events(events []raft.Event) {
 	if len(events) == 0 {
 		h.w.fail("member %d reports an empty list of events", h.id)
@@ -241,8 +247,8 @@ func (h *host) Events(events []raft.Event) {
 	}
 }
 
-// stoppedBy ends the process after an error that a simulated fault accounts for, and returns true. Any other error
-// fails the run.
+// stoppedBy handles an error from production code, and reports whether the caller must stop. If a simulated fault
+// explains the error, the process crashes. Any other error fails the run.
 func (h *host) stoppedBy(err error) bool {
 	switch {
 	case err == nil:

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// inBusyGroups runs a scenario with many seeds, in groups of three and of five. Clients write and read, and there is no
-// fault except the faults of the scenario. Their history must be linearizable.
+// inBusyGroups runs a scenario with many seeds, on simulated clusters of three and five members. Clients read and write
+// throughout, and only the scenario injects faults. The client history must be linearizable.
 func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *host, followers []*host)) {
 	t.Helper()
 	for _, members := range []int{3, 5} {
@@ -37,14 +37,15 @@ func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *ho
 	}
 }
 
-// TestSimFailover: when the leader's process ends, the writes and reads that its followers have sent to it are answered
-// within half of the election timeout. In some runs followers lack the last entries, and so cannot win.
+// TestSimFailover checks that when the leader's process exits, pending writes and reads on its followers complete
+// within half an election timeout. In some runs, followers lack the last entries and therefore cannot win the election.
 func TestSimFailover(t *testing.T) {
 	t.Parallel()
 	const limit = 5 * tick
 	var times []int64
 
 	inBusyGroups(t, 200, func(w *World, leader *host, followers []*host) {
+		// Make some followers miss the last write.
 		for _, h := range followers {
 			w.net.link(link{leader.id, h.id}).cut = w.rng.IntN(3) == 0
 		}
@@ -52,6 +53,7 @@ func TestSimFailover(t *testing.T) {
 		w.runUntil(w.now+w.between(0, millisecond), nil)
 		w.net.healPartitions()
 
+		// Kill the leader, and send a write and a read to each follower.
 		began := w.now
 		leader.kill()
 		var writes []<-chan replica.Outcome
@@ -88,12 +90,14 @@ func writeAt(h *host) <-chan replica.Outcome {
 	return p.Done()
 }
 
+// haveAnswers reports whether every channel holds a result.
 func haveAnswers[T any](requests []<-chan T) bool {
 	return !slices.ContainsFunc(requests, func(answer <-chan T) bool { return len(answer) == 0 })
 }
 
-// TestSimFalseReports: a minority that receives false reports again and again does not depose the leader, whether its
-// links to the leader work, or are broken in one direction or in both. No member changes its term.
+// TestSimFalseReports repeatedly tells a minority of the members that the leader's process has exited, although it has
+// not. The leader and the term must not change, whether the minority's links to the leader work or are cut in one or
+// both directions.
 func TestSimFalseReports(t *testing.T) {
 	t.Parallel()
 	inBusyGroups(t, 10, func(w *World, leader *host, followers []*host) {

@@ -2,34 +2,37 @@ package sim
 
 import "math/rand/v2"
 
-// appendsInFlight is the ratio between the defaults of MaxInflightBytes and MaxAppendBytes in raft.Config. A plan with
-// smaller sizes keeps it. Otherwise a single append could be many times the limit, and overflow the queue of a link.
+// appendsInFlight is the ratio of the default MaxInflightBytes to the default MaxAppendBytes in raft.Config. Plans with
+// smaller sizes keep this ratio. Otherwise a single append could far exceed the in-flight limit and overflow a link's
+// queue.
 const appendsInFlight = 16
 
-// FaultPlan is the fault plan of a run: how often each kind of fault occurs. Each run has its own plan, since a fault
-// that is always present hides what happens without it.
+// FaultPlan specifies how often each kind of fault occurs in a run. Every run has a different plan, because a fault
+// that is always present would hide the bugs that only occur without it.
 type FaultPlan struct {
-	// Intervals are the mean virtual milliseconds between two faults of each recurring kind, by name. The other kinds
-	// do not occur.
+	// Intervals maps the name of a recurring fault (see recurringFaults) to the mean time between its occurrences, in
+	// virtual milliseconds. Faults that are not listed do not occur.
 	Intervals map[string]int64
 
-	// Rates per million messages, writes and effects.
+	// Probabilities, in parts per million, for each message, disk write or other side effect.
 	Loss, Duplication, Delay, PauseInRead   int
 	CrashInWrite, PauseInWrite, DiskStutter int
 	CrashAnywhere                           int
-	// TargetedFault is the rate, per million, at which an election, a joint membership or a transfer is hit by a fault
-	// as it begins.
+	// TargetedFault is the probability, in parts per million, that a fault strikes just as an election, a joint
+	// membership or a leadership transfer begins.
 	TargetedFault int
-	// Batching is the rate, per million inputs, at which a member waits for further inputs before it acts.
+	// Batching is the probability, in parts per million, that a member waits for more inputs before it processes an
+	// input.
 	Batching int
-	// CorruptChunk is the rate, per million, at which a chunk of a snapshot is corrupted on the wire.
+	// CorruptChunk is the probability, in parts per million, that a snapshot chunk is corrupted in transit.
 	CorruptChunk int
 
-	// Members is the initial size of the group, KeepEntries the number of applied entries that logs keep, and Clients
-	// the number of concurrent clients.
+	// Members is the initial cluster size, KeepEntries is the number of applied entries that each log retains, and
+	// Clients is the number of concurrent clients.
 	Members     int
 	KeepEntries uint64
-	// InflightBytes is raft.Config.MaxInflightBytes; 0 is its default. The size of one append is scaled with it.
+	// InflightBytes sets raft.Config.MaxInflightBytes, and scales the size of one append with it. 0 selects the
+	// default.
 	InflightBytes int
 	// TailBytes is the size of the log's tail that members keep in memory. Older entries are read from the disk.
 	TailBytes int
@@ -39,11 +42,11 @@ type FaultPlan struct {
 	Pebble bool
 }
 
-// recurringFault is a kind of fault, or of another disturbance, that occurs at random intervals.
+// recurringFault is a fault or other disturbance that occurs at random intervals.
 type recurringFault struct {
 	name string
-	// chance is the percentage of runs that have this fault. Their mean interval is between shortest and longest, in
-	// virtual milliseconds.
+	// chance is the percentage of runs that include this fault. Each such run picks a mean interval between shortest
+	// and longest, in virtual milliseconds.
 	chance            int
 	shortest, longest int64
 	inject            func(*World)
@@ -77,8 +80,8 @@ func recurringFaults() []recurringFault {
 		{"empty volume", 20, 10_000, 60_000, onAnyHost((*host).emptyVolume)},
 		{"swapped volumes", 20, 10_000, 60_000, (*World).swapVolumes},
 		{"rollback", 30, 4000, 30_000, onAnyHost((*host).rollBack)},
-		// While a store is altered, logs are not truncated and a leader with that store pauses. This makes other faults
-		// less severe, so most runs are without it.
+		// While a store is altered, logs are not compacted and a leader with that store pauses. That weakens the other
+		// faults, so most runs omit this one.
 		{"altered state", 8, 1500, 15_000, onRunningHost((*host).alterStore)},
 		{"membership change", 50, 2000, 15_000, (*World).changeMembership},
 		{"upgrade", 25, 500, 5000, (*World).stepUpgrade},
@@ -91,7 +94,7 @@ func recurringFaults() []recurringFault {
 	}
 }
 
-// onRunningHost returns a fault of a random running host.
+// onRunningHost returns a function that injects the fault on a random running host.
 func onRunningHost(inject func(*host)) func(*World) {
 	return func(w *World) {
 		if up := w.runningHosts(); len(up) > 0 {
@@ -100,12 +103,12 @@ func onRunningHost(inject func(*host)) func(*World) {
 	}
 }
 
-// onAnyHost returns a fault of a random host.
+// onAnyHost returns a function that injects the fault on a random host, running or not.
 func onAnyHost(inject func(*host)) func(*World) {
 	return func(w *World) { inject(pick(w, w.hosts)) }
 }
 
-// onLink returns a fault of a random link.
+// onLink returns a function that injects the fault on a random network link.
 func onLink(inject func(*network, link)) func(*World) {
 	return func(w *World) {
 		if a, b := pick(w, w.hosts), pick(w, w.hosts); a != b {
@@ -116,6 +119,7 @@ func onLink(inject func(*network, link)) func(*World) {
 
 // RandomFaultPlan returns a random fault plan.
 func RandomFaultPlan(rng *rand.Rand) FaultPlan {
+	// some returns a random value in [lo, hi] with a probability of chance percent, and 0 otherwise.
 	some := func(chance int, lo, hi int64) int64 {
 		if rng.IntN(100) >= chance {
 			return 0

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// checkFinalStates checks the group after all faults have ended: every member has the right writes, and all states
-// are equal.
+// checkFinalStates runs after all faults have ended. It checks that every member has the expected writes, and that all
+// stores have the same hash.
 func (c *stateChecker) checkFinalStates(members []*host) error {
 	var hash uint64
 	for i, h := range members {
@@ -30,8 +30,8 @@ func (c *stateChecker) checkFinalStates(members []*host) error {
 	return nil
 }
 
-// checkWrites checks the keys that are written once: a member has every acknowledged write, no rejected write, and no
-// write twice. readKey reports the last.
+// checkWrites checks the keys that clients wrote only once. The member must have every acknowledged write and no
+// rejected write. No write may have been applied twice, which readKey reports as an error.
 func (c *stateChecker) checkWrites(h *host) error {
 	for key, want := range c.acked {
 		if got, _, err := h.readKey(key); err != nil || got != want {
@@ -51,8 +51,8 @@ func (c *stateChecker) checkWrites(h *host) error {
 	return nil
 }
 
-// hasRecovered reports whether a member has recovered everything that it lost: each lost entry was repaired, replaced,
-// truncated or covered by a snapshot.
+// hasRecovered reports whether the member has recovered from all damage: its store is intact, and each lost log entry
+// was repaired, replaced, truncated or covered by a snapshot.
 func (c *stateChecker) hasRecovered(h *host) bool {
 	status := h.replica.BasicStatus()
 	log := &h.checked.log

@@ -5,24 +5,25 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// ourCluster is the simulated cluster. Its members must reject messages of otherCluster.
+// ourCluster is the ID of the simulated cluster. Its members must reject messages from otherCluster.
 const (
 	ourCluster   raft.ClusterID = 0x0a
 	otherCluster raft.ClusterID = 0x0b
 )
 
-// receiveForeignMessage delivers a dangerous message from a member of another cluster. The sender may have the ID of
-// one of our members, as after a copy of a volume.
+// receiveForeignMessage offers the host a harmful message that the handshake must reject, because it comes from another
+// cluster or is addressed to another member. The sender may have the same ID as one of our members, as happens when a
+// volume is copied.
 func (h *host) receiveForeignMessage() {
 	w := h.w
 	if h.dir.Identity().Cluster == 0 {
-		return // an unjoined member accepts any cluster
+		return // a member that has not joined yet accepts any cluster
 	}
 
 	b := h.replica.BasicStatus()
 	from := transport.Identity{Member: pick(w, w.hosts).id, Cluster: otherCluster, Incarnation: 1 << 20}
 	intended := h.id
-	if w.rng.IntN(4) == 0 { // of our cluster, but addressed to another member
+	if w.rng.IntN(4) == 0 { // from our cluster, but addressed to another member
 		from.Cluster, intended = ourCluster, pick(w, w.hosts).id
 	}
 	if from.Member == h.id || (from.Cluster == ourCluster && intended == h.id) {

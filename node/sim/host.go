@@ -17,32 +17,34 @@ import (
 	"raftsman.dev/node/store/lease"
 )
 
-// host is the machine of one member: the disk, which survives a power loss, and the process, which does not.
+// host is the simulated machine of one member. It consists of a disk, which survives a power loss, and a process, which
+// does not.
 type host struct {
 	w           *World
 	id          raft.MemberID
 	name        string
 	incarnation raft.Incarnation
-	salt        uint64 // of its log
+	salt        uint64 // salt of the write-ahead log
 	volume
 	alteration alteration
-	// Its log has harmless damage: further damage could remove the only remaining proof of a write.
+	// harmlessDamage is set if the log has damage without consequences. Further damage could then remove the only
+	// remaining evidence of a write.
 	harmlessDamage bool
-	diskFault      diskFault // the current fault of its disk
-	olderVolume    *volume   // an older copy of its disk
-	// peerHistory is what it has learned about the other members in all runs of its process.
+	diskFault      diskFault // the disk's current fault
+	olderVolume    *volume   // an older copy of the volume, for simulating a rollback
+	// peerHistory holds everything that this host has learned about the other members, across process restarts.
 	peerHistory     map[raft.MemberID]transport.PeerRecord
-	storeCorrupt    bool // its store is corrupted
-	corruptionKnown bool // that damage is detected at the next start
-	rebuilding      bool // an empty store has replaced the damaged one and waits for a peer's state
+	storeCorrupt    bool // the simulator has corrupted the store
+	corruptionKnown bool // the corruption will be detected at the next start
+	rebuilding      bool // an empty store has replaced the damaged store, and is waiting for a snapshot
 	checked         memberState
-	// joined: the member certainly belongs to the cluster.
+	// joined is set once the member has definitely joined the cluster.
 	joined bool
-	// upgraded: it runs the next release.
+	// upgraded is set if the host runs the next release.
 	upgraded bool
 
-	// The process; nil and zero while it is down.
-	runID   int // counts process runs: events of an earlier run are dropped
+	// The remaining fields describe the running process, and are only valid while it is up.
+	runID   int // changes with every start and crash, so that events from an earlier run are dropped
 	faulty  *vfstest.Faulty
 	dir     *datadir.Dir
 	storage *storage.Disk
@@ -54,18 +56,18 @@ type host struct {
 
 // process is the state that a host loses when its process ends.
 type process struct {
-	pausedUntil    int64    // paused until then
-	results        []func() // results of the writer and the applier on their way to the replica
+	pausedUntil    int64    // virtual time at which a pause ends
+	results        []func() // results of the log writer and the applier that the replica has not received yet
 	deferred       []func()
 	diskDelay      int64
-	lag            int64 // additional delay of everything it does
+	lag            int64 // extra delay for everything that the process does
 	clock          clock
-	stopped        bool // the process has stopped in the middle of its work; further effects are dropped
-	killed         bool // only the process ends: what it has written stays with the operating system
+	stopped        bool // the process has crashed in the middle of its work, so further side effects are dropped
+	killed         bool // the process dies without a power loss, so unsynced writes survive
 	writing        bool
-	writes         int // runs of the log writer
+	writes         int // number of log writer runs
 	applying       bool
-	incoming       *snapshotTransfer                   // the snapshot that it receives
+	incoming       *snapshotTransfer                   // the snapshot being received
 	transfers      map[raft.MemberID]*snapshotTransfer // outgoing snapshots
 	leases         *lease.Manager
 	watchers       *watchers
@@ -73,19 +75,20 @@ type process struct {
 	receiver       *snapshot.Receiver
 	throttle       *snapshot.Throttle
 	sent           sent
-	waitsForSpace  bool // its store waits for space
-	unflushed      int  // runs of the applier since then
+	waitsForSpace  bool // the store is waiting for disk space
+	unflushed      int  // number of applier runs since the store started waiting
 	logFull        bool // the log found no space for a segment
 	space          raft.Space
-	diverged       bool // its state differs from the majority's
-	damageDetected bool // it has detected damage in its store
+	diverged       bool // the store's state differs from the majority's
+	damageDetected bool // the process has detected damage in its store
 	peers          map[raft.MemberID]peerRecord
 	readRevisions  map[string]int64 // the newest revision of each key that a read has returned
 }
 
-// errPower is the error of a write during which power is lost.
+// errPower is the injected error for a write that is interrupted by a power loss.
 var errPower = errors.New("power is lost here")
 
+// add starts a new host with an empty disk and a generated name.
 func (w *World) add() *host { return w.addNamed(fmt.Sprint("m", len(w.hosts)+1)) }
 
 // addNamed starts a host with an empty disk.
@@ -111,7 +114,7 @@ func (w *World) newHost(name string) *host {
 
 func (h *host) up() bool { return h.replica != nil }
 
-// member returns the host as a new member of a cluster.
+// member returns the raft.Member under which the host is added to the cluster.
 func (h *host) member() raft.Member { return raft.Member{ID: h.id, Name: h.name} }
 
 // start starts the process from the data on its disk.
@@ -189,11 +192,12 @@ func (h *host) newReplica(restored raft.Restored) error {
 // segmentBytes is the size of a log segment. It is small, so that a run has many segments.
 const segmentBytes = 8 << 10
 
-// keepBytes bounds the entries that opening the log returns. It is small, so that a starting member reads most of
-// what it applies back from the log.
+// keepBytes limits the entries that are loaded into memory when the log is opened. It is small, so that a starting
+// member must read most entries back from disk to apply them.
 const keepBytes = 256
 
-// identify opens the data directory and reads the member's identity and incarnation.
+// identify resets the process state, opens the data directory, and reads the member's ID and incarnation (the number of
+// this run). It returns false if the start has failed.
 func (h *host) identify() bool {
 	h.runID++
 	h.process = process{
@@ -238,7 +242,7 @@ func (h *host) join(cluster raft.ClusterID) error {
 	return err
 }
 
-// inThisRun wraps a function so that it has no effect once this run of the process has ended.
+// inThisRun wraps do so that it does nothing if the process has exited or restarted in the meantime.
 func (h *host) inThisRun(do func()) func() {
 	runID := h.runID
 	return func() {
@@ -248,7 +252,7 @@ func (h *host) inThisRun(do func()) func() {
 	}
 }
 
-// later runs do after a delay, in this run of the process only. If the process is paused by then, do runs when it
+// later runs do after a delay, unless the process has exited by then. If the process is paused, do runs when it
 // resumes.
 func (h *host) later(delay int64, do func()) {
 	h.w.after(delay+h.lag, h.inThisRun(func() {
@@ -258,7 +262,7 @@ func (h *host) later(delay int64, do func()) {
 	}))
 }
 
-// stepLater runs do like later, and then the replica.
+// stepLater is like later, but also lets the replica process the input that do has delivered.
 func (h *host) stepLater(delay int64, do func()) {
 	h.later(delay, func() {
 		do()
@@ -266,8 +270,8 @@ func (h *host) stepLater(delay int64, do func()) {
 	})
 }
 
-// endStep runs the replica after an input: at once, or a little later, so that further inputs may come first. Package
-// runner also delivers all that has arrived before it runs the replica.
+// endStep runs the replica after an input. It sometimes waits a moment so that more inputs can arrive first, because
+// package runner also batches inputs.
 func (h *host) endStep() {
 	if h.stopped || h.w.noFaults || !h.w.chance(h.w.plan.Batching) {
 		h.pump()
@@ -277,7 +281,7 @@ func (h *host) endStep() {
 	h.later(h.w.between(0, millisecond), h.pump)
 }
 
-// strike schedules a fault of this run of the process, like World.strike, and counts it under a name.
+// strike is like World.strike, but counts the fault under name, and drops it if the process has exited first.
 func (h *host) strike(perMillion int, within int64, name string, inject func()) {
 	h.w.strike(perMillion, within, h.inThisRun(func() {
 		h.w.countFault(name)
@@ -285,7 +289,7 @@ func (h *host) strike(perMillion int, within int64, name string, inject func()) 
 	}))
 }
 
-// deferIfPaused reports whether the process is paused; in that case do runs when it resumes.
+// deferIfPaused reports whether the process is paused. If so, it queues do to run when the process resumes.
 func (h *host) deferIfPaused(do func()) bool {
 	if h.w.now >= h.pausedUntil {
 		return false
@@ -294,7 +298,7 @@ func (h *host) deferIfPaused(do func()) bool {
 	return true
 }
 
-// pump runs the replica. It ends the process if it stopped on the way.
+// pump runs the replica and checks its state. If the replica hit a crash point, pump ends the process.
 func (h *host) pump() {
 	h.replica.Pump()
 	h.w.checker.check(h)
@@ -303,8 +307,8 @@ func (h *host) pump() {
 	}
 }
 
-// crash ends the process. After a power loss, each unsynced write is kept or lost at random; after a kill all are
-// kept.
+// crash ends the process. By default it simulates a power loss, in which each unsynced write is kept or lost at random.
+// If h.killed is set, all writes are kept.
 func (h *host) crash() {
 	if !h.up() {
 		return
@@ -319,7 +323,7 @@ func (h *host) crash() {
 	}
 
 	stores := h.crashBackends(h.w)
-	_ = h.sender.Close() // of a process that has ended
+	_ = h.sender.Close() // errors from a dead process are irrelevant
 	h.backend().Set()
 	h.closeWatchers()
 	err := h.store.Close()
@@ -329,7 +333,7 @@ func (h *host) crash() {
 
 	h.store, h.backends = nil, stores
 	h.saveVolume()
-	if h.w.noFaults || h.w.rng.IntN(3) == 0 { // a process that restarts before the others notice is the harder case
+	if h.w.noFaults || h.w.rng.IntN(3) == 0 { // restarting before the peers notice is the harder case
 		h.w.after(h.w.between(millisecond, 100*millisecond), h.restart)
 	}
 }
@@ -345,7 +349,8 @@ func (h *host) canRestart() bool {
 	return !h.up() && !h.diskFault.dataLost && h.diskFault.kind != notStarted
 }
 
-// powerOff leaves on the disk what survives a power loss. If only the process was killed, everything survives.
+// powerOff reduces the disk to the data that survives a power loss. If the process was only killed, everything
+// survives.
 func (h *host) powerOff() {
 	h.closeDir()
 	if h.killed {
@@ -368,7 +373,7 @@ func (h *host) closeDir() {
 	h.dir = nil
 }
 
-// failOnError fails the run after an error that no simulated fault can cause.
+// failOnError fails the run if err is not nil. It is for operations that no simulated fault can affect.
 func (h *host) failOnError(what string, err error) {
 	if err != nil {
 		h.w.fail("member %d: %s: %w", h.id, what, err)

@@ -9,14 +9,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// doHousekeeping proposes commands that clients do not send: it compacts the history, grants, revokes and checkpoints
-// leases, and attaches keys to them. The outcome is not reported. The state checker verifies that all members agree.
+// doHousekeeping proposes a random command of a kind that the simulated clients do not send: a compaction, a lease
+// grant, revocation or checkpoint, or a write to leased keys. The outcome is ignored, but the state checker verifies
+// that all members apply the command identically.
 func (h *host) doHousekeeping() {
-	// An error is ignored: the command was not executed, and no client waits for it.
+	// An error only means that the command was not executed.
 	_, _ = h.propose(h.housekeepingCommand())
 }
 
-// writeBurst proposes many commands at the leader within a few milliseconds, so that batches queue up at the disks.
+// writeBurst proposes many commands on the leader within a few milliseconds, so that writes queue up on the disks.
 func (w *World) writeBurst() {
 	leader := w.leader()
 	if leader == nil {
@@ -27,7 +28,7 @@ func (w *World) writeBurst() {
 	}
 }
 
-// propose proposes a command at a host's replica. After an error the command is certainly not executed.
+// propose proposes a command on the host's replica. An error means that the command will never be executed.
 func (h *host) propose(c command.Command) (*replica.Proposal, error) {
 	p, err := h.replica.Register(c, h.replica.Now())
 	if err != nil {
@@ -37,7 +38,7 @@ func (h *host) propose(c command.Command) (*replica.Proposal, error) {
 	return p, nil
 }
 
-// propose proposes a command at the leader. After an error the command is certainly not executed.
+// propose proposes a command on the leader. An error means that the command will never be executed.
 func (w *World) propose(c command.Command) (*replica.Proposal, error) {
 	l := w.leader()
 	if l == nil || w.now < l.pausedUntil {
@@ -46,7 +47,8 @@ func (w *World) propose(c command.Command) (*replica.Proposal, error) {
 	return l.propose(c)
 }
 
-// barrier requests a linearizable read from a host's replica. The channel delivers the result.
+// barrier starts a linearizable read on the host's replica. The returned channel delivers the result once the store may
+// be read.
 func (h *host) barrier() <-chan error {
 	b := replica.NewBarrier()
 	h.stepLater(0, func() { h.replica.Barrier([]*replica.Barrier{b}) })
@@ -56,7 +58,7 @@ func (h *host) barrier() <-chan error {
 // poll is the interval at which await checks for an answer.
 const poll = 2 * millisecond
 
-// await calls f with the answer that a channel delivers, if it ever does.
+// await polls the channel in virtual time, and calls f with the first value that arrives.
 func await[T any](w *World, answer <-chan T, f func(T)) {
 	select {
 	case x := <-answer:
@@ -66,7 +68,7 @@ func await[T any](w *World, answer <-chan T, f func(T)) {
 	}
 }
 
-// maxLeases is the highest number of leases.
+// maxLeases is the number of lease IDs that housekeeping commands use.
 const maxLeases = 8
 
 func (h *host) housekeepingCommand() command.Command {

@@ -14,14 +14,19 @@ import (
 	"raftsman.dev/node/store/lease"
 )
 
-// firstLease is the first lease ID of the lease holders. Lower IDs belong to housekeeping (see housekeeping.go).
+// This file simulates clients that hold leases. Each successful grant or renewal promises that the lease lasts for its
+// TTL from the time of the request. The run fails if a leader expires a lease before then, renews a revoked lease, or
+// never expires an abandoned lease.
+
+// firstLease is the first lease ID that these clients use. Lower IDs belong to housekeeping commands (see
+// housekeeping.go).
 const firstLease = 100
 
-// heldLease is a lease that a client keeps alive, with what the client was promised. No lease ID is granted twice.
+// heldLease tracks a lease that a client keeps alive. No lease ID is granted twice.
 type heldLease struct {
 	id, ttl int64
 	granted bool
-	// promisedUntil is the end of the promise: the lease must not expire before.
+	// promisedUntil is the virtual time before which the lease must not expire.
 	promisedUntil int64
 	// expiryDecided is when a leader last decided that the lease has expired.
 	expiryDecided int64
@@ -30,7 +35,7 @@ type heldLease struct {
 	released bool
 }
 
-// openLeases lets a process count the time of leases with the production code.
+// openLeases creates the process's production lease manager, driven by virtual time.
 func (h *host) openLeases() error {
 	w, start := h.w, h.w.now
 	clock := lease.Clock{Now: func() time.Duration { return time.Duration(w.now-start) * time.Microsecond }}
@@ -43,7 +48,8 @@ func (h *host) openLeases() error {
 // leaseElectionTimeout is the election timeout of the lease managers.
 const leaseElectionTimeout = 500 * time.Millisecond
 
-// leaseLog reports to the lease manager whether its member leads. The world itself proposes and confirms.
+// leaseLog adapts a host to the lease manager. It only answers queries about leadership and revocation. Its blocking
+// methods are stubs, because the simulator proposes commands and confirms leadership itself.
 type leaseLog struct{ *host }
 
 func (l leaseLog) Propose(context.Context, command.Command) (kv.Result, error) {
@@ -61,7 +67,7 @@ func (l leaseLog) LeaderTerm() uint64 {
 	return uint64(l.replica.BasicStatus().Term)
 }
 
-// applyLeaseChanges passes what the store has applied to the lease manager, and checks revocations.
+// applyLeaseChanges passes applied changes to the lease manager, and checks that no lease was revoked too early.
 func (h *host) applyLeaseChanges(c kv.Changes) error {
 	if err := h.leases.Applied(c); err != nil {
 		return err
@@ -83,7 +89,8 @@ func (h *host) applyLeaseChanges(c kv.Changes) error {
 	return nil
 }
 
-// proposeLeaseDecisions proposes what the lease manager decides, as the member's own goroutine does.
+// proposeLeaseDecisions proposes the lease manager's pending commands and reschedules itself. In production, a
+// goroutine does this.
 func (h *host) proposeLeaseDecisions() {
 	all, next := h.leases.Decisions()
 	for _, d := range all {
@@ -105,7 +112,7 @@ func (h *host) proposeLeaseDecisions() {
 	h.later(max(next.Microseconds(), millisecond), h.proposeLeaseDecisions)
 }
 
-// holdLease lets a client grant itself a lease, keep it alive for a while and then let it expire.
+// holdLease starts a client that acquires a lease, keeps it alive for a while, and then releases it or lets it expire.
 func (w *World) holdLease() {
 	held := &heldLease{id: firstLease + int64(len(w.leases)), ttl: w.between(1, 6)}
 	w.leases[held.id] = held
@@ -127,7 +134,7 @@ func (w *World) grantLease(held *heldLease) {
 
 	await(w, p.Done(), func(o replica.Outcome) {
 		if errors.Is(o.Err, outcome.ErrUnknown) || errors.Is(o.Err, outcome.ErrStopped) {
-			return // the lease may exist, but was not promised
+			return // the lease may exist, but the client has no guarantee
 		}
 		if o.Err != nil {
 			retry()
@@ -143,9 +150,9 @@ func (w *World) grantLease(held *heldLease) {
 	})
 }
 
-// renewLease renews a lease at a member that considers itself the leader.
+// renewLease renews the lease on a member that considers itself the leader, and schedules the next renewal.
 func (w *World) renewLease(held *heldLease) {
-	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the holder is gone
+	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the client abandons the lease
 		return
 	}
 	if w.rng.IntN(8) == 0 {
@@ -178,8 +185,8 @@ func (w *World) renewLease(held *heldLease) {
 	retry()
 }
 
-// renewAhead confirms the leader and tries to renew a lease without waiting for the store. It calls then with the
-// result, unless the process ends first or finds no leader.
+// renewAhead confirms leadership, and then tries to renew the lease without waiting for the store to catch up. It
+// passes the result to then, unless the process exits first or the confirmation fails.
 func (h *host) renewAhead(id int64, then func(renewed bool)) {
 	b := replica.NewConfirmation()
 	h.stepLater(0, func() { h.replica.Barrier([]*replica.Barrier{b}) })
@@ -192,8 +199,8 @@ func (h *host) renewAhead(id int64, then func(renewed bool)) {
 	})
 }
 
-// releaseLease revokes a lease through any member. Once that is acknowledged, no leader may renew the lease, although
-// its own store may still have it.
+// releaseLease revokes the lease through a random member. Once the revocation is acknowledged, no leader may renew the
+// lease, even if the leader's own store still contains it.
 func (w *World) releaseLease(held *heldLease) {
 	running := w.runningHosts()
 	if len(running) == 0 {
@@ -219,7 +226,8 @@ func (w *World) releaseLease(held *heldLease) {
 	})
 }
 
-// confirmRenewal asks the lease manager, and again while it has to wait.
+// confirmRenewal renews the lease after a linearizable read. It retries up to tries times while the lease manager
+// reports that the lease is pending or expiring.
 func (w *World) confirmRenewal(h *host, held *heldLease, requested int64, tries int) {
 	_, _, err := h.leases.RenewConfirmed(held.id)
 	switch {
@@ -231,7 +239,7 @@ func (w *World) confirmRenewal(h *host, held *heldLease, requested int64, tries 
 	}
 }
 
-// unexpiredLease returns a lease that should have expired by now, 0 for none.
+// unexpiredLease returns the ID of a lease that should have expired by now, or 0 if there is none.
 func (w *World) unexpiredLease() int64 {
 	for id := int64(firstLease); id < firstLease+int64(len(w.leases)); id++ {
 		if held := w.leases[id]; held.granted && !held.revoked && !w.revokedUnreported(held) {
@@ -241,8 +249,8 @@ func (w *World) unexpiredLease() int64 {
 	return 0
 }
 
-// revokedUnreported reports whether a lease has expired as promised although no store has reported its revocation. That
-// happens if an only member loses power after its store has written the batch.
+// revokedUnreported reports whether the lease has expired correctly even though no store reported its revocation. This
+// happens if the only member of a cluster loses power right after its store has written the revocation.
 func (w *World) revokedUnreported(held *heldLease) bool {
 	l := w.leader()
 	if l == nil || (held.expiryDecided < held.promisedUntil && !held.released) {

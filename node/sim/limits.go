@@ -10,9 +10,9 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// writeAtLimits proposes some transactions with limits so small that single keys decide whether they are rejected. If
-// members count differently, the state checker finds different states. Each transaction first puts a marker, which must
-// not exist after a rejection.
+// writeAtLimits proposes transactions whose work and response size limits are so tight that a single key decides
+// whether they are rejected. If members count differently, their stores diverge and the state checker fails the run.
+// Each transaction first puts a unique marker key, which must not exist if the transaction is rejected.
 func (h *host) writeAtLimits() {
 	w := h.w
 	for range 1 + w.rng.IntN(6) {
@@ -36,9 +36,10 @@ func (h *host) writeAtLimits() {
 	}
 }
 
-// limitedCommand returns a transaction that puts a marker, and then reads or deletes the markers before it.
+// limitedCommand returns a transaction that puts the marker key, and then reads or deletes the marker keys that sort
+// before it.
 func (h *host) limitedCommand(marker []byte) command.Command {
-	const scanWork = 100 // of a range without keys
+	const scanWork = 100 // the work that is charged for an empty range
 	rng, first := h.w.rng, []byte("limited-")
 
 	put := command.Op{Put: &command.PutRequest{Key: marker, Value: make([]byte, rng.IntN(700))}}
@@ -65,7 +66,7 @@ func (h *host) limitedCommand(marker []byte) command.Command {
 	}
 }
 
-// checkNotWritten fails the run if the host's store is readable and has a key.
+// checkNotWritten fails the run if the host's store contains key. It does nothing if the store cannot be read.
 func (h *host) checkNotWritten(key []byte) {
 	if h.store == nil {
 		return

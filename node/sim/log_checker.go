@@ -10,36 +10,38 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// durableLog is the log checker's copy of what one member has made durable in its log. It is read back after every
-// write. It survives the process: after a restart the log must hold what the copy shows.
+// durableLog is the simulator's record of what one member has made durable in its log. The simulator updates it by
+// reading the log back after every write. The record survives crashes, so that the simulator can verify that a
+// restarted member has lost nothing.
 type durableLog struct {
-	start   raft.Index // the log begins after it
+	start   raft.Index // the log begins after this index
 	entries []logEntry
 	hard    raft.HardState
-	// proven is the last entry that a later write records as durable: damage up to there must be detected.
+	// proven is the last index that a later write has recorded as durable. Damage up to that index must be detected.
 	proven     raft.Index
 	provenTerm raft.Term
-	// restarting: the store has switched to a snapshot, and the next write of the log will follow.
+	// restarting is set if the store has switched to a snapshot at restartAt, and the log has not been restarted there
+	// yet.
 	restarting bool
 	restartAt  raft.Index
-	// uncertain: the process ended in the middle of a write, which may or may not be on the disk.
+	// uncertain is set if the process crashed during a write, which may or may not have reached the disk.
 	uncertain bool
-	appended  uint64 // entries appended in this process run, as counted by the log
-	repaired  uint64 // lost entries repaired, as counted by the log
-	// covered: the store has installed a snapshot up to this index and needs no entry up to there.
+	appended  uint64 // entries appended since the process started, according to the log's statistics
+	repaired  uint64 // lost entries repaired, according to the log's statistics
+	// covered is the index of the last installed snapshot. The store needs no entries up to that index.
 	covered raft.Index
 }
 
 // logEntry is one entry of a log.
 type logEntry struct {
 	term raft.Term
-	// lost: the content is gone from the disk, and the log reports it.
+	// lost is set if the entry's content is damaged on disk, and the log has detected that.
 	lost bool
 }
 
 func (l *durableLog) end() raft.Index { return l.start + raft.Index(len(l.entries)) }
 
-// at returns the entry at an index; false if the log does not have it, or no longer.
+// at returns the entry at index i, or false if i is outside the log.
 func (l *durableLog) at(i raft.Index) (logEntry, bool) {
 	if i <= l.start || i > l.end() {
 		return logEntry{}, false
@@ -47,13 +49,13 @@ func (l *durableLog) at(i raft.Index) (logEntry, bool) {
 	return l.entries[i-l.start-1], true
 }
 
-// holds reports whether the log holds the entry of an index and a term, or begins after it.
+// holds reports whether the log has an entry with the given index and term, or has already compacted that index.
 func (l *durableLog) holds(i raft.Index, term raft.Term) bool {
 	has, ok := l.at(i)
 	return i <= l.start || (ok && has.term == term)
 }
 
-// nextLost returns the first lost entry after an index, 0 for none.
+// nextLost returns the index of the first lost entry after the given index, or 0 if there is none.
 func (l *durableLog) nextLost(after raft.Index) raft.Index {
 	for i := max(after, l.start) + 1; i <= l.end(); i++ {
 		if l.entries[i-l.start-1].lost {
@@ -81,7 +83,7 @@ func (l *durableLog) compact(start raft.Index) {
 	}
 }
 
-// durableLogOf returns the copy of a log as it was found on disk.
+// durableLogOf converts a log that was read from disk into a durableLog.
 func durableLogOf(found raft.Restored) durableLog {
 	log := durableLog{start: found.LogStart.Position.Index, hard: found.Hard}
 	for before, e := range withPredecessors(found) {
@@ -93,8 +95,8 @@ func durableLogOf(found raft.Restored) durableLog {
 	return log
 }
 
-// withPredecessors returns the listed entries of a restored log, each with the position before it. The entry at that
-// position may be a command that has stayed on disk.
+// withPredecessors iterates over found.Entries, and yields each entry with the position that precedes it. The preceding
+// entry may be a command that was omitted from found.Entries.
 func withPredecessors(found raft.Restored) iter.Seq2[raft.Position, raft.Entry] {
 	return func(yield func(raft.Position, raft.Entry) bool) {
 		term := found.LogStart.Position.Term
@@ -107,8 +109,8 @@ func withPredecessors(found raft.Restored) iter.Seq2[raft.Position, raft.Entry] 
 	}
 }
 
-// checkWrite checks what one run of the log writer has changed. It is called before any message that relies on the
-// durability of these writes is sent.
+// checkWrite checks the changes that one run of the log writer has made. It must be called before sending any message
+// that depends on those writes being durable.
 func (c *stateChecker) checkWrite(h *host) {
 	if err := h.log.CheckInvariants(); err != nil {
 		c.w.fail("member %d: %w", h.id, err)
@@ -118,7 +120,7 @@ func (c *stateChecker) checkWrite(h *host) {
 	c.reportDisk(h)
 }
 
-// reportDisk reports the copy of a member's log to the rules.
+// reportDisk reports the member's durable state to the Raft rule checker.
 func (c *stateChecker) reportDisk(h *host) {
 	log := &h.checked.log
 	log.hard = h.log.HardState()
@@ -135,7 +137,7 @@ func (c *stateChecker) reportDisk(h *host) {
 	c.rules.Synced(h.id, log.hard, last, lost)
 }
 
-// readBack updates the copy of a log after a run of its writer.
+// readBack updates the member's durableLog after a run of its log writer.
 func (c *stateChecker) readBack(h *host) {
 	log := &h.checked.log
 	stats := h.log.Stats()
@@ -157,7 +159,8 @@ func (c *stateChecker) readBack(h *host) {
 
 	from := max(log.start+1, before-min(before, appended)+1)
 	if stats.Repaired != log.repaired {
-		// The repaired entry may be anywhere, and entries of the same run may have truncated the end.
+		// A repaired entry may be anywhere in the log, and the same run may also have truncated the log, so reread
+		// everything.
 		h.w.countFault("lost entries repaired")
 		log.repaired = stats.Repaired
 		from = log.start + 1
@@ -166,19 +169,20 @@ func (c *stateChecker) readBack(h *host) {
 	}
 
 	c.readEntries(h, from)
-	if log.end() < before { // truncated: new entries may begin anywhere
+	if log.end() < before { // the log was truncated, so the new entries may begin anywhere
 		c.readEntries(h, log.start+1)
 	}
 }
 
-// hasLogRestarted reports whether the log has restarted after a snapshot. It may also continue after an installed
-// snapshot, and be compacted there later.
+// hasLogRestarted reports whether the log was restarted after a snapshot. Installing a snapshot does not always restart
+// the log, which may instead be kept and compacted later.
 func (c *stateChecker) hasLogRestarted(h *host) bool {
 	_, err := h.log.Read(h.checked.log.start+1, 1)
 	return errors.Is(err, wal.ErrCompacted)
 }
 
-// readEntries updates the copy from an index on, and reports the entries to the rules.
+// readEntries rereads the log starting at index from, updates the durableLog, and reports the entries to the rule
+// checker.
 func (c *stateChecker) readEntries(h *host, from raft.Index) {
 	log := &h.checked.log
 	keep := int(from - log.start - 1)
@@ -206,8 +210,8 @@ func (c *stateChecker) readEntries(h *host, from raft.Index) {
 	}
 }
 
-// checkRestored compares a log found at the start with its copy. The member has sent answers that rely on those
-// entries.
+// checkRestored verifies that the log found at startup contains everything that was durable before, because the member
+// has already sent votes and acks based on that state.
 func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 	s := &h.checked
 	synced := s.log.hard

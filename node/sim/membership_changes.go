@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// maxMembers bounds the members of the group, and maxHostsOfChanges all hosts that were ever created for membership
-// changes.
+// maxMembers limits the cluster size. maxHostsOfChanges limits the total number of hosts, including removed ones, up to
+// which random changes add members.
 const (
 	maxMembers        = 7
 	maxHostsOfChanges = 16
@@ -48,7 +48,7 @@ func (w *World) changeMembership() {
 	w.change(l, incoming, change, name)
 }
 
-// newMember returns a member to be added, which starts either now or later.
+// newMember returns a member to add. Its host either starts now, or starts after it has been added.
 func (w *World) newMember() raft.Member {
 	if w.rng.IntN(2) == 0 {
 		return w.addUnstarted()
@@ -56,7 +56,8 @@ func (w *World) newMember() raft.Member {
 	return w.add().member()
 }
 
-// change requests a membership change from the leader, unless too few voters are healthy when the leader handles it.
+// change asks the leader l for a membership change, unless too few of the given voters are healthy at the time that the
+// leader handles the request. name is the coverage counter for the change.
 func (w *World) change(l *host, voters []raft.MemberID, c raft.Change, name string) {
 	w.request(l, func(done chan<- replica.ChangeOutcome) {
 		if w.isSafeChange(voters, c) {
@@ -65,9 +66,10 @@ func (w *World) change(l *host, voters []raft.MemberID, c raft.Change, name stri
 	}, name)
 }
 
-// isSafeChange reports whether a change leaves a quorum of existing, healthy voters, as the operator's planner
-// requires. A leader still counts a member whose data was just destroyed as alive. And a new member may hold entries
-// of a failed leader: then it refuses its vote, and it cannot campaign before it knows that it is a voter.
+// isSafeChange reports whether the change leaves a quorum of existing, healthy voters, as the real operator's planner
+// requires. The core's own check is not enough, for two reasons. A leader still considers a member alive right after
+// its data was destroyed. Also, a new member may hold extra entries from a failed leader, in which case it denies its
+// vote but cannot campaign until it learns that it is a voter.
 func (w *World) isSafeChange(voters []raft.MemberID, c raft.Change) bool {
 	isDamaged := func(id raft.MemberID) bool { return w.host(id).losesData() || w.host(id).alteration.pending() }
 	if slices.ContainsFunc(c.Promote, isDamaged) {
@@ -91,6 +93,8 @@ func (w *World) transfer(name string) {
 	}
 }
 
+// request calls ask on the leader l in the next event, and increments the coverage counter name if the request succeeds
+// immediately.
 func (w *World) request(l *host, ask func(chan<- replica.ChangeOutcome), name string) {
 	done := make(chan replica.ChangeOutcome, 1)
 	l.later(0, func() {

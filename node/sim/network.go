@@ -7,30 +7,31 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// link is one direction between two members.
+// link is one direction of the connection between two members.
 type link struct{ from, to raft.MemberID }
 
-// linkState is the state of a link.
+// linkState holds the faults and limits that currently apply to a link.
 type linkState struct {
 	cut bool
-	// cloggedUntil: until then messages wait, and then they all arrive at once.
+	// Until cloggedUntil, messages are held in waiting. They then all arrive at once.
 	cloggedUntil int64
 	waiting      []func()
-	// wire limits the bandwidth; nil is no limit.
+	// wire limits the bandwidth, unless it is nil.
 	wire *wire
-	// misdirectedTo is the member that answers at the address that the sender has for the receiver, 0 for the receiver.
+	// misdirectedTo, if not 0, is the member that now answers at the intended receiver's address.
 	misdirectedTo raft.MemberID
-	// connection counts the connections: messages in flight on an earlier connection are lost.
+	// connection is incremented when the connection breaks. Messages in flight on an earlier connection are lost.
 	connection int
 }
 
-// wire is a bandwidth with a queue. Several links may share one, as the links from one machine do.
+// wire is a bandwidth limit with a queue. Several links may share a wire, such as all links from one machine.
 type wire struct {
 	rate      int64 // bytes per second
-	busyUntil int64 // the time at which the queued messages are sent
+	busyUntil int64 // the time by which all queued messages will have been sent
 }
 
-// network delivers messages, each with its own random delay, so that they may arrive in any order.
+// network is the simulated network. It delivers each message with its own random delay, so messages may arrive in any
+// order.
 type network struct {
 	w     *World
 	links map[link]*linkState
@@ -113,12 +114,14 @@ func (n *network) schedule(x *linkState, delay int64, p packet) {
 	n.w.after(delay, func() { n.deliver(p) })
 }
 
-// maxBacklog is the highest delay of a throttled link's queue. Further messages are dropped, as by a full queue.
+// maxBacklog is the longest queueing delay on a throttled link. Beyond it, data messages are dropped as if the queue
+// were full.
 const maxBacklog = 5 * second
 
 // maxLatency is the longest time that a message takes without a fault, in microseconds.
 const maxLatency = 500
 
+// delay returns how long m takes to arrive over the link. fits is false if the link's queue is full.
 func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
 	d := n.w.between(50, maxLatency)
 	if x.wire != nil {
@@ -127,7 +130,8 @@ func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
 			return 0, false
 		}
 
-		// As in the transport, data stays in order, and other messages take bandwidth but do not wait behind it.
+		// As in the real transport, data messages stay in order. Other messages use bandwidth, but do not queue behind
+		// data.
 		n.w.countFault("message throttled")
 		sending := messageBytes(m) * second / x.wire.rate
 		x.wire.busyUntil = n.w.now + queued + sending
@@ -161,7 +165,7 @@ func messageBytes(m raft.Message) int64 {
 	return n
 }
 
-// deliver delivers a message to the host that answers at the address that the sender has.
+// deliver passes a message to the host that currently answers at the receiver's address.
 func (n *network) deliver(p packet) {
 	x, at := n.link(p.l), p.l.to
 	if x.connection != p.connection {
@@ -193,7 +197,8 @@ func (n *network) deliver(p packet) {
 	h.receive(p.m, newIncarnation)
 }
 
-// handshake performs the handshake between two members. An unjoined member joins the cluster of the dialler.
+// handshake reports whether h accepts a connection that is meant for the member intended. A member that has not joined
+// a cluster yet joins the sender's cluster.
 func (n *network) handshake(h *host, from transport.Identity, intended raft.MemberID) bool {
 	ok, adopt := transport.Admits(h.identity(), from, intended)
 	if ok && adopt {
@@ -230,7 +235,7 @@ func (n *network) throttle(l link) {
 	n.w.after(n.w.between(second, 20*second), func() { x.wire = nil })
 }
 
-// limitMachines gives each host one bandwidth for all that it sends, in bytes per second.
+// limitMachines limits each host's total outgoing bandwidth to rate bytes per second.
 func (n *network) limitMachines(rate int64) {
 	wires := map[raft.MemberID]*wire{}
 	for l, x := range n.all() {
@@ -241,8 +246,7 @@ func (n *network) limitMachines(rate int64) {
 	}
 }
 
-// misdirect makes the address that one member has for another lead to a third member for a while, as when a Pod's IP is
-// reused.
+// misdirect temporarily routes a link to a third member, as happens when a Pod's IP address is reused.
 func (n *network) misdirect(l link) {
 	if third := pick(n.w, n.w.hosts).id; third != l.to && third != l.from {
 		x := n.link(l)
@@ -251,8 +255,8 @@ func (n *network) misdirect(l link) {
 	}
 }
 
-// disconnect breaks the connection of a link. Messages in flight are lost. The sender is notified, and again when it
-// has reconnected.
+// disconnect breaks the link's connection, which loses all messages in flight. The sender is notified of the failure,
+// and again when it has reconnected.
 func (n *network) disconnect(l link) {
 	from := n.w.host(l.from)
 	if !from.up() {
@@ -270,8 +274,9 @@ func (n *network) disconnect(l link) {
 	})
 }
 
-// reportStopped makes the other members detect that a process has ended. As in the transport, the report follows the
-// messages that were in flight, unless a fault has delayed them. It may be lost, or arrive long after a restart.
+// reportStopped notifies the other members that a process has exited. As in the real transport, the notification
+// arrives after the messages that were in flight, unless a fault has delayed those. The notification may be lost, or
+// may arrive long after the process has restarted.
 func (n *network) reportStopped(ended *host) {
 	w := n.w
 	for _, h := range w.runningHosts() {
@@ -292,7 +297,7 @@ func (n *network) reportStopped(ended *host) {
 	}
 }
 
-// reportLeaderStopped reports to a member that the process of its leader has ended, whether it has or not.
+// reportLeaderStopped tells the member that its leader's process has exited, even if it has not.
 func (h *host) reportLeaderStopped() {
 	if leader := h.replica.BasicStatus().Leader; leader != 0 && leader != h.id {
 		h.w.countFault("false report of a stopped process")
@@ -300,6 +305,7 @@ func (h *host) reportLeaderStopped() {
 	}
 }
 
+// heal removes all faults and bandwidth limits from all links.
 func (n *network) heal() {
 	for _, x := range n.all() {
 		*x = linkState{waiting: x.waiting, connection: x.connection}

@@ -6,8 +6,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// runOperator models the operator: it replaces members whose data is lost by new members with empty disks, one step at
-// a time. It adds the new member first or removes the lost one first.
+// runOperator performs one step of a simplified operator. The operator promotes learners that have caught up, and
+// replaces members whose data is lost with new members on empty disks. It randomly either adds the new member first or
+// removes the lost member first.
 func (w *World) runOperator() {
 	members := w.members()
 	if len(members) == 0 {
@@ -53,7 +54,7 @@ func (w *World) runOperator() {
 	w.change(l, voters, change, what)
 }
 
-// maxHosts bounds all hosts that are ever created, replacements included.
+// maxHosts limits the total number of hosts in a run, including replacements.
 const maxHosts = 40
 
 // caughtUpLearners returns the learners that can be promoted.

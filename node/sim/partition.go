@@ -2,13 +2,13 @@ package sim
 
 import "raftsman.dev/node/raft"
 
-// shape is a kind of partition. cut reports whether messages from one member to another are lost.
+// shape is a kind of network partition. cut reports whether the partition drops messages between the given members.
 type shape struct {
 	name string
 	cut  func(from, to raft.MemberID) bool
 }
 
-// partition cuts links in a random shape. All shapes have caused failures in real systems.
+// partition cuts links in a randomly chosen shape. Each of the shapes has caused failures in real systems.
 func (n *network) partition() {
 	s := pick(n.w, n.shapes())
 	cut := false
@@ -22,7 +22,7 @@ func (n *network) partition() {
 	n.w.trace(0, "partition: %s", s.name)
 }
 
-// leaveBehind cuts the link from the leader to a member for a few seconds. The member stays in its term, and may need a
+// leaveBehind cuts the link from the leader to h for a few seconds. The member stays in its term, and may need a
 // snapshot afterwards.
 func (n *network) leaveBehind(h *host) {
 	leader := n.w.leader()
@@ -36,8 +36,8 @@ func (n *network) leaveBehind(h *host) {
 	n.w.after(n.w.between(second, 5*second), func() { x.cut = false })
 }
 
-// forkLog cuts the leader off, and lets it and its successor append many entries. The old leader may then need a
-// snapshot that conflicts with its log.
+// forkLog isolates the leader, and makes both the old leader and its successor append many entries. The old leader may
+// then need a snapshot that conflicts with its log.
 func (n *network) forkLog() {
 	leader := n.w.leader()
 	if leader == nil {
@@ -50,10 +50,13 @@ func (n *network) forkLog() {
 	n.w.countFault("log forked")
 	n.w.writeBurst()
 	n.w.writeBurst()
-	n.w.injectAfter(100*millisecond, leader.crash) // or it would propose the same commands again at its successor
+	// Otherwise the old leader would propose its commands again to the new leader.
+	n.w.injectAfter(100*millisecond, leader.crash)
 	n.w.injectAfter(n.w.between(second, 2*second), n.w.writeBurst)
 }
 
+// shapes returns the possible partitions, for a randomly chosen member and a random split into two halves. A deaf
+// member receives nothing, and a mute member's messages are lost. In a bridge, one member is connected to both halves.
 func (n *network) shapes() []shape {
 	one := pick(n.w, n.w.hosts).id
 	half := map[raft.MemberID]bool{}
@@ -81,7 +84,8 @@ func (n *network) shapes() []shape {
 	return shapes
 }
 
-// neighbours reports whether two of n members are connected in a ring in which each member reaches a majority.
+// neighbours reports whether a and b are connected in a ring of n members, in which each member reaches a different
+// majority.
 func neighbours(n int, a, b raft.MemberID) bool {
 	apart := int(max(a, b) - min(a, b))
 	return min(apart, n-apart) <= (n/2+1)/2

@@ -1,6 +1,6 @@
 package sim
 
-// pause stops the process for up to a minute. Everything scheduled in that time happens afterwards.
+// pause freezes the host's process for up to a minute. Events that are due during the pause run when it ends.
 func (h *host) pause() {
 	h.w.countFault("process paused")
 	length := h.w.between(100*millisecond, 20*second)
@@ -26,7 +26,7 @@ func (h *host) resume() {
 	}
 }
 
-// slowDisk makes the disk slow for a while; a single operation may hang for up to 30 seconds.
+// slowDisk slows down the host's disk for a while. A single operation may hang for up to 30 seconds.
 func (h *host) slowDisk() {
 	h.w.countFault("disk slow")
 	h.diskDelay = h.w.between(5*millisecond, second)
@@ -49,27 +49,27 @@ func (h *host) slowProcess() {
 	}))
 }
 
-// kill ends the process. Its writes stay with the operating system, and none is lost.
+// kill ends the process without a power loss, so even its unsynced writes survive.
 func (h *host) kill() {
 	h.killed = true
 	h.crash()
 }
 
-// killOrCrash ends the process by a kill or a power loss.
+// killOrCrash ends the process with either a kill or a power loss, chosen at random.
 func (h *host) killOrCrash() {
 	h.killed = h.w.rng.IntN(2) == 0
 	h.crash()
 }
 
-// clock is the difference between a host's clock and the virtual time.
+// clock describes how a host's clock deviates from virtual time.
 type clock struct {
-	// percent is the length of its ticks, in percent of the normal one; 0 stands for 100.
+	// percent is the length of a tick as a percentage of the normal length. 0 means 100.
 	percent int64
-	// frozen is the time until which there are no ticks. Everything else goes on.
+	// frozen is the time until which the host receives no ticks. All other events continue.
 	frozen int64
 }
 
-// disturbClock makes the clock of a host drift, stop or jump ahead.
+// disturbClock makes the host's clock drift, stop or jump ahead.
 func (h *host) disturbClock() {
 	w := h.w
 	switch w.rng.IntN(3) {
@@ -87,10 +87,12 @@ func (h *host) disturbClock() {
 	}
 }
 
+// tick advances the host's replica by one tick, and schedules the next tick.
 func (h *host) tick() {
 	h.stepWatchers()
 	if h.w.now >= h.clock.frozen {
-		// No round trips are measured here. A slow process reports up to six ticks, so that leaders yield in any state.
+		// The simulator does not measure round trips. Instead, a slow process reports a delay of up to six ticks, so
+		// that slow leaders hand over leadership in all kinds of states.
 		h.replica.ReportDelay(int(h.lag / (10 * millisecond)))
 		h.replica.Tick()
 		h.pump()

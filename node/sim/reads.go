@@ -8,7 +8,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// readKey reads a key from the host's own store.
+// readKey reads a key from the host's own store. Clients write each "own-" key only once, so it returns an error if
+// such a key has several versions without having been retried.
 func (h *host) readKey(key string) (value string, revision int64, err error) {
 	res, err := h.store.Read(context.Background(), command.Txn{
 		Success: []command.Op{{Range: &command.RangeRequest{Key: []byte(key)}}},
@@ -29,8 +30,9 @@ func (h *host) readKey(key string) (value string, revision int64, err error) {
 	return string(found.Value), int64(found.ModRevision), nil
 }
 
-// readLocal reads from the host's own store. Within one process run a key never returns to an older revision. That the
-// store holds no uncommitted data is checked elsewhere (see stateChecker.checkStore).
+// readLocal reads a key from the host's own store, and checks that the key's revision never goes backwards within one
+// run of the process. ok is false if the read has crashed the process. stateChecker.checkStore separately checks that
+// the store holds no uncommitted data.
 func (h *host) readLocal(key string) (value string, ok bool) {
 	value, revision, err := h.readKey(key)
 	if h.stoppedBy(err) {
@@ -44,8 +46,8 @@ func (h *host) readLocal(key string) (value string, ok bool) {
 	return value, true
 }
 
-// readSerializable sends a serializable read to the member that answered the last request. It reads that request's key,
-// and the last write that this member acknowledged to this client.
+// readSerializable sometimes sends serializable reads to the member that answered the last request. It reads the given
+// key, and checks that the member returns the last write that it acknowledged to this client.
 func (c *client) readSerializable(key string) {
 	h := c.member
 	serves := h.up() && !h.diverged && c.w.now >= h.pausedUntil

@@ -15,14 +15,14 @@ import (
 
 var pebble = flag.Bool("sim.pebble", false, "use Pebble for the stores; a seed then does not always replay exactly")
 
-// TestMain lets the heap grow more than usual between collections: worlds are small and short, and garbage collection
-// took a third of the time.
+// TestMain makes garbage collection less frequent. Simulations are small and short-lived, and with the default setting
+// garbage collection takes a third of the time.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())
 }
 
-// runResult is the outcome of one run: its trace with a checksum, and its report.
+// runResult is the outcome of one run: its trace, the trace's checksum, its Result and its error.
 type runResult struct {
 	sum    string
 	lines  []string
@@ -43,7 +43,8 @@ func recordRun(seed uint64) runResult {
 	return t
 }
 
-// TestReplay: two runs of the same seed have the same trace, the same faults and the same answers.
+// TestReplay checks that the simulator is deterministic: two runs of the same seed must have the same trace, faults and
+// client history.
 func TestReplay(t *testing.T) {
 	t.Parallel()
 	powerLosses := 0
@@ -75,7 +76,7 @@ func firstDifference(a, b []string) string {
 	return fmt.Sprintf("%d lines, then %d", len(a), len(b))
 }
 
-// TestSimOnPebble runs a few seeds with Pebble as the engine of the stores, as in production.
+// TestSimOnPebble runs a few seeds with Pebble as the storage engine, as in production.
 func TestSimOnPebble(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= 6; seed++ {

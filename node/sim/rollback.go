@@ -7,11 +7,16 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// errRollbackUnknown is the error of a start on a rolled-back volume if no peer can detect the rollback.
+// This file simulates a member that restarts on an older copy of its volume, for example after a volume snapshot was
+// restored. Such a member has forgotten votes and acks, so it must refuse to start if a peer has seen a later state. An
+// incarnation is the increasing number that identifies one run of a member.
+
+// errRollbackUnknown aborts a start on a rolled-back volume when no reachable peer can detect the rollback.
 var errRollbackUnknown = errors.New("no reachable peer has seen a later state of this member")
 
-// peerRecord is what a member has learned about another one since its own process started. record is the
-// transport's. incarnation is the newest incarnation, which defines when a rollback must be detected.
+// peerRecord is what a process has learned about another member since it started. record is maintained by the
+// production code. incarnation is the newest incarnation seen, which the simulator tracks independently to decide
+// whether a rollback must be detected.
 type peerRecord struct {
 	record      transport.PeerRecord
 	incarnation raft.Incarnation
@@ -31,8 +36,9 @@ func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 	h.peers[from.Member], h.peerHistory[from.Member] = s, history
 }
 
-// checkWithPeers collects what the reachable peers have seen of this member.
-// reason is the error of the handshake; promised reports that a rollback must be detected.
+// checkWithPeers compares the member's disk state with what the reachable peers have seen. reason is the rollback error
+// that the handshake would return. promised reports whether a peer has seen a later incarnation, in which case
+// detection is guaranteed.
 func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason error) {
 	for _, p := range h.w.runningHosts() {
 		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) {
@@ -47,8 +53,8 @@ func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason e
 	return promised, reason
 }
 
-// checkRollback is the last step of a start. If a peer has seen a later state of this member, the volume is an older
-// copy. A volume that was not rolled back must never be rejected, whatever any member has ever seen.
+// checkRollback is the last step of a process start. It returns an error if the volume was rolled back. It fails the
+// run if a guaranteed detection is missed, or if any member's history would reject a volume that was not rolled back.
 func (h *host) checkRollback(restored raft.Restored) error {
 	held := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
 	promised, reason := h.checkWithPeers(held)
@@ -72,15 +78,15 @@ func (h *host) checkRollback(restored raft.Restored) error {
 	return nil
 }
 
-// saveVolume saves a copy of the volume now and then, while the process is down.
+// saveVolume occasionally saves a copy of the volume while the process is down, for a later rollBack.
 func (h *host) saveVolume() {
 	if !h.isStoreDamaged() && h.w.rng.IntN(4) == 0 {
 		h.olderVolume = &volume{h.disk.Clone(), h.crashBackends(h.w), h.backendName}
 	}
 }
 
-// rollBack restarts a member on an older copy of its volume. It must be rejected if a reachable peer has seen a later
-// state. If no peer has, nothing is promised, and the newer volume is put back.
+// rollBack restarts the member on an older copy of its volume. The start must be rejected if a reachable peer has seen
+// a later state. Otherwise there is no guarantee, so the simulator restores the newer volume.
 func (h *host) rollBack() {
 	w := h.w
 	if h.olderVolume == nil || h.diskFault.kind != "" || h.isStoreDamaged() || !w.canDestroy(h) {

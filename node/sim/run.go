@@ -8,16 +8,16 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// Result is what a run has recorded.
+// Result holds the statistics and the client history of one run.
 type Result struct {
 	Seed uint64
 	// Seconds is the length of the run in virtual time. Faults counts the faults that occurred, by name.
 	Seconds int64
 	Faults  map[string]int
-	// Reached counts how often each rule of Raft and each departure from the thesis has applied.
+	// Reached counts how often each Raft safety rule and each departure from the Raft thesis was exercised.
 	Reached map[string]int
-	// Events is the number of events, and NextDraw the next number of the random source: equal runs have equal
-	// values.
+	// Events is the number of scheduled events, and NextDraw is the next value of the random number generator.
+	// Identical runs have identical values.
 	Events   int64
 	NextDraw uint64
 	// History holds the clients' requests, ordered by client. Acked counts the acknowledged writes.
@@ -25,18 +25,19 @@ type Result struct {
 	Acked   int
 }
 
-// The lengths of a run in virtual time.
+// The durations of a run's phases, in virtual time.
 const (
 	chaosTime     = 60 * second
 	bootstrapTime = 60 * second
 	// healTime is the time in which the group must converge after all faults have ended.
 	healTime = 60 * second
-	// drainTime is the time in which every request must then be answered or given up.
+	// drainTime is the additional time in which every request must then complete or time out.
 	drainTime = 10 * second
 )
 
-// Run simulates one group: it bootstraps, runs the chaos phase and then converges. The error is the first violation.
-// report, if not nil, receives one line for every change of state.
+// Run simulates one cluster. It bootstraps the cluster, injects faults during the chaos phase, and then ends all faults
+// and waits for the cluster to converge. It returns the first violation as an error. If report is not nil, it receives
+// a trace line for every state change.
 func Run(seed uint64, plan FaultPlan, report func(string)) (Result, error) {
 	w := newWorld(seed, plan, report)
 	defer w.close()
@@ -58,7 +59,7 @@ func Run(seed uint64, plan FaultPlan, report func(string)) (Result, error) {
 	return w.report(clients), w.failed
 }
 
-// bootstrap bootstraps a cluster on the first host and grows it to its size, without faults.
+// bootstrap creates a cluster on the first host and grows it to the planned size, without faults.
 func (w *World) bootstrap() error {
 	w.noFaults = true
 	first := w.add()
@@ -86,7 +87,7 @@ func (w *World) bootstrap() error {
 	return w.failed
 }
 
-// grow adds the learners and promotes them, with one request a second. It reports whether all have become voters in
+// grow adds and promotes the learners, with one request per second. It reports whether all of them became voters in
 // time.
 func (w *World) grow(learners []raft.Member) bool {
 	requested := int64(-second)
@@ -111,8 +112,8 @@ func (w *World) grow(learners []raft.Member) bool {
 	})
 }
 
-// converge ends all faults and checks that the group recovers: one leader, a write that is acknowledged, every entry
-// applied on every member, equal states.
+// converge ends all faults and checks that the cluster recovers: it elects a leader, acknowledges a write, applies
+// every entry on every member, and ends up with equal stores.
 func (w *World) converge() {
 	w.heal()
 	w.trace(0, "all faults end")
@@ -135,14 +136,14 @@ func (w *World) converge() {
 	w.checkNothingPending()
 }
 
-// runUntilConverged repeats a write until it is acknowledged, and then waits for hasConverged. It returns false after
-// healTime.
+// runUntilConverged retries a write until it is acknowledged, and then waits for hasConverged. It returns false if that
+// takes longer than healTime.
 func (w *World) runUntilConverged() bool {
 	var last *replica.Proposal
 	written := false
 	return w.runUntil(w.now+healTime, func() bool {
 		if last == nil {
-			// Repeated after an error.
+			// After an error, last stays nil and the write is retried.
 			last, _ = w.propose(command.Command{Txn: command.Txn{Success: put("last", "word")}})
 			return false
 		}
@@ -172,8 +173,9 @@ func (w *World) checkNothingPending() {
 	w.checkImmediateAppend()
 }
 
-// checkImmediateAppend checks that the leader appends a proposal at once while nothing is in flight. It is skipped
-// while the leader still writes to its disk, or has not noticed yet that there is free space again.
+// checkImmediateAppend checks that an idle leader appends a proposal immediately instead of waiting to batch it. The
+// check is skipped if the leader is still writing to its disk, or has not yet noticed that disk space is available
+// again.
 func (w *World) checkImmediateAppend() {
 	l := w.leader()
 	if w.failed != nil || l == nil {
@@ -198,7 +200,7 @@ func (w *World) checkImmediateAppend() {
 	}
 }
 
-// pendingWork describes the first thing that is still pending.
+// pendingWork describes the first piece of unfinished work that it finds, or returns "" if there is none.
 func (w *World) pendingWork() string {
 	for _, h := range w.runningHosts() {
 		switch {
@@ -211,7 +213,7 @@ func (w *World) pendingWork() string {
 		}
 	}
 
-	if l := w.leader(); l != nil { // the operator's changes are not among the proposals
+	if l := w.leader(); l != nil { // PendingProposals does not include the operator's membership changes
 		if s := l.replica.Status(); s.Last != s.Applied {
 			return fmt.Sprintf("the leader has not applied entries %d to %d", s.Applied+1, s.Last)
 		}
@@ -257,7 +259,8 @@ func (w *World) heal() {
 	w.after(0, w.runOperatorLoop)
 }
 
-// runOperatorLoop runs the operator every second in the second phase.
+// runOperatorLoop runs every second during the recovery phase. It runs the operator, and makes members detect any
+// hidden damage.
 func (w *World) runOperatorLoop() {
 	w.runOperator()
 	w.exposeAlterations()

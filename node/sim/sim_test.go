@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// flags of the simulator: which seeds to run, or a single seed with its trace.
+// flags holds the command-line flags that select which seeds to run.
 type flags struct {
 	seeds     *int
 	firstSeed *uint64
@@ -38,7 +38,7 @@ var options = flags{
 	hours:     flag.Float64("sim.hours", 0, "run seeds for this many hours; replaces -sim.seeds"),
 }
 
-// TestSim runs new random seeds in parallel, one on each processor.
+// TestSim runs the simulator with random seeds, one simulation per CPU at a time.
 func TestSim(t *testing.T) {
 	t.Parallel()
 	if *options.seed != 0 {
@@ -103,7 +103,7 @@ type summary struct {
 	reached map[string]int
 }
 
-// next returns the next seed; false when the number of seeds or the time is used up.
+// next returns the next seed, or false once the requested number of seeds or the time limit is reached.
 func (s *summary) next() (seed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,12 +173,12 @@ func run(t *testing.T, seed uint64, onPebble bool, report func(string)) Result {
 	return r
 }
 
-// checkTimeout bounds the linearizability check of one key, which may otherwise not end. It normally takes
-// milliseconds, but half a minute has been measured at the lowest priority on a busy machine.
+// checkTimeout limits the linearizability check for one key, which could otherwise run forever. The check normally
+// takes milliseconds, but can take half a minute on a busy machine.
 const checkTimeout = 10 * time.Minute
 
-// linearizable checks the history of each key: some order of the known operations, and of any of the unknown ones,
-// must explain all answers.
+// linearizable checks the history of each key. There must be an order of all completed operations, plus any subset of
+// the operations with an unknown outcome, that explains all replies.
 func linearizable(r Result) error {
 	byKey := map[string][]porcupine.Operation{}
 	end := int64(1) << 62
@@ -197,7 +197,7 @@ func linearizable(r Result) error {
 	}
 
 	for key, ops := range byKey {
-		// An operation of unknown outcome ends after all others, so it needs a client of its own.
+		// An operation with an unknown outcome never returns, so it needs its own client ID.
 		for i := range ops {
 			if ops[i].Return == end {
 				ops[i].ClientId = 1000 + i
@@ -228,7 +228,7 @@ func printHistory(ops []porcupine.Operation) {
 	}
 }
 
-// register models one key; its value is "" while it does not exist.
+// register returns the sequential model of one key. The value "" means that the key does not exist.
 func register() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
@@ -239,7 +239,7 @@ func register() porcupine.Model {
 				return op.Value == state, state
 			case op.Kind == Put:
 				return true, op.Value
-			case op.Unknown: // a compare-and-swap of unknown outcome
+			case op.Unknown: // a compare-and-swap with an unknown outcome
 				if state == op.Expected {
 					return true, op.Value
 				}

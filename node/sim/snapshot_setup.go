@@ -17,11 +17,11 @@ const (
 	resumeTimeout = 20 * time.Second
 	// maxKeptSnapshots is how many interrupted snapshots a sender keeps.
 	maxKeptSnapshots = 2
-	// snapshotRate is the rate of all snapshots that leave a member, in bytes a second.
+	// snapshotRate limits the total rate at which a member sends snapshots, in bytes per second.
 	snapshotRate = 64 << 10
 )
 
-// openTransfers lets a process send and receive snapshots with the production code.
+// openTransfers creates the process's production snapshot sender and receiver, driven by virtual time.
 func (h *host) openTransfers() {
 	w := h.w
 	now := func() time.Time { return time.UnixMicro(w.now) }
@@ -59,12 +59,13 @@ func (h *host) openTransfers() {
 	}, all)
 }
 
-// sent counts the snapshot chunks that a process has sent.
+// sent counts the snapshot bytes that a process has sent since its first chunk.
 type sent struct {
 	since, bytes int64
 }
 
-// checkRate checks that a chunk does not leave before the rate allows it. The throttle may run 50 ms ahead.
+// checkRate fails the run if a chunk that is sent at the time due would exceed snapshotRate. The throttle may run up to
+// 50 ms ahead.
 func (h *host) checkRate(due int64, size int) {
 	if h.sent.since == 0 {
 		h.sent.since = due

@@ -12,18 +12,18 @@ import (
 	"raftsman.dev/node/replication/snapshot"
 )
 
-// snapshotTransfer is one connection over which a snapshot, or its remaining part, is transferred. The production code
-// decides what is sent and received; the world delivers the chunks one by one until the connection breaks or a process
-// ends.
+// snapshotTransfer simulates one connection over which a snapshot, or the rest of an interrupted snapshot, is sent. The
+// production code writes the whole stream into a buffer and reads it on the other side. The simulator delivers the
+// chunks one at a time, until the transfer completes, the connection breaks or one of the processes exits.
 type snapshotTransfer struct {
 	from, to       *host
 	fromRun, toRun int
-	requests       int // number of requests by the sender's replica; each gets an answer
+	requests       int // how often the sender's replica has requested this snapshot; each request gets a result
 	wire           bytes.Buffer
 	sender         *snapshot.Sender
 	out            *snapshot.Outgoing
 	in             *snapshot.Incoming
-	departures     []int64 // when the sender's throttle lets each chunk leave
+	departures     []int64 // for each chunk, the time at which the sender's throttle releases it
 	corrupted      bool    // the next chunk was corrupted
 	resumed        bool
 	installing     bool
@@ -78,12 +78,12 @@ func (s *snapshotTransfer) injectFault() {
 	})
 }
 
-// isConnected reports whether both processes still run and reach each other.
+// isConnected reports whether both processes are still running and can reach each other.
 func (s *snapshotTransfer) isConnected() bool {
 	return !s.broken && s.senderRuns() && s.receiverRuns() && s.from.w.net.connects(s.from, s.to)
 }
 
-// senderRuns and receiverRuns report whether the process that began the transfer still runs, on either side.
+// senderRuns and receiverRuns report whether the respective process has kept running since the transfer began.
 func (s *snapshotTransfer) senderRuns() bool   { return s.from.runID == s.fromRun && s.from.up() }
 func (s *snapshotTransfer) receiverRuns() bool { return s.to.runID == s.toRun && s.to.up() }
 
@@ -102,8 +102,8 @@ func (s *snapshotTransfer) open() {
 	s.deliverChunk()
 }
 
-// connect lets the receiver report which chunks it holds, and the sender resume that snapshot or begin another one. It
-// returns false if the receiver is busy, or if one of the processes has stopped.
+// connect performs the opening exchange. The receiver reports which chunks it already has, and the sender resumes that
+// snapshot or starts a new one. It returns false if the receiver is busy or one of the processes has crashed.
 func (s *snapshotTransfer) connect() bool {
 	var hello bytes.Buffer
 	held, err := s.to.receiver.Acquire(&hello)
@@ -154,7 +154,7 @@ func (s *snapshotTransfer) writeChunks(hello io.Reader) error {
 	})
 }
 
-// deliverChunk delivers one chunk, when the sender's throttle lets it leave.
+// deliverChunk delivers one chunk, and schedules the next one for the time at which the sender's throttle releases it.
 func (s *snapshotTransfer) deliverChunk() {
 	w := s.from.w
 	if !s.isConnected() {
@@ -171,8 +171,9 @@ func (s *snapshotTransfer) deliverChunk() {
 		w.countFault("snapshot rejected: a chunk was corrupted")
 		s.fail(err)
 	case s.to.isTooOld(err):
-		// A real member is refused in the next handshake. Here each attempt would book a whole snapshot with the
-		// sender's throttle, and delay the snapshots to other members by minutes.
+		// A real member with an outdated release is rejected in the next handshake. Here, every retry would charge a
+		// whole snapshot to the sender's throttle and delay snapshots to other members by minutes, so upgrade the
+		// receiver now.
 		s.fail(err)
 		s.to.restartAs(true)
 	case err != nil || s.corrupted:
@@ -204,10 +205,10 @@ func (s *snapshotTransfer) corruptChunk() {
 	}
 }
 
-// errBroken is how both ends see a connection that is lost.
+// errBroken returns the error that both ends see when the connection is lost.
 func errBroken() error { return fmt.Errorf("connection lost: %w", snapshot.ErrInterrupted) }
 
-// fail ends the transfer without a result. After a lost connection both sides keep what they have, to resume it.
+// fail aborts the transfer. After a lost connection, both sides keep their state so that the snapshot can be resumed.
 func (s *snapshotTransfer) fail(reason error) {
 	if s.receiverRuns() && s.to.incoming == s {
 		s.to.incoming = nil
@@ -219,8 +220,8 @@ func (s *snapshotTransfer) fail(reason error) {
 	s.finish(reason)
 }
 
-// finish ends the sender's part, as Dispatcher.Send does. err is nil if the snapshot was installed. The outcome is
-// reported once per request of the sender's replica.
+// finish completes the sender's side, as Dispatcher.Send does. err is nil if the snapshot was installed. The result is
+// reported once for each request from the sender's replica.
 func (s *snapshotTransfer) finish(err error) {
 	var at raft.Position
 	if s.out != nil {
@@ -247,7 +248,7 @@ func (s *snapshotTransfer) finish(err error) {
 	})
 }
 
-// install makes the complete snapshot durable, offers it to the receiver's core and waits for the answer.
+// install makes the complete snapshot durable, passes it to the receiver's replica, and waits for the result.
 func (s *snapshotTransfer) install() {
 	s.installing = true
 	err := s.in.Finish()
@@ -277,6 +278,7 @@ func (s *snapshotTransfer) install() {
 	s.await(done)
 }
 
+// await polls for the result of the installation, and then completes the transfer on both sides.
 func (s *snapshotTransfer) await(done chan error) {
 	if !s.receiverRuns() {
 		s.fail(errBroken())

@@ -5,14 +5,14 @@ import (
 	"syscall"
 )
 
-// Limits of free disk space, in bytes. Below lowBytes space is low, below outBytes it is used up. A member has such
-// limits on a volume with segments of this size.
+// Free space thresholds, in bytes. A disk is low on space below lowBytes, and out of space below outBytes. A real
+// member would use the same thresholds with log segments of this size.
 const (
 	lowBytes = 4 * segmentBytes
 	outBytes = 2 * segmentBytes
 )
 
-// fillDisk leaves little free space on a host's disk, or none.
+// fillDisk shrinks the host's disk so that little or no free space remains.
 func (h *host) fillDisk() {
 	h.disk.SetSize(1 << 40)
 	free, size, err := h.disk.Free("data")
@@ -44,15 +44,15 @@ func (h *host) measureSpace() {
 	h.pump()
 }
 
-// reserveLog prepares the log for the next write, as a member does after each write.
+// reserveLog prepares the log's disk space for the next write, as a real member does after each write.
 func (h *host) reserveLog() {
 	if !h.stoppedBy(h.storage.Reserve()) {
 		h.checkSpace()
 	}
 }
 
-// checkSpace notes whether the log has found no space. It loses nothing then and retries. On a disk that is not full
-// that is an error.
+// checkSpace records whether the log has run out of space, in which case it keeps its data and retries. The run fails
+// if this happens on a disk that is not full.
 func (h *host) checkSpace() {
 	full := h.storage.Space.NeedsRetry()
 	switch {
@@ -64,10 +64,11 @@ func (h *host) checkSpace() {
 	h.logFull = full
 }
 
-// maxUnflushed is the number of applier runs after which the memory tables are full, while the store waits for space.
+// maxUnflushed is the number of applier runs after which the simulated memtables are full, while the store cannot
+// flush.
 const maxUnflushed = 32
 
-// storeWaits reports whether err says that a flush found no space on a disk that is full. The store waits and
+// storeWaits reports whether err comes from a flush that failed because the disk is full. The store then waits and
 // retries, as in node/store/engine/lsm/enospc.go.
 func (h *host) storeWaits(err error) bool {
 	if !errors.Is(err, syscall.ENOSPC) || !h.diskFault.flushFails {
@@ -89,7 +90,8 @@ func (h *host) flushed() {
 	h.waitsForSpace, h.unflushed = false, 0
 }
 
-// applierWaits reports whether the memory tables are full. Then nothing is applied until there is space.
+// applierWaits reports whether the memtables are full, in which case nothing is applied until disk space is available
+// again.
 func (h *host) applierWaits() bool {
 	if !h.waitsForSpace {
 		return false

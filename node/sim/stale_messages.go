@@ -7,9 +7,11 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// receive passes a message to the core. A message addressed to an earlier incarnation of this member must change nothing,
-// since it answers a request that this incarnation did not send. If it also announces a new incarnation of its sender (newIncarnation), it
-// may change the state.
+// receive passes a message to the host's replica, and checks that stale messages are ignored.
+//
+// An incarnation identifies one run of a member. A message that is addressed to an earlier incarnation answers a
+// request that this run never sent, so it must not change the member's state. The exception is a message that also
+// reveals a restart of its sender (newIncarnation), which resets the leader's progress for that sender.
 func (h *host) receive(m raft.Message, newIncarnation bool) {
 	err := replica.CheckMessage(&m, h.supported())
 	if h.isTooOld(err) {
@@ -37,7 +39,7 @@ func (h *host) receive(m raft.Message, newIncarnation bool) {
 	h.endStep()
 }
 
-// isSameState compares what a message can change immediately.
+// isSameState compares the parts of two statuses that a message can change immediately.
 func isSameState(a, b raft.Status) bool {
 	sameMatch := slices.EqualFunc(a.Progress, b.Progress, func(x, y raft.Progress) bool { return x.Match == y.Match })
 	return a.BasicStatus == b.BasicStatus && a.Vote == b.Vote && sameMatch

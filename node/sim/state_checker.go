@@ -6,18 +6,19 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// stateChecker checks every member after each of its steps: against the rules of Raft, and that all stores are equal.
+// stateChecker checks every member after each of its steps. It verifies that the member follows the Raft safety rules,
+// and that all stores are identical at the same index.
 type stateChecker struct {
 	w     *World
 	rules *rules.Checker
-	// stateHashes is the state of the store at each applied index, as first observed on any member.
+	// stateHashes holds the store checksum for each applied index, as first observed on any member.
 	stateHashes map[uint64]observedHash
-	// acked are the acknowledged writes: keys that are written once, with their values.
+	// acked holds the write-once keys whose write was acknowledged, with their values.
 	acked map[string]string
-	// rejected and unanswered are the other keys that are written once: those whose write has certainly failed, and
-	// those whose write has an unknown outcome.
+	// rejected holds the write-once keys whose write definitely failed, and unanswered holds those whose write has an
+	// unknown outcome.
 	rejected, unanswered []string
-	// repeated are the keys whose write a client has sent twice.
+	// repeated holds the keys whose write a client has retried.
 	repeated map[string]bool
 }
 
@@ -44,7 +45,7 @@ func newStateChecker(w *World) stateChecker {
 	}
 }
 
-// checkStart checks a member that has just started, with the content of its log.
+// checkStart checks a member that has just started. found is the content of its log.
 func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 	s := &h.checked
 	if err := c.checkRestored(h, found); err != nil {
@@ -56,7 +57,7 @@ func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 
 	before := s.log
 	s.log = durableLogOf(found)
-	s.log.proven, s.log.provenTerm = min(before.proven, s.log.end()), before.provenTerm // a start does not prove more
+	s.log.proven, s.log.provenTerm = min(before.proven, s.log.end()), before.provenTerm // a restart proves nothing new
 	if first := h.replica.BasicStatus().First; first != s.log.start+1 {
 		s.log = durableLog{start: first - 1} // the log was reset to the store's position
 	}
@@ -74,7 +75,8 @@ func (c *stateChecker) check(h *host) {
 	c.rules.Stepped(status)
 }
 
-// checkSent checks messages that leave a member. They may follow from a step that has not been checked yet.
+// checkSent checks messages that a member is sending. It first checks the member's state, because the messages may
+// result from a step that has not been checked yet.
 func (c *stateChecker) checkSent(h *host, msgs []raft.Message) {
 	c.check(h)
 	for _, m := range msgs {

@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// The sizes come from a real case, divided by 100: values of 100 KB on machines with 100 Mbit/s.
+// These sizes are a real case divided by 100: values of 100 KB, on machines with 100 Mbit/s links.
 const (
 	loadValueBytes = 1000
 	machineRate    = 125_000
@@ -60,7 +60,8 @@ func (l *steadyLoad) write() {
 	})
 }
 
-// servesAll runs the world for three seconds, and reports whether all writes of the first two were served.
+// servesAll runs the simulation for three seconds, and reports whether all writes from the first two seconds were
+// served.
 func (l *steadyLoad) servesAll() bool {
 	from := l.w.now
 	l.w.runUntil(from+3*second, nil)
@@ -69,7 +70,7 @@ func (l *steadyLoad) servesAll() bool {
 	})
 }
 
-// disturbances begin and end by themselves.
+// disturbances holds temporary faults, by name. Each of them ends by itself.
 var disturbances = map[string]func(w *World, leader *host, load *steadyLoad){
 	"a burst": func(w *World, _ *host, load *steadyLoad) {
 		for range w.between(100, 400) {
@@ -101,9 +102,9 @@ var disturbances = map[string]func(w *World, leader *host, load *steadyLoad){
 	},
 }
 
-// TestSimSteadyLoadIsServedAgain: a load through a follower takes up to 60 % of the leader's bandwidth. After a
-// disturbance the cluster must work off its backlog, which it cannot if being late causes more work (a metastable
-// failure: Bronson et al., HotOS 2021).
+// TestSimSteadyLoadIsServedAgain sends a steady load through a follower, which uses up to 60% of the leader's
+// bandwidth, and then disturbs the cluster. The cluster must work off its backlog while the load continues. It could
+// not do that if delays caused extra work, which is known as a metastable failure (Bronson et al., HotOS 2021).
 func TestSimSteadyLoadIsServedAgain(t *testing.T) {
 	t.Parallel()
 	for _, name := range slices.Sorted(maps.Keys(disturbances)) {

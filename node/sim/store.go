@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// openStorage opens log and store with the production code, which replaces a damaged store.
+// openStorage opens the host's log and store with the production code, which replaces a damaged store with an empty
+// one.
 func (h *host) openStorage() (raft.Restored, error) {
 	disk, restored, err := storage.Open(storage.Config{
 		Dir:          h.dir,
@@ -73,7 +74,8 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 	return store, nil
 }
 
-// quarantined checks that a store which was set aside was damaged or altered.
+// quarantined is called when the production code moves a store aside as damaged. It fails the run unless the simulator
+// has really corrupted or altered that store.
 func (h *host) quarantined(reason error) {
 	switch {
 	case h.alteration.recorded:
@@ -87,11 +89,11 @@ func (h *host) quarantined(reason error) {
 	h.w.trace(h.id, "quarantines its store: %v", reason)
 	h.storeCorrupt = false
 	h.alteration.recorded = false
-	h.backendName = "" // also where no new store has been placed yet
+	h.backendName = "" // forget the old backend even if no new store is created
 	h.endAlteration()
 }
 
-// deleteReplacedStore deletes a quarantined store that another one has replaced.
+// deleteReplacedStore deletes a quarantined store once the new store has been rebuilt.
 func (h *host) deleteReplacedStore() {
 	if !h.storage.Recovered(h.replica.Applied(), h.replica.BasicStatus().Rebuilding) {
 		return
@@ -103,8 +105,8 @@ func (h *host) deleteReplacedStore() {
 	})
 }
 
-// storeFailed ends a running member that has detected damage in its store, after the production code has recorded the
-// damage.
+// storeFailed handles damage that a running member has detected in its store. It records the damage with the production
+// code, and then kills the process.
 func (h *host) storeFailed(err error) {
 	if h.damageDetected || !h.up() {
 		return
@@ -126,7 +128,8 @@ func (h *host) storeFailed(err error) {
 	h.killSoon()
 }
 
-// stopOnError ends the process after an error in the middle of the applier's work.
+// stopOnError ends the process after an error that occurs while the applier is running. The run fails unless a
+// simulated fault explains the error.
 func (h *host) stopOnError(err error) {
 	if err == nil {
 		return
@@ -139,13 +142,13 @@ func (h *host) stopOnError(err error) {
 	h.w.fail("member %d: %w", h.id, err)
 }
 
-// killSoon kills the process as soon as its present step is over. What it still does has no effect.
+// killSoon kills the process as soon as the current event is over. Any side effects until then are dropped.
 func (h *host) killSoon() {
 	h.stopped, h.killed = true, true
 	h.w.after(0, h.inThisRun(h.crash))
 }
 
-// coveredByStore returns the position that the intact store of a stopped host covers.
+// coveredByStore returns the log position up to which a stopped host's intact store has applied entries.
 func (h *host) coveredByStore() (raft.LogStart, error) {
 	store, err := kv.Open("store", h.backend().crash(h.w).options(h.w.plan.Pebble))
 	if err != nil {
@@ -155,9 +158,9 @@ func (h *host) coveredByStore() (raft.LogStart, error) {
 	return start, errors.Join(err, store.Close())
 }
 
-// corruptStore corrupts the store on a host's disk: rows, or the record of the current generation. Damaged rows are
-// detected when they are read. A damaged generation record is detected at the next start, so the host restarts at
-// once: then it is known which data must be rebuilt.
+// corruptStore corrupts either rows in the host's store, or the record that identifies the store's current generation.
+// Damaged rows are detected only when they are read. A damaged generation record is detected at the next start, so the
+// process is stopped first, and the simulator knows from then on that this store must be rebuilt.
 func (h *host) corruptStore() {
 	w := h.w
 	inRecord := w.rng.IntN(2) == 0
@@ -187,8 +190,8 @@ func (h *host) corruptStore() {
 	w.trace(h.id, "damaged: %s", kind)
 }
 
-// isLogComplete reports whether a host's log is complete without its store. If the store covers damage in the log,
-// damage to the store would make it matter.
+// isLogComplete reports whether the host's log opens without lost entries even if the store is empty. Otherwise the
+// store is hiding damage in the log, which corrupting the store would expose.
 func (h *host) isLogComplete() bool {
 	log, found, err := h.openLog(h.disk.Clone(), raft.LogStart{})
 	if err != nil {
@@ -219,7 +222,7 @@ func lostEntries(found raft.Restored) []raft.Position {
 	return lost
 }
 
-// checkStore checks the invariants of the store's rows, unless its reads could meet a fault.
+// checkStore checks the invariants of the store's rows, unless a fault could make the reads fail.
 func (h *host) checkStore() {
 	if h.storeCorrupt || h.diskFault.kind != "" {
 		return

@@ -10,12 +10,13 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
-// volume is the disk of a host. Each store directory contains a file with the name of the store's backend, so that
-// directories can be renamed and removed, and a power loss may undo that.
+// volume is a host's persistent storage. A store's data lives outside the simulated file system, in a backend. Each
+// store directory contains only a file with the name of its backend. The production code can therefore rename and
+// remove store directories as usual, and a power loss can undo those operations.
 type volume struct {
 	disk     *vfstest.Mem
 	backends map[string]backend
-	// backendName names the backend in use, or the last one.
+	// backendName is the name of the backend that is in use, or that was used last.
 	backendName string
 }
 
@@ -24,7 +25,8 @@ const (
 	backendFile = "backend"
 )
 
-// openBackend finds the storage backend of the store directory. If there is no store, it creates a new one.
+// openBackend selects the backend that the store directory refers to. If there is no store directory, it creates one
+// with a new backend.
 func (h *host) openBackend() error {
 	name, err := vfs.ReadFile(h.faulty, storeDir+"/"+backendFile, 32)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -42,7 +44,7 @@ func (h *host) openBackend() error {
 	return nil
 }
 
-// createStoreDir creates the directory of a store, with the name of its backend.
+// createStoreDir creates the store directory, with the file that holds its backend's name.
 func (h *host) createStoreDir(backendName []byte) error {
 	if err := errors.Join(h.faulty.MkdirAll(storeDir), h.faulty.SyncDir("data")); err != nil {
 		return err
@@ -50,7 +52,8 @@ func (h *host) createStoreDir(backendName []byte) error {
 	return vfs.WriteFile(h.faulty, storeDir, backendFile, backendName)
 }
 
-// backend returns the current storage backend, or the last one. If there is none, its faults and damage affect nothing.
+// backend returns the current or most recent backend. If there is none, it returns a throwaway backend, so that
+// injected faults have no effect.
 func (v *volume) backend() backend {
 	if b, ok := v.backends[v.backendName]; ok {
 		return b
@@ -58,7 +61,8 @@ func (v *volume) backend() backend {
 	return newBackend()
 }
 
-// crashBackends returns the backends as they are found after a power loss at this moment. Only one store is ever open.
+// crashBackends returns the backends as they would be after a power loss at this moment. Only the current backend can
+// have unsynced data, because only one store is open at a time.
 func (v *volume) crashBackends(w *World) map[string]backend {
 	found := maps.Clone(v.backends)
 	if b, ok := found[v.backendName]; ok {

@@ -2,8 +2,8 @@ package sim
 
 import "raftsman.dev/node/raft"
 
-// injectTargetedFault injects faults at the most critical moments, which random faults seldom hit: when a member has
-// just voted or started a campaign, when a membership has just become joint, and during a leadership transfer.
+// injectTargetedFault injects faults at critical moments that random faults seldom hit: right after a member has voted
+// or started a campaign, right after a membership has become joint, and during a leadership transfer.
 func (h *host) injectTargetedFault(e raft.Event) {
 	rate := h.w.plan.TargetedFault
 	switch e := e.(type) {
@@ -18,8 +18,8 @@ func (h *host) injectTargetedFault(e raft.Event) {
 	}
 }
 
-// injectJointFault injects a fault during a joint change: before its entry is sent, before it is committed, or before
-// the joint membership ends.
+// injectJointFault injects a random fault during a joint membership change. Depending on timing, the fault hits before
+// the joint entry is sent, before it is committed, or before the final membership is committed.
 func (w *World) injectJointFault(m raft.Membership) {
 	switch w.rng.IntN(4) {
 	case 0:
@@ -41,7 +41,7 @@ func (w *World) injectJointFault(m raft.Membership) {
 	}
 }
 
-// injectTransferFault crashes or pauses the old leader of a transfer or its target.
+// injectTransferFault crashes or pauses either the old leader or the target of a leadership transfer.
 func (h *host) injectTransferFault(e raft.TransferStarted) {
 	end := pick(h.w, []*host{h, h.w.host(e.To)})
 	if !end.up() {
@@ -55,8 +55,8 @@ func (h *host) injectTransferFault(e raft.TransferStarted) {
 	}
 }
 
-// injectReadIndexFault may pause a leader in the middle of a ReadIndex: after it has sent the heartbeats that confirm
-// its leadership, or when it answers a follower.
+// injectReadIndexFault may pause a leader in the middle of a ReadIndex request, either after it has sent the heartbeats
+// that confirm its leadership, or as it replies to a follower.
 func (h *host) injectReadIndexFault(msgs []raft.Message) {
 	if h.w.noFaults || !h.w.chance(h.w.plan.PauseInRead) {
 		return

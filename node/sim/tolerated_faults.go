@@ -6,11 +6,16 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// voters are the voters of a membership, in two halves while it is joint. Otherwise the second half is empty.
+// This file defines how much damage the cluster must survive. Before the simulator destroys a member's data, log
+// entries or store, it checks here that enough intact copies remain on other voters. Without these limits, a run could
+// fail merely because the data no longer exists anywhere.
+
+// voters holds the voting hosts of a membership. A joint membership has two halves, the new and the old voters.
+// Otherwise the second half is empty.
 type voters [2][]*host
 
-// voters returns the voters of the current membership. They are certain if the leader of the newest term has committed
-// that membership.
+// voters returns the voters of the current leader's membership. certain reports whether that leader has the newest term
+// and has committed the membership.
 func (w *World) voters() (v voters, certain bool) {
 	l := w.leader()
 	if l == nil {
@@ -57,20 +62,20 @@ func (v voters) majority(meets func(*host) bool) bool {
 	return true
 }
 
-// canDestroy reports whether the data of a host may be destroyed: each half of the current membership keeps a majority
-// of intact copies, and this copy is not the only source for something that other members lost.
+// canDestroy reports whether h's data may be destroyed. Each half of the current membership must keep a majority of
+// intact copies, and h must not be the only source for data that other members have lost.
 func (w *World) canDestroy(h *host) bool {
 	v, certain := w.voters()
 	if !certain || (h == w.leader() && w.rng.IntN(4) > 0) {
 		return false
 	}
 	was := h.diskFault.dataLost
-	h.diskFault.dataLost = true // as if it were destroyed
+	h.diskFault.dataLost = true // evaluate the conditions as if the data were already destroyed
 	defer func() { h.diskFault.dataLost = was }()
 	return v.majority(func(x *host) bool { return !x.losesData() }) && v.canRepairLogs() && v.canRebuildStores()
 }
 
-// canLoseEntries reports whether a host may lose the content of these entries: each is still intact on another member.
+// canLoseEntries reports whether h may lose the content of the given entries without making any repair impossible.
 func (w *World) canLoseEntries(h *host, lost []raft.Position) bool {
 	v, certain := w.voters()
 	if !certain {
@@ -84,9 +89,9 @@ func (w *World) canLoseEntries(h *host, lost []raft.Position) bool {
 	return v.canRepairLogs() && v.canRepairLog(h) && v.canRebuildStores()
 }
 
-// canDamageStore reports whether a host's store may be damaged. If the damage is not detected at once, the log may
-// later drop entries that a rebuilt store needs. Such a store therefore counts as a destroyed copy. It must not be the
-// only source of an entry that another member has lost.
+// canDamageStore reports whether h's store may be damaged. atOnce specifies whether the damage will be detected
+// immediately. If it will not, the log may be compacted past entries that the rebuilt store needs, so the store counts
+// as a destroyed copy. In either case, the store must not be the only source for an entry that another member has lost.
 func (w *World) canDamageStore(h *host, atOnce bool) bool {
 	v, certain := w.voters()
 	if !certain {
@@ -103,7 +108,7 @@ func (v voters) canRepairLogs() bool {
 	return !slices.ContainsFunc(v.all(), func(x *host) bool { return !x.losesData() && !v.canRepairLog(x) })
 }
 
-// canRepairLog reports whether each entry that a host lost is intact on a voter, or is not committed.
+// canRepairLog reports whether each entry that h has lost is either intact on some voter or can be discarded.
 func (v voters) canRepairLog(h *host) bool {
 	log := &h.checked.log
 	for i := log.nextLost(0); i != 0; i = log.nextLost(i) {
@@ -114,7 +119,7 @@ func (v voters) canRepairLog(h *host) bool {
 	return true
 }
 
-// holdIntact reports whether a voter holds an entry intact, or has a store that includes it.
+// holdIntact reports whether some voter has an intact copy of the entry, or an intact store that has applied it.
 func (v voters) holdIntact(i raft.Index, entry logEntry) bool {
 	return slices.ContainsFunc(v.all(), func(x *host) bool {
 		if x.losesData() || !x.joined {
@@ -129,8 +134,8 @@ func (v voters) holdIntact(i raft.Index, entry logEntry) bool {
 	})
 }
 
-// canDiscard reports whether a quorum does not have an entry: then it is not committed, and this quorum can elect a
-// leader without the members that have it.
+// canDiscard reports whether a quorum lacks the entry. In that case the entry is not committed, and the quorum can
+// elect a leader without the members that have it.
 func (v voters) canDiscard(i raft.Index, entry logEntry) bool {
 	return v.majority(func(x *host) bool {
 		return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, entry.term)
@@ -161,8 +166,8 @@ func (v voters) canRebuildStores() bool {
 	return true
 }
 
-// haveStateFor reports whether a voter's intact store covers the start of this host's log, or can reach it by applying
-// entries.
+// haveStateFor reports whether some voter can supply a snapshot for h. The voter's intact store must cover the start of
+// h's log, or be able to reach it by applying entries.
 func (v voters) haveStateFor(h *host) bool {
 	start := h.checked.log.start
 	term := h.w.checker.committedTerm(start)

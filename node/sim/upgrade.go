@@ -5,9 +5,10 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Every host begins with the previous release, and may be upgraded and rolled back at any moment, also while a command
-// that finalizes the upgrade is on its way. In a build with a single version the next one has the same rules, so only
-// the switch itself is tested. `make test-upgrade` runs the simulator in a build whose versions really differ.
+// This file simulates rolling upgrades. Every host begins on the previous release, and may be upgraded or rolled back
+// at any time, even while the command that finalizes the upgrade is in flight. In a build that supports only one
+// cluster version, the next version behaves identically, so only the switch itself is tested. `make test-upgrade` runs
+// the simulator in a build whose versions really differ.
 
 // nextVersion is the version to which hosts are upgraded.
 const nextVersion = max(version.Highest, version.First+1)
@@ -20,7 +21,8 @@ func (h *host) supported() version.Range {
 	return version.Range{Lowest: version.First, Highest: nextVersion - 1}
 }
 
-// changeRelease restarts a host with the other release. Upgrades are more frequent, so that some runs get to the end.
+// changeRelease restarts the host on the other release. Upgrades are more likely than rollbacks, so that some runs
+// complete the upgrade.
 func (h *host) changeRelease() {
 	w := h.w
 	switch {
@@ -43,7 +45,7 @@ func (h *host) restartAs(upgraded bool) {
 	h.restart()
 }
 
-// stepUpgrade changes the release of a host, or finalizes the upgrade once all members have the next one.
+// stepUpgrade changes a random host's release, or finalizes the upgrade once all members run the next release.
 func (w *World) stepUpgrade() {
 	change := command.VersionChange{Raise: true}
 	complete := w.leader() != nil && w.leader().upgraded
@@ -62,8 +64,8 @@ func (w *World) stepUpgrade() {
 	}
 }
 
-// isTooOld reports whether err is the refusal of a host that needs the next release. No host may refuse anything before
-// the upgrade is finalized.
+// isTooOld reports whether err is the expected error on a host that still runs the previous release after the upgrade
+// was finalized. Before finalization, such an error is never expected.
 func (h *host) isTooOld(err error) bool {
 	if h.upgraded || !h.w.finalizing || !version.IsUnsupported(err) {
 		return false
@@ -73,13 +75,13 @@ func (h *host) isTooOld(err error) bool {
 	return true
 }
 
-// completeUpgrade does what the errors of the hosts ask for. Before the upgrade is finalized, the cluster must recover
-// with the releases that it has.
+// completeUpgrade upgrades the remaining hosts if the upgrade was finalized, as their error messages ask a user to do.
+// Otherwise the cluster must recover with its current mix of releases.
 func (w *World) completeUpgrade() {
 	for _, h := range w.hosts {
 		if w.finalizing && !h.upgraded {
 			h.restartAs(true)
 		}
-		h.restart() // its last start may have been refused
+		h.restart() // the host's last start may have failed because its release was too old
 	}
 }

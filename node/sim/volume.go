@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
-// emptyVolume restarts a member with the same name on an empty volume. It must get a new ID; the old member is lost.
+// emptyVolume simulates a lost volume by starting a host with the same name on an empty disk. The new host must get a
+// new member ID, and the old member counts as lost.
 func (h *host) emptyVolume() {
 	w := h.w
 	if h.diskFault.kind != "" || len(w.hosts) >= maxHosts || !w.canDestroy(h) {
@@ -20,8 +21,7 @@ func (h *host) emptyVolume() {
 	w.addNamed(h.name)
 }
 
-// swapVolumes starts the processes of two members on each other's volumes. Both starts must fail and leave the
-// volumes unchanged.
+// swapVolumes starts two members on each other's volumes. Both starts must fail and leave the volumes unchanged.
 func (w *World) swapVolumes() {
 	a, b := pick(w, w.hosts), pick(w, w.hosts)
 	if a == b || a.name == b.name || a.diskFault.kind != "" || b.diskFault.kind != "" {

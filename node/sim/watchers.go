@@ -13,21 +13,23 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// watchers is the watch hub of a process, with clients that watch all keys. Every revision has an event, so each client
-// must receive consecutive revisions, and the same events as every other client of any member.
+// watchers holds a process's watch hub, and simulated clients that watch all keys. Every revision has at least one
+// event, so each client must receive consecutive revisions. It must also receive the same events as every other client
+// on any member.
 type watchers struct {
 	hub     *watch.Hub
-	rng     *rand.Rand // not the world's: watchers do not change which faults a seed has
+	rng     *rand.Rand // separate from World.rng, so that watchers do not change a seed's faults
 	clients [3]watchClient
 }
 
-// watchClient is a stream with at most one watcher.
+// watchClient is a watch stream with at most one watcher.
 type watchClient struct {
 	stream *watch.Stream
-	next   kv.Revision // 0 without a watcher
+	next   kv.Revision // the next expected revision, or 0 if there is no watcher
 }
 
-// openWatchers creates a hub whose ring and queues hold a few events, so that watchers fall behind and read history.
+// openWatchers creates a hub whose buffers hold only a few events, so that watchers fall behind and must read from the
+// store's history.
 func (h *host) openWatchers() {
 	rng := rand.New(rand.NewPCG(h.w.seed, uint64(h.w.now)))
 	hub := watch.NewStepped(watch.Options{
@@ -51,8 +53,8 @@ func (h *host) closeWatchers() {
 	}
 }
 
-// stepWatchers runs one iteration of the hub, and lets a random client read. A store that may return errors or altered
-// rows has no watchers.
+// stepWatchers runs one iteration of the hub, and lets a random client read its events. Watching is disabled while the
+// store may return errors or altered rows.
 func (h *host) stepWatchers() {
 	if h.storeCorrupt || h.alteration.occurred || h.diskFault.kind != "" {
 		h.closeWatchers()
@@ -69,14 +71,14 @@ func (h *host) stepWatchers() {
 	h.failOnError("watch", h.readEvents(&all.clients[all.rng.IntN(len(all.clients))]))
 }
 
-// readEvents checks the queued responses of a client. A client without a watcher first creates one, at a revision that
-// may be compacted or in the future.
+// readEvents reads and checks the client's queued responses. If the client has no watcher, it first creates one at a
+// random revision, which may be compacted or in the future.
 func (h *host) readEvents(c *watchClient) error {
 	noWait, cancel := context.WithCancel(context.Background())
 	cancel()
 
 	if c.next == 0 {
-		c.next = max(2, h.store.Revision()+5-kv.Revision(h.watchers.rng.IntN(40))) // 1 is the empty store
+		c.next = max(2, h.store.Revision()+5-kv.Revision(h.watchers.rng.IntN(40))) // revision 1 is the empty store
 		if _, err := c.stream.Watch(noWait, watch.Request{End: []byte{0}, Start: c.next}); err != nil {
 			return err
 		}
@@ -124,7 +126,7 @@ func (w *World) checkEvents(c *watchClient, events []*watch.Event) error {
 	return nil
 }
 
-// checkWatchersCatchUp checks that all watchers reach the store's revision while it does not change.
+// checkWatchersCatchUp checks that all watchers reach the store's current revision while no writes occur.
 func (h *host) checkWatchersCatchUp() {
 	revision := h.store.Revision()
 	behind := func(c watchClient) bool { return c.next <= revision }

@@ -24,24 +24,25 @@ type event struct {
 	do func()
 }
 
-// World is one simulated group with its environment.
+// World is one simulated cluster: its hosts, its network, and the event queue that advances virtual time. All
+// randomness comes from the seed.
 type World struct {
 	seed       uint64
 	rng        *rand.Rand
 	plan       FaultPlan
 	now        int64
 	scheduled  int64
-	queue      []event // the next one is the last
-	noFaults   bool    // the second phase: no more faults
-	healed     bool    // the second phase has begun
+	queue      []event // sorted by descending time, so the next event is the last element
+	noFaults   bool    // no faults are injected, during bootstrap and in the recovery phase
+	healed     bool    // the recovery phase has begun
 	finalizing bool    // a command that raises the cluster version was proposed
 
-	hosts   []*host // all that were ever created; their members have the IDs 1, 2, 3 ...
+	hosts   []*host // all hosts ever created; hosts[i] has member ID i+1
 	net     network
 	checker stateChecker
 	// emit receives the lines of the trace; it may be nil.
 	emit func(string)
-	// Faults counts the faults that occurred, by name.
+	// Faults counts the faults and other notable events that occurred, by name. The tests use it to measure coverage.
 	Faults  map[string]int
 	leases  map[int64]*heldLease
 	watched map[kv.Revision][]byte // the encoded events that watchers have received
@@ -72,8 +73,8 @@ func (w *World) after(delay int64, do func()) {
 	w.queue = slices.Insert(w.queue, i, e)
 }
 
-// injectAfter schedules a fault. It is dropped if the chaos phase is over by then, since nothing would end the fault
-// later.
+// injectAfter schedules a fault. The fault is dropped if the chaos phase is over by then, because nothing would heal it
+// afterwards.
 func (w *World) injectAfter(delay int64, inject func()) {
 	w.after(delay, func() {
 		if !w.noFaults {
@@ -82,15 +83,16 @@ func (w *World) injectAfter(delay int64, inject func()) {
 	})
 }
 
-// strike schedules a fault within a time, with a probability of perMillion in a million.
+// strike schedules a fault at a random time within the next within microseconds, with a probability of perMillion in a
+// million.
 func (w *World) strike(perMillion int, within int64, inject func()) {
 	if !w.noFaults && w.chance(perMillion) {
 		w.injectAfter(w.between(0, within), inject)
 	}
 }
 
-// runUntil runs events until the given time, or until the condition holds. It returns false if the condition never
-// held.
+// runUntil processes events until the virtual time end, or until holds returns true. holds may be nil. It returns false
+// if the condition never held.
 func (w *World) runUntil(end int64, holds func() bool) bool {
 	for w.failed == nil && len(w.queue) > 0 {
 		next := len(w.queue) - 1
@@ -128,10 +130,10 @@ func (w *World) between(lo, hi int64) int64 { return lo + w.rng.Int64N(hi-lo+1) 
 // pick returns a random element of a list that is not empty.
 func pick[T any](w *World, from []T) T { return from[w.rng.IntN(len(from))] }
 
-// countFault counts a fault that has occurred.
+// countFault increments the coverage counter for a fault or other notable event.
 func (w *World) countFault(name string) { w.Faults[name]++ }
 
-// trace writes an aligned line for a change of state of a member, or of the world if the member is 0.
+// trace writes a trace line for the given member, or for the whole world if member is 0.
 func (w *World) trace(member raft.MemberID, format string, args ...any) {
 	if w.emit == nil {
 		return
