@@ -72,7 +72,7 @@ func (h *host) requestAssignment(c *contender) {
 	change := raft.Change{Assignments: []raft.Assignment{{ID: h.id, Assignee: c.id, Name: h.name}}}
 	for _, l := range w.runningHosts() {
 		if l.leads() {
-			w.change(l, nil, change, "membership change: claim")
+			w.change(l, nil, change, "membership change: assignment")
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 			"power lost before a write", "paused in an fsync",
 		} {
 			if n := w.Faults[name]; n > 0 {
-				t.Errorf("seed %d: fault %q occurs %d times after the chaos phase", seed, name, n)
+				t.Errorf("seed %d: fault %q occurred %d times after the chaos phase, want 0", seed, name, n)
 			}
 		}
 

@@ -119,7 +119,8 @@ func TestSimFalseReports(t *testing.T) {
 		for _, h := range w.hosts {
 			s := h.replica.BasicStatus()
 			if s.Term != term || s.Leader != leader.id || s.Role == raft.RolePreCandidate {
-				w.fail("member %d led term %d before the false reports%s", leader.id, term, w.describeHosts())
+				w.fail("want member %d to still lead term %d after the false reports; got%s",
+					leader.id, term, w.describeHosts())
 			}
 		}
 	})

@@ -54,10 +54,14 @@ func TestReplay(t *testing.T) {
 			t.Fatalf("seed %d: the traces differ: %s", seed, firstDifference(first.lines, second.lines))
 		}
 		if !maps.Equal(first.report.Faults, second.report.Faults) {
-			t.Fatalf("seed %d: faults %v, then %v", seed, first.report.Faults, second.report.Faults)
+			t.Fatalf("seed %d: faults of the second run = %v, want those of the first run: %v",
+				seed, second.report.Faults, first.report.Faults)
 		}
-		if !reflect.DeepEqual(first.report, second.report) || first.err != second.err {
-			t.Fatalf("seed %d: the clients' histories or the results differ: %s, then %s", seed, first.err, second.err)
+		if !reflect.DeepEqual(first.report, second.report) {
+			t.Fatalf("seed %d: the client histories or statistics of the two runs differ", seed)
+		}
+		if first.err != second.err {
+			t.Fatalf("seed %d: error of the second run = %s, want %s", seed, second.err, first.err)
 		}
 		powerLosses += first.report.Faults["crash"]
 	}

@@ -60,7 +60,8 @@ func (h *host) checkRollback(restored raft.Restored) error {
 	promised, reason := h.checkWithPeers(held)
 	switch {
 	case promised && reason == nil:
-		h.w.fail("member %d incarnation %d runs on a rolled-back volume although a peer has seen a later incarnation", h.id, h.incarnation)
+		h.w.fail("member %d incarnation %d runs on a rolled-back volume although a peer has seen a later incarnation",
+			h.id, h.incarnation)
 	case h.diskFault.rolledBack && reason != nil:
 		h.diskFault.damaged = true
 		return reason
@@ -70,8 +71,8 @@ func (h *host) checkRollback(restored raft.Restored) error {
 
 	for _, p := range h.w.hosts {
 		if err := p.peerHistory[h.id].CheckRollback(h.identity(), held); err != nil {
-			h.w.fail("member %d incarnation %d is reported as rolled back by member %d, but its volume is the newest: %w",
-				h.id, h.incarnation, p.id, err)
+			h.w.fail("member %d incarnation %d is reported as rolled back by member %d, "+
+				"but its volume is the newest: %w", h.id, h.incarnation, p.id, err)
 		}
 	}
 

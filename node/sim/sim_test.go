@@ -77,7 +77,7 @@ func TestPastBugs(t *testing.T) {
 
 	rows := regexp.MustCompile(`(?m)^\| \d{4}-\d\d-\d\d \| (\d+) \|`).FindAllStringSubmatch(string(text), -1)
 	if len(rows) == 0 {
-		t.Fatal("BUGS.md names no seed")
+		t.Fatal("found no seeds in BUGS.md, want at least one")
 	}
 
 	for _, row := range rows {

@@ -32,8 +32,8 @@ func (h *host) receive(m raft.Message, newIncarnation bool) {
 	h.w.checker.rules.Received(m)
 	h.replica.Receive([]raft.Message{m})
 	if stale && !isSameState(before, h.replica.Status()) {
-		h.w.fail("member %d incarnation %d accepts a %T of member %d that is addressed to incarnation %d: its state was %+v",
-			h.id, h.incarnation, m.Body, m.From, m.ToIncarnation, before)
+		h.w.fail("member %d incarnation %d accepts a %T of member %d that is addressed to incarnation %d: "+
+			"its state was %+v", h.id, h.incarnation, m.Body, m.From, m.ToIncarnation, before)
 	}
 
 	h.endStep()
