@@ -15,16 +15,16 @@ import (
 // Password is the password of all users of an AuthCluster.
 const Password = "the-password"
 
-// AuthCluster is a cluster with authentication enabled. It has the users root and u. u may read and write the keys
-// [a, c) through the role r.
+// AuthCluster is a cluster with authentication enabled. It has two users, "root" and "u". User "u" has the role "r",
+// which may read and write the keys in [a, c).
 type AuthCluster struct {
 	*Cluster
-	Auth pb.AuthClient   // at the first member
-	Root context.Context // carries a token of root
-	User context.Context // carries a token of u
+	Auth pb.AuthClient   // connected to the first member
+	Root context.Context // carries a token for "root"
+	User context.Context // carries a token for "u"
 }
 
-// StartAuthCluster is StartCluster for an AuthCluster.
+// StartAuthCluster is like StartCluster, but also creates the users and enables authentication.
 func StartAuthCluster(t testing.TB, change func(*node.Config), names ...string) *AuthCluster {
 	t.Helper()
 	cheapPasswords := func(cfg *node.Config) {
@@ -53,7 +53,7 @@ func StartAuthCluster(t testing.TB, change func(*node.Config), names ...string) 
 	return c
 }
 
-// Login returns a context that carries a new token of a user.
+// Login authenticates as user and returns a context that carries the new token.
 func (c *AuthCluster) Login(user string) context.Context {
 	c.t.Helper()
 	r, err := c.Auth.Authenticate(Context(c.t), &pb.AuthenticateRequest{Name: user, Password: Password})
@@ -61,14 +61,15 @@ func (c *AuthCluster) Login(user string) context.Context {
 	return metadata.AppendToOutgoingContext(Context(c.t), "token", r.Token)
 }
 
-// Manage restarts a member as the member of an operator, so that it accepts the operator's requests.
+// Manage restarts a member in operator-managed mode, so that it accepts the operator's requests.
 func (c *Cluster) Manage(name string) {
 	c.t.Helper()
 	c.RestartWith(name, func(cfg *node.Config) { cfg.Managed = true })
 }
 
-// SetAccess sends a member the operator's request that sets the users and enables or disables authentication. It
-// returns the errors of admin.Client.SetAccess. After a success the member's status must report the same access.
+// SetAccess sends the named member the operator request that sets the users and enables or disables authentication. It
+// returns the error from admin.Client.SetAccess. On success, it checks that the member's status reports the new
+// settings.
 func (c *Cluster) SetAccess(name string, enabled bool, users ...admin.User) error {
 	c.t.Helper()
 	request := admin.AccessRequest{

@@ -25,8 +25,8 @@ func (c *Cluster) AwaitReady(names ...string) {
 	})
 }
 
-// AwaitConnected waits until a member and all others are connected in both directions. Then the others have recorded
-// its incarnation.
+// AwaitConnected waits until the named member and all other members are connected in both directions. By then the other
+// members have recorded its current incarnation (run number).
 func (c *Cluster) AwaitConnected(name string) {
 	c.t.Helper()
 	m := c.Member(name)
@@ -48,7 +48,7 @@ func (c *Cluster) AwaitConnected(name string) {
 	})
 }
 
-// AwaitEqual waits until the stores of all members that run have the same state at the same index.
+// AwaitEqual waits until all running members have the same store hash at the same index.
 func (c *Cluster) AwaitEqual() {
 	c.t.Helper()
 	Eventually(c.t, "equal states", func() error {
@@ -67,7 +67,7 @@ func (c *Cluster) AwaitEqual() {
 	})
 }
 
-// AwaitKeyCount waits until a linearizable read at a member succeeds. It must find that many keys.
+// AwaitKeyCount waits until a linearizable read on the named member succeeds, and checks the total number of keys.
 func (c *Cluster) AwaitKeyCount(name string, want int64) {
 	c.t.Helper()
 	client := c.KV(name)
@@ -82,8 +82,8 @@ func (c *Cluster) AwaitKeyCount(name string, want int64) {
 	})
 }
 
-// AwaitSnapshots checks how many snapshots a member has installed. It waits, because the counter is updated after the
-// state.
+// AwaitSnapshots checks how many snapshots the named member has installed. It has to wait, because the counter is
+// updated slightly after the store.
 func (c *Cluster) AwaitSnapshots(name string, want uint64) {
 	c.t.Helper()
 	Eventually(c.t, "the count of snapshots", func() error {
@@ -98,7 +98,8 @@ func (c *Cluster) AwaitSnapshots(name string, want uint64) {
 	})
 }
 
-// AwaitFailure waits until a member fails, and returns the reason. The member still has to be stopped.
+// AwaitFailure waits until the member reports a fatal error, and returns that error. The member must still be stopped
+// afterwards.
 func AwaitFailure(t testing.TB, m *Member) error {
 	t.Helper()
 	select {
@@ -110,7 +111,7 @@ func AwaitFailure(t testing.TB, m *Member) error {
 	}
 }
 
-// CheckWrites puts the key prefix/NAME through every member that runs, and waits until all have the same state.
+// CheckWrites puts the key prefix/NAME through each running member, and waits until all members have the same state.
 func (c *Cluster) CheckWrites(prefix string) {
 	c.t.Helper()
 	for name := range c.members {
@@ -119,8 +120,8 @@ func (c *Cluster) CheckWrites(prefix string) {
 	c.AwaitEqual()
 }
 
-// CheckReportsCorrupt starts a stopped member as under an operator. Its status must be corrupt, with a problem that
-// contains the text. The member is stopped again, and keeps its Config.
+// CheckReportsCorrupt starts a stopped member in operator-managed mode, and checks that it reports the state "corrupt"
+// with a problem that contains text. It then stops the member and restores its Config.
 func (c *Cluster) CheckReportsCorrupt(name, text string) {
 	c.t.Helper()
 	original := c.Config(name)

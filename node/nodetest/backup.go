@@ -41,7 +41,7 @@ func NewRepository(t testing.TB) Repository {
 	return Repository{Repository: catalog.Repository{Store: store}, Dir: dir, t: t}
 }
 
-// NewBackupKeys returns a new pair of keys for Repository.Keys.
+// NewBackupKeys generates an encryption key pair for Repository.Keys.
 func NewBackupKeys(t testing.TB) format.Keys {
 	t.Helper()
 	identity, err := age.GenerateX25519Identity()
@@ -52,7 +52,8 @@ func NewBackupKeys(t testing.TB) format.Keys {
 	return format.Keys{Recipients: []string{identity.Recipient().String()}, IdentityFile: file}
 }
 
-// NewSigningKey returns the file of a new signing key, and keys with only its public key.
+// NewSigningKey generates a signing key. It returns the path of the private key file, and a Keys value that holds only
+// the public key.
 func NewSigningKey(t testing.TB) (file string, public format.Keys) {
 	t.Helper()
 	privatePEM, _, err := pki.NewSigningKey()
@@ -64,12 +65,12 @@ func NewSigningKey(t testing.TB) (file string, public format.Keys) {
 	return file, public
 }
 
-// BackupRequest returns a request for a backup with that name from the members that run, in plain text.
+// BackupRequest returns a request for a backup with the given name, taken from the running members without TLS.
 func (c *Cluster) BackupRequest(name string) backup.Request {
 	return backup.Request{Name: name, Source: c.BackupSource()}
 }
 
-// BackupSource returns the members that run as the source of a backup, in plain text.
+// BackupSource returns a backup source that connects to the running members without TLS.
 func (c *Cluster) BackupSource() *backup.ClusterSource {
 	source := &backup.ClusterSource{BytesPerSecond: 64 << 20}
 	for _, m := range c.members {
@@ -78,7 +79,7 @@ func (c *Cluster) BackupSource() *backup.ClusterSource {
 	return source
 }
 
-// RootBackupRequest is BackupRequest with the password of root.
+// RootBackupRequest is like BackupRequest, but authenticates as root.
 func (c *Cluster) RootBackupRequest(name string) backup.Request {
 	source := c.BackupSource()
 	source.User = "root"
@@ -94,7 +95,8 @@ func (r Repository) MustCreate(req backup.Request) format.Manifest {
 	return created.Manifest
 }
 
-// Files returns the paths of the objects in a directory of the repository's only cluster, such as "backups".
+// Files returns the paths of the objects in one directory of the repository, such as "backups". The repository must
+// hold only one cluster.
 func (r Repository) Files(dir string) []string {
 	r.t.Helper()
 	files, err := filepath.Glob(filepath.Join(r.Dir, "*", dir, "*"))
@@ -102,7 +104,7 @@ func (r Repository) Files(dir string) []string {
 	return files
 }
 
-// CheckRestore restores into a new directory. The store there must have the state want, as DescribeStore returns it.
+// CheckRestore restores into a new directory, and checks that DescribeStore returns want for the restored store.
 func (r Repository) CheckRestore(req restore.Request, want string) restore.Result {
 	r.t.Helper()
 	req.Target = newcluster.Target{DataDir: r.t.TempDir(), Name: "a", PeerAddress: "localhost:1"}
@@ -119,8 +121,8 @@ func (r Repository) CheckRestore(req restore.Request, want string) restore.Resul
 	return done
 }
 
-// CheckRestoreFails checks that a restore fails with an error that contains the text, and that no member starts on what
-// it leaves.
+// CheckRestoreFails checks that the restore fails with an error that contains text, and that no member can start on the
+// partially restored directory.
 func (r Repository) CheckRestoreFails(req restore.Request, text string) {
 	r.t.Helper()
 	cluster := NewCluster(r.t)
@@ -137,7 +139,7 @@ func (r Repository) CheckRestoreFails(req restore.Request, text string) {
 	}
 }
 
-// MemoryLoader is a restore.Loader for a store in memory, which is open to clients afterwards.
+// MemoryLoader is a restore.Loader that restores into an in-memory store. The store accepts client commands afterwards.
 type MemoryLoader struct {
 	*kv.Loader
 	Store *kv.Store
@@ -174,7 +176,8 @@ func (l *MemoryLoader) Finish(c kv.Completion) error {
 	return l.Loader.Finish(c)
 }
 
-// WhileDamaged calls f three times: while a file has a flipped bit, is truncated, and is missing. Then it repairs it.
+// WhileDamaged calls f three times: with a bit of the file flipped, with the file truncated, and with the file missing.
+// It then restores the file.
 func WhileDamaged(t testing.TB, path string, f func(missing bool)) {
 	t.Helper()
 	good, err := os.ReadFile(path)
@@ -192,12 +195,13 @@ func WhileDamaged(t testing.TB, path string, f func(missing bool)) {
 	WriteFile(t, path, good)
 }
 
-// RestoreTarget returns the target of a restore or an import after which a member starts with cfg.
+// RestoreTarget returns a restore or import target on which a member can then start with cfg.
 func RestoreTarget(cfg node.Config) newcluster.Target {
 	return newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}
 }
 
-// DescribeStore returns the keys of a store with their metadata, its leases, its users and its roles.
+// DescribeStore formats the store's keys with their metadata, and its leases, users and roles, so that stores can be
+// compared.
 func DescribeStore(t testing.TB, store *kv.Store) string {
 	t.Helper()
 	var text strings.Builder
@@ -219,7 +223,7 @@ func DescribeStore(t testing.TB, store *kv.Store) string {
 	return fmt.Sprint(text.String(), store.Auth().Roles(), store.Auth().Enabled())
 }
 
-// LeaderState describes the store of the leader, with all acknowledged writes.
+// LeaderState returns DescribeStore for the leader's store, including all acknowledged writes.
 func (c *Cluster) LeaderState() string {
 	c.t.Helper()
 	leader := c.Member(c.Leader())
@@ -227,8 +231,8 @@ func (c *Cluster) LeaderState() string {
 	return DescribeStore(c.t, leader.Disk.Store)
 }
 
-// SaveVolume copies the data directory of a cluster's only member while that is stopped. rollBack stops the member
-// again, and starts it on that copy.
+// SaveVolume stops the only member of a cluster, copies its data directory, and starts it again. The returned function
+// restarts the member on that copy.
 func (c *Cluster) SaveVolume(name string) (rollBack func()) {
 	c.t.Helper()
 	var saved string
@@ -238,12 +242,13 @@ func (c *Cluster) SaveVolume(name string) (rollBack func()) {
 		c.t.Helper()
 		c.RestartWith(name, func(cfg *node.Config) {
 			ReplaceDir(c.t, cfg.DataDir, saved)
-			cfg.Moved = true // the copy is another directory
+			cfg.Moved = true // the copy is a different directory
 		})
 	}
 }
 
-// CheckCompactedAt checks that a member is at a revision and serves no earlier revision, as after a restore.
+// CheckCompactedAt checks that the named member is at the given revision and that all earlier revisions are compacted,
+// as they are after a restore.
 func (c *Cluster) CheckCompactedAt(name string, revision int64) {
 	c.t.Helper()
 	client := c.KV(name)

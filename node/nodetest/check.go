@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// Timeout bounds every wait. Tests that pass do not use it up.
+// Timeout is the limit for every wait. A passing test never reaches it.
 const Timeout = 30 * time.Second
 
 // pollInterval is how often Eventually checks its condition.
 const pollInterval = 20 * time.Millisecond
 
-// Context returns a context that ends after Timeout, or with the test.
+// Context returns a context that is canceled after Timeout, or when the test ends.
 func Context(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Eventually calls condition until it returns nil, and fails the test after Timeout. what names the awaited state, and
-// the error of condition says why it has not been reached yet.
+// Eventually calls condition until it returns nil, and fails the test after Timeout. what describes the awaited state,
+// and the error from condition should explain why that state has not been reached yet.
 func Eventually(t testing.TB, what string, condition func() error) {
 	t.Helper()
 	deadline := time.After(Timeout)
@@ -49,8 +49,8 @@ func NoError(t testing.TB, err error) {
 	}
 }
 
-// Expect returns a function that takes both results of a call, and fails the test unless the error matches want. With
-// want nil the call must succeed:
+// Expect returns a function that takes both results of a call, and fails the test unless the error matches want. If
+// want is nil, the call must succeed:
 //
 //	ok := nodetest.Expect(t, nil)
 //	ok(client.Put(ctx, request))
@@ -63,8 +63,9 @@ func Expect(t testing.TB, want error) func(response any, err error) {
 	}
 }
 
-// SkipUnderRace leaves a test out under the race detector. It is for tests of disks, processes, memory use and
-// start-up time, not of goroutines: there they would take minutes, or measure the detector. `make test` runs them.
+// SkipUnderRace skips the test under the race detector. Use it for tests of disks, processes, memory use and startup
+// time, which would take minutes or would only measure the detector's overhead. Do not use it for concurrency tests.
+// `make test` still runs the skipped tests.
 func SkipUnderRace(t testing.TB) {
 	t.Helper()
 	if RaceDetector {

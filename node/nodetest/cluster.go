@@ -23,22 +23,24 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Cluster is a set of members, which its methods address by name. It is not safe for concurrent use.
+// Cluster is a set of in-process members, which its methods identify by name. It is not safe for concurrent use.
 type Cluster struct {
-	// OperatorTLS is what Status connects with, and ClientTLS what Dial connects with. nil stands for plain text.
+	// OperatorTLS is the TLS configuration that Status uses, and ClientTLS is the one that Dial uses. nil means no TLS.
 	OperatorTLS *tls.Config
 	ClientTLS   *tls.Config
-	// Network connects the members in virtual time, each as the host of its name. In real time it is nil.
+	// Network connects the members when the test runs in virtual time (see InVirtualTime). Each member's host has the
+	// member's name. In real time, Network is nil.
 	Network *memnet.Network
 
 	t       testing.TB
 	dir     string
-	members map[string]*Member     // those that run
-	configs map[string]node.Config // for the next start
+	members map[string]*Member     // the running members
+	configs map[string]node.Config // each member's configuration for its next start
 	conns   []*grpc.ClientConn
 }
 
-// Member is one run of a member: a restart returns a new one. Prefer its ports to its components.
+// Member is one run of a member, so a restart returns a new Member. Tests should prefer the member's network APIs to
+// its internal Components.
 type Member struct {
 	*node.Member
 	node.Components
@@ -76,8 +78,8 @@ func StartCluster(t testing.TB, change func(*node.Config), names ...string) *Clu
 	return c
 }
 
-// Bootstrap starts the named members, and waits until all are voters and ready. The first one bootstraps the cluster,
-// and the others join it. change, if not nil, adapts the settings of each.
+// Bootstrap starts the named members, and waits until all of them are ready voters. The first member bootstraps the
+// cluster, and the others join it. If change is not nil, it modifies each member's configuration.
 func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
 	c.t.Helper()
 	for i, name := range names {
@@ -91,7 +93,7 @@ func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
 		c.Start(cfg)
 	}
 
-	c.Leader() // it campaigns at its first tick, which may be many seconds away
+	c.Leader() // the member campaigns at its first tick, which may be many seconds away
 	first := pb.NewClusterClient(c.Dial(names[0]))
 	for _, name := range names[1:] {
 		c.Join(first, name)
@@ -99,7 +101,8 @@ func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
 	c.AwaitReady(names...)
 }
 
-// Join adds a running member that has no cluster yet through the client API, and promotes it.
+// Join adds a running member that has no cluster yet as a learner, and then promotes it. It sends both requests with
+// the client through.
 func (c *Cluster) Join(through pb.ClusterClient, name string) {
 	c.t.Helper()
 	ctx := Context(c.t)
@@ -119,11 +122,11 @@ func (c *Cluster) Join(through pb.ClusterClient, name string) {
 // Dir returns the temporary directory that holds the data directories.
 func (c *Cluster) Dir() string { return c.dir }
 
-// segmentBytes is the size of the log's segments, as on a volume of 256 MiB. A member reads its whole last segment at
-// every start, and tests copy and hash data directories: with 64 MiB, that would be most of their work.
+// segmentBytes is the size of the log's segment files, as on a 256 MiB volume. A member reads its whole last segment at
+// every start, and tests copy and hash data directories, so 64 MiB segments would dominate their running time.
 const segmentBytes = 4 << 20
 
-// NewConfig returns the settings of a new member, with new ports, short timeouts and small segments.
+// NewConfig returns the configuration for a new member, with unused ports, short timeouts and small log segments.
 func (c *Cluster) NewConfig(name string) node.Config {
 	cfg := node.Config{
 		Name:              name,
@@ -145,7 +148,8 @@ func (c *Cluster) NewConfig(name string) node.Config {
 	return cfg
 }
 
-// Config returns the settings for the next start of a member: the settings of its last start, without config.Alone.
+// Config returns the configuration for the member's next start. This is the configuration of its last start, except
+// that it no longer bootstraps a new cluster (config.Alone).
 func (c *Cluster) Config(name string) node.Config {
 	c.t.Helper()
 	cfg, ok := c.configs[name]
@@ -165,7 +169,7 @@ func (c *Cluster) Start(cfg node.Config) *Member {
 	return m
 }
 
-// TryStart is Start for a start that may fail. It returns the errors of node.Start.
+// TryStart is like Start, but returns the error from node.Start instead of failing the test.
 func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 	c.t.Helper()
 	if c.members[cfg.Name] != nil {
@@ -190,9 +194,9 @@ func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 	return m, nil
 }
 
-// startWhenPortsAreFree is node.Start, but waits for a port that is still in use. When a parallel test starts a child
-// process, the child holds a copy of every socket between fork and exec. So a port can stay bound for a moment after
-// its member has stopped.
+// startWhenPortsAreFree calls node.Start, and retries while a port is still in use. A port can stay bound for a moment
+// after its member has stopped, because a child process that a parallel test starts holds a copy of every socket
+// between fork and exec.
 func startWhenPortsAreFree(t testing.TB, cfg node.Config) (m *node.Member, err error) {
 	t.Helper()
 	Eventually(t, "free ports for "+cfg.Name, func() error {
@@ -205,7 +209,7 @@ func startWhenPortsAreFree(t testing.TB, cfg node.Config) (m *node.Member, err e
 	return m, err
 }
 
-// Restart stops a member if it runs, and starts it with its Config.
+// Restart stops the member if it is running, and starts it with its Config.
 func (c *Cluster) Restart(name string) *Member {
 	c.t.Helper()
 	c.Stop(name)
@@ -213,8 +217,8 @@ func (c *Cluster) Restart(name string) *Member {
 	return c.Start(c.Config(name))
 }
 
-// RestartWith restarts a member, and waits until it is ready. change runs while the member is stopped, and may change
-// its settings.
+// RestartWith restarts the member and waits until it is ready. change is called while the member is stopped, and may
+// modify its configuration.
 func (c *Cluster) RestartWith(name string, change func(*node.Config)) {
 	c.t.Helper()
 	c.Stop(name)
@@ -225,7 +229,7 @@ func (c *Cluster) RestartWith(name string, change func(*node.Config)) {
 	c.AwaitReady(name)
 }
 
-// Stop gracefully stops the named members that run, one after the other.
+// Stop gracefully stops the named members one after the other. It skips members that are not running.
 func (c *Cluster) Stop(names ...string) {
 	c.t.Helper()
 	for _, name := range names {
@@ -263,7 +267,7 @@ func (c *Cluster) Crash(name string) {
 	}
 }
 
-// Member returns a member that runs.
+// Member returns the named member, which must be running.
 func (c *Cluster) Member(name string) *Member {
 	c.t.Helper()
 	m := c.members[name]
@@ -273,7 +277,7 @@ func (c *Cluster) Member(name string) *Member {
 	return m
 }
 
-// Members returns the members that run now, by name.
+// Members returns the running members by name.
 func (c *Cluster) Members() map[string]*Member { return maps.Clone(c.members) }
 
 // Leader waits for a leader and returns its name.
@@ -294,7 +298,7 @@ func (c *Cluster) Leader() string {
 	return leader
 }
 
-// Follower waits for a leader and returns the name of any other member that runs.
+// Follower waits for a leader and returns the name of any other running member.
 func (c *Cluster) Follower() string {
 	c.t.Helper()
 	leader := c.Leader()
@@ -308,7 +312,7 @@ func (c *Cluster) Follower() string {
 	return ""
 }
 
-// Status returns what a member reports on its admin port, with the hash of its state.
+// Status returns the status from the member's admin port, including the hash of its store.
 func (c *Cluster) Status(name string) admin.Status {
 	c.t.Helper()
 	client := admin.Client{HTTP: c.HTTPClient(c.OperatorTLS)}
@@ -324,7 +328,8 @@ func (c *Cluster) Status(name string) admin.Status {
 	return status
 }
 
-// statusWithOwnHash is for an admin port in plain text, which refuses the hash once clients need credentials.
+// statusWithOwnHash computes the hash directly from the store. An admin port without TLS rejects hash requests once
+// clients need credentials.
 func (c *Cluster) statusWithOwnHash(name string, client admin.Client, url string) (admin.Status, error) {
 	status, statusErr := client.Status(context.Background(), url, admin.StatusOptions{})
 	hash, index, hashErr := c.Member(name).Disk.Store.Hash(context.Background())
@@ -340,7 +345,7 @@ func (c *Cluster) Dial(name string) *grpc.ClientConn {
 	return c.DialTLS(name, c.ClientTLS)
 }
 
-// DialTLS is Dial with other TLS settings than ClientTLS.
+// DialTLS is like Dial, but uses the given TLS configuration instead of ClientTLS.
 func (c *Cluster) DialTLS(name string, config *tls.Config) *grpc.ClientConn {
 	c.t.Helper()
 	conn, err := grpc.NewClient(c.Member(name).ClientAddress(), withTLS(config), c.Dialer())
@@ -356,7 +361,8 @@ func (c *Cluster) KV(name string) pb.KVClient {
 	return pb.NewKVClient(c.Dial(name))
 }
 
-// Release returns a change of the configuration that makes a member claim the cluster versions up to the given one.
+// Release returns a configuration change that makes a member advertise support for cluster versions up to v, as if it
+// ran that release.
 func Release(v version.Version) func(*node.Config) {
 	return func(cfg *node.Config) { cfg.ClusterVersions = version.Range{Lowest: version.First, Highest: v} }
 }

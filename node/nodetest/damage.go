@@ -27,13 +27,14 @@ func FlipBit(t testing.TB, path string, offset int) {
 	NoError(t, errors.Join(err, f.Close()))
 }
 
-// Patterns of FlipText for the files of a data directory.
+// File patterns for FlipText, relative to a data directory.
 const (
 	LogFiles   = "member/log/*.log"
 	TableFiles = "member/store/*/*.sst"
 )
 
-// FlipText flips a bit wherever a text occurs in the files of a directory that match a pattern. It must occur.
+// FlipText flips a bit at every occurrence of text in the files under dir that match pattern. It fails the test if
+// there is no occurrence.
 func FlipText(t testing.TB, dir, pattern, text string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, pattern))
@@ -55,7 +56,8 @@ func FlipText(t testing.TB, dir, pattern, text string) {
 	}
 }
 
-// Tables returns the paths of the tables in the store of a stopped member, by the kind of their rows (see package kv).
+// Tables returns the paths of the sstables in a stopped member's store, grouped by the row kind of their first key (see
+// package kv).
 func Tables(t testing.TB, dataDir string) map[byte][]string {
 	t.Helper()
 	generations, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "gen-*"))
@@ -78,6 +80,7 @@ func Tables(t testing.TB, dataDir string) map[byte][]string {
 	return tables
 }
 
+// errorLogger is a Pebble logger that drops informational messages.
 type errorLogger struct{ pebble.Logger }
 
 func (errorLogger) Infof(string, ...any) {}

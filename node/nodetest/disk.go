@@ -28,7 +28,7 @@ func WriteFile(t testing.TB, path string, content []byte) {
 	NoError(t, os.WriteFile(path, content, 0o600))
 }
 
-// CopyDir copies a directory to a temporary one, and returns the path of the copy.
+// CopyDir copies dir to a temporary directory, and returns the path of the copy.
 func CopyDir(t testing.TB, dir string) string {
 	t.Helper()
 	copied := filepath.Join(t.TempDir(), "copy")
@@ -36,7 +36,7 @@ func CopyDir(t testing.TB, dir string) string {
 	return copied
 }
 
-// ReplaceDir replaces dir by a copy of other. It returns the path to which it has moved the old directory.
+// ReplaceDir replaces dir with a copy of other. It moves the old directory aside, and returns its new path.
 func ReplaceDir(t testing.TB, dir, other string) string {
 	t.Helper()
 	moved := filepath.Join(t.TempDir(), "volume")
@@ -57,8 +57,8 @@ func copyTree(to, from string) error {
 	})
 }
 
-// copySparse copies a file, and leaves holes where it has only zeros. The log allocates segments of 64 MiB in advance:
-// writing and syncing their zeros would take most of a test's time.
+// copySparse copies a file, and leaves holes where it contains only zeros. The log preallocates segment files of up to
+// 64 MiB, and writing and syncing those zeros would take most of a test's time.
 func copySparse(to, from string) error {
 	source, err := os.Open(from)
 	if err != nil {
@@ -92,7 +92,7 @@ func copySparse(to, from string) error {
 	}
 }
 
-// DescribeDir lists the files below a path with the hashes of their contents. It returns "" if there is no such path.
+// DescribeDir lists the files under dir with their sizes and hashes. It returns "" if dir does not exist.
 func DescribeDir(t testing.TB, dir string) string {
 	t.Helper()
 	var all strings.Builder
@@ -113,8 +113,8 @@ func DescribeDir(t testing.TB, dir string) string {
 	return all.String()
 }
 
-// awaitStoreClosed waits until this process has released the store of a stopped member. After a failure of its storage
-// a member does not wait for that, because its own process ends.
+// awaitStoreClosed waits until this process has released the lock on a stopped member's store. After a storage failure,
+// a member stops without waiting for its store to close, because it expects its process to exit.
 func awaitStoreClosed(t testing.TB, dataDir string) {
 	t.Helper()
 	locks, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "*", "LOCK"))
@@ -127,14 +127,15 @@ func awaitStoreClosed(t testing.TB, dataDir string) {
 				return lock.Close()
 			}
 			if errors.As(err, new(*fs.PathError)) {
-				return nil // the test has made the file unusable, and the start reports that
+				return nil // the test has made the file unusable, which the next start will report
 			}
 			return err
 		})
 	}
 }
 
-// AddIncarnations records n more starts in the data directory of the named member, which must not run.
+// AddIncarnations advances the incarnation (run number) in a stopped member's data directory, as if the member had been
+// started n more times.
 func AddIncarnations(t testing.TB, name, dir string, n int) {
 	t.Helper()
 	for range n {
@@ -144,9 +145,9 @@ func AddIncarnations(t testing.TB, name, dir string, n int) {
 	}
 }
 
-// CopyMembers stops the members, copies their data directories and starts the members again. The copies look as if they
-// had been made while the members ran. It returns settings with which the copies start at other addresses, as peers of
-// each other.
+// CopyMembers clones a cluster. It stops the named members, copies their data directories and restarts them. The copies
+// look as if they had been made while the members were running. It returns configurations with which the copies start
+// at new addresses, as peers of each other.
 func (c *Cluster) CopyMembers(names ...string) map[string]node.Config {
 	c.t.Helper()
 	c.Stop(names...)

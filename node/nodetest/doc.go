@@ -1,5 +1,5 @@
-// Package nodetest runs real members inside a test's process, with real disks and with sockets on the loopback device.
-// The tests that use it to start members are in package integration:
+// Package nodetest provides helpers for integration tests. It runs real members inside the test process, with real
+// disks and loopback sockets. Most tests that use it are in package integration:
 //
 //	func TestWriteSurvivesItsLeader(t *testing.T) {
 //		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -11,18 +11,18 @@
 //		cluster.AwaitKeyCount(leader, 1)
 //	}
 //
-// In place of nil, StartCluster takes a function that changes the settings of each member.
+// Instead of nil, StartCluster can take a function that modifies each member's configuration.
 //
-// A function that does not return an error fails the test instead, so call it on the test's goroutine. Members,
-// connections, ports and directories are released when the test ends. Tests may run in parallel, also in several
+// Helpers that do not return an error fail the test instead, so call them on the test's goroutine. Members,
+// connections, ports and directories are released when the test ends. Tests may run in parallel, even across several
 // processes.
 //
 // # Where to look
 //
 //	Cluster       starts, joins, stops and crashes members, and connects to them
-//	Member        a running member: its addresses, and its components for what the ports do not show
-//	InVirtualTime runs a test with a network in memory and a clock that skips all waiting
-//	Eventually    waits for a condition, as the Await methods of Cluster do; tests do not sleep
+//	Member        a running member: its addresses, and its internal components
+//	InVirtualTime runs a test with an in-memory network and a clock that skips all waiting
+//	Eventually    polls for a condition, like the Await methods of Cluster; use it instead of sleeping
 //	Put, Get      requests that must succeed; Expect checks any other call, Fetch sends HTTP, Watch reads events
 //	AuthCluster   a cluster with users and tokens
 //	TLSCluster    a cluster with TLS on all ports; Authority issues certificates
@@ -35,8 +35,8 @@
 //
 // `make race ALL=yes` runs every test that does not call SkipUnderRace.
 //
-// Run the race detector with -cpu 1, as `make race` does. In virtual time, a timer that is already due fires on the
-// goroutine that creates or reads it, and all timers of a bubble share one context of the race detector (Go 1.26). If
-// two fire at once, the process ends with SIGSEGV or "ThreadSanitizer: CHECK failed". Timers of 0 make that likely, and
-// timers that end at the same instant make it possible.
+// Run the race detector with -cpu 1, as `make race` does, to avoid a problem in Go 1.26. In virtual time, a timer that
+// is already due fires on the goroutine that creates or reads it, and all timers in a synctest bubble share one race
+// detector context. If two timers fire at once, the process dies with SIGSEGV or "ThreadSanitizer: CHECK failed". That
+// is likely with zero-duration timers, and possible with any timers that expire at the same instant.
 package nodetest

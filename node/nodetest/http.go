@@ -17,7 +17,8 @@ type Page struct {
 	Proto string // such as "HTTP/1.1"
 }
 
-// Fetch sends an HTTP request: a POST if there is a body, otherwise a GET. header holds names and values in turn.
+// Fetch sends an HTTP request, which is a POST if body is not empty and a GET otherwise. header holds alternating names
+// and values.
 func Fetch(t testing.TB, client *http.Client, url, body string, header ...string) Page {
 	t.Helper()
 	method := http.MethodGet
@@ -43,14 +44,14 @@ func Fetch(t testing.TB, client *http.Client, url, body string, header ...string
 	return Page{Code: response.StatusCode, Text: string(text), Proto: response.Proto}
 }
 
-// MetricsPage gets a page of a member's metrics port, such as /metrics or /readyz. It connects with ClientTLS.
+// MetricsPage fetches a path such as /metrics or /readyz from the member's metrics port. It connects with ClientTLS.
 func (c *Cluster) MetricsPage(name, path string) Page {
 	c.t.Helper()
 	url := BaseURL(c.ClientTLS, c.Member(name).MetricsAddress()) + path
 	return Fetch(c.t, c.HTTPClient(c.ClientTLS), url, "")
 }
 
-// HTTPClient returns a client that opens a new connection for every request. A nil config stands for plain text.
+// HTTPClient returns a client that opens a new connection for every request. A nil config means no TLS.
 func HTTPClient(config *tls.Config) *http.Client {
 	return &http.Client{
 		Timeout:   Timeout,
@@ -66,7 +67,7 @@ func BaseURL(config *tls.Config, address string) string {
 	return "https://" + address
 }
 
-// DialFrom opens a TCP connection from the given IP address of the loopback device.
+// DialFrom opens a TCP connection to address from the given loopback IP address.
 func DialFrom(t testing.TB, ip, address string) net.Conn {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}, Timeout: Timeout}

@@ -8,14 +8,15 @@ import (
 	"testing"
 )
 
-// TestPortsAreReserved: a port belongs to its test even while nothing listens on it, as when a member is stopped.
+// TestPortsAreReserved checks that a port stays reserved even while nothing listens on it, as when a member is stopped.
 func TestPortsAreReserved(t *testing.T) {
 	if address := FreeAddress(t); reserve(t, address) {
 		t.Errorf("%s was reserved twice", address)
 	}
 }
 
-// TestCopyKeepsZeros: a copy has the same bytes as the original, although its zeros are not written.
+// TestCopyKeepsZeros checks that a sparse copy has the same content as the original, including leading and trailing
+// zeros.
 func TestCopyKeepsZeros(t *testing.T) {
 	zeros := make([]byte, 200_000)
 	want := slices.Concat(zeros, []byte("data"), zeros)

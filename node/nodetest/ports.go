@@ -8,19 +8,20 @@ import (
 	"time"
 )
 
-// A restarted member listens on its previous ports. They lie below the ephemeral ports, because the system may give one
-// of those to any other socket while the member is stopped, and below the ports of hack/e2e/lib/members.
+// The range of test ports. A restarted member must get its previous ports back, so the range lies below the ephemeral
+// ports, which the system could give to another socket while the member is stopped. It also lies below the ports that
+// hack/e2e/lib/members uses.
 const (
 	firstPort = 10_000
 	portCount = 10_000
 )
 
-// releaseDelay is how long a port stays reserved after its test. The ports of a test are released before its members
-// have stopped. If one of them then dialed a new member of another test, that member would take it for its own cluster,
-// and refuse to bootstrap.
+// releaseDelay is how long a port stays reserved after its test has ended. A test's cleanup releases its ports before
+// its members have stopped. If one of those members then dialed a new member of another test, the new member would
+// mistake it for its own cluster and refuse to bootstrap.
 const releaseDelay = 10 * time.Second
 
-// FreePort returns a TCP port of the loopback device that no other test gets, in any process, until this test ends.
+// FreePort returns a loopback TCP port that no other test, in any process, gets until this test ends.
 func FreePort(t testing.TB) string {
 	t.Helper()
 	offset := rand.IntN(portCount)
@@ -41,16 +42,17 @@ func FreeAddress(t testing.TB) string {
 	return "127.0.0.1:" + FreePort(t)
 }
 
-// reserve reports whether it has reserved a TCP address for the test. The UDP port with the same number serves as the
-// lock: only one socket can have it, it outlasts the restarts of a member, and it ends with a process that is killed.
+// reserve tries to reserve a TCP address for the test, and reports whether it succeeded. It binds the UDP port with the
+// same number as a lock. Only one socket can hold that port, it stays bound while the member restarts, and it is
+// released if the test process is killed.
 func reserve(t testing.TB, address string) bool {
 	lock, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return false
 	}
 
-	// Other programs do not take the lock. The probe dials: a listener could be inherited by the child process of
-	// another test, and keep the port for a moment.
+	// Other programs do not take the lock, so check that the TCP port is unused. Do that by dialing rather than
+	// listening, because another test's child process could inherit a listener and hold the port for a moment.
 	if conn, err := net.Dial("tcp", address); err == nil {
 		conn.Close()
 		lock.Close()

@@ -19,15 +19,15 @@ import (
 	"raftsman.dev/node/config/memorylimit"
 )
 
-// ProcessMemory is the memory of a Process, in bytes. Its sizes and the settings of its garbage collector are as in
-// a member in a container with this limit.
+// ProcessMemory is the memory limit of a Process, in bytes. The member sizes its caches and configures its garbage
+// collector as it would in a container with this limit.
 const ProcessMemory = 256 << 20
 
 // envDataDir is the environment variable that makes Main run a member on this data directory.
 const envDataDir = "RAFTSMAN_TEST_MEMBER"
 
-// Process is a cluster of one member in a child process, whose memory and limits are its own. The child is the test
-// binary itself, so the package needs
+// Process is a single-member cluster in a child process, for tests that measure memory or set resource limits. The
+// child is the test binary itself, so the test package needs
 //
 //	func TestMain(m *testing.M) { nodetest.Main(m) }
 type Process struct {
@@ -40,7 +40,7 @@ type Process struct {
 	pid int
 }
 
-// Main runs the tests, or the member if StartProcess has started this process. It does not return.
+// Main runs the tests or, in a child process that StartProcess has started, a member. It does not return.
 func Main(m *testing.M) {
 	dir := os.Getenv(envDataDir)
 	if dir == "" {
@@ -54,7 +54,7 @@ func Main(m *testing.M) {
 	os.Exit(0)
 }
 
-// runMember starts a member, prints its addresses, and runs it until the standard input ends.
+// runMember starts a member, prints its addresses as JSON, and runs it until standard input is closed.
 func runMember(dir string) error {
 	cfg := node.Config{
 		Name:           "a",
@@ -95,8 +95,8 @@ func runMember(dir string) error {
 	return errors.Join(err, m.Stop(context.Background()))
 }
 
-// StartProcess starts a Process. setup are shell commands that run in it first, such as "ulimit -n 256". At the end of
-// the test the process must still run, and must stop without an error.
+// StartProcess starts a Process. The shell commands in setup, such as "ulimit -n 256", run in the child first. The test
+// fails if the member exits with an error, either during the test or when it is stopped at the end.
 func StartProcess(t testing.TB, setup ...string) *Process {
 	t.Helper()
 	var script string
@@ -104,7 +104,7 @@ func StartProcess(t testing.TB, setup ...string) *Process {
 		script += command + " && "
 	}
 
-	// The shell replaces itself with the member. Without Main the child runs no test and ends.
+	// The shell replaces itself with the member. If TestMain does not call Main, the child runs no tests and exits.
 	cmd := exec.Command("/bin/sh", "-c", script+`exec "$0" "$@"`, os.Args[0], "-test.run=^$")
 	cmd.Env = append(os.Environ(), envDataDir+"="+t.TempDir())
 	var log strings.Builder

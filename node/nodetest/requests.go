@@ -39,7 +39,7 @@ func Get(t testing.TB, client pb.KVClient, key string) string {
 	return string(r.Kvs[0].Value)
 }
 
-// PutMany sends n puts at the same time, to the keys key0 to key49.
+// PutMany sends n concurrent puts, which cycle through the keys key0 to key49.
 func PutMany(t testing.TB, client pb.KVClient, n int) {
 	t.Helper()
 	ctx := Context(t)
@@ -69,8 +69,8 @@ func (c *Cluster) PutLeased(name, key string, lease int64) {
 	ok(pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Lease: lease}))
 }
 
-// TryRead sends a serializable read to a member over a new connection, and returns its gRPC error. A nil config stands
-// for plain text.
+// TryRead sends a serializable read to the named member over a new connection, and returns the gRPC error. A nil config
+// means no TLS.
 func (c *Cluster) TryRead(name string, config *tls.Config) error {
 	c.t.Helper()
 	conn := c.DialTLS(name, config)

@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// Authority is a certificate authority. Its leaves are valid for an hour from IssueTime.
+// Authority is a test CA. The leaf certificates that it issues are valid for an hour from IssueTime.
 type Authority struct {
 	*pki.CA
 	IssueTime time.Time
@@ -30,12 +30,12 @@ func NewAuthority(t testing.TB, name string) *Authority {
 	return &Authority{CA: ca, IssueTime: time.Now(), t: t}
 }
 
-// Expired returns the same authority, but the leaves that it signs have expired.
+// Expired returns a copy of the CA that issues certificates that have already expired.
 func (a *Authority) Expired() *Authority {
 	return &Authority{CA: a.CA, IssueTime: time.Now().Add(-2 * time.Hour), t: a.t}
 }
 
-// Sign returns a certificate and its key as PEM.
+// Sign issues a certificate, and returns it and its key in PEM format.
 func (a *Authority) Sign(leaf pki.Leaf) (cert, key []byte) {
 	a.t.Helper()
 	pair, err := a.Issue(leaf, a.IssueTime, time.Hour)
@@ -43,14 +43,14 @@ func (a *Authority) Sign(leaf pki.Leaf) (cert, key []byte) {
 	return pair.Cert, pair.Key
 }
 
-// SignLoopback is Sign for a certificate of 127.0.0.1 that servers and clients can use.
+// SignLoopback issues a certificate for 127.0.0.1 that is valid for both servers and clients.
 func (a *Authority) SignLoopback(commonName string) (cert, key []byte) {
 	a.t.Helper()
 	return a.Sign(pki.Leaf{CommonName: commonName, Hosts: []string{"127.0.0.1"}, Server: true, Client: true})
 }
 
-// Presenting returns the settings of a client that trusts any server. It presents the leaf, whatever CAs the server
-// names.
+// Presenting returns a client TLS configuration that trusts any server and always presents a certificate for leaf,
+// regardless of the CAs that the server asks for.
 func (a *Authority) Presenting(leaf pki.Leaf) *tls.Config {
 	a.t.Helper()
 	pair, err := tls.X509KeyPair(a.Sign(leaf))
@@ -62,8 +62,8 @@ func (a *Authority) Presenting(leaf pki.Leaf) *tls.Config {
 	}
 }
 
-// Client returns the settings of a client that trusts this authority. It presents a ClientLeaf of issuer, or no
-// certificate if issuer is nil.
+// Client returns a client TLS configuration that trusts this CA. It presents a ClientLeaf certificate from issuer, or
+// no certificate if issuer is nil.
 func (a *Authority) Client(issuer *Authority) *tls.Config {
 	config := &tls.Config{RootCAs: pki.NewPool([]*x509.Certificate{a.Certificate})}
 	if issuer != nil {
@@ -72,7 +72,7 @@ func (a *Authority) Client(issuer *Authority) *tls.Config {
 	return config
 }
 
-// RoleLeaf describes the certificate of a member or of the operator of the named cluster.
+// RoleLeaf describes a member or operator certificate for the named cluster.
 func RoleLeaf(cluster string, role pki.Role) pki.Leaf {
 	uri := pki.Identity{Cluster: cluster, Role: role}.URI()
 	return pki.Leaf{CommonName: string(role), URI: uri, Server: true, Client: true}
@@ -84,7 +84,7 @@ func MemberLeaf() pki.Leaf { return RoleLeaf("demo", pki.RoleMember) }
 // OperatorLeaf describes the certificate of the operator of a TLSCluster.
 func OperatorLeaf() pki.Leaf { return RoleLeaf("demo", pki.RoleOperator) }
 
-// ServerLeaf describes the certificate of a client port.
+// ServerLeaf describes the server certificate for a member's client port.
 func ServerLeaf() pki.Leaf {
 	return pki.Leaf{CommonName: "server", Hosts: []string{"127.0.0.1"}, Server: true}
 }
@@ -92,8 +92,8 @@ func ServerLeaf() pki.Leaf {
 // ClientLeaf describes the certificate of a client.
 func ClientLeaf() pki.Leaf { return pki.Leaf{CommonName: "client", Client: true} }
 
-// WriteTLSFiles writes the files for Config.ClientTLS of a member, which secures only its client port. Clients need a
-// certificate of clientCA, unless that is nil.
+// WriteTLSFiles writes the files for a member's Config.ClientTLS, which secures only the client port. If clientCA is
+// not nil, clients must present a certificate from that CA.
 func (c *Cluster) WriteTLSFiles(name string, cert, key []byte, clientCA *Authority) certs.Files {
 	c.t.Helper()
 	base := filepath.Join(c.dir, name)
@@ -108,7 +108,8 @@ func (c *Cluster) WriteTLSFiles(name string, cert, key []byte, clientCA *Authori
 	return files
 }
 
-// BootstrapWithTLS starts a cluster of one member with TLS on its client port, and waits until it serves the client.
+// BootstrapWithTLS starts a single-member cluster with TLS on its client port, and waits until a client with the given
+// TLS configuration can read from it.
 func (c *Cluster) BootstrapWithTLS(name string, files certs.Files, client *tls.Config) {
 	c.t.Helper()
 	cfg := c.NewConfig(name)
@@ -119,8 +120,8 @@ func (c *Cluster) BootstrapWithTLS(name string, files certs.Files, client *tls.C
 	Eventually(c.t, "the member to serve clients", func() error { return c.TryRead(name, client) })
 }
 
-// RequireCertificates restarts the members that run with mutual TLS on their client ports. The result returns the
-// settings of a client whose certificate names a user.
+// RequireCertificates restarts the running members with mutual TLS on their client ports. The returned function creates
+// a client TLS configuration that authenticates as the given user.
 func (c *Cluster) RequireCertificates() func(user string) *tls.Config {
 	c.t.Helper()
 	ca := NewAuthority(c.t, "clients")
@@ -145,7 +146,7 @@ func (c *Cluster) RequireCertificates() func(user string) *tls.Config {
 	}
 }
 
-// TLSCluster is a cluster whose members each have a TLS directory, which secures all ports as under an operator:
+// TLSCluster is a cluster in which each member has a TLS directory that secures all its ports, as under the operator:
 //
 //	cluster := nodetest.NewTLSCluster(t)
 //	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
@@ -153,7 +154,7 @@ type TLSCluster struct {
 	*Cluster
 	MemberCA *Authority
 	ClientCA *Authority
-	Files    map[string][]byte // what Publish writes, by file name
+	Files    map[string][]byte // the contents of the TLS directory that Publish writes, by file name
 }
 
 // NewTLSCluster returns a cluster with new CAs and without members.
@@ -169,10 +170,10 @@ func NewTLSCluster(t testing.TB) *TLSCluster {
 	return c
 }
 
-// WithTLS gives a member its TLS directory.
+// WithTLS publishes the member's TLS directory and sets it in cfg.
 func (c *TLSCluster) WithTLS(cfg *node.Config) { cfg.TLSDir = c.Publish(cfg.Name) }
 
-// Renew replaces all leaves in Files, OperatorTLS and ClientTLS.
+// Renew issues new leaf certificates from the given CAs, and stores them in Files, OperatorTLS and ClientTLS.
 func (c *TLSCluster) Renew(memberCA, clientCA *Authority) {
 	c.Files[pki.FileMemberCert], c.Files[pki.FileMemberKey] = memberCA.Sign(MemberLeaf())
 	c.Files[pki.FileServerCert], c.Files[pki.FileServerKey] = clientCA.Sign(ServerLeaf())
@@ -180,8 +181,8 @@ func (c *TLSCluster) Renew(memberCA, clientCA *Authority) {
 	c.ClientTLS = clientCA.Client(clientCA)
 }
 
-// Publish replaces the TLS directory of a member with Files, and returns its path. Like the kubelet, it switches a
-// symbolic link, so that a running member never sees a partial update, however slow the machine is.
+// Publish replaces the member's TLS directory with Files, and returns its path. Like the kubelet, it swaps a symbolic
+// link, so that a running member never sees a partial update.
 func (c *TLSCluster) Publish(name string) string {
 	c.t.Helper()
 	version, err := os.MkdirTemp(c.dir, name+"-tls-")
@@ -197,7 +198,8 @@ func (c *TLSCluster) Publish(name string) string {
 	return dir
 }
 
-// RollOut changes Files, makes one member after the other load them at once, and calls afterEach in between.
+// RollOut applies changes to Files, and makes the members reload them one at a time. It calls afterEach after each
+// member.
 func (c *TLSCluster) RollOut(changes map[string][]byte, afterEach func()) {
 	c.t.Helper()
 	maps.Copy(c.Files, changes)

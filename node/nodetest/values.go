@@ -2,7 +2,7 @@ package nodetest
 
 import "math/rand/v2"
 
-// Incompressible returns a value of random letters. It takes its full size in the log and in the store.
+// Incompressible returns size random letters. Such a value takes its full size in the log and in the store.
 func Incompressible(size int) []byte {
 	value := make([]byte, size)
 	for i := range value {

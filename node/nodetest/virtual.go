@@ -14,15 +14,16 @@ import (
 	"google.golang.org/grpc"
 )
 
-// realTimeLimit is how long a test in virtual time may take in real time, with a wide margin for a busy machine.
+// realTimeLimit is the wall-clock limit for a test in virtual time. It leaves a wide margin for a busy machine.
 const realTimeLimit = 5 * time.Minute
 
-// InVirtualTime runs a test in a bubble of testing/synctest. Its clusters use a network in memory, and its clock jumps
-// ahead whenever all goroutines wait. So timeouts cost nothing, and a busy machine causes no election.
+// InVirtualTime runs a test in a testing/synctest bubble. Clusters in the test use an in-memory network, and the clock
+// jumps ahead whenever all goroutines are blocked. Timeouts therefore take no real time, and a busy machine cannot
+// cause an election.
 //
-// The test must connect only through its Cluster. The clock stands still while a goroutine computes, or waits for a
-// real socket, a mutex or a global channel, as Watch of etcd's client does. If the clock stops for good, the process
-// ends with the stacks of all goroutines.
+// The test must open connections only through its Cluster. The clock stands still while any goroutine computes, or
+// waits for a real socket, a mutex or a channel from outside the bubble (as Watch in etcd's client does). If the clock
+// stops for good, the process panics and prints the stacks of all goroutines.
 func InVirtualTime(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	watchdog := time.AfterFunc(realTimeLimit, func() {
@@ -33,7 +34,7 @@ func InVirtualTime(t *testing.T, test func(t *testing.T)) {
 	defer watchdog.Stop()
 
 	synctest.Test(t, func(t *testing.T) {
-		// A bubble must end without goroutines. This cleanup runs last, and lets their timeouts pass.
+		// All goroutines must exit before the bubble ends. This cleanup runs last, and lets their timeouts expire.
 		t.Cleanup(func() { <-time.After(Timeout) })
 		test(t)
 	})
@@ -42,7 +43,7 @@ func InVirtualTime(t *testing.T, test func(t *testing.T)) {
 // inBubble reports whether the caller runs in virtual time, which begins in the year 2000.
 func inBubble() bool { return time.Now().Year() == 2000 }
 
-// NewAddress returns an address at which nothing listens yet: a FreeAddress, or an address of Network.
+// NewAddress returns an unused address: a FreeAddress in real time, or an address on Network in virtual time.
 func (c *Cluster) NewAddress() string {
 	if c.Network == nil {
 		return FreeAddress(c.t)
@@ -58,14 +59,14 @@ func (c *Cluster) dial(ctx context.Context, network, address string) (net.Conn, 
 	return c.Network.Host("client").Dial(ctx, network, address)
 }
 
-// Dialer returns the option with which a gRPC client reaches the members, also in virtual time.
+// Dialer returns a gRPC dial option that reaches the members in both real and virtual time.
 func (c *Cluster) Dialer() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		return c.dial(ctx, "tcp", address)
 	})
 }
 
-// HTTPClient is the function HTTPClient for a client that reaches the members also in virtual time.
+// HTTPClient is like the package-level HTTPClient, but the client also reaches the members in virtual time.
 func (c *Cluster) HTTPClient(config *tls.Config) *http.Client {
 	client := HTTPClient(config)
 	client.Transport.(*http.Transport).DialContext = c.dial

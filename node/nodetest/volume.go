@@ -15,8 +15,8 @@ type Volume struct {
 	t   testing.TB
 }
 
-// MountVolume mounts a volume of that many MiB. Call it before NewCluster, so that the members stop before it is
-// unmounted. It needs root on Linux, so it exists only with the build tag root.
+// MountVolume mounts a tmpfs of the given size in MiB. Call it before NewCluster, so that the members stop before the
+// volume is unmounted. It must run as root on Linux, so it exists only with the build tag root.
 func MountVolume(t testing.TB, mib int) Volume {
 	t.Helper()
 	if os.Geteuid() != 0 {

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Watch is a client's watch stream. Its methods fail the test when the stream ends: use Stream to test that.
+// Watch is a client's watch stream. Its methods fail the test if the stream ends, so use Stream directly to test the
+// end of a stream.
 type Watch struct {
 	Stream pb.Watch_WatchClient
 	t      testing.TB

@@ -11,36 +11,38 @@ import (
 	"time"
 )
 
-// bufferBytes is how much may be unread before a write waits, as with Linux's largest default buffer.
+// bufferBytes is the amount of unread data at which writes block. It matches Linux's largest default socket buffer.
 const bufferBytes = 4 << 20
 
-// narrowSegmentBytes is the largest segment on a link with a limited rate, so that a large write arrives gradually.
+// narrowSegmentBytes is the largest packet on a rate-limited link, so that a large write arrives gradually.
 const narrowSegmentBytes = 32 << 10
 
-// pipe is one direction of a connection. It has no goroutine: its reader waits for the time of the first segment.
+// pipe is one direction of a connection, modeled as a queue of packets with arrival times. It has no goroutine.
+// Instead, the reader waits for the first packet's arrival time, and simulates the retransmission if that packet was
+// lost.
 type pipe struct {
 	network *Network
 	route   route
-	dialed  route // from the host that has opened the connection
+	dialed  route // the direction in which the connection was opened
 
 	mu            sync.Mutex
 	changed       *sync.Cond
 	segments      []segment
-	bytes         int       // in all segments
-	busyUntil     time.Time // when a link with a limited rate has sent all segments
+	bytes         int       // total size of the queued data
+	busyUntil     time.Time // when a rate-limited link will have sent all queued data
 	readerClosed  bool
 	writerClosed  bool
 	readDeadline  time.Time
 	writeDeadline time.Time
 }
 
-// segment is the data of one write. A segment without data ends the stream.
+// segment holds the data of one write, or part of it. If data is nil, it signals the end of the stream.
 type segment struct {
 	data []byte
-	// at is when the segment arrives. If it is lost, at is when it is sent again.
+	// at is the arrival time or, if the packet was lost, the time of its retransmission.
 	at   time.Time
 	lost bool
-	// timeout is the wait after its next loss.
+	// timeout is the retransmission timeout that applies if the packet is lost again.
 	timeout time.Duration
 }
 
@@ -50,7 +52,7 @@ func newPipe(n *Network, r, dialed route) *pipe {
 	return p
 }
 
-// transmit sends a segment once.
+// transmit makes one attempt to send s, and records when it arrives or must be retransmitted.
 func (p *pipe) transmit(s *segment) {
 	delay, lost := p.network.transmit(p, s.timeout)
 	if lost {
@@ -62,6 +64,7 @@ func (p *pipe) transmit(s *segment) {
 	s.lost = lost
 }
 
+// sendLocked queues data for sending. On a rate-limited link it splits the data into several packets.
 func (p *pipe) sendLocked(data []byte) {
 	rate := p.network.linkOf(p).BytesPerSecond
 	if rate == 0 || data == nil {
@@ -76,7 +79,7 @@ func (p *pipe) sendLocked(data []byte) {
 	}
 }
 
-// queueLocked adds a segment that leaves its host after a wait.
+// queueLocked queues a packet that leaves its host after wait.
 func (p *pipe) queueLocked(data []byte, wait time.Duration) {
 	s := segment{data: data, timeout: retransmitTimeout}
 	p.transmit(&s)
@@ -87,8 +90,8 @@ func (p *pipe) queueLocked(data []byte, wait time.Duration) {
 	p.changed.Broadcast()
 }
 
-// retransmitLocked sends the lost segments again whose timeout has passed. All of them share the fate of the first:
-// TCP has one timer, and repeats the others as soon as the first has arrived.
+// retransmitLocked resends the first packet, whose timeout has expired. If it gets through, so do all other overdue
+// packets, because TCP has a single timer and resends the rest as soon as the first has arrived.
 func (p *pipe) retransmitLocked() {
 	first := &p.segments[0]
 	p.transmit(first)
@@ -104,7 +107,7 @@ func (p *pipe) retransmitLocked() {
 	}
 }
 
-// waitLocked waits for a change of the pipe, or for the earliest of the times that are not zero.
+// waitLocked waits until the pipe changes, or until the earliest of the given times. Zero times are ignored.
 func (p *pipe) waitLocked(times ...time.Time) {
 	times = slices.DeleteFunc(times, time.Time.IsZero)
 	if len(times) > 0 {
@@ -115,7 +118,7 @@ func (p *pipe) waitLocked(times ...time.Time) {
 	p.changed.Wait()
 }
 
-// update changes the pipe, and wakes its reader and its writer.
+// update calls change with the lock held, and wakes the pipe's reader and writer.
 func (p *pipe) update(change func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,7 +161,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// takeLocked moves data from the first segment to b.
+// takeLocked moves data from the first packet to b.
 func (p *pipe) takeLocked(b []byte) int {
 	first := &p.segments[0]
 	n := copy(b, first.data)
@@ -175,7 +178,8 @@ func (p *pipe) takeLocked(b []byte) int {
 func (c *conn) Write(b []byte) (int, error) {
 	written, err := c.out.write(b)
 
-	// A reset ends both directions at once. gRPC relies on that: it retries without a pause until its reader fails too.
+	// A reset ends both directions at once, so deliver the pending input and its EOF immediately. gRPC relies on this,
+	// because it retries without a pause until its reader fails too.
 	if errors.Is(err, syscall.EPIPE) {
 		c.in.update(func() {
 			for i, s := range c.in.segments {
@@ -209,7 +213,8 @@ func (p *pipe) write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// isResetLocked reports whether the writer learns that the reader has closed the connection. Behind a cut it does not.
+// isResetLocked reports whether the writer has learned that the reader closed the connection. It cannot learn that over
+// a cut link.
 func (p *pipe) isResetLocked() bool {
 	if !p.readerClosed {
 		return false

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/nettest"
 )
 
-// connect returns both ends of a connection from the host a to the host b.
+// connect returns both ends of a connection from host "a" to host "b".
 func connect(t *testing.T, n *Network) (a, b net.Conn) {
 	l, err := n.Host("b").Listen("127.0.0.1:0")
 	if err != nil {
@@ -54,7 +54,8 @@ func TestCutDialedSparesAcceptedConnections(t *testing.T) {
 	})
 }
 
-// TestFaultsDelayBytes: each fault lasts for a second. Lost bytes are sent again after 0.2, 0.6 and 1.4 s.
+// TestFaultsDelayBytes checks that each link fault delays data without losing it. Each fault lasts for one second, and
+// lost data is retransmitted after 0.2, 0.6 and 1.4 s.
 func TestFaultsDelayBytes(t *testing.T) {
 	for link, want := range map[Link]time.Duration{
 		{}:                       0,

@@ -1,15 +1,17 @@
-// Package memnet is TCP in memory, with links that can be cut, slow, narrow or lossy. It lets whole members run in the
-// virtual time of testing/synctest, which stands still while any goroutine waits for a real socket.
+// Package memnet simulates TCP in memory, with links that can be cut, delayed, rate-limited or lossy. It lets whole
+// members run in the virtual time of testing/synctest, which would stand still while any goroutine waited for a real
+// socket.
 //
-// All hosts share the address 127.0.0.1, as the members of other tests do. The name of a host only selects its links:
+// All hosts share the address 127.0.0.1, just as members do in other tests. A host's name only determines which links
+// it uses:
 //
 //	network := memnet.New()
 //	listener, _ := network.Host("a").Listen("127.0.0.1:0")
 //	conn, _ := network.Host("b").Dial(ctx, "tcp", listener.Addr().String())
 //	network.SetLink("b", "a", memnet.Link{Cut: true})
 //
-// As with TCP, a faulty link never drops or reorders bytes. It delays them: a lost write is sent again after a timeout
-// that doubles, and later writes wait behind it. There is no congestion control, and no TCP_USER_TIMEOUT.
+// As with TCP, a faulty link never drops or reorders bytes, but only delays them. A lost write is retransmitted with
+// exponential backoff, and later writes wait behind it. There is no congestion control and no TCP_USER_TIMEOUT.
 package memnet
 
 import (
@@ -29,26 +31,27 @@ import (
 type Link struct {
 	Cut   bool
 	Delay time.Duration
-	// Loss is the probability that one transmission is lost, within the bound of maxLossTimeout.
+	// Loss is the probability that a transmission is lost. See maxLossTimeout for the limit on consecutive losses.
 	Loss float64
-	// CutDialed cuts only the connections that were dialed in this direction, as a firewall for outgoing connections
-	// does. They carry nothing in either direction.
+	// CutDialed cuts only the connections that were opened in this direction, like an egress firewall. Those
+	// connections carry no data in either direction.
 	CutDialed bool
-	// BytesPerSecond limits each connection by itself. 0 is no limit.
+	// BytesPerSecond limits the rate of each connection separately. 0 means no limit.
 	BytesPerSecond int
 }
 
-// The first timeouts after which Linux sends data, and the request for a connection, again.
+// Linux's initial timeouts for retransmitting data and connection requests.
 const (
 	retransmitTimeout = 200 * time.Millisecond
 	connectTimeout    = time.Second
 )
 
-// maxLossTimeout ends a run of random losses: data is lost three times at most, which delays it by 1.4 s. A longer run
-// would be a cut of unknown length, and a test could not say what its fault explains.
+// maxLossTimeout limits consecutive random losses: a packet is no longer lost once its timeout exceeds this value. Data
+// is therefore lost at most three times, which delays it by 1.4 s. Without a limit, random loss could act like a cut of
+// unknown length, and tests could not tell which failures to expect.
 const maxLossTimeout = time.Second
 
-// backlog is how many connections may wait for Accept.
+// backlog is the maximum number of connections that wait for Accept.
 const backlog = 1024
 
 // Network connects hosts. It is safe for concurrent use.
@@ -57,7 +60,7 @@ type Network struct {
 		sync.Mutex
 		listeners map[string]*listener // by address
 		links     map[route]Link
-		dials     map[string]int // by the name of the host
+		dials     map[string]int // number of connection attempts, by host name
 		lastPort  int
 	}
 }
@@ -74,14 +77,14 @@ func New() *Network {
 	return n
 }
 
-// SetLink changes the link from one host to another, also for the connections that are open.
+// SetLink changes the link from one host to another. The change also affects open connections.
 func (n *Network) SetLink(from, to string, link Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.links[route{from, to}] = link
 }
 
-// linkOf returns the link as it affects one direction of a connection.
+// linkOf returns the link settings that apply to p.
 func (n *Network) linkOf(p *pipe) Link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -91,7 +94,8 @@ func (n *Network) linkOf(p *pipe) Link {
 	return link
 }
 
-// transmit sends one packet that has a timeout. It returns how long the packet takes, unless it is lost.
+// transmit decides the fate of one packet with the given retransmission timeout. It returns the packet's delay, and
+// whether it is lost.
 func (n *Network) transmit(p *pipe, timeout time.Duration) (delay time.Duration, lost bool) {
 	link := n.linkOf(p)
 	return link.Delay, link.Cut || (timeout <= maxLossTimeout && rand.Float64() < link.Loss)
@@ -121,8 +125,8 @@ func (h Host) Dials() int {
 	return h.network.mu.dials[h.name]
 }
 
-// Listen listens at IP:port, or at a new address if the port is 0. The error matches syscall.EADDRINUSE, unless the
-// address is malformed.
+// Listen listens on the given IP:port, or on a new address if the port is 0. If the address is in use, the error
+// matches syscall.EADDRINUSE.
 func (h Host) Listen(address string) (net.Listener, error) {
 	parsed, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -147,7 +151,7 @@ func (h Host) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial is net.Dialer.DialContext. The error matches syscall.ECONNREFUSED, or is the context's.
+// Dial works like net.Dialer.DialContext. It fails with syscall.ECONNREFUSED or with the context's error.
 func (h Host) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 	n := h.network
 	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
@@ -174,7 +178,7 @@ func (h Host) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return &conn{in: in, out: out, local: local, remote: l.address}, nil
 }
 
-// shakeHands returns once a packet has made the round trip.
+// shakeHands simulates the TCP handshake. It returns once a packet has made the round trip.
 func (n *Network) shakeHands(ctx context.Context, out, in *pipe) error {
 	for timeout := connectTimeout; ; timeout *= 2 {
 		there, requestLost := n.transmit(out, timeout)
@@ -194,7 +198,7 @@ type listener struct {
 	host     Host
 	address  *net.TCPAddr
 	accepted chan net.Conn
-	closed   bool // guarded by the lock of the network
+	closed   bool // guarded by Network.mu
 }
 
 // offer queues a connection for Accept, unless the listener is closed or full.
