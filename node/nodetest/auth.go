@@ -84,7 +84,7 @@ func (c *Cluster) SetAccess(name string, enabled bool, users ...admin.User) erro
 
 	want := admin.AccessStatus{Enabled: enabled, UsersDigest: admin.UsersDigest(users)}
 	if got := *c.Status(name).Access; got != want {
-		c.t.Fatalf("status %+v after %+v", got, request)
+		c.t.Fatalf("access status of %s = %+v, want %+v", name, got, want)
 	}
 	return nil
 }

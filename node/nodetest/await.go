@@ -76,7 +76,7 @@ func (c *Cluster) AwaitKeyCount(name string, want int64) {
 	Eventually(c.t, "a linearizable read", func() error {
 		r, err := client.Range(Context(c.t), all)
 		if err == nil && r.Count != want {
-			c.t.Fatalf("%d keys, want %d", r.Count, want)
+			c.t.Fatalf("key count on %s = %d, want %d", name, r.Count, want)
 		}
 		return err
 	})
@@ -130,8 +130,14 @@ func (c *Cluster) CheckReportsCorrupt(name, text string) {
 	c.Start(managed)
 
 	s := c.Status(name)
-	if s.Name != name || s.State != admin.StateCorrupt || !strings.Contains(s.Problem, text) {
-		c.t.Errorf("name %q, state %s, problem %q", s.Name, s.State, s.Problem)
+	if s.Name != name {
+		c.t.Errorf("status of %s: Name = %q, want %q", name, s.Name, name)
+	}
+	if s.State != admin.StateCorrupt {
+		c.t.Errorf("status of %s: State = %s, want %s", name, s.State, admin.StateCorrupt)
+	}
+	if !strings.Contains(s.Problem, text) {
+		c.t.Errorf("status of %s: Problem = %q, want it to contain %q", name, s.Problem, text)
 	}
 
 	c.Stop(name)

@@ -115,8 +115,11 @@ func (r Repository) CheckRestore(req restore.Request, want string) restore.Resul
 	NoError(r.t, err)
 	defer store.Close()
 
-	if got := DescribeStore(r.t, store); got != want || int64(store.Revision()) != done.NewRevision {
-		r.t.Errorf("%+v: revision %d of %+v\n have %s\n want %s", req.Point, store.Revision(), done, got, want)
+	if got := DescribeStore(r.t, store); got != want {
+		r.t.Errorf("restore to %+v: wrong state\n got  %s\n want %s", req.Point, got, want)
+	}
+	if got := int64(store.Revision()); got != done.NewRevision {
+		r.t.Errorf("restore to %+v: store revision = %d, want the reported %d", req.Point, got, done.NewRevision)
 	}
 	return done
 }
@@ -131,11 +134,14 @@ func (r Repository) CheckRestoreFails(req restore.Request, text string) {
 	req.Target = RestoreTarget(cfg)
 
 	done, err := restore.Run(Context(r.t), r.Repository, req)
-	if err == nil || !strings.Contains(err.Error(), text) || done.NewRevision != 0 {
-		r.t.Errorf("%+v, %v; want %q", done, err, text)
+	if err == nil || !strings.Contains(err.Error(), text) {
+		r.t.Errorf("restore: error = %v, want one that contains %q", err, text)
+	}
+	if done.NewRevision != 0 {
+		r.t.Errorf("failed restore: NewRevision = %d, want 0", done.NewRevision)
 	}
 	if _, err := cluster.TryStart(cfg); err == nil {
-		r.t.Errorf("a member starts after the error %q", text)
+		r.t.Errorf("a member started after the restore failed with %q, want the start to fail", text)
 	}
 }
 
@@ -256,7 +262,7 @@ func (c *Cluster) CheckCompactedAt(name string, revision int64) {
 
 	r, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 	if err != nil || r.Header.Revision != revision {
-		c.t.Errorf("%v, %v; want revision %d", r, err, revision)
+		c.t.Errorf("Range on %s = %v, %v; want revision %d", name, r, err, revision)
 	}
 
 	earlier := &pb.RangeRequest{Key: []byte("k"), Revision: revision - 1}

@@ -58,7 +58,7 @@ func Expect(t testing.TB, want error) func(response any, err error) {
 	return func(response any, err error) {
 		t.Helper()
 		if !errors.Is(err, want) {
-			t.Fatalf("%v, %v; want the error %v", response, err, want)
+			t.Fatalf("error = %v, want %v (response: %v)", err, want, response)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func Tables(t testing.TB, dataDir string) map[byte][]string {
 	t.Helper()
 	generations, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "gen-*"))
 	if len(generations) != 1 {
-		t.Fatalf("the store has the generations %v: %v", generations, err)
+		t.Fatalf("store generations = %v, %v; want exactly one", generations, err)
 	}
 
 	db, err := pebble.Open(generations[0], &pebble.Options{ReadOnly: true, Logger: errorLogger{pebble.DefaultLogger}})

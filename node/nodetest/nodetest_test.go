@@ -11,7 +11,7 @@ import (
 // TestPortsAreReserved checks that a port stays reserved even while nothing listens on it, as when a member is stopped.
 func TestPortsAreReserved(t *testing.T) {
 	if address := FreeAddress(t); reserve(t, address) {
-		t.Errorf("%s was reserved twice", address)
+		t.Errorf("reserve(%s) succeeded a second time, want it to fail", address)
 	}
 }
 
@@ -25,7 +25,8 @@ func TestCopyKeepsZeros(t *testing.T) {
 	WriteFile(t, filepath.Join(dir, "log", "segment"), want)
 
 	got, err := os.ReadFile(filepath.Join(CopyDir(t, dir), "log", "segment"))
-	if err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the copy differs: %d bytes of %d, %v", len(got), len(want), err)
+	NoError(t, err)
+	if !bytes.Equal(got, want) {
+		t.Errorf("the copy (%d bytes) differs from the original (%d bytes)", len(got), len(want))
 	}
 }

@@ -162,6 +162,6 @@ func (p *Process) PeakMemory() int {
 func (p *Process) CheckPeakMemory() {
 	p.t.Helper()
 	if peak := p.PeakMemory(); peak > ProcessMemory {
-		p.t.Errorf("the member took %d MiB, its limit is %d", peak>>20, ProcessMemory>>20)
+		p.t.Errorf("peak memory of the member = %d MiB, want at most %d MiB", peak>>20, ProcessMemory>>20)
 	}
 }

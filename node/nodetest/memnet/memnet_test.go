@@ -49,7 +49,7 @@ func TestCutDialedSparesAcceptedConnections(t *testing.T) {
 
 		a.SetReadDeadline(time.Now().Add(time.Millisecond))
 		if got, err := io.ReadAll(a); err != nil || string(got) != "answer" {
-			t.Errorf("got %q: %v", got, err)
+			t.Errorf("ReadAll = %q, %v; want \"answer\"", got, err)
 		}
 	})
 }
@@ -77,8 +77,11 @@ func TestFaultsDelayBytes(t *testing.T) {
 			a.Close()
 
 			got, err := io.ReadAll(b)
-			if took := time.Since(began); err != nil || string(got) != "one two" || took != want {
-				t.Errorf("%+v: %q after %v, want %v: %v", link, got, took, want, err)
+			if err != nil || string(got) != "one two" {
+				t.Errorf("link %+v: ReadAll = %q, %v; want \"one two\"", link, got, err)
+			}
+			if took := time.Since(began); took != want {
+				t.Errorf("link %+v: delivery took %v, want %v", link, took, want)
 			}
 		})
 	}
