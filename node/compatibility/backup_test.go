@@ -21,7 +21,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Each directory of backups.zip has a location, the points to restore, and perhaps keys.
+// Each directory in backups.zip contains a backup location, a file that lists the points to restore, and any keys that
+// the restore needs.
 const (
 	locationDir   = "location"
 	pointsFile    = "points"
@@ -30,6 +31,7 @@ const (
 	publicKeyFile = "public-key"
 )
 
+// reportRestores computes restores.txt: the states that this build restores from the release's recorded backups.
 func reportRestores(t *testing.T, r release) string {
 	dir := r.unpack(t, "backups.zip")
 	keys := format.Keys{IdentityFile: filepath.Join(dir, "encrypted", identityFile)}
@@ -39,6 +41,7 @@ func reportRestores(t *testing.T, r release) string {
 		restorePoints(t, filepath.Join(dir, "encrypted"), keys)
 }
 
+// restorePoints restores four points in time from the backup location in dir, and describes each resulting state.
 func restorePoints(t *testing.T, dir string, keys format.Keys) string {
 	store, err := objectstore.Open(filepath.Join(dir, locationDir))
 	nodetest.NoError(t, err)
@@ -63,13 +66,14 @@ func restorePoints(t *testing.T, dir string, keys format.Keys) string {
 		describe("the newest state", catalog.Point{})
 }
 
-// The cluster and the time of what reportWritten writes.
+// The fixed cluster ID and Unix time that reportWritten uses.
 const (
 	writtenCluster = "00000000000000c1"
 	writtenSecond  = 1_000_000_000
 )
 
-// reportWritten writes a backup and a delta of the recorded store. The release must be able to read them.
+// reportWritten computes written.txt. It writes a backup and an archive delta (a range of changes) for the recorded
+// store. Both must match what the release wrote, so that the release can still read them.
 func reportWritten(t *testing.T, r release) string {
 	store, err := kv.Open(filepath.Join(r.unpack(t, "member.zip"), "member", "store"), kv.Options{CacheSlots: 16})
 	nodetest.NoError(t, err)
@@ -78,9 +82,10 @@ func reportWritten(t *testing.T, r release) string {
 	return describeNewBackup(t, store) + describeNewDelta(t, store)
 }
 
-// varyingFields matches the fields of a manifest that are random, or depend on the compressor.
+// varyingFields matches the manifest fields that are random or depend on the compressor.
 var varyingFields = regexp.MustCompile(`("(?:data|bytes|sha256|signature)": ?)[^,}]+`)
 
+// describeNewBackup backs up the store, and describes the manifest and the uncompressed snapshot.
 func describeNewBackup(t *testing.T, store *kv.Store) string {
 	repository := nodetest.NewRepository(t)
 	repository.Keys.SigningKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
@@ -99,6 +104,8 @@ func describeNewBackup(t *testing.T, store *kv.Store) string {
 	return fmt.Sprintf("manifest %ssnapshot %s\n", varyingFields.ReplaceAll(manifest, []byte("$1...")), quote(snapshot))
 }
 
+// describeNewDelta encodes the store's retained history as a delta, and describes the object's name and uncompressed
+// content.
 func describeNewDelta(t *testing.T, store *kv.Store) string {
 	view := store.View()
 	defer view.Close()
@@ -121,7 +128,7 @@ func describeNewDelta(t *testing.T, store *kv.Store) string {
 	nodetest.NoError(t, err)
 	header, events, _ := bytes.Cut(content, []byte("\n"))
 
-	const varying = 33 // characters with the size and the checksum
+	const varying = 33 // length of the part of the name that holds the size and the checksum
 	stem, suffix, _ := strings.Cut(s.Path, ".")
 	return fmt.Sprintf("delta %s...%s\n\tstart %x\n\theader %s\n\tevents %s\n",
 		stem[:len(stem)-varying], suffix, start, header, quote(events))

@@ -21,12 +21,12 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// A log of commands begins with an empty store. Its lines are:
+// A command log is a text file that is replayed on an empty store. It has these kinds of lines:
 //
 //	# TEXT        a comment
-//	command DATA  an entry of the term logTerm: hexadecimal, or "zstd:" and base64 if it is long
-//	rows          asks for the rows of the store
-//	(a tab)       the result of the line before
+//	command DATA  a command to apply in term logTerm; DATA is hexadecimal or, if long, "zstd:" and base64
+//	rows          prints all rows of the store
+//	(a tab)       the recorded result of the preceding line
 const (
 	commandPrefix = "command "
 	packedPrefix  = "zstd:"
@@ -34,7 +34,7 @@ const (
 	logTerm       = 5
 )
 
-// replay returns a log with the results of this build in place of those that it has.
+// replay applies a command log, and returns the log with this build's results in place of the recorded results.
 func replay(t *testing.T, v version.Version, log string) string {
 	store := newStore(t)
 	defer store.Close()
@@ -59,7 +59,8 @@ func replay(t *testing.T, v version.Version, log string) string {
 	return text.String()
 }
 
-// newStore returns an empty store. It sets those options in which members may differ, and on which the rows depend.
+// newStore returns an empty in-memory store. It fixes the options that affect the stored rows but may differ between
+// members.
 func newStore(t *testing.T) *kv.Store {
 	store, err := kv.Open("store", kv.Options{
 		Engine:                   memory.New(),
@@ -71,6 +72,7 @@ func newStore(t *testing.T) *kv.Store {
 	return store
 }
 
+// parseCommand returns the encoded command on a "command" line. ok is false for any other line.
 func parseCommand(t *testing.T, line string) (encoded []byte, ok bool) {
 	data, ok := strings.CutPrefix(strings.TrimSpace(line), commandPrefix)
 	if !ok {
@@ -91,6 +93,7 @@ func parseCommand(t *testing.T, line string) (encoded []byte, ok bool) {
 	return encoded, true
 }
 
+// replayCommand applies one command, and returns its result lines.
 func replayCommand(t *testing.T, store *kv.Store, encoded []byte) string {
 	c, err := command.Decode(encoded)
 	if err != nil {
@@ -112,8 +115,9 @@ func apply(t *testing.T, store *kv.Store, encoded []byte) kv.Result {
 	return results[0]
 }
 
-// countVariants changes one byte of a short command at a time, and counts the results that decode. No recorded command
-// has a flag or an operation that is added later. But some variant has it, and the release has rejected that variant.
+// countVariants mutates a short command one byte at a time, and counts the variants that still decode. This detects a
+// build that accepts new flags or operations at an old version. No recorded command can contain them, but some variant
+// does, and the release rejected that variant.
 func countVariants(v version.Version, encoded []byte) (count int) {
 	if len(encoded) > 48 {
 		return 0
@@ -136,7 +140,8 @@ func decodes(encoded []byte) bool {
 	return err == nil
 }
 
-// existingKinds returns the kinds of commands that decode at a version, with a body of only zeros or only ones.
+// existingKinds returns the command kinds that decode at version v. It tries each kind with short bodies of all zeros
+// and all ones.
 func existingKinds(v version.Version) (kinds []byte) {
 	open := command.Command{Version: v, Open: true}
 	header := bytes.TrimSuffix(open.AppendTo(nil), []byte{command.KindOpen})
@@ -154,8 +159,9 @@ func existingKinds(v version.Version) (kinds []byte) {
 	return kinds
 }
 
-// reportConstants has the limits that only a very large log would reach. The logs have commands on both sides of all
-// other limits. Once a constant depends on the version, report its value for the release.
+// reportConstants computes constants.txt, which lists the limits that only a very large log could reach. All other
+// limits are covered by commands on both sides of the limit. If a constant ever depends on the cluster version, report
+// its value for r.version.
 func reportConstants(_ *testing.T, r release) string {
 	constants := map[string]any{
 		"default work":      limit.DefaultWork,
@@ -172,7 +178,7 @@ func reportConstants(_ *testing.T, r release) string {
 	return text.String()
 }
 
-// TestLogsAreComplete: the logs of this release have every kind of command and of operation, and every error.
+// TestLogsAreComplete checks that the current release's command logs cover every kind of command, operation and error.
 func TestLogsAreComplete(t *testing.T) {
 	t.Parallel()
 	r := releaseOf(version.Highest)
@@ -185,7 +191,8 @@ func TestLogsAreComplete(t *testing.T) {
 		logs += r.read(t, name)
 	}
 	for name := range rejections {
-		// Nothing is raised to the first version. Too many roles take a thousand commands, see reportConstants.
+		// "member too old" cannot occur at the first version, because no cluster is upgraded to it. "user roles" would
+		// take a thousand commands, so reportConstants covers it.
 		exempt := (name == "member too old" && r.version == version.First) || name == "user roles"
 		if !exempt && !strings.Contains(logs, "rejected: "+name+"\n") {
 			t.Errorf("no command of release %v has the error %q; %s", r.version, name, needsVersion)
@@ -206,7 +213,7 @@ func TestLogsAreComplete(t *testing.T) {
 	}
 }
 
-// unusedFields returns the names of the exported fields that are zero in all structs.
+// unusedFields returns the names of the exported fields that are zero in all of the given structs.
 func unusedFields[T any](structs []T) (names []string) {
 	for field := range reflect.TypeFor[T]().Fields() {
 		uses := func(s T) bool { return !reflect.ValueOf(s).FieldByIndex(field.Index).IsZero() }

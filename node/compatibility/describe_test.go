@@ -14,10 +14,10 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// The texts of this file are in the recorded data. They contain no name from the source and no message of an error, so
-// that those can change.
+// This file formats results and store contents for the recorded golden files, so its output must never change. The
+// output contains no Go identifiers or error messages, so that those can still be changed.
 
-// rejections names the errors of commands.
+// rejections maps a stable name to each error with which a command can be rejected.
 var rejections = map[string]error{
 	"key not found":          kv.ErrKeyNotFound,
 	"lease not found":        kv.ErrLeaseNotFound,
@@ -66,7 +66,7 @@ func describeRejection(t *testing.T, err error) string {
 	return ""
 }
 
-// quote returns short data as it is, and otherwise its beginning, its size and its checksum.
+// quote quotes short data in full. For longer data it returns the first bytes, the size and a checksum.
 func quote(data []byte) string {
 	if len(data) <= 32 {
 		return fmt.Sprintf("%+q", data)
@@ -74,7 +74,7 @@ func quote(data []byte) string {
 	return fmt.Sprintf("%+q...(%d bytes, %.8x)", data[:8], len(data), sha256.Sum256(data))
 }
 
-// shorten replaces the end of a long text by a checksum.
+// shorten truncates a long text and appends a checksum of the whole text.
 func shorten(text string) string {
 	const maxBytes = 400
 	if len(text) <= maxBytes {
@@ -83,6 +83,7 @@ func shorten(text string) string {
 	return fmt.Sprintf("%s...(%.8x)", text[:maxBytes], sha256.Sum256([]byte(text)))
 }
 
+// describeKeys formats keys with their value, create revision (c), mod revision (m), version (v) and lease (l).
 func describeKeys(keys ...kv.KeyValue) string {
 	var texts []string
 	for _, k := range keys {
@@ -125,7 +126,7 @@ func describeResponse(t *testing.T, r kv.OpResult) string {
 	return "put"
 }
 
-// describeRows returns the rows of a store as a snapshot has them.
+// describeRows formats the store's raw rows, as they appear in a snapshot.
 func describeRows(t *testing.T, store *kv.Store) string {
 	view := store.View()
 	defer view.Close()
@@ -141,7 +142,7 @@ func describeRows(t *testing.T, store *kv.Store) string {
 	return text.String()
 }
 
-// describeState returns the keys, the leases and the users of a store.
+// describeState formats the store's keys, leases, users and roles.
 func describeState(t *testing.T, store *kv.Store) string {
 	view := store.View()
 	defer view.Close()

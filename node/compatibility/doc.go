@@ -1,18 +1,19 @@
-// Package compatibility has only tests. They check that this build behaves like each release while the cluster has the
-// version of that release (package version). Otherwise members diverge during an upgrade, or cannot take it back.
+// Package compatibility tests that this build is compatible with all earlier releases. While a cluster runs at an
+// earlier release's cluster version (see package version), this build must behave exactly like that release. Otherwise
+// members would diverge during an upgrade, or the upgrade could not be rolled back. The package contains only tests.
 //
-// Each release has recorded its data in testdata/VERSION, which never changes afterwards:
+// Each release records golden data in testdata/VERSION, which never changes afterwards:
 //
-//	commands/*.txt  logs of commands, each with its outcome and the state hash, and the rows of the store at the end
-//	constants.txt   the limits that no small log reaches, and the kinds of commands that exist
+//	commands/*.txt  command logs, with each command's result and state hash, and the store's rows at the end
+//	constants.txt   the limits that are too large to test with a log, and the existing kinds of commands
 //	member.zip      the data directory of a member that was killed while its log was ahead of its store
-//	member.txt      the state of a member that starts on it, and the formats in which that member writes
-//	backups.zip     two locations with a backup and an archive; one is encrypted and signed, with keys for this test
-//	restores.txt    the states that restores from them return
-//	written.txt     the backup and the delta that are written for the store in member.zip
+//	member.txt      the state of a member that starts on that directory, and the formats that it writes
+//	backups.zip     two backup locations, each with a backup and an archive; one is encrypted and signed
+//	restores.txt    the states that result from restoring those backups
+//	written.txt     the backup and the archive delta that are written for the store in member.zip
 //
-// The tests compute each text again from the recorded bytes, and compare. Here a build has raised the work of a scan
-// from 100 to 101:
+// The tests recompute each text file from the recorded bytes and compare the results. For example, this failure comes
+// from a build that has raised the work charged for a scan from 100 to 101:
 //
 //	# work of a scan: the lowest limit that is enough
 //	# {Limits:{Work:103} Txn:{Success:[{Range:{Key:"a" End:"z"}}]}}
@@ -20,23 +21,23 @@
 //	recorded:   revision 4 succeeded ...
 //	this build: revision 4 rejected: work
 //
-// The files script*_test.go and record_test.go only make the data of the next release, so they may change freely.
-// Compressed bytes are read but never compared, because they depend on the library and on the processor.
+// The files script*_test.go and record_test.go only generate the data for the next release, so they may change freely.
+// Compressed bytes are read but never compared, because they depend on the compression library and on the CPU.
 //
-// The bytes of the log's records, the identity, the frames between peers and the snapshot stream are pinned in their
-// own packages, by the tests named TestGolden.
+// The encodings of log records, the identity file, peer frames and the snapshot stream are pinned in their own
+// packages, by tests whose names begin with TestGolden.
 //
 // # Change a rule or a format
 //
-// What a command does, and what a member writes or sends, may change only with the cluster version. That also holds for
-// a bug fix. If a test fails with "this needs a new version", do not change the recorded data, or the expected bytes of
-// a TestGolden. Take these four steps instead.
+// The effect of a command, and everything that a member writes or sends, may change only together with the cluster
+// version. This also applies to bug fixes. If a test fails with "this needs a new version", do not change the recorded
+// data or the expected bytes of a TestGolden test. Take these four steps instead.
 //
-// First, check the version. If version.Highest is released, begin the next minor version, as in the last step of
-// "Release" in CONTRIBUTING.md. A patch release cannot have the change.
+// First, check the version. If version.Highest has been released, start the next minor version, as described in the
+// last step of "Release" in CONTRIBUTING.md. The change cannot go into a patch release.
 //
-// Second, add a constant for your change beside Highest, and keep the old behaviour below it. Do not compare with
-// Highest itself, which moves on.
+// Second, add a version constant for your change next to Highest, and keep the old behaviour for lower versions. Do not
+// compare with Highest itself, because it increases with every release.
 //
 //	if b.meta.version >= version.MinimumTTL { // 0x00_03
 //		granted.TTL = max(granted.TTL, 60)
@@ -50,11 +51,11 @@
 //	                                               in node/backup/format
 //	any other file, a message between members      Store.Version; the reader accepts both forms
 //
-// Third, add commands that show the change to one of the scripts in script_test.go. For a limit, add a command at the
-// limit and a command beyond it.
+// Third, add commands that demonstrate the change to one of the scripts in script_test.go. For a limit, add one command
+// at the limit and one beyond it.
 //
-// Fourth, record the data. The recorder overwrites nothing, so first delete the data of the version that is not
-// released yet. Then read the differences from the previous release in the text files.
+// Fourth, record the data. The recorder never overwrites files, so first delete the data of the unreleased version.
+// Afterwards, review how the text files differ from the previous release.
 //
 //	rm -rf node/compatibility/testdata/VERSION
 //	go test ./node/compatibility -run 'TestRecord$' -args -record

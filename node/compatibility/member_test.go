@@ -17,13 +17,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The name of the recorded member, and the password of its user root.
+// The name of the recorded member, and its root password.
 const (
 	memberName   = "a"
 	rootPassword = "recorded"
 )
 
-// reportMember starts a member on the recorded directory, as after an upgrade that is not finalized.
+// reportMember computes member.txt. It starts this build on the release's recorded data directory, as in an upgrade
+// that is not finalized. It describes the member's state, and the format versions of the files that the member then
+// writes.
 func reportMember(t *testing.T, r release) string {
 	repository := nodetest.NewRepository(t)
 	cluster := nodetest.NewCluster(t)
@@ -47,7 +49,7 @@ func reportMember(t *testing.T, r release) string {
 	login := &pb.AuthenticateRequest{Name: "root", Password: rootPassword}
 	nodetest.Expect(t, nil)(pb.NewAuthClient(cluster.Dial(memberName)).Authenticate(nodetest.Context(t), login))
 
-	// The value is larger than the recorded segment of the log, so this build begins a new one.
+	// The value is larger than the recorded log segment, which forces this build to create a new segment.
 	propose(t, m, txn(put("new", noise(2*recordedSegmentBytes))))
 	awaitArchived(t, cluster)
 	source := cluster.BackupSource()
@@ -63,7 +65,7 @@ func reportMember(t *testing.T, r release) string {
 	return text.String()
 }
 
-// propose applies commands as root. They must succeed.
+// propose applies the commands as root, and fails the test unless they succeed.
 func propose(t *testing.T, m *nodetest.Member, commands ...command.Command) {
 	t.Helper()
 	for _, c := range commands {
@@ -74,7 +76,8 @@ func propose(t *testing.T, m *nodetest.Member, commands ...command.Command) {
 	}
 }
 
-// awaitArchived waits until the present state can be restored. It returns a second at which the cluster had it.
+// awaitArchived waits until the current state has been archived. It returns a point in time that restores to this
+// state.
 func awaitArchived(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
 	now := time.Now()
 	nodetest.Eventually(t, "the archive", func() error {
@@ -88,6 +91,7 @@ func awaitArchived(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
 	return second
 }
 
+// describeHistory formats all events since the store's last compaction.
 func describeHistory(t *testing.T, store *kv.Store) string {
 	view := store.View()
 	defer view.Close()
@@ -101,7 +105,7 @@ func describeHistory(t *testing.T, store *kv.Store) string {
 	return text.String()
 }
 
-// describeFormats returns the version numbers in the files of a data directory.
+// describeFormats formats the version numbers that are stored in a data directory's files.
 func describeFormats(t *testing.T, dir string) string {
 	const magicBytes = 8
 	segments := glob(t, dir, "member/log/*.log")

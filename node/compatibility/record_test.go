@@ -30,7 +30,7 @@ var record = flag.Bool("record", false, "record the data of version.Highest")
 // recordedSegmentBytes is the size of the segments in the recorded log.
 const recordedSegmentBytes = 64 << 10
 
-// TestRecord writes the data of this release. It leaves nothing if it fails.
+// TestRecord writes the golden data for the current release to testdata. If it fails, it writes nothing.
 func TestRecord(t *testing.T) {
 	if !*record {
 		t.Skip("it needs -record")
@@ -58,7 +58,8 @@ func TestRecord(t *testing.T) {
 		nodetest.WriteFile(t, r.path(name), []byte(report(t, r)))
 	}
 
-	// A fault of this build's start or restore must not become what later builds are held to.
+	// Check the recorded texts against the states that the member really had. Otherwise a bug in this build's startup
+	// or restore would become the expected behaviour for later builds.
 	r.mustContain(t, "member.txt", plain.states[len(plain.states)-1])
 	r.mustContain(t, "restores.txt", append(plain.states, encrypted.states...)...)
 	if !t.Failed() {
@@ -66,6 +67,7 @@ func TestRecord(t *testing.T) {
 	}
 }
 
+// mustContain fails the test unless the release's file name contains each of the given states.
 func (r release) mustContain(t *testing.T, name string, states ...string) {
 	text := r.read(t, name)
 	for _, state := range states {
@@ -75,6 +77,7 @@ func (r release) mustContain(t *testing.T, name string, states ...string) {
 	}
 }
 
+// pack writes the contents of dir to a zip file at path.
 func pack(t *testing.T, path, dir string) {
 	var packed bytes.Buffer
 	w := zip.NewWriter(&packed)
@@ -82,13 +85,14 @@ func pack(t *testing.T, path, dir string) {
 	nodetest.WriteFile(t, path, packed.Bytes())
 }
 
-// recordedMember is a member that was killed, and its states at the points to restore.
+// recordedMember holds the data directory of a killed member, and the member's state at each restore point.
 type recordedMember struct {
 	dataDir string
 	states  []string
 }
 
-// recordMember runs a member, and fills a directory of backups.zip.
+// recordMember runs a member that writes a backup and an archive to dir, which becomes one directory of backups.zip. It
+// then kills the member.
 func recordMember(t *testing.T, dir string, encrypted bool) recordedMember {
 	repository, archiveConfig := newLocation(t, dir, encrypted)
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -107,7 +111,7 @@ func recordMember(t *testing.T, dir string, encrypted bool) recordedMember {
 	manifest := repository.MustCreate(backup.Request{Name: "manual", Source: source})
 	states := []string{describeState(t, store)}
 
-	// The rest is only in the log and in the archive.
+	// The remaining writes are not flushed or backed up, so they exist only in the log and in the archive.
 	propose(t, m, txn(put("a", "4"), put("large", noise(3000))))
 	revision := store.Revision()
 	states = append(states, describeState(t, store))
@@ -127,7 +131,7 @@ func recordMember(t *testing.T, dir string, encrypted bool) recordedMember {
 	return recordedMember{dataDir: m.Config.DataDir, states: states}
 }
 
-// newLocation creates a directory of backups.zip, with the keys that a restore needs.
+// newLocation creates a backup location in dir, along with the keys that a restore needs.
 func newLocation(t *testing.T, dir string, encrypted bool) (nodetest.Repository, archive.Config) {
 	cfg := archive.Config{Location: filepath.Join(dir, locationDir), Interval: time.Second}
 	nodetest.NoError(t, os.MkdirAll(cfg.Location, 0o700))

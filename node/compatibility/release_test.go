@@ -15,7 +15,7 @@ import (
 
 const needsVersion = `this needs a new version: see "Change a rule or a format" in CONTRIBUTING.md`
 
-// release is the recorded data of one cluster version.
+// release refers to the golden data that was recorded for one cluster version.
 type release struct {
 	version version.Version
 	dir     string
@@ -25,6 +25,7 @@ func releaseOf(v version.Version) release {
 	return release{version: v, dir: filepath.Join("testdata", v.String())}
 }
 
+// recordedReleases returns all releases that have data in testdata.
 func recordedReleases(t *testing.T) (all []release) {
 	entries, err := os.ReadDir("testdata")
 	nodetest.NoError(t, err)
@@ -40,7 +41,7 @@ func recordedReleases(t *testing.T) (all []release) {
 	return all
 }
 
-// reports has the function that computes each text of a release, except for the logs of commands.
+// reports maps each golden file of a release, other than the command logs, to the function that computes its content.
 var reports = map[string]func(*testing.T, release) string{
 	"constants.txt": reportConstants,
 	"member.txt":    reportMember,
@@ -48,6 +49,7 @@ var reports = map[string]func(*testing.T, release) string{
 	"written.txt":   reportWritten,
 }
 
+// TestRecordedReleases checks that this build reproduces every golden file of every release.
 func TestRecordedReleases(t *testing.T) {
 	for _, r := range recordedReleases(t) {
 		for name, report := range reports {
@@ -66,12 +68,12 @@ func TestHighestVersionIsRecorded(t *testing.T) {
 	}
 }
 
-// compare runs a subtest, which fails unless this build computes the text of a recorded file.
+// compare runs a subtest that fails unless report reproduces the named golden file.
 func (r release) compare(t *testing.T, name string, report func(*testing.T, release) string) {
 	t.Run(fmt.Sprintf("%v/%s", r.version, name), func(t *testing.T) {
 		t.Parallel()
 		defer func() {
-			if t.Failed() { // also if the data could not even be opened
+			if t.Failed() { // also covers data that could not even be opened
 				t.Logf("this build differs from release %v; %s", r.version, needsVersion)
 			}
 		}()
@@ -92,7 +94,7 @@ func (r release) path(name string) string { return filepath.Join(r.dir, name) }
 
 func (r release) read(t *testing.T, name string) string { return string(readFile(t, r.path(name))) }
 
-// logs returns the names of the logs of commands.
+// logs returns the file names of the release's command logs.
 func (r release) logs(t *testing.T) (names []string) {
 	for _, path := range glob(t, r.dir, "commands/*.txt") {
 		names = append(names, "commands/"+filepath.Base(path))
@@ -100,7 +102,7 @@ func (r release) logs(t *testing.T) (names []string) {
 	return names
 }
 
-// unpack returns a temporary directory with the content of a zip file.
+// unpack extracts one of the release's zip files into a temporary directory, and returns its path.
 func (r release) unpack(t *testing.T, name string) string {
 	packed, err := zip.OpenReader(r.path(name))
 	nodetest.NoError(t, err)
@@ -118,7 +120,7 @@ func readFile(t *testing.T, path string) []byte {
 	return content
 }
 
-// glob returns the files that match a pattern, at least one.
+// glob returns the files in dir that match pattern, and fails the test if there are none.
 func glob(t *testing.T, dir, pattern string) []string {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(dir, pattern))

@@ -10,6 +10,11 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// keys covers puts, deletes, nested transactions and compaction.
+// The methods in this file generate the command logs that are recorded for a new release (see script in
+// script_test.go). They contain no expectations, because the recorder stores whatever results the release produces.
+// Each call to add has a title, followed by the commands to apply.
+
 func (s *script) keys() {
 	s.add("put", txn(put("a", "1")), txn(put("a", "2"), put("b", ""), put("c\x00\x01\xff", "3")), txn())
 	s.add("return the previous version",
@@ -46,6 +51,7 @@ func (s *script) keys() {
 	s.rows()
 }
 
+// reads covers the sort orders and filters of range requests, and all kinds of compares.
 func (s *script) reads() {
 	s.add("keys with another order for each target",
 		grant(7, 100), txn(put("b", "")), txn(put("c", "")), txn(put("a", "1")), txn(put("c", "")), txn(put("c", "0")),
@@ -77,6 +83,7 @@ func (s *script) reads() {
 	}
 }
 
+// compares adds the compare c for each single key, and then for a key range.
 func (s *script) compares(c command.Compare) {
 	var ops []command.Op
 	for _, key := range []string{"a", "b", "c", "missing"} {
@@ -89,6 +96,7 @@ func (s *script) compares(c command.Compare) {
 	s.add("compare each key, and then a range", txn(ops...), when(c))
 }
 
+// leases covers granting, attaching, checkpointing and revoking leases, including stale decisions of the leader.
 func (s *script) leases() {
 	s.add("grant", grant(1, 1), grant(2, 60), grant(3, 9_000_000_000), grant(-4, 0), grant(5, 10), grant(1, 5))
 	s.add("attach", txn(attach("a", 1), attach("b", 1), attach("c", 2), attach("d", 3)), txn(attach("e", 9)))
@@ -108,6 +116,7 @@ func (s *script) leases() {
 	s.rows()
 }
 
+// alarms covers the commands that are accepted during each alarm, and the limit on the number of alarms.
 func (s *script) alarms() {
 	for _, kind := range []command.AlarmType{command.AlarmNoSpace, command.AlarmCorrupt} {
 		s.add("activate", grant(1, 100), grant(2, 100), txn(put("a", "")), alarm(1, kind, true), alarm(1, kind, true))
@@ -126,6 +135,9 @@ func (s *script) alarms() {
 	s.rows()
 }
 
+// duplicates covers the detection of commands that were proposed twice. A command is identified by its proposer, the
+// proposer's incarnation (run number) and a sequence number. The floor is the sequence number below which the proposer
+// has no commands pending.
 func (s *script) duplicates() {
 	from := func(incarnation, sequence, floor uint64) command.Command {
 		c := txn(put("a", ""))

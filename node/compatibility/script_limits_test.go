@@ -13,6 +13,11 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// work covers the limits on a transaction's work (the cost of its scans) and on its response size.
+// The methods in this file generate the command logs that test limits, which are recorded for a new release (see script
+// in script_test.go). Each limit is approached from both sides, so that a build that counts differently produces
+// different results.
+
 func (s *script) work() {
 	fill := txn(put("a", "1"), put("b", filler(100_000)), put("c", "3"), put(filler(1000), ""))
 	s.add("keys with a history", fill, txn(put("d", ""), put("e", "")), txn(remove("d", "")), compact(4),
@@ -48,6 +53,7 @@ func (s *script) work() {
 	s.addAtLimit("size of previous versions", size, txn(putWith("a", command.PutRequest{PrevKV: true}), take("b", "z")))
 }
 
+// sizes covers the fixed limits on the size and structure of a command.
 func (s *script) sizes() {
 	// Package command does not export these limits.
 	const (
@@ -57,6 +63,7 @@ func (s *script) sizes() {
 	)
 
 	s.add("values to keep", txn(put("a", "1"), put("b0", ""), put("b1", "1"), put("c", filler(limit.KeptBytes))))
+	// beyond is 0 in the first iteration and 1 in the second.
 	for beyond, where := range []string{" at the limit", " beyond the limit"} {
 		bound := filler(limit.BoundBytes + beyond)
 		s.add("a key"+where, txn(put(filler(limit.KeyBytes+beyond), "")))
@@ -79,7 +86,8 @@ func (s *script) sizes() {
 	}
 }
 
-// encodeExpanding returns a put whose value is a multiple of its compressed size, and some bytes more.
+// encodeExpanding returns an encoded put with a compressed value. The value's uncompressed size is exactly factor times
+// its compressed size, plus more bytes.
 func (s *script) encodeExpanding(factor, more int) []byte {
 	const key, flagCompressed = "expanding", 8
 	for size := range 10_000 {
@@ -87,7 +95,7 @@ func (s *script) encodeExpanding(factor, more int) []byte {
 		block := s2.Encode(nil, []byte(value))
 		if len(value) == factor*len(block)+more {
 			encoded := s.encode(txn(put(key, string(block))))
-			encoded[bytes.Index(encoded, []byte(key))-2] = flagCompressed // before the length of the key
+			encoded[bytes.Index(encoded, []byte(key))-2] = flagCompressed // the flags precede the key's length
 			return encoded
 		}
 	}
@@ -95,6 +103,7 @@ func (s *script) encodeExpanding(factor, more int) []byte {
 	return nil
 }
 
+// userLimits covers the size limits for users, roles and permissions.
 func (s *script) userLimits() {
 	s.add("a role", change(auth.AddRole, "", "r"))
 	for beyond, where := range []string{" at the limit", " beyond the limit"} {
@@ -108,7 +117,7 @@ func (s *script) userLimits() {
 	s.add("all users and roles beyond the limit, and at it", manageBytes(tooLarge), manageBytes(tooLarge-1))
 }
 
-// manageBytes returns a change that adds permissions whose keys have that many bytes more than the shortest ones.
+// manageBytes returns an auth change that adds a role whose permission keys contain size bytes of padding in total.
 func manageBytes(size int) command.Command {
 	const each = 8000
 	role := auth.Role{Name: "m:a"}

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// scripts has the function that writes each log of a new release.
+// scripts maps the name of each command log to the function that generates it for a new release.
 var scripts = map[string]func(*script){
 	"keys":        (*script).keys,
 	"reads":       (*script).reads,
@@ -32,17 +32,18 @@ var scripts = map[string]func(*script){
 	"user-limits": (*script).userLimits,
 }
 
-// script writes a log of commands without their results.
+// script builds a command log, which is a text file of encoded commands. TestRecord later applies the commands and adds
+// their results.
 type script struct {
 	t       *testing.T
 	text    strings.Builder
 	encoded [][]byte
-	// caller and limits apply to the next commands.
+	// caller and limits are applied to the commands that are added next.
 	caller auth.Caller
 	limits command.Limits
 }
 
-// newScript begins a log in which the cluster has the version of this release.
+// newScript starts a log with the commands that raise the cluster to the current release's version.
 func newScript(t *testing.T) *script {
 	s := &script{t: t}
 	s.add("raise the version beyond a member, unless it is the first one", versions(version.First, true))
@@ -51,6 +52,7 @@ func newScript(t *testing.T) *script {
 	return s
 }
 
+// add appends the commands to the log, under a comment with the given title.
 func (s *script) add(title string, commands ...command.Command) {
 	fmt.Fprintf(&s.text, "# %s\n", title)
 	for _, c := range commands {
@@ -62,7 +64,7 @@ func (s *script) add(title string, commands ...command.Command) {
 	s.text.WriteString("\n")
 }
 
-// encode gives a command the version of this release and the next ID, unless it has its own.
+// encode encodes c. Unless they are already set, it fills in the current release's version and the next command ID.
 func (s *script) encode(c command.Command) []byte {
 	c.Version = cmp.Or(c.Version, version.Highest)
 	c.ID = cmp.Or(c.ID, command.ID{Origin: 1, Incarnation: 2, Seq: s.nextIndex()})
@@ -80,8 +82,9 @@ func (s *script) addEncoded(encoded []byte) {
 	s.encoded = append(s.encoded, encoded)
 }
 
-// addAtLimit adds a command twice: with a limit that is too low by one, and with the lowest one that is enough. So a
-// build that counts more or less has another result. limit points into s.limits.
+// addAtLimit adds c twice: first with a limit that is too low by one, and then with the lowest sufficient limit. A
+// build that counts differently therefore gets a different result for one of them. limit must point to a field of
+// s.limits.
 func (s *script) addAtLimit(title string, limit *int, c command.Command) {
 	const most = 1 << 20
 	tooLow := sort.Search(most, func(n int) bool {
@@ -99,7 +102,7 @@ func (s *script) addAtLimit(title string, limit *int, c command.Command) {
 	*limit = 0
 }
 
-// accepts reports whether a command would succeed as the next one.
+// accepts reports whether c would succeed if it were added next.
 func (s *script) accepts(c command.Command) bool {
 	store := newStore(s.t)
 	defer store.Close()
@@ -112,11 +115,11 @@ func (s *script) accepts(c command.Command) bool {
 	return apply(s.t, store, s.encode(c)).Err == nil
 }
 
-// rows asks for the rows. Large values must be noise or compressed in their commands, so that the store compresses
-// none.
+// rows adds a line that prints the store's rows. Large values in the script must be incompressible or already
+// compressed, because the store's own compression would make the rows unstable.
 func (s *script) rows() { s.text.WriteString(rowsLine) }
 
-// describeValue prints a command for the reader of a log, without the fields that are zero.
+// describeValue formats a command for human readers of the log, and omits zero fields.
 func describeValue(v reflect.Value) string {
 	var parts []string
 	switch v.Kind() {
@@ -153,8 +156,11 @@ func noise(size int) string {
 	return string(value)
 }
 
+// filler returns a highly compressible value.
 func filler(size int) string { return strings.Repeat("x", size) }
 
+// versions returns a command that reports the versions that a member supports, and optionally raises the cluster
+// version.
 func versions(highest version.Version, raise bool) command.Command {
 	member := command.MemberVersions{Member: 1, Supported: version.Range{Lowest: version.First, Highest: highest}}
 	return command.Command{Versions: &command.VersionChange{Members: []command.MemberVersions{member}, Raise: raise}}
@@ -162,6 +168,7 @@ func versions(highest version.Version, raise bool) command.Command {
 
 func txn(ops ...command.Op) command.Command { return command.Command{Txn: command.Txn{Success: ops}} }
 
+// when returns a transaction that runs ops if compare holds.
 func when(compare command.Compare, ops ...command.Op) command.Command {
 	return command.Command{Txn: command.Txn{Compares: []command.Compare{compare}, Success: ops}}
 }
@@ -170,10 +177,12 @@ func nested(c command.Command) command.Op { return command.Op{Txn: &c.Txn} }
 
 func put(key, value string) command.Op { return putWith(key, command.PutRequest{Value: []byte(value)}) }
 
+// attach returns a put that attaches the key to a lease.
 func attach(key string, lease int64) command.Op {
 	return putWith(key, command.PutRequest{Lease: lease})
 }
 
+// keep returns a put that keeps the key's current value.
 func keep(key string) command.Op { return putWith(key, command.PutRequest{IgnoreValue: true}) }
 
 func putWith(key string, p command.PutRequest) command.Op {
@@ -193,7 +202,7 @@ func remove(key, end string) command.Op {
 	return command.Op{Delete: &command.DeleteRequest{Key: []byte(key), End: []byte(end)}}
 }
 
-// take is remove, and returns the deleted keys.
+// take returns a delete that also returns the deleted keys.
 func take(key, end string) command.Op {
 	op := remove(key, end)
 	op.Delete.PrevKV = true
@@ -210,6 +219,7 @@ func grant(lease, ttl int64) command.Command {
 
 func revoke(leases ...int64) command.Command { return expire(0, 0, leases...) }
 
+// expire returns a revocation that a leader decided in the given term and at the given applied index.
 func expire(term, applied uint64, leases ...int64) command.Command {
 	return command.Command{Revoke: &command.Revocation{Term: term, AppliedIndex: applied, Leases: leases}}
 }

@@ -6,30 +6,39 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// change returns a command that modifies a user or a role.
+// This file generates the command logs for users, roles and permissions, which are recorded for a new release (see
+// script in script_test.go). They contain no expectations, because the recorder stores whatever results the release
+// produces.
+
 func change(op auth.Op, user, role string) command.Command {
 	return command.Command{Auth: &auth.Change{Op: op, User: user, Role: role}}
 }
 
+// password returns a command that sets a user's password hash. An empty hash means no password.
 func password(op auth.Op, user, hash string) command.Command {
 	return command.Command{Auth: &auth.Change{Op: op, User: user, Hash: hash, NoPassword: hash == ""}}
 }
 
+// permit returns a command that grants a role access to a key range.
 func permit(role string, access auth.Access, key, end string) command.Command {
 	c := change(auth.GrantPermission, "", role)
 	c.Auth.Permission = auth.Permission{Access: access, Key: key, End: end}
 	return c
 }
 
+// enable returns a command that enables authentication.
 func enable() command.Command {
 	return command.Command{Auth: &auth.Change{Op: auth.Enable, TokenKey: "key"}}
 }
 
+// manage returns the operator's command that replaces the managed users and roles, whose prefix is "m:".
 func manage(m auth.Managed) command.Command {
 	m.Prefix = "m:"
 	return command.Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: m, TokenKey: "managed key"}}
 }
 
-// addTwice adds each command twice. The second one finds the result of the first.
+// addTwice adds each command twice, so that the second copy runs against the result of the first.
 func (s *script) addTwice(title string, commands ...command.Command) {
 	for _, c := range commands {
 		s.add(title+", twice", c, c)
