@@ -54,7 +54,7 @@ func replay(t *testing.T, v version.Version, log string) string {
 	}
 
 	if store.Version() != v {
-		t.Errorf("the log of version %v ends at version %v", v, store.Version())
+		t.Errorf("cluster version after the log = %v, want %v", store.Version(), v)
 	}
 	return text.String()
 }

@@ -72,7 +72,7 @@ func (r release) mustContain(t *testing.T, name string, states ...string) {
 	text := r.read(t, name)
 	for _, state := range states {
 		if !strings.Contains(text, state) {
-			t.Fatalf("the member had the state\n%s\nbut %s has\n%s", state, name, text)
+			t.Fatalf("%s contains\n%s\nwant it to include the member's state\n%s", name, text, state)
 		}
 	}
 }
