@@ -2,18 +2,18 @@ package admin
 
 import "time"
 
-// Activity is a member's status with its recent history. It contains no keys and no values. All times are read from
-// the member's clock.
+// Activity is a member's status together with its recent history of elections, membership changes and write latencies.
+// It contains no keys or values. All times come from the member's clock.
 type Activity struct {
 	Status Status `json:"status"`
 	// Time is when the member answered.
 	Time time.Time `json:"time"`
-	// LeaderContact says that this member follows a leader, and has received a message from it within the last three
+	// LeaderContact is set if this member follows a leader and has received a message from it within the last three
 	// heartbeat intervals.
 	LeaderContact bool `json:"leaderContact,omitempty"`
 
-	// Events and Samples are those after ActivityOptions.After, oldest first. A member keeps its last 1,000 events and
-	// 15 minutes of samples, in memory.
+	// Events and Samples hold the history after the cursor ActivityOptions.After, oldest first. A member keeps its last
+	// 1,000 events and 15 minutes of samples in memory.
 	Events  []Event  `json:"events,omitempty"`
 	Samples []Sample `json:"samples,omitempty"`
 	// Cursor is the value for ActivityOptions.After in the next request. Its content is opaque.
@@ -21,47 +21,48 @@ type Activity struct {
 	// LatencyBounds are the upper bounds of the buckets of Sample.Writes, in seconds, ascending.
 	LatencyBounds []float64 `json:"latencyBounds,omitempty"`
 
-	// Trace is the last entry that this member has traced as leader; nil if there is none.
+	// Trace is the timeline of the last entry that this member traced as the leader, or nil if there is none.
 	Trace *Trace `json:"trace,omitempty"`
 }
 
-// ActivityOptions select what an Activity contains.
+// ActivityOptions selects the contents of an Activity.
 type ActivityOptions struct {
 	// After is the Cursor of an earlier Activity. If it is empty, or the member has restarted since, the member returns
 	// all events and samples that it has.
 	After string
-	// Trace makes a leader trace the next entry that it appends within a few seconds. A later Activity has the result.
-	// A member traces at most two entries per second, however many clients ask.
+	// Trace asks a leader to trace the next entry that it appends within a few seconds. The result appears in a later
+	// Activity. A member traces at most two entries per second, regardless of the number of clients.
 	Trace bool
 }
 
-// EventKind says what an Event reports, and which of its fields are set. Clients ignore kinds that they do not know.
+// EventKind is the type of an Event, and determines which of its fields are set. Clients must ignore unknown kinds.
 type EventKind string
 
 const (
-	// EventStarted: the process has started.
+	// EventStarted means that the member's process has started.
 	EventStarted EventKind = "started"
-	// EventTimeout: the election timeout has passed or the leader has stopped, and the member starts a pre-vote. Peer
-	// is the leader that it last followed, if any. Silence, Disconnected and Stopped describe that leader.
+	// EventTimeout means that the member is starting a pre-vote, because its election timeout has passed or its leader
+	// has stopped. Peer is its last leader, if any. Silence, Disconnected and Stopped describe that leader.
 	EventTimeout EventKind = "timeout"
-	// EventCampaign: the member is a candidate in Term. Peer is set if that leader has transferred leadership to it.
+	// EventCampaign means that the member has become a candidate in Term. If this is a leadership transfer, Peer is the
+	// old leader.
 	EventCampaign EventKind = "campaign"
-	// EventVote: this candidate has received Peer's answer in Term, see Granted.
+	// EventVote means that this candidate has received Peer's reply to its vote request in Term. See Granted.
 	EventVote EventKind = "vote"
-	// EventElected: the member leads Term. Members is the membership that has elected it.
+	// EventElected means that the member has become the leader of Term. Members is the membership that elected it.
 	EventElected EventKind = "elected"
-	// EventFollowing: the member follows Peer, the leader of Term.
+	// EventFollowing means that the member now follows Peer, the leader of Term.
 	EventFollowing EventKind = "following"
-	// EventTransfer: this leader starts to transfer leadership to Peer, for Reason.
+	// EventTransfer means that this leader has started to transfer leadership to Peer, for the given Reason.
 	EventTransfer EventKind = "transfer"
-	// EventStepDown: the member no longer leads Term, for Reason.
+	// EventStepDown means that the member has stepped down as the leader of Term, for the given Reason.
 	EventStepDown EventKind = "stepDown"
-	// EventMembership: this voter has appended the configuration Members at Index. Previous is the one before it.
+	// EventMembership means that this voter has appended the configuration Members at Index, replacing Previous.
 	EventMembership EventKind = "membership"
 )
 
-// Event is a step of an election, or a change of the membership, as one member has seen it. Peer is a name, or an ID if
-// the name is unknown.
+// Event is an election step or a membership change, as seen by one member. Peer is a member name, or a member ID if the
+// name is unknown.
 type Event struct {
 	Time time.Time `json:"time"`
 	Kind EventKind `json:"kind"`
@@ -70,37 +71,38 @@ type Event struct {
 
 	Reason  string `json:"reason,omitempty"`
 	Granted bool   `json:"granted,omitempty"`
-	// Silence is the time since the last message of the leader, in whole heartbeat intervals.
+	// Silence is the time since the leader's last message, rounded to whole heartbeat intervals.
 	Silence time.Duration `json:"silence,omitempty"`
-	// Disconnected says that the connection to the leader has failed since its last message.
+	// Disconnected is set if the connection to the leader has failed since its last message.
 	Disconnected bool `json:"disconnected,omitempty"`
-	// Stopped says that the leader has closed its connection and no longer answers: its process has ended.
+	// Stopped is set if the leader has closed its connection and no longer responds, which means that its process has
+	// exited.
 	Stopped bool `json:"stopped,omitempty"`
 
-	// Members and Previous have no addresses.
+	// Index, Members and Previous describe configurations. The members' addresses are omitted.
 	Index    uint64   `json:"index,omitempty"`
 	Members  []Member `json:"members,omitempty"`
 	Previous []Member `json:"previous,omitempty"`
 }
 
-// Sample describes one second of a member.
+// Sample holds a member's statistics for one second.
 type Sample struct {
 	// Time is the end of the second.
 	Time time.Time `json:"time"`
 	// Commit is the commit index at Time.
 	Commit uint64 `json:"commit"`
-	// Writes counts the puts, deletes and transactions that this member has answered in this second, successfully or
-	// not, by their latency. It has one more element than Activity.LatencyBounds, for slower requests. It is nil if
-	// there were none.
+	// Writes is a latency histogram of the puts, deletes and transactions that this member answered in this second,
+	// whether or not they succeeded. It has one bucket for each of Activity.LatencyBounds, and a final bucket for
+	// slower requests. It is nil if there were no writes.
 	Writes []uint64 `json:"writes,omitempty"`
 }
 
-// Trace is the way of one log entry, as the leader has seen it. Durations count from Proposed; 0 means that the step
-// had not happened when the trace ended. A trace ends after one second at the latest.
+// Trace is the timeline of one log entry, as seen by the leader. Durations are measured from Proposed, and 0 means that
+// the step had not happened when the trace ended. A trace lasts for at most one second.
 type Trace struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Proposed is when the leader took the proposal, to append it to its log and send it to the other members.
+	// Proposed is when the leader accepted the proposal, just before appending it and sending it to the other members.
 	Proposed time.Time `json:"proposed"`
 	// Copies has an element for each member, including the leader.
 	Copies    []Copy        `json:"copies"`

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// scripted is a member that returns err for every request and records the request.
+// scripted is a fake Node that records the last request and returns err.
 type scripted struct {
 	err   error
 	asked any

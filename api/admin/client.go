@@ -12,8 +12,9 @@ import (
 	"net/url"
 )
 
-// Client sends requests to the admin ports of members. Each method takes the base URL of one member, such as
-// http://10.0.0.7:2382. A rejected request returns *Error; any other error means that the outcome is unknown.
+// Client sends requests to members' admin ports. Each method takes the base URL of one member, such as
+// http://10.0.0.7:2382. If the member rejects a request, the error is an *Error. Any other error means that the outcome
+// is unknown.
 type Client struct {
 	// HTTP sends the requests; nil means http.DefaultClient. Deadlines come from the context.
 	HTTP *http.Client
@@ -39,7 +40,7 @@ func (c Client) Status(ctx context.Context, base string, options StatusOptions) 
 	return status, err
 }
 
-// Bootstrap bootstraps a cluster of one on the member, which must be the member that the request names.
+// Bootstrap creates a single-member cluster on the member, whose ID must match request.MemberID.
 func (c Client) Bootstrap(ctx context.Context, base string, request BootstrapRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/form", request, nil)
 }
@@ -54,7 +55,7 @@ func (c Client) Transfer(ctx context.Context, base string, request TransferReque
 	return c.do(ctx, http.MethodPost, base, "/v1/transfer", request, nil)
 }
 
-// Open requests that the leader open the cluster to clients.
+// Open asks the leader to open the cluster to clients.
 func (c Client) Open(ctx context.Context, base string, request OpenRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/open", request, nil)
 }
@@ -69,11 +70,12 @@ func (c Client) SetAccess(ctx context.Context, base string, request AccessReques
 	return c.do(ctx, http.MethodPost, base, "/v1/access", request, nil)
 }
 
-// Migrate starts, changes or cancels the migration of another cluster into the member that the request names.
+// Migrate starts, changes or cancels the migration of another cluster's data into the member request.MemberID.
 func (c Client) Migrate(ctx context.Context, base string, request MigrateRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/migrate", request, nil)
 }
 
+// do sends request, if it is not nil, as JSON. It decodes the response into into, if that is not nil.
 func (c Client) do(ctx context.Context, method, base, path string, request, into any) error {
 	var body io.Reader
 	if request != nil {
@@ -94,7 +96,7 @@ func (c Client) do(ctx context.Context, method, base, path string, request, into
 
 	response, err := cmp.Or(c.HTTP, http.DefaultClient).Do(r)
 	if err != nil {
-		return err // has the method and the URL already
+		return err // the error already includes the method and the URL
 	}
 	defer response.Body.Close()
 
@@ -116,7 +118,7 @@ func (c Client) do(ctx context.Context, method, base, path string, request, into
 		return nil
 	}
 
-	// Unknown fields are ignored: members and operator are not upgraded at the same time.
+	// Unknown fields are ignored, because members and the operator are not upgraded at the same time.
 	if err := json.Unmarshal(text, into); err != nil {
 		return fmt.Errorf("%s %s%s: cannot decode the response: %w", method, base, path, err)
 	}

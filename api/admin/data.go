@@ -8,75 +8,82 @@ import (
 	"time"
 )
 
-// Archive is the state of the archive of changes, as the leader reports it.
+// Archive is the leader's report on continuous archiving, which uploads all changes to the backup location for
+// point-in-time recovery.
 type Archive struct {
-	// Branch is the ID of the branch that the leader writes: "CLUSTERID-N", with N from 1.
+	// Branch identifies the history of the cluster in the backup location that the leader is writing to. It has the
+	// form "CLUSTERID-N", with N starting at 1.
 	Branch string `json:"branch,omitempty"`
 	// Revision is the newest archived revision.
 	Revision int64 `json:"revision,omitempty"`
-	// Until is the time of the newest state that can be restored; zero if there is none. RPOSeconds is its age.
+	// Until is the time of the newest restorable state, or zero if there is none. RPOSeconds is the age of that state.
 	Until      time.Time `json:"until,omitzero"`
 	RPOSeconds float64   `json:"rpoSeconds,omitempty"`
-	// RestorableTime is the latest time that a restore can specify; zero if the leader knows of none. It lags behind
-	// Until while the cluster is idle. RestorableRevision is the revision at that time, or 0 if that is unknown.
+	// RestorableTime is the latest time that a restore can specify, or zero if the leader knows of none. It lags behind
+	// Until while the cluster is idle. RestorableRevision is the revision at that time, or 0 if it is unknown.
 	RestorableTime     time.Time `json:"restorableTime,omitzero"`
 	RestorableRevision int64     `json:"restorableRevision,omitempty"`
-	// ReplayBytes is the size of the changes that a restore of Revision replays on its backup, without compression; nil
-	// if the leader knows of no such backup.
+	// ReplayBytes is the uncompressed size of the changes that a restore of Revision would replay on top of its base
+	// backup. It is nil if the leader knows of no such backup.
 	ReplayBytes *int64 `json:"replayBytes,omitempty"`
-	// Schedule is the schedule of the oldest scheduled backup. The leader prunes the archive only if there is none.
+	// Schedule is the schedule that created the oldest scheduled backup. The leader prunes the archive itself only if
+	// there is no scheduled backup.
 	Schedule string `json:"schedule,omitempty"`
-	// PruneProblem says why the leader's last attempt to prune has failed. Uploads and restores are not affected.
+	// PruneProblem explains why the leader's last attempt to prune the archive failed. Uploads and restores are not
+	// affected.
 	PruneProblem string `json:"pruneProblem,omitempty"`
-	// RestoreProblem says why a restore with default settings would not return Branch. Uploads are not affected.
+	// RestoreProblem explains why a restore with default settings would not choose Branch. Uploads are not affected.
 	RestoreProblem string `json:"restoreProblem,omitempty"`
-	// NeedsBackup says that the leader is taking the backup that the archive needs. If that fails, Problem says why.
+	// NeedsBackup is set while the leader is taking the base backup that the archive needs. If the backup fails,
+	// Problem explains why.
 	NeedsBackup bool `json:"needsBackup,omitempty"`
-	// Problem says why the last upload or backup has failed, or that the uploads are too slow, and what to do.
+	// Problem explains why the last upload or backup failed, or that uploads are too slow, and what to do about it.
 	Problem string `json:"problem,omitempty"`
-	// Notice is one sentence about something that this leader has done and that is not a failure: it began a new
-	// branch because the location held another history, or the archive had a gap.
+	// Notice describes, in one sentence, a notable event that is not a failure: the leader started a new branch because
+	// the location held a different history, or the archive had a gap.
 	Notice string `json:"notice,omitempty"`
 }
 
-// ArchiveEnd is what a member without a leader has read from the archive's location. It shows whether a recovery from
-// that member would discard archived writes.
+// ArchiveEnd describes the newest data in the archive, as read by a member that has no leader. It shows whether
+// recovering the cluster from that member would discard archived writes.
 type ArchiveEnd struct {
-	// Revision is the newest archived revision; 0 if the archive is empty or cannot be read.
+	// Revision is the newest archived revision, or 0 if the archive is empty or unreadable.
 	Revision int64 `json:"revision,omitempty"`
-	// HasLaterAuth says that the archive has changes of users or roles that the member has not applied. Such changes
-	// have no revision.
+	// HasLaterAuth is set if the archive contains changes to users or roles that the member has not applied. Such
+	// changes do not increase the revision.
 	HasLaterAuth bool `json:"hasLaterAuth,omitempty"`
-	// Problem says why the archive cannot be read.
+	// Problem explains why the archive cannot be read.
 	Problem string `json:"problem,omitempty"`
 }
 
-// MigrateRequest makes the unjoined member MemberID copy another cluster, and then become the first member of cluster
-// ClusterID. It can be repeated with another CutOver or Source.
+// MigrateRequest asks the member MemberID, which has not joined a cluster yet, to copy the data of another cluster and
+// then become the first member of the cluster ClusterID. The request can be repeated with a different CutOver or
+// Source.
 type MigrateRequest struct {
 	ClusterID string `json:"clusterID"`
 	MemberID  string `json:"memberID"`
-	// Source is nil to cancel the migration.
+	// Source is the cluster to copy. nil cancels the migration.
 	Source *Source `json:"source,omitempty"`
-	// CutOver requests that the source be frozen and the migration finished, once the copy is complete.
+	// CutOver asks the member to freeze the source and finish the migration once the copy is complete.
 	CutOver bool `json:"cutOver,omitempty"`
 }
 
-// Source is a cluster of etcd or Raftsman, with its credentials. The member keeps them only in memory.
+// Source is the etcd or Raftsman cluster to migrate from, with its credentials. The member keeps the credentials only
+// in memory.
 type Source struct {
 	Endpoints []string `json:"endpoints"`
-	// CA, Cert and Key are PEM.
+	// CA, Cert and Key are PEM-encoded.
 	CA       []byte `json:"ca,omitempty"`
 	Cert     []byte `json:"cert,omitempty"`
 	Key      []byte `json:"key,omitempty"`
 	User     string `json:"user,omitempty"`
 	Password string `json:"password,omitempty"`
-	// AcceptAuthBypass permits etcd before 3.5.36 with authentication, which stops checking permissions once it is
-	// frozen.
+	// AcceptAuthBypass allows a source that runs etcd before 3.5.36 with authentication enabled. Those versions stop
+	// checking permissions once they are frozen.
 	AcceptAuthBypass bool `json:"acceptAuthBypass,omitempty"`
 }
 
-// Digest identifies a source with its credentials; "" for nil.
+// Digest returns a short hash of the source and its credentials, or "" if s is nil.
 func (s *Source) Digest() string {
 	if s == nil {
 		return ""
@@ -104,20 +111,20 @@ type Migration struct {
 	SourceDigest string         `json:"sourceDigest"`
 	CutOver      bool           `json:"cutOver,omitempty"`
 	Phase        MigrationPhase `json:"phase"`
-	// CopiedBytes of SnapshotBytes are downloaded.
+	// CopiedBytes is the downloaded part of the snapshot, whose total size is SnapshotBytes.
 	CopiedBytes   int64 `json:"copiedBytes,omitempty"`
 	SnapshotBytes int64 `json:"snapshotBytes,omitempty"`
 	ComparedKeys  int64 `json:"comparedKeys,omitempty"`
-	// Revision is the revision of the copy, and SourceRevision the last one that the source has reported.
+	// Revision is the revision of the copy, and SourceRevision is the latest revision that the source has reported.
 	Revision       int64 `json:"revision,omitempty"`
 	SourceRevision int64 `json:"sourceRevision,omitempty"`
-	// Findings are results of the pre-flight checks that do not prevent the migration.
+	// Findings are warnings from the pre-flight checks that do not prevent the migration.
 	Findings []string `json:"findings,omitempty"`
-	// Problem says why the migration does not progress, or why its last attempt has failed.
+	// Problem explains why the migration is not progressing, or why the last attempt failed.
 	Problem string `json:"problem,omitempty"`
 }
 
-// Describe returns the state in one line.
+// Describe returns a one-line summary of the migration.
 func (m Migration) Describe() string {
 	var text string
 	switch m.Phase {
@@ -141,43 +148,47 @@ func (m Migration) Describe() string {
 	return text
 }
 
-// StandbyPrefix begins the name of a data directory inside a member's own, to which a restore in place writes.
+// StandbyPrefix is the name prefix of a standby directory. An in-place restore writes the restored data to such a
+// directory, inside the member's own data directory.
 const StandbyPrefix = "standby-"
 
-// StandbyName returns the name of a standby that the member switches to once the cluster with an ID is abandoned.
+// StandbyName returns the name of a standby directory. The member switches to it once the cluster with the ID
+// replacedCluster has been abandoned.
 func StandbyName(replacedCluster, suffix string) string {
 	return StandbyPrefix + replacedCluster + "-" + suffix
 }
 
-// JobResult is what a command reports to the operator in the termination message of its Job's container, which has at
-// most 4 KiB.
+// JobResult is the result of a backup or restore command that runs in a Job. The command passes it to the operator in
+// its container's termination message, which is limited to 4 KiB.
 type JobResult struct {
 	// Error is set if the command has failed.
 	Error string `json:"error,omitempty"`
-	// Unreachable says that a restore has failed because it could not list the backups, and has changed nothing.
+	// Unreachable is set if a restore failed because it could not list the backups. The restore has changed nothing.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// Permanent says that a restore has failed because the backups do not have exactly one such state.
+	// Permanent is set if a restore failed because the request matches no state in the backups, or more than one.
 	Permanent bool `json:"permanent,omitempty"`
-	// FullVolumeBytes is the size of the member's file system, if a restore has failed because that is too small.
+	// FullVolumeBytes is the size of the member's file system, if a restore failed because the file system is too
+	// small.
 	FullVolumeBytes int64 `json:"fullVolumeBytes,omitempty"`
-	// Empty says that a restore has found no backups, and has created an empty cluster as requested.
+	// Empty is set if a restore found no backups and, as requested, created an empty cluster.
 	Empty bool `json:"empty,omitempty"`
-	// Location is the snapshot that was written or restored, and Revision the state's revision.
+	// Location is the snapshot that was written or restored, and Revision is the revision of its state.
 	Location string `json:"location,omitempty"`
 	Revision int64  `json:"revision,omitempty"`
-	// Branch is the ID of the branch that was written or restored.
+	// Branch identifies the cluster history in the backup location that was written or restored.
 	Branch string `json:"branch,omitempty"`
-	// Warnings are at most 3 sentences about things that did not make the command fail.
+	// Warnings holds at most 3 sentences about problems that did not make the command fail.
 	Warnings []string `json:"warnings,omitempty"`
 	// NewRevision is the first revision of a restored cluster.
 	NewRevision int64 `json:"newRevision,omitempty"`
-	// Time is the time of the restored state; zero if it is unknown.
+	// Time is the time of the restored state, or zero if it is unknown.
 	Time time.Time `json:"time,omitzero"`
-	// Salvage says that the restored or verified backup was salvaged from a damaged member, and what it lacks.
+	// Salvage is set if the restored or verified backup was salvaged from a damaged member, and describes what is
+	// missing from it.
 	Salvage string `json:"salvage,omitempty"`
 	// Unused describes newer data at the location that a restore did not use, in at most 5 short sentences.
 	Unused []string `json:"unused,omitempty"`
-	// SignaturesVerified says that a restore had public keys, and used only objects that they verify.
+	// SignaturesVerified is set if a restore was given public keys, and used only objects with a valid signature.
 	SignaturesVerified bool `json:"signaturesVerified,omitempty"`
 	// The remaining fields describe a backup. Bytes and SHA256 describe the stored object.
 	ClusterID string    `json:"clusterID,omitempty"`
@@ -186,7 +197,7 @@ type JobResult struct {
 	Started   time.Time `json:"started,omitzero"`
 	Finished  time.Time `json:"finished,omitzero"`
 	Verified  bool      `json:"verified,omitempty"`
-	// Pruned are the names of the first deleted backups. Pruning says what was deleted, or why not.
+	// Pruned lists the names of the first few deleted backups. Pruning summarizes what was deleted, or why nothing was.
 	Pruned  []string `json:"pruned,omitempty"`
 	Pruning string   `json:"pruning,omitempty"`
 }

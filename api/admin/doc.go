@@ -1,8 +1,10 @@
-// Package admin is the interface between the operator and a member: the member's status and the few requests that
-// change the membership, as JSON over HTTP on the admin port. It has the types, the handler and the client, and imports
-// no other package of the member.
+// Package admin defines the API through which the operator manages a member. It consists of the member's status and a
+// few requests, such as membership changes, sent as JSON over HTTP to the admin port. The package contains the types,
+// the handler and the client, and imports none of the member's packages.
 //
-// The metrics port serves a read-only part of it to people's tools: the status, and the recent history (Activity).
+// The metrics port serves a read-only subset of the API for command-line tools and dashboards: the status, and the
+// member's recent history (Activity).
 //
-// Observation.Verdict derives from the reports whether a cluster has a quorum. The operator and all tools use it.
+// Observation.Verdict decides from the members' statuses whether a cluster has a quorum. The operator and all tools
+// share this logic.
 package admin

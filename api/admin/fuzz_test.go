@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// FuzzRequests: a body either is valid JSON and reaches the member, or is rejected as invalid and does not reach it.
+// FuzzRequests checks that every request body either is valid JSON and reaches the member, or is rejected with
+// ReasonInvalid and does not reach the member.
 func FuzzRequests(f *testing.F) {
 	for _, request := range []any{
 		BootstrapRequest{},

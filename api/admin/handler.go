@@ -11,24 +11,25 @@ import (
 	"time"
 )
 
-// maxBody is the maximum size of a request and of a response, in bytes: a membership of hundreds of members fits.
+// maxBody is the maximum size of a request or response, in bytes. It is enough for hundreds of members.
 const maxBody = 1 << 20
 
-// StatusOptions request the parts of a status that are expensive.
+// StatusOptions selects the parts of a Status that are expensive to compute.
 type StatusOptions struct {
-	// Hash requests StateHash.
+	// Hash requests Status.StateHash.
 	Hash bool
-	// Quorum requests Quorate, which takes one linearizable read. If the read does not complete before the context
-	// ends, Quorate is false; this is not an error.
+	// Quorum requests Status.Quorate, which costs one linearizable read. If the read does not complete before the
+	// context ends, Quorate is false and no error is returned.
 	Quorum bool
 }
 
-// quorumTimeout is the time limit for the linearizable read of a status, so that the rest of the status arrives even
-// without a quorum. It is shorter than the operator's timeout for a status, and longer than an election.
+// quorumTimeout is the time limit for the linearizable read in a status request, so that the rest of the status is
+// returned even without a quorum. It is longer than an election, but shorter than the operator's timeout for the
+// request.
 const quorumTimeout = 1500 * time.Millisecond
 
-// Node is the member behind the endpoint. A rejected request returns an *Error. Any other error is sent as
-// ReasonUnavailable, because the outcome may be unknown.
+// Node is the member that serves the admin API. To reject a request, a method returns an *Error. Any other error is
+// reported as ReasonUnavailable, because the outcome may be unknown.
 type Node interface {
 	Status(ctx context.Context, options StatusOptions) (Status, error)
 	Bootstrap(ctx context.Context, request BootstrapRequest) error
@@ -112,6 +113,7 @@ func decode(r io.Reader, into any) error {
 	return nil
 }
 
+// refuse writes err as an error response.
 func refuse(w http.ResponseWriter, err error) {
 	refusal, ok := errors.AsType[*Error](err)
 	if !ok {
@@ -120,8 +122,8 @@ func refuse(w http.ResponseWriter, err error) {
 	answer(w, cmp.Or(statusCodes[refusal.Reason], http.StatusConflict), refusal)
 }
 
-// statusCodes are the HTTP statuses of the reasons that are not StatusConflict. Clients decide by the reason, not by
-// the status.
+// statusCodes maps reasons to HTTP status codes. All other reasons use StatusConflict. Clients should rely on the
+// reason rather than on the status code.
 var statusCodes = map[Reason]int{
 	ReasonInvalid:       http.StatusBadRequest,
 	ReasonUnknownMember: http.StatusNotFound,
@@ -129,6 +131,7 @@ var statusCodes = map[Reason]int{
 	ReasonNotLeader:     http.StatusMisdirectedRequest,
 }
 
+// answer writes a JSON response.
 func answer(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

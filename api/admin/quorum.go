@@ -2,11 +2,16 @@ package admin
 
 import "slices"
 
-// Majority returns the quorum of a number of voters.
+// This file decides whether a cluster has a quorum, from the point of view of an outside observer such as the operator.
+// The observer has a "report" (a Status) from each member that answered, and may have a Probe, such as the state of the
+// Pod, for each "silent" member that did not. An unreachable member may still be working, so the result can also be
+// unknown.
+
+// Majority returns the quorum size for the given number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
 
-// QuorumMargin returns how many more voters meet a condition than a majority needs; it is negative without a majority.
-// A joint configuration needs a majority of each half.
+// QuorumMargin returns the number of voters that meet condition, minus the number needed for a majority. The result is
+// negative if there is no majority. For a joint configuration it is the smaller margin of the two halves.
 func (m *Membership) QuorumMargin(condition func(Member) bool) int {
 	marginIn := func(half Suffrage) int {
 		voters, met := 0, 0
@@ -26,7 +31,7 @@ func (m *Membership) QuorumMargin(condition func(Member) bool) int {
 	return min(marginIn(SuffrageIncoming), marginIn(SuffrageOutgoing))
 }
 
-// ProgressOf returns a leader's view of another member, and whether it has one.
+// ProgressOf returns this leader's view of the member with the given ID, and whether it has one.
 func (s *Status) ProgressOf(id string) (Progress, bool) {
 	i := slices.IndexFunc(s.Progress, func(p Progress) bool { return p.ID == id })
 	if i < 0 {
@@ -35,8 +40,8 @@ func (s *Status) ProgressOf(id string) (Progress, bool) {
 	return s.Progress[i], true
 }
 
-// KeepsUp reports whether a member has recently answered this leader, and has caught up. A voter under load may lag
-// further behind than a learner, as long as it receives entries without a gap.
+// KeepsUp reports whether the given member has recently replied to this leader and has caught up. A voter under load
+// may lag further than a learner may, as long as the leader is streaming entries to it.
 func (s *Status) KeepsUp(id string) bool {
 	if id == s.MemberID {
 		return true
@@ -47,11 +52,12 @@ func (s *Status) KeepsUp(id string) bool {
 	return p.Active && (p.Caught || (p.Mode == "stream" && !slices.ContainsFunc(s.Membership.Members, isLearner)))
 }
 
-// CompletesReads reports whether a member completes linearizable reads. On a slow member they outlast a status request.
+// CompletesReads reports whether the member completes linearizable reads. A slow member with a leader also counts,
+// because its reads merely take longer than the status request.
 func (s *Status) CompletesReads() bool { return s.Quorate || (s.Slow() && s.Leader != "") }
 
-// Impairment says why a member could not take the place of a failed leader; empty if it could. The text follows the
-// member's name.
+// Impairment explains why the member could not replace a failed leader, or returns "" if it could. The text is meant to
+// follow the member's name.
 func (s *Status) Impairment() string {
 	switch {
 	case s.Disk != nil && s.Disk.UnfitSnapshotBytes > 0:
@@ -66,39 +72,40 @@ func (s *Status) Impairment() string {
 	return ""
 }
 
-// Probe is what is known about a member without its report, for example from its Pod.
+// Probe is indirect information about a member that has not reported its status, for example from its Pod.
 type Probe string
 
 const (
 	ProbeUnknown  Probe = ""
 	ProbeReady    Probe = "ready"
-	ProbeNotReady Probe = "notReady" // it serves no clients, but may vote
-	ProbeStopped  Probe = "stopped"  // its process does not run, or its node is lost
+	ProbeNotReady Probe = "notReady" // the member serves no clients, but may vote
+	ProbeStopped  Probe = "stopped"  // the member's process is not running, or its node is lost
 )
 
 // MayServe reports whether the member may be serving clients.
 func (p Probe) MayServe() bool { return p == ProbeUnknown || p == ProbeReady }
 
-// ObservedMember is one member of an Observation. Probe counts only if Report is nil.
+// ObservedMember is one member in an Observation. Probe is used only if Report is nil.
 type ObservedMember struct {
 	Name   string
 	Report *Status
 	Probe  Probe
 }
 
-// Observation is what the operator, a command or the live page has learned about the members of a cluster.
+// Observation is what an observer (the operator, a CLI command or the live status page) knows about a cluster's
+// members.
 type Observation struct {
-	// ClusterID selects the reports that count; empty selects all.
+	// ClusterID restricts the observation to reports from this cluster. If it is empty, all reports count.
 	ClusterID string
 	Members   []ObservedMember
-	// Complete says that no other members run.
+	// Complete is set if no members other than Members can be running.
 	Complete bool
-	// Active reports whether a member exchanges heartbeats with the leader. It takes the place of Status.Quorate for an
-	// observer that requests no reads, and is nil otherwise.
+	// Active reports whether a member is exchanging heartbeats with the leader. Observers that do not request
+	// linearizable reads set it as a substitute for Status.Quorate. Otherwise it is nil.
 	Active func(id string) bool
 }
 
-// Quorum says whether a cluster has a quorum that clients can use.
+// Quorum states whether a cluster has a quorum that clients can use.
 type Quorum int
 
 const (
@@ -107,20 +114,21 @@ const (
 	QuorumLost
 )
 
-// Verdict is what an Observation proves. All fields but Quorum need the report of the leader.
+// Verdict is the conclusion from an Observation. All fields except Quorum are set only if the leader has reported.
 type Verdict struct {
 	Quorum Quorum
-	// DisksFail says that the voters answer heartbeats, but too few of them can write their logs.
+	// DisksFail is set if the voters answer heartbeats, but too few of them can write their logs.
 	DisksFail bool
-	// Healthy are the IDs of the members that could take the place of a failed leader.
+	// Healthy lists the IDs of the members that could replace a failed leader.
 	Healthy []string
-	// Survives is the number of further voters that may fail; nil if it is not known.
+	// Survives is the number of additional voter failures that the cluster tolerates, or nil if it is unknown.
 	Survives *int
 }
 
-// Verdict returns whether the cluster has a quorum, and how many failures it survives.
+// Verdict determines whether the cluster has a quorum, and how many failures it tolerates.
 //
-// The silence of a member proves nothing: the fault may be between it and the observer. With three voters:
+// A silent member proves nothing, because the fault may lie between that member and the observer. For example, with
+// three voters:
 //
 //	a               b                   c                   quorum
 //	read succeeds   silent              silent              present
@@ -141,7 +149,8 @@ func (o Observation) Verdict() Verdict {
 	return Verdict{Quorum: QuorumUnknown}
 }
 
-// Leader returns the report of the member that leads and has just reached a quorum; nil if there is no such report.
+// Leader returns the report of the leader with the highest term that has just reached a quorum, or nil if there is
+// none.
 func (o Observation) Leader() (leader *Status) {
 	for _, m := range o.Members {
 		r := m.Report
@@ -153,10 +162,11 @@ func (o Observation) Leader() (leader *Status) {
 	return leader
 }
 
-// Membership returns the leader's membership, or else the newest; nil if no member reports one.
+// Membership returns the leader's membership or, without a leader, the newest reported membership. It returns nil if no
+// member reports one.
 func (o Observation) Membership() (newest *Membership) {
 	if leader := o.Leader(); leader != nil {
-		return leader.Membership // the membership of another member may never be committed
+		return leader.Membership // a newer membership on another member may never be committed
 	}
 
 	for _, m := range o.Members {
@@ -168,13 +178,13 @@ func (o Observation) Membership() (newest *Membership) {
 	return newest
 }
 
-// Joined reports whether a report, which may be nil, comes from a member of this cluster.
+// Joined reports whether r, which may be nil, is the report of a member that has joined this cluster.
 func (o Observation) Joined(r *Status) bool {
 	return r != nil && r.State == StateJoined && (o.ClusterID == "" || r.ClusterID == o.ClusterID)
 }
 
-// find returns what is known about an entry of a membership. If another member answers under its name, or its data is
-// unusable, it counts as stopped.
+// find returns what is known about the membership entry e. The member counts as stopped if a different member answers
+// under its name, or if its data is unusable.
 func (o Observation) find(e Member) ObservedMember {
 	var found ObservedMember
 	if o.Complete {
@@ -196,6 +206,7 @@ func (o Observation) find(e Member) ObservedMember {
 
 func (o Observation) isActive(id string) bool { return o.Active != nil && o.Active(id) }
 
+// provesQuorum reports whether m's report shows that the cluster has a quorum.
 func (o Observation) provesQuorum(m ObservedMember) bool {
 	r := m.Report
 	switch {
@@ -207,8 +218,8 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 		return o.Active(r.MemberID) && r.Membership.QuorumMargin(func(e Member) bool { return o.Active(e.ID) }) >= 0
 	}
 
-	// The read of a slow leader outlasts the status request. The reports of a majority then confirm its term, as their
-	// replies would for a read.
+	// A slow leader's read takes longer than the status request. In that case, reports from a majority with the same
+	// term confirm its leadership, just as their heartbeat replies would.
 	confirms := func(e Member) bool {
 		voter := o.find(e).Report
 		return voter != nil && voter.Term == r.Term
@@ -216,7 +227,8 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 	return r.Role == RoleLeader && r.Slow() && r.Membership.QuorumMargin(confirms) >= 0
 }
 
-// excludesQuorum reports whether no member can be serving with a quorum, whatever the silent members do.
+// excludesQuorum reports whether the observation proves that clients have no quorum, whatever the silent members are
+// doing.
 func (o Observation) excludesQuorum() bool {
 	mayServe := !o.Complete
 	for _, m := range o.Members {
@@ -226,7 +238,8 @@ func (o Observation) excludesQuorum() bool {
 			continue
 		}
 
-		// The leader of such a member may have a newer membership, so a count of the voters would prove nothing.
+		// If this member follows a silent leader, that leader may have a newer membership, so counting voters would
+		// prove nothing.
 		followsSilentLeader := o.isActive(r.MemberID) && o.find(Member{ID: r.Leader}).Report == nil
 		if r.CompletesReads() || followsSilentLeader {
 			return false
@@ -237,7 +250,7 @@ func (o Observation) excludesQuorum() bool {
 	return !mayServe || (membership != nil && membership.QuorumMargin(o.mayVote) < 0)
 }
 
-// mayVote reports whether a voter may be part of a quorum, although it has proven none.
+// mayVote reports whether the voter could be part of a quorum, given that no report has proven a quorum.
 func (o Observation) mayVote(e Member) bool {
 	m := o.find(e)
 	r := m.Report
@@ -245,15 +258,15 @@ func (o Observation) mayVote(e Member) bool {
 		return m.Probe != ProbeStopped
 	}
 
-	// With these causes a member's reads fail, but it still acknowledges the leader's entries.
-	// On a full disk it does so for the entries that contain no command of a client.
+	// With these causes, a member's reads fail but it still acknowledges the leader's entries. With a full disk, it
+	// does so only for entries that contain no client command.
 	causes := []Cause{CauseLagging, CauseStore, CauseDiskFull}
 	onlyReadsFail := r.Unhealthy != nil && slices.Contains(causes, r.Unhealthy.Cause)
 	return onlyReadsFail && r.Leader != ""
 }
 
-// verdictOf returns the verdict on a cluster whose leader has answered. The leader cannot judge the health of a silent
-// member: a follower with a frozen disk still answers its heartbeats.
+// verdictOf returns the verdict for a cluster whose leader has reported. The leader's view is not enough to call a
+// silent member healthy, because a follower with a frozen disk still answers heartbeats.
 func (o Observation) verdictOf(leader *Status) Verdict {
 	v := Verdict{Quorum: QuorumPresent}
 	var unknown, failingDisks []string
@@ -279,6 +292,7 @@ func (o Observation) verdictOf(leader *Status) Verdict {
 	survivesWith := func(ids []string) int {
 		return max(0, leader.Membership.QuorumMargin(func(e Member) bool { return slices.Contains(ids, e.ID) }))
 	}
+	// The number is known only if it does not depend on the members whose health is unknown.
 	if n := survivesWith(v.Healthy); n == survivesWith(append(unknown, v.Healthy...)) {
 		v.Survives = &n
 	}

@@ -2,7 +2,9 @@ package admin
 
 import "testing"
 
-// TestVerdictWithSilentMembers covers a member that is cut off from the others, which no random world has.
+// TestVerdictWithSilentMembers checks the verdict for three voters of which only "a" reports its status, while "b" and
+// "c" are known only through probes. This includes cases in which "a" is partitioned from the others, which the
+// operator's randomized tests do not generate.
 func TestVerdictWithSilentMembers(t *testing.T) {
 	lagging := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseLagging}}
 	full := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseDiskFull}}

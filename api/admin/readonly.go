@@ -7,15 +7,15 @@ import (
 	"net/url"
 )
 
-// Observable is a member as the read-only endpoints of its metrics port show it.
+// Observable is the part of a member that the read-only endpoints on its metrics port use.
 type Observable interface {
 	Status(ctx context.Context, options StatusOptions) (Status, error)
 	Activity(ctx context.Context, options ActivityOptions) (Activity, error)
 }
 
-// NewReadOnlyHandler returns the handler for the paths below /v1/ on the metrics port: GET /v1/status, as on the admin
-// port, and GET /v1/activity. It rejects StatusOptions.Hash, which reads the whole store. Every response that is not
-// 2xx has an *Error as its body.
+// NewReadOnlyHandler returns the handler for the /v1/ paths on the metrics port: GET /v1/status, which works as on the
+// admin port, and GET /v1/activity. It rejects StatusOptions.Hash, because computing the hash reads the whole store.
+// The body of every non-2xx response is an *Error.
 func NewReadOnlyHandler(m Observable) http.Handler {
 	mux := http.NewServeMux()
 

@@ -2,25 +2,25 @@ package admin
 
 import "regexp"
 
-// Redacted takes the place of a text that is withheld.
+// Redacted is the placeholder for redacted text.
 const Redacted = "REDACTED"
 
-// The ways in which errors name keys: quoted, or as a row of the store. A message that was cut may lack the closing
-// quote.
+// Error messages contain keys in two forms: quoted, or as a hexadecimal store row. A truncated message may lack the
+// closing quote.
 var (
 	quotedKey = regexp.MustCompile(`\b(keys?|row) "(\\.|[^"\\\n])*"?`)
 	hexRow    = regexp.MustCompile(`\brow [0-9a-f]{6,}`)
 )
 
-// passwordHash matches User.PasswordHash in JSON, also if the text was cut.
+// passwordHash matches User.PasswordHash in JSON, even if the text is truncated.
 var passwordHash = regexp.MustCompile(`("passwordHash":")[^"]*`)
 
-// RedactHashes removes the hashes of passwords from an encoded AccessRequest.
+// RedactHashes removes the password hashes from a JSON-encoded AccessRequest.
 func RedactHashes(request string) string {
 	return passwordHash.ReplaceAllString(request, "${1}"+Redacted)
 }
 
-// RedactKeys removes the keys from the text of an error, for readers who may not see them.
+// RedactKeys removes keys from an error message, for readers who are not allowed to see them.
 func RedactKeys(text string) string {
 	text = quotedKey.ReplaceAllString(text, "$1 "+Redacted)
 	return hexRow.ReplaceAllString(text, "row "+Redacted)

@@ -9,9 +9,9 @@ import (
 
 // TLS is a member's report about its certificates and its plain-text clients.
 type TLS struct {
-	// Digest is the pki.Digest of the TLS directory that is in use; "" without one.
+	// Digest is the pki.Digest of the TLS directory in use, or "" if there is none.
 	Digest string `json:"digest,omitempty"`
-	// Problem says why the newest files cannot be used. The previous ones stay in use.
+	// Problem explains why the newest files cannot be used. The previous files stay in use.
 	Problem string `json:"problem,omitempty"`
 	// Expiring describes a certificate in use that is in the last sixth of its lifetime, or has expired.
 	Expiring string `json:"expiring,omitempty"`
@@ -28,34 +28,36 @@ type PlainClient struct {
 	LastSeen    time.Time `json:"lastSeen"`
 }
 
-// Access is the part of the users and roles that the operator manages.
+// Access holds the users and permissions that the operator manages.
 type Access struct {
-	// Enabled says that authentication is enabled. Enabling it creates the user root without a password, unless it
-	// exists.
+	// Enabled specifies whether authentication is enabled. Enabling it creates the user root without a password, unless
+	// that user already exists.
 	Enabled bool `json:"enabled"`
-	// Users are all users whose names begin with pki.ServiceAccountPrefix, and all others that an earlier request has
-	// set. Each has one role with its permissions. A user replaces an existing one of the same name.
+	// Users is the complete list of managed users. It replaces all users whose names begin with
+	// pki.ServiceAccountPrefix, and all users that an earlier request has set. Each user gets one role with its
+	// permissions, and replaces any existing user with the same name.
 	Users []User `json:"users,omitempty"`
 }
 
-// User is a user with its permissions, at most one for each prefix.
+// User is a managed user. It has at most one permission for each prefix.
 type User struct {
 	Name string `json:"name"`
-	// PasswordHash is the bcrypt hash of the password; "" for none. A ServiceAccount has none. The user root must have
-	// one, and has no Permissions: it keeps its role root, and only loses its password when it is left out.
+	// PasswordHash is the bcrypt hash of the password, or "" for a user without a password, such as a ServiceAccount.
+	// The user root is special. It must have a hash and no Permissions, because it keeps the role root. If root is left
+	// out of a later request, it loses only its password.
 	PasswordHash string       `json:"passwordHash,omitempty"`
 	Permissions  []Permission `json:"permissions,omitempty"`
 }
 
-// Permission allows access to all keys with a prefix. The empty prefix stands for all keys.
+// Permission grants access to all keys with the given prefix. An empty prefix matches all keys.
 type Permission struct {
 	Prefix string `json:"prefix"`
 	Read   bool   `json:"read,omitempty"`
 	Write  bool   `json:"write,omitempty"`
 }
 
-// UsersDigest identifies users with their passwords and permissions, in whatever order they are. It does not help to
-// guess a password, because it does not reveal the salt of the hash.
+// UsersDigest returns a hash of the users with their passwords and permissions, regardless of their order. The digest
+// does not help an attacker to guess a password, because it does not reveal the bcrypt salt.
 func UsersDigest(users []User) string {
 	var lines []string
 	for _, u := range users {
@@ -71,13 +73,13 @@ func UsersDigest(users []User) string {
 // AccessStatus is a member's report about the Access in its store.
 type AccessStatus struct {
 	Enabled bool `json:"enabled"`
-	// UsersDigest is the digest of the managed users. It matches no request if a client has changed one of them or its
-	// role.
+	// UsersDigest is the digest of the managed users. If a client has modified a managed user or its role, the digest
+	// matches no request.
 	UsersDigest string `json:"usersDigest"`
 }
 
-// AccessRequest makes the cluster's Access equal to the given one. It does not change other users and roles. Any member
-// accepts it, and repeating it has no effect.
+// AccessRequest sets the cluster's managed users, and enables or disables authentication. It does not change other
+// users and roles. Any member accepts it, and it is idempotent.
 type AccessRequest struct {
 	ClusterID string `json:"clusterID"`
 	Access

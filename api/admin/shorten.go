@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// gap stands for the part of a message that Shorten has left out.
+// gap replaces the part of a message that Shorten removes.
 const gap = " … "
 
-// maxResultBytes is the size of a termination message. The kubelet cuts a longer one, which is then no JSON.
+// maxResultBytes is the size limit for a container's termination message. The kubelet truncates longer messages, which
+// would make the JSON invalid.
 const maxResultBytes = 4096
 
-// Shorten returns a message with at most a number of bytes, which must be at least 16. It leaves out the middle: a
-// message begins with what has happened, and ends with the cause or with what to do.
+// Shorten limits message to most bytes, where most must be at least 16. It removes the middle, because a message begins
+// with what happened and ends with the cause or the remedy.
 func Shorten(message string, most int) string {
 	if len(message) <= most {
 		return message
@@ -23,8 +24,8 @@ func Shorten(message string, most int) string {
 	return strings.ToValidUTF8(message[:half], "") + gap + strings.ToValidUTF8(message[len(message)-half:], "")
 }
 
-// Encode returns the result as JSON that fits into a termination message. It shortens the longest sentences as far as
-// that needs. The error comes from json.Marshal.
+// Encode returns the result as JSON that fits into a termination message, shortening the longest texts as much as
+// necessary. Any error comes from json.Marshal.
 func (r JobResult) Encode() ([]byte, error) {
 	const (
 		shortest = 32
@@ -40,6 +41,7 @@ func (r JobResult) Encode() ([]byte, error) {
 	}
 }
 
+// shortened returns a copy of r in which each free-form text is limited to most bytes.
 func (r JobResult) shortened(most int) JobResult {
 	r.Error = Shorten(r.Error, most)
 	r.Pruning = Shorten(r.Pruning, most)

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// TestResultKeepsItsRemedies: whatever a result quotes, it fits into a termination message with both ends of each
-// sentence. Sentences that fit stay whole.
+// TestResultKeepsItsRemedies checks that an encoded JobResult always fits into a termination message, and that each
+// text keeps its beginning and its end, which holds the remedy. Texts that fit must not be shortened.
 func TestResultKeepsItsRemedies(t *testing.T) {
 	for quoted, whole := range map[string]bool{
 		strings.Repeat("x", 350):  true,

@@ -1,19 +1,19 @@
 package admin
 
-// State is a member's relation to its cluster.
+// State describes a member's relationship to its cluster.
 type State string
 
 const (
-	// StateUnjoined is a member with an identity but no cluster: it waits to be bootstrapped or added.
+	// StateUnjoined means that the member has an identity but no cluster. It is waiting to be bootstrapped or added.
 	StateUnjoined State = "unjoined"
-	// StateJoined is a member of a cluster.
+	// StateJoined means that the member belongs to a cluster.
 	StateJoined State = "joined"
-	// StateRemoved is a member that was removed from its cluster.
+	// StateRemoved means that the member was removed from its cluster.
 	StateRemoved State = "removed"
-	// StateCorrupt is a member whose data cannot be trusted: it serves only the admin port.
+	// StateCorrupt means that the member's data cannot be trusted. The member serves only the admin port.
 	StateCorrupt State = "corrupt"
-	// StateCopied is a member whose data directory is a copy of another member's: it serves only the admin port and
-	// does not change its data.
+	// StateCopied means that the data directory is a copy of another member's directory. The member serves only the
+	// admin port and does not modify its data.
 	StateCopied State = "copied"
 )
 
@@ -27,7 +27,7 @@ const (
 	RoleLearner   Role = "learner"
 )
 
-// Suffrage is a member's part in the Raft configuration.
+// Suffrage specifies whether a member votes in the Raft configuration.
 type Suffrage string
 
 const (
@@ -37,7 +37,8 @@ const (
 	SuffrageOutgoing Suffrage = "outgoing" // votes only in the old half of a joint configuration
 )
 
-// Status is a member's report about itself. IDs have 16 hex digits; "" means none. Indexes are log indexes.
+// Status is a member's report about itself. IDs have 16 hex digits, and "" means none. Indexes are Raft log indexes.
+// The incarnation is a number that increases each time the member starts.
 type Status struct {
 	MemberID    string `json:"memberID"`
 	ClusterID   string `json:"clusterID,omitempty"`
@@ -45,21 +46,21 @@ type Status struct {
 	Version     string `json:"version"`
 	Incarnation uint64 `json:"incarnation"`
 	State       State  `json:"state"`
-	// Problem says in one sentence what is wrong and what to do, if State is corrupt, copied or removed, or if the
-	// member has isolated itself because its committed entries conflict with the entries of another member, or because
-	// another cluster has taken the place of its cluster.
+	// Problem explains in one sentence what is wrong and what to do. It is set if State is corrupt, copied or removed.
+	// It is also set if the member has isolated itself, either because its committed entries conflict with another
+	// member's entries, or because another cluster has replaced its cluster.
 	Problem string `json:"problem,omitempty"`
-	// Conversion says what the member waits for while it converts etcd's data, or why it refuses to. It is empty for
-	// any other member.
+	// Conversion is set only on a member that is converting etcd's data. It explains what the member is waiting for, or
+	// why it refuses to convert the data.
 	Conversion string `json:"conversion,omitempty"`
-	// OtherClusters says which members of other clusters answer at the addresses of this member's peers, or at those in
-	// its --initial-cluster.
+	// OtherClusters describes members of other clusters that answer at the addresses of this member's peers, or at the
+	// addresses in its --initial-cluster.
 	OtherClusters string `json:"otherClusters,omitempty"`
 
-	// ClusterVersion is the release whose rules and formats the cluster uses, as far as this member has applied the
-	// log. It is empty while the member's store is. It never falls, so the highest one of all members counts.
+	// ClusterVersion is the release whose rules and formats the cluster uses, as of this member's applied index. It is
+	// empty while the member's store is empty. It never decreases, so the highest value among all members is current.
 	ClusterVersion string `json:"clusterVersion,omitempty"`
-	// Supports is set in every state.
+	// Supports is the range of cluster versions that this member's binary supports. It is set in every State.
 	Supports VersionRange `json:"supports,omitzero"`
 
 	Role    Role   `json:"role,omitempty"`
@@ -67,44 +68,45 @@ type Status struct {
 	Leader  string `json:"leader,omitempty"`
 	Commit  uint64 `json:"commit,omitempty"`
 	Applied uint64 `json:"applied,omitempty"`
-	// First and Last are the bounds of this member's log.
+	// First and Last are the first and last indexes of this member's log.
 	First uint64 `json:"first,omitempty"`
 	Last  uint64 `json:"last,omitempty"`
-	// LastTerm is the term of the entry at Last. Unlike Term, it does not rise while a member is cut off.
+	// LastTerm is the term of the entry at Last. Unlike Term, it does not increase while the member is partitioned.
 	LastTerm uint64 `json:"lastTerm,omitempty"`
 	// Revision is the store's revision.
 	Revision int64 `json:"revision,omitempty"`
 	// StoreBytes is the size of the data and its history, as stored.
 	StoreBytes int64 `json:"storeBytes,omitempty"`
-	// StateHash is a checksum of the store's logical state at HashIndex, equal on members with equal state. It is only
-	// set on request (GET /v1/status?hash=1).
+	// StateHash is a checksum of the store's logical state at HashIndex. Members with the same state have the same
+	// hash. It is set only on request (GET /v1/status?hash=1).
 	StateHash string `json:"stateHash,omitempty"`
 	HashIndex uint64 `json:"hashIndex,omitempty"`
-	// Open says that the cluster accepts clients; Ready says that this member serves them now.
+	// Open is set if the cluster accepts clients. Ready is set if this member is currently serving them.
 	Open  bool `json:"open"`
 	Ready bool `json:"ready"`
 	// Unhealthy is nil if a joined member is healthy.
 	Unhealthy *Unhealthy `json:"unhealthy,omitempty"`
-	// Quorate says that a leader has just confirmed a linearizable read for this member. It is only set on request (GET
-	// /v1/status?quorum=1, bounded by the request's deadline).
+	// Quorate is set if a leader has just confirmed a linearizable read for this member. It is set only on request (GET
+	// /v1/status?quorum=1), and only if the read completes before the request's deadline.
 	Quorate bool `json:"quorate,omitempty"`
 
 	Membership *Membership `json:"membership,omitempty"`
-	// Progress is the leader's view of the other members; nil on other members.
+	// Progress is the leader's view of the other members. It is nil unless this member is the leader.
 	Progress []Progress `json:"progress,omitempty"`
-	// StepDowns counts how often this member has given up leadership since its process started; LastStepDown is the
-	// reason of the last time.
+	// StepDowns counts how often this member has given up leadership since its process started. LastStepDown is the
+	// most recent reason.
 	StepDowns    uint64 `json:"stepDowns,omitempty"`
 	LastStepDown string `json:"lastStepDown,omitempty"`
 	// Disk is the disk space of the member's data directory.
 	Disk *Disk `json:"disk,omitempty"`
-	// NoSpace says that the whole cluster rejects writes that grow the data, because the leader or too many members are
+	// NoSpace is set if the whole cluster rejects writes that grow the data, because the leader or too many members are
 	// low on disk space.
 	NoSpace bool `json:"noSpace,omitempty"`
-	// Alarms are those that clients have activated: NOSPACE or CORRUPT. Each makes the whole cluster reject writes.
+	// Alarms lists the alarms that clients have activated: NOSPACE or CORRUPT. Either makes the whole cluster reject
+	// writes.
 	Alarms []string `json:"alarms,omitempty"`
-	// Diverged says that this member's state differs from the majority's: it serves no clients. Progress names the
-	// other members for which the leader has found the same.
+	// Diverged is set if this member's state differs from the majority's, in which case it serves no clients. The
+	// leader reports other diverged members in Progress.
 	Diverged *Divergence `json:"diverged,omitempty"`
 	// Attested is the newest index at which this leader has found a majority of the members in the same state.
 	// Suspected is the newest index at which states differ and no majority agrees, so it is unknown which member is
@@ -119,11 +121,11 @@ type Status struct {
 	// counts those restored since the process started. A member with lost entries votes, but cannot become leader.
 	Lost     uint64 `json:"lost,omitempty"`
 	Repaired uint64 `json:"repaired,omitempty"`
-	// Rebuilding says that the store is lost and waits for a peer's snapshot. The member votes and keeps the log, but
-	// otherwise counts as failed.
+	// Rebuilding is set if the store was lost and the member is waiting for a snapshot from a peer. The member still
+	// votes and keeps its log, but otherwise counts as failed.
 	Rebuilding bool `json:"rebuilding,omitempty"`
-	// Damage says that the store is damaged, and what to do if no other member has an intact one. Such a member cannot
-	// send a snapshot. Unless it is Rebuilding, it serves the data that it can read.
+	// Damage is set if the store is damaged, and explains what to do if no other member has an intact store. Such a
+	// member cannot send snapshots. Unless it is Rebuilding, it serves the data that it can still read.
 	Damage string `json:"damage,omitempty"`
 	// SnapshotStreams are the snapshots that are being sent to or from this member.
 	SnapshotStreams []SnapshotStream `json:"snapshotStreams,omitempty"`
@@ -148,7 +150,7 @@ const (
 	Receiving Direction = "receiving"
 )
 
-// SnapshotStream is a snapshot transfer, over all the connections that it has used so far.
+// SnapshotStream describes a snapshot transfer, which may span several connections.
 type SnapshotStream struct {
 	Peer      string    `json:"peer"`
 	Direction Direction `json:"direction"`
@@ -156,37 +158,38 @@ type SnapshotStream struct {
 	Index  uint64 `json:"index"`
 	Bytes  uint64 `json:"bytes"`
 	Chunks uint64 `json:"chunks"`
-	// Resumed counts how often the transfer has continued after an interruption; Cut says that it is interrupted now.
+	// Resumed counts how often the transfer has continued after an interruption. Cut is set if it is currently
+	// interrupted.
 	Resumed uint64 `json:"resumed,omitempty"`
 	Cut     bool   `json:"cut,omitempty"`
 }
 
-// Divergence is where a member's state was found to differ: a log index, and the checksums of the member and of the
-// majority at this index, in hex.
+// Divergence records where a member's state was found to differ: the log index, and the hexadecimal checksums of the
+// member and of the majority at that index.
 type Divergence struct {
 	Index    uint64 `json:"index"`
 	Sum      string `json:"sum"`
 	Majority string `json:"majority"`
 }
 
-// Disk is the space of the volume with a member's data directory. Low: writes that grow the data should be rejected.
-// Out: the member appends no more entries to its log.
+// Disk describes the space on the volume that holds a member's data directory. If Low is set, writes that grow the data
+// should be rejected. If Out is set, the member appends no more entries to its log.
 type Disk struct {
 	FreeBytes int64 `json:"freeBytes"`
 	SizeBytes int64 `json:"sizeBytes"`
 	// LowBytes is the free space below which Low is set.
 	LowBytes int64 `json:"lowBytes,omitempty"`
-	// RecoveryBytes is the free space from which Low is cleared again. It is above LowBytes.
+	// RecoveryBytes is the free space at which Low is cleared again. It is greater than LowBytes.
 	RecoveryBytes int64 `json:"recoveryBytes,omitempty"`
 	Low           bool  `json:"low,omitempty"`
 	Out           bool  `json:"out,omitempty"`
-	// UnfitSnapshotBytes is the size of a snapshot that the member needs to catch up, and has no room for.
+	// UnfitSnapshotBytes is the size of a snapshot that the member needs in order to catch up, but has no room for.
 	UnfitSnapshotBytes int64 `json:"unfitSnapshotBytes,omitempty"`
 }
 
 // Membership is the Raft configuration that the reporting member uses.
 type Membership struct {
-	// Index is the configuration index. Every membership request names the one that it was planned on.
+	// Index is the log index of the configuration. Every ChangeRequest specifies the index that it was planned against.
 	Index uint64 `json:"index"`
 	// Committed is false while the configuration's log entry is not known to be committed.
 	Committed bool     `json:"committed"`
@@ -201,7 +204,8 @@ type Member struct {
 	PeerAddress string   `json:"peerAddress"`
 	ClientURLs  []string `json:"clientURLs,omitempty"`
 	Suffrage    Suffrage `json:"suffrage"`
-	// Supports is what the cluster has recorded when the member was last connected. Requests leave it empty.
+	// Supports is the version range that the cluster recorded when the member was last connected. It is empty in
+	// requests.
 	Supports VersionRange `json:"supports,omitzero"`
 }
 
@@ -209,27 +213,28 @@ type Member struct {
 type Progress struct {
 	ID    string `json:"id"`
 	Match uint64 `json:"match"`
-	// Active says that the member responded within the last election timeout.
+	// Active is set if the member responded within the last election timeout.
 	Active bool `json:"active"`
-	// Caught says that a learner is close enough to the leader's commit to be promoted.
+	// Caught is set if the member is close enough to the leader's commit index to be promoted.
 	Caught bool `json:"caught"`
 	// Mode is probe, stream or snapshot.
 	Mode string `json:"mode"`
-	// Obstacle says why the leader cannot connect to the member, such as "DNS lookups fail"; empty if it can.
+	// Obstacle explains why the leader cannot connect to the member, such as "DNS lookups fail". It is empty if the
+	// leader can connect.
 	Obstacle string `json:"obstacle,omitempty"`
-	// Diverged says that the member's state differs from the majority's.
+	// Diverged is set if the member's state differs from the majority's.
 	Diverged *Divergence `json:"diverged,omitempty"`
 }
 
-// BootstrapRequest bootstraps a cluster of one. The unjoined member MemberID must receive it; any other member rejects
-// it. Repeating it with the same cluster has no effect.
+// BootstrapRequest creates a single-member cluster. It must be sent to the unjoined member MemberID, and any other
+// member rejects it. Repeating it with the same ClusterID has no effect.
 type BootstrapRequest struct {
 	ClusterID string `json:"clusterID"`
 	MemberID  string `json:"memberID"`
 }
 
-// ChangeRequest requests one membership change from the leader, planned on configuration Index. Promotions and removals
-// become one joint change.
+// ChangeRequest asks the leader for one membership change, planned against the configuration at Index. All promotions
+// and removals share one joint configuration.
 type ChangeRequest struct {
 	ClusterID   string   `json:"clusterID"`
 	Index       uint64   `json:"index"`
@@ -238,7 +243,7 @@ type ChangeRequest struct {
 	Remove      []string `json:"remove,omitempty"`
 }
 
-// TransferRequest requests that the leader transfer leadership to the voter To. If To is "", the leader chooses.
+// TransferRequest asks the leader to transfer leadership to the voter To. If To is "", the leader chooses the target.
 type TransferRequest struct {
 	ClusterID string `json:"clusterID"`
 	To        string `json:"to,omitempty"`
@@ -247,19 +252,20 @@ type TransferRequest struct {
 // OpenRequest opens the cluster to clients, permanently and for all members. It is replicated through the log.
 type OpenRequest struct {
 	ClusterID string `json:"clusterID"`
-	// KeepVersion keeps the cluster version. Otherwise it is raised to the members' release, as for a new cluster.
+	// KeepVersion leaves the cluster version unchanged. Otherwise the version is raised to the members' release, as for
+	// a new cluster.
 	KeepVersion bool `json:"keepVersion,omitempty"`
 }
 
-// Reason says why a request was rejected, so that the operator can decide what to do next.
+// Reason classifies why a request was rejected, so that the operator can decide what to do next.
 type Reason string
 
 const (
-	ReasonNotLeader     Reason = "NotLeader"     // send the request to the member named in Leader
+	ReasonNotLeader     Reason = "NotLeader"     // send the request to the member in Error.Leader
 	ReasonNotJoined     Reason = "NotJoined"     // the member has no cluster
 	ReasonOtherCluster  Reason = "OtherCluster"  // the member belongs to another cluster
-	ReasonOtherMember   Reason = "OtherMember"   // the request names another member
-	ReasonStaleIndex    Reason = "StaleIndex"    // planned on another configuration index
+	ReasonOtherMember   Reason = "OtherMember"   // the request is meant for another member
+	ReasonStaleIndex    Reason = "StaleIndex"    // the change was planned against another configuration
 	ReasonInFlight      Reason = "InFlight"      // another change is in progress
 	ReasonUnknownMember Reason = "UnknownMember" // no such member, or it has the wrong suffrage
 	ReasonExists        Reason = "Exists"        // the member to be added exists already

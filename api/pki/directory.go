@@ -8,26 +8,27 @@ import (
 
 // The files of a member's TLS directory (--tls-dir). Under the operator they are the keys of one Secret.
 const (
-	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the CAs of
-	// members and of the operator.
+	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the CAs that
+	// sign member and operator certificates.
 	FileMemberCert = "member.crt"
 	FileMemberKey  = "member.key"
 	FileMemberCA   = "member-ca.crt"
 
-	// FileServerCert and FileServerKey identify the client and metrics ports. FileClientCA holds the CAs of clients.
+	// FileServerCert and FileServerKey are the server certificate for the client and metrics ports. FileClientCA holds
+	// the CAs that sign client certificates.
 	FileServerCert = "server.crt"
 	FileServerKey  = "server.key"
 	FileClientCA   = "client-ca.crt"
 
-	// FileFallbackCert and FileFallbackKey identify the same ports to a client that asks for a name (SNI) which this
-	// certificate has, and FileServerCert lacks. They may be missing or empty.
+	// FileFallbackCert and FileFallbackKey are a second server certificate for the same ports. It is used if a client
+	// asks for a name (SNI) that only this certificate covers. The files may be missing or empty.
 	FileFallbackCert = "server-fallback.crt"
 	FileFallbackKey  = "server-fallback.key"
 
 	// FileClientMode holds the Mode of the client port.
 	FileClientMode = "client-mode"
-	// FileClientCRL holds revocation lists for the certificates of clients, or NoRevocationList. It may be missing
-	// from the start. It must not be empty, because that is what a failed command leaves behind.
+	// FileClientCRL holds revocation lists for client certificates, or NoRevocationList. It may be missing from the
+	// start. It must not be empty, because an empty file is the typical result of a failed command.
 	FileClientCRL = "client.crl"
 	// FileClientGrants holds Grants. It may be missing or empty.
 	FileClientGrants = "client-grants.json"
@@ -46,25 +47,25 @@ func OptionalFiles() []string {
 	return []string{FileClientCRL, FileClientGrants, FileFallbackCert, FileFallbackKey}
 }
 
-// Digest identifies the contents of a TLS directory, given by file name. Members report it, so that the operator knows
-// when all of them use an update.
+// Digest returns a hash of a TLS directory's contents, which are given by file name. Members report it, so that the
+// operator knows when all of them have loaded an update.
 func Digest(files map[string][]byte) string {
 	sum := sha256.New()
 	for _, name := range Files() {
 		optional := slices.Contains(OptionalFiles(), name)
 		if optional && len(files[name]) == 0 {
-			continue // members that do not know this file report the same digest
+			continue // so that older members, which do not know this file, report the same digest
 		}
 		if optional && name != FileClientCRL {
-			fmt.Fprint(sum, name) // it must not look like another optional file
+			fmt.Fprint(sum, name) // distinguishes the optional files from each other
 		}
 		fmt.Fprintf(sum, "%d:%s", len(files[name]), files[name])
 	}
 	return fmt.Sprintf("%.8x", sum.Sum(nil))
 }
 
-// Mode says whether clients use TLS. Members in neighbouring modes work together, so a running cluster can pass through
-// them in order.
+// Mode specifies whether clients use TLS. Members in adjacent modes are compatible, so a running cluster can move
+// through the modes in order.
 type Mode string
 
 const (

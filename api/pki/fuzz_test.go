@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// FuzzPEM: certificates that parse can be encoded again, and none of them passes as issued by another CA.
+// FuzzPEM checks that parsed certificates survive a round trip, and that none of them verifies against an unrelated CA.
 func FuzzPEM(f *testing.F) {
 	ca, other := testCA(), testCA()
 	leaf := must(ca.Issue(ServiceAccount{Namespace: "n", Name: "a"}.Leaf(), issuedAt, time.Hour))

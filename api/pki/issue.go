@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// Backdate is how long before its issue a certificate is valid, so that machines whose clocks are behind accept it.
+// Backdate is how far a certificate's validity starts before its issue time, so that machines with slow clocks accept
+// it.
 const Backdate = 2 * time.Minute
 
 // KeyPair is a certificate and its private key, both in PEM.
@@ -53,7 +54,8 @@ func NewCA(name string, now time.Time, lifetime time.Duration) (*CA, error) {
 	return ParseCA(KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM})
 }
 
-// ParseCA parses a CA. It fails if the key does not belong to the certificate, or the certificate is not a CA's.
+// ParseCA parses a CA's certificate and key. It fails if they do not match, or if the certificate is not a CA
+// certificate.
 func ParseCA(pair KeyPair) (*CA, error) {
 	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
@@ -65,20 +67,20 @@ func ParseCA(pair KeyPair) (*CA, error) {
 	return &CA{KeyPair: pair, Certificate: parsed.Leaf, key: parsed.PrivateKey}, nil
 }
 
-// Leaf describes the holder of a certificate.
+// Leaf describes a leaf certificate to be issued.
 type Leaf struct {
 	CommonName string
-	// URI names an Identity or a ServiceAccount; nil for none.
+	// URI is the URI of an Identity or a ServiceAccount, or nil.
 	URI *url.URL
 	// Hosts are the DNS names and IP addresses of a server.
 	Hosts []string
-	// Server and Client are the sides of a connection on which the certificate may be used.
+	// Server and Client specify whether the certificate is valid for server and for client authentication.
 	Server, Client bool
-	// Grant is the result of Grants.Of, and becomes the Organizational Unit; empty for none.
+	// Grant is the result of Grants.Of, or empty. It is stored as the Organizational Unit.
 	Grant string
 }
 
-// Issue creates an ECDSA P-256 key and a certificate for it, as Sign does. It fails like Sign.
+// Issue generates an ECDSA P-256 key and signs a certificate for it. See Sign for the lifetime and the errors.
 func (r *CA) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair, error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
@@ -91,8 +93,8 @@ func (r *CA) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair, e
 	return KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM}, nil
 }
 
-// Sign creates a certificate for a public key. It expires at now + lifetime, or with the CA if that is earlier. It
-// fails if the type of the key is not supported, or if a name cannot be encoded.
+// Sign creates a certificate for a public key. The certificate expires at now + lifetime, or when the CA expires if
+// that is earlier. Sign fails if the key type is not supported, or if a name cannot be encoded.
 func (r *CA) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: leaf.CommonName},
@@ -125,7 +127,8 @@ func (r *CA) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.
 	return create(template, r.Certificate, key, r.key)
 }
 
-// RenewalTime returns when two thirds of the lifetime of a certificate of this package have passed.
+// RenewalTime returns the time at which two thirds of the certificate's lifetime have passed. The certificate must have
+// been issued by this package.
 func RenewalTime(c *x509.Certificate) time.Time {
 	return c.NotAfter.Add(-(c.NotAfter.Sub(c.NotBefore) - Backdate) / 3)
 }

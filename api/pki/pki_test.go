@@ -17,9 +17,10 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// testCA returns a new CA. All have the same name, as during a rotation.
+// testCA returns a new CA. All test CAs have the same name, as they do during a rotation.
 func testCA() *CA { return must(NewCA("root", issuedAt, 24*time.Hour)) }
 
+// chainOf issues a certificate and returns it as a chain of one.
 func chainOf(r *CA, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
 	return must(ParseCertificates(must(r.Issue(leaf, issuedAt, lifetime)).Cert))
 }
@@ -109,7 +110,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestDigest: every file counts. The value is frozen, because operators and members of different versions compare it.
+// TestDigest checks that every file affects the digest, and pins one value. The algorithm is frozen, because operators
+// and members of different versions compare digests.
 func TestDigest(t *testing.T) {
 	seen := map[string]bool{Digest(nil): true}
 	for _, name := range Files() {

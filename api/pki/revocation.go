@@ -13,8 +13,9 @@ const NoRevocationList = "none"
 
 // Revoked holds the serial numbers of revoked certificates, in decimal.
 //
-// As in etcd, a number is revoked for all issuers, and neither the signature nor the dates of a list are checked. The
-// file is as trusted as the file of the CAs, and a list that was ignored for such a reason would admit a stolen key.
+// As in etcd, a serial number is revoked for all issuers, and neither the signature nor the dates of a list are
+// checked. The file is trusted as much as the CA file, and ignoring a list because of such a check would let a stolen
+// key in.
 type Revoked map[string]bool
 
 // ParseRevoked parses one revocation list in DER, or several in PEM. It returns an error if any list is truncated or
@@ -44,7 +45,7 @@ func ParseRevoked(file []byte) (Revoked, error) {
 	return all, nil
 }
 
-// Check returns an error if a certificate of the chain is revoked.
+// Check returns an error if any certificate in the chain is revoked.
 func (r Revoked) Check(chain []*x509.Certificate) error {
 	for _, c := range chain {
 		if r[c.SerialNumber.String()] {

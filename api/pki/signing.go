@@ -11,7 +11,7 @@ import (
 	"regexp"
 )
 
-// The types of the PEM blocks of keys (RFC 7468).
+// The PEM block types for keys (RFC 7468).
 const (
 	privateKeyBlock = "PRIVATE KEY"
 	publicKeyBlock  = "PUBLIC KEY"
@@ -43,9 +43,9 @@ func ParseSigningKey(text []byte) (ed25519.PrivateKey, error) {
 	return nil, errors.New(`no PEM block "PRIVATE KEY": create a key with "openssl genpkey -algorithm ed25519"`)
 }
 
-// ParsePublicKeys returns the keys of all blocks in PEM text, in their order. A private key counts as its public key.
-// A text without a block may have the results of PublicKeyLine instead. It fails if there is no key, or if a block is
-// not an Ed25519 key.
+// ParsePublicKeys returns the public keys of all PEM blocks in text, in order. For a private key, it returns the
+// matching public key. Instead of PEM blocks, the text may contain keys in the form that PublicKeyLine returns. It
+// fails if there is no key, or if a block is not an Ed25519 key.
 func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
 	if block, _ := pem.Decode(text); block == nil {
 		text = publicKeyLine.ReplaceAll(text, []byte("\n-----BEGIN PUBLIC KEY-----\n$0\n-----END PUBLIC KEY-----\n"))
@@ -66,15 +66,17 @@ func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
 	return keys, nil
 }
 
-// EncodePublicKey returns a public key in PKIX and PEM.
+// EncodePublicKey encodes a public key as PKIX in PEM.
 func EncodePublicKey(key ed25519.PublicKey) []byte {
 	der, _ := x509.MarshalPKIXPublicKey(key) // cannot fail for this type of key
 	return pem.EncodeToMemory(&pem.Block{Type: publicKeyBlock, Bytes: der})
 }
 
+// publicKeyLine matches a result of PublicKeyLine. The fixed prefix is the PKIX header of an Ed25519 key.
 var publicKeyLine = regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=`)
 
-// PublicKeyLine returns the line between BEGIN and END of EncodePublicKey. The custom resources have keys in this form.
+// PublicKeyLine returns the base64 line between the BEGIN and END lines of EncodePublicKey. The custom resources store
+// keys in this form.
 func PublicKeyLine(key ed25519.PublicKey) string {
 	der, _ := x509.MarshalPKIXPublicKey(key) // cannot fail for this type of key
 	return base64.StdEncoding.EncodeToString(der)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A key pair that OpenSSL 3 has written for this test.
+// A key pair that was generated with OpenSSL 3 for this test.
 const (
 	opensslPrivateKey = `-----BEGIN PRIVATE KEY-----
 MC4CAQAwBQYDK2VwBCIEIOncOmFippDs5LQWxEo6Y2DMWoID9Khr0pSLDhDwEWrJ

@@ -19,8 +19,8 @@ func EncodeCertificates(all ...*x509.Certificate) (text []byte) {
 	return text
 }
 
-// ParseCertificates parses all certificates of a PEM file, at least one. A truncated certificate at the end is an
-// error: the file may still be written.
+// ParseCertificates parses all certificates in a PEM file, which must contain at least one. A truncated certificate at
+// the end is an error, because the file may still be in the process of being written.
 func ParseCertificates(data []byte) (all []*x509.Certificate, err error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(data) {
 		data = rest
@@ -52,8 +52,8 @@ func NewPool(all []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// VerifyChain checks that a certificate, which is followed by its intermediate certificates, is valid at that time and
-// for that usage, and is signed by one of the CAs. Unless the chain is empty, the error comes from
+// VerifyChain checks that chain[0] is valid at the given time and for the given usage, and that it chains up to one of
+// the CAs. The rest of chain holds intermediate certificates. Unless chain is empty, the error comes from
 // x509.Certificate.Verify.
 func VerifyChain(chain, cas []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
@@ -68,12 +68,12 @@ func VerifyChain(chain, cas []*x509.Certificate, now time.Time, usage x509.ExtKe
 	return err
 }
 
-// ErrIdentity means that a certificate is valid, but names another cluster or role.
+// ErrIdentity means that a certificate is valid, but belongs to another cluster or role.
 var ErrIdentity = errors.New("wrong identity")
 
-// Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. If it
-// does not name one, the error matches ErrIdentity. Host names are not checked: they depend on DNS, and prove less than
-// the identity does.
+// Verify checks that the chain passes VerifyChain for any usage, and that the certificate has one of the accepted
+// identities. If it has none, the error matches ErrIdentity. Host names are not checked, because they depend on DNS and
+// prove less than the identity does.
 func Verify(chain, cas []*x509.Certificate, now time.Time, accepted ...Identity) error {
 	if err := VerifyChain(chain, cas, now, x509.ExtKeyUsageAny); err != nil {
 		return err
@@ -85,7 +85,7 @@ func Verify(chain, cas []*x509.Certificate, now time.Time, accepted ...Identity)
 	return nil
 }
 
-// DialConfig returns the configuration for a connection to the peer or admin port of a member of that cluster.
+// DialConfig returns the TLS configuration for connecting to the peer or admin port of any member of the named cluster.
 func DialConfig(cluster string, own tls.Certificate, cas []*x509.Certificate, now func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,

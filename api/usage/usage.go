@@ -1,7 +1,8 @@
-// Package usage is the contract of a gRPC method that a member serves in addition to etcd's: it answers which
-// prefixes fill the store. The method reveals the names of keys, so it needs the role root.
+// Package usage defines a gRPC method that members serve in addition to etcd's API. Like du for a file system, it
+// reports which key prefixes take up the most space in the store. The method reveals key names, so it requires the root
+// role.
 //
-// It takes one Request and streams Messages. Each is JSON in a google.protobuf.BytesValue.
+// The method takes one Request and streams Messages. Each is encoded as JSON in a google.protobuf.BytesValue.
 package usage
 
 import "fmt"
@@ -13,27 +14,28 @@ const (
 	FullMethod = "/" + Service + "/" + Method
 )
 
-// The bounds of a Request.
+// The limits for a Request.
 const (
 	MaxDepth = 8
 	MaxTop   = 100
-	// MaxPrefixBytes is the length at which a prefix is cut. Keys that are equal up to there count as one prefix.
+	// MaxPrefixBytes is the length at which prefixes are truncated. Keys that are equal up to that length count as one
+	// prefix.
 	MaxPrefixBytes = 256
 )
 
-// Request selects the keys, and the shape of the tree.
+// Request selects the keys to scan and the shape of the resulting prefix tree.
 type Request struct {
-	// Prefix selects the keys that begin with it; empty selects all.
+	// Prefix selects the keys that begin with it. An empty prefix selects all keys.
 	Prefix []byte `json:"prefix,omitempty"`
-	// Separator is the one byte that ends a level of a key.
+	// Separator is the single byte that separates the levels of a key, such as "/".
 	Separator string `json:"separator"`
 	// Depth is the number of levels below Prefix, from 1 to MaxDepth.
 	Depth int `json:"depth"`
-	// Top is the greatest number of children of a Node, from 1 to MaxTop.
+	// Top is the maximum number of children per Node, from 1 to MaxTop.
 	Top int `json:"top"`
 }
 
-// Validate returns an error that names the first field outside its bounds.
+// Validate returns an error for the first field that is out of range.
 func (r Request) Validate() error {
 	switch {
 	case len(r.Prefix) >= MaxPrefixBytes:
@@ -48,9 +50,10 @@ func (r Request) Validate() error {
 	return nil
 }
 
-// Message is one message of the stream: progress about once per second, and at last the result.
+// Message is one message in the response stream. The member sends progress about once per second, and the result in the
+// last message.
 type Message struct {
-	// Scanned counts the steps of the scan so far, about one for each version of a key and each pass.
+	// Scanned counts the scan's steps so far, which is roughly one per key version and pass.
 	Scanned int64   `json:"scanned,omitempty"`
 	Result  *Result `json:"result,omitempty"`
 }
@@ -58,19 +61,20 @@ type Message struct {
 // Result describes one member's store at one revision.
 type Result struct {
 	Revision int64 `json:"revision"`
-	// Compacted is the oldest revision that can be read; 0 before the first compaction.
+	// Compacted is the oldest readable revision, or 0 before the first compaction.
 	Compacted int64 `json:"compacted,omitempty"`
 	// DiskBytes is the size of the whole store on the member's disk, after compression.
 	DiskBytes int64 `json:"diskBytes"`
 	Root      Node  `json:"root"`
 }
 
-// Node is a prefix. Its size is exact, and includes all keys below it, also those that no child shows.
+// Node is one prefix in the tree. Its size is exact and includes all keys with that prefix, even keys that are not
+// under any of its Children.
 type Node struct {
-	// Prefix has the escapes of a Go string for backslashes, quotes, and bytes that are not printable.
+	// Prefix is escaped like a Go string, with escapes for backslashes, quotes and non-printable bytes.
 	Prefix string `json:"prefix"`
 	Size
-	// Children are the largest prefixes of the next level, by Size.Total, the largest first.
+	// Children are the largest prefixes at the next level, in descending order of Size.Total.
 	Children []Node `json:"children,omitempty"`
 }
 
@@ -95,7 +99,7 @@ func (s *Size) Add(other Size) {
 	s.HistoryBytes += other.HistoryBytes
 }
 
-// Rest returns the size of the keys below the prefix that no child shows.
+// Rest returns the size of the keys under n that are not under any of its Children.
 func (n Node) Rest() Size {
 	var shown Size
 	for _, child := range n.Children {
