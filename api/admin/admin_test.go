@@ -23,18 +23,18 @@ func (s *scripted) Status(_ context.Context, o StatusOptions) (Status, error) {
 	return Status{MemberID: "00000000000000aa", Name: "m-0", State: StateUnjoined}, s.err
 }
 
-func (s *scripted) Bootstrap(_ context.Context, r BootstrapRequest) error { s.asked = r; return s.err }
-
-func (s *scripted) Change(_ context.Context, r ChangeRequest) error {
-	s.asked = r
+func (s *scripted) record(request any) error {
+	s.asked = request
 	return s.err
 }
 
-func (s *scripted) Transfer(_ context.Context, r TransferRequest) error { s.asked = r; return s.err }
-func (s *scripted) SetAccess(_ context.Context, r AccessRequest) error  { s.asked = r; return s.err }
-func (s *scripted) Migrate(_ context.Context, r MigrateRequest) error   { s.asked = r; return s.err }
-func (s *scripted) Finalize(_ context.Context, r FinalizeRequest) error { s.asked = r; return s.err }
-func (s *scripted) Open(_ context.Context, r OpenRequest) error         { s.asked = r; return s.err }
+func (s *scripted) Bootstrap(_ context.Context, r BootstrapRequest) error { return s.record(r) }
+func (s *scripted) Change(_ context.Context, r ChangeRequest) error       { return s.record(r) }
+func (s *scripted) Transfer(_ context.Context, r TransferRequest) error   { return s.record(r) }
+func (s *scripted) SetAccess(_ context.Context, r AccessRequest) error    { return s.record(r) }
+func (s *scripted) Migrate(_ context.Context, r MigrateRequest) error     { return s.record(r) }
+func (s *scripted) Finalize(_ context.Context, r FinalizeRequest) error   { return s.record(r) }
+func (s *scripted) Open(_ context.Context, r OpenRequest) error           { return s.record(r) }
 
 func serve(t *testing.T, m Node) string {
 	t.Helper()
@@ -48,9 +48,17 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 	base := serve(t, m)
 	c := Client{}
 	ctx := t.Context()
-	status, err := c.Status(ctx, base, StatusOptions{Hash: true, Quorum: true})
-	if err != nil || status.Name != "m-0" || m.asked != (StatusOptions{Hash: true, Quorum: true}) {
-		t.Fatalf("status %+v, received %+v, error %v", status, m.asked, err)
+
+	options := StatusOptions{Hash: true, Quorum: true}
+	status, err := c.Status(ctx, base, options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if status.Name != "m-0" {
+		t.Errorf("Name = %q, want \"m-0\"", status.Name)
+	}
+	if m.asked != options {
+		t.Errorf("received %+v, want %+v", m.asked, options)
 	}
 
 	change := ChangeRequest{
@@ -94,7 +102,7 @@ func TestRefusalsKeepTheirReason(t *testing.T) {
 		err := Client{}.Open(t.Context(), serve(t, m), OpenRequest{})
 		var refusal *Error
 		if !errors.As(err, &refusal) || refusal.Reason != reason || refusal.Leader != "00000000000000bb" {
-			t.Errorf("%s came back as %v", reason, err)
+			t.Errorf("Open: error = %#v, want an *Error with reason %s and leader 00000000000000bb", err, reason)
 		}
 	}
 }
@@ -103,7 +111,7 @@ func TestAnUnexpectedErrorIsAnUnknownOutcome(t *testing.T) {
 	var refusal *Error
 	err := Client{}.Open(t.Context(), serve(t, &scripted{err: io.ErrClosedPipe}), OpenRequest{})
 	if !errors.As(err, &refusal) || refusal.Reason != ReasonUnavailable {
-		t.Errorf("got %v", err)
+		t.Errorf("Open: error = %v, want an *Error with reason %s", err, ReasonUnavailable)
 	}
 }
 
@@ -111,10 +119,10 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 	m := &scripted{}
 	base := serve(t, m)
 	for name, body := range map[string]string{
-		"not JSON":        "{",
-		"unknown field":   `{"clusterID":"c","bogus":1}`,
-		"two values":      `{"clusterID":"c"} {}`,
-		"over the bounds": `{"clusterID":"` + strings.Repeat("x", maxBody) + `"}`,
+		"not JSON":      "{",
+		"unknown field": `{"clusterID":"c","bogus":1}`,
+		"two values":    `{"clusterID":"c"} {}`,
+		"too large":     `{"clusterID":"` + strings.Repeat("x", maxBody) + `"}`,
 	} {
 		response, err := http.Post(base+"/v1/open", "application/json", strings.NewReader(body))
 		if err != nil {
@@ -129,7 +137,7 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 	}
 
 	if m.asked != nil {
-		t.Errorf("the member received %+v", m.asked)
+		t.Errorf("the member received %+v, want no request", m.asked)
 	}
 
 	response, err := http.Get(base + "/v1/form")
@@ -139,11 +147,11 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 
 	response.Body.Close()
 	if response.StatusCode/100 == 2 {
-		t.Errorf("GET of a verb was answered %s", response.Status)
+		t.Errorf("GET /v1/form: status = %s, want an error", response.Status)
 	}
 }
 
-func TestAnAnswerThatIsNoAnswer(t *testing.T) {
+func TestClientRejectsInvalidResponses(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/open" {
 			http.Error(w, "a proxy's page", http.StatusBadGateway)
@@ -154,9 +162,9 @@ func TestAnAnswerThatIsNoAnswer(t *testing.T) {
 
 	t.Cleanup(server.Close)
 	if err := (Client{}).Open(t.Context(), server.URL, OpenRequest{}); err == nil {
-		t.Error("a proxy's error page was taken for a success")
+		t.Error("Open succeeded on a proxy's error page, want an error")
 	}
 	if _, err := (Client{}).Status(t.Context(), server.URL, StatusOptions{}); err == nil {
-		t.Error("a response larger than maxBody was accepted")
+		t.Error("Status succeeded on a response larger than maxBody, want an error")
 	}
 }

@@ -34,7 +34,8 @@ func FuzzRequests(f *testing.F) {
 			rejected := m.asked == nil && json.Unmarshal(w.Body.Bytes(), &refusal) == nil &&
 				refusal.Reason == ReasonInvalid
 			if !accepted && !rejected {
-				t.Errorf("%s: status %d, response %s, the member received %+v", verb, w.Code, w.Body, m.asked)
+				t.Errorf("%s: status %d, response %s, the member received %+v; want it accepted or rejected as invalid",
+					verb, w.Code, w.Body, m.asked)
 			}
 		}
 	})

@@ -39,7 +39,7 @@ func TestVerdictWithSilentMembers(t *testing.T) {
 		}}
 
 		if got := o.Verdict(); got.Quorum != test.want || got.Survives != nil {
-			t.Errorf("%s: got %+v, want %v", test.name, got, test.want)
+			t.Errorf("%s: Verdict = %+v, want Quorum %v and no Survives", test.name, got, test.want)
 		}
 	}
 }

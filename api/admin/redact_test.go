@@ -10,7 +10,7 @@ func TestRedactKeys(t *testing.T) {
 		`member "a" has no key`:             `member "a" has no key`,
 	} {
 		if got := RedactKeys(text); got != want {
-			t.Errorf("%s becomes %s", text, got)
+			t.Errorf("RedactKeys(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -25,16 +25,28 @@ func TestResultKeepsItsRemedies(t *testing.T) {
 			Unused:   slices.Repeat([]string{message}, 5),
 		}
 
-		var got JobResult
 		text, err := result.Encode()
-		if err != nil || len(text) > maxResultBytes || json.Unmarshal(text, &got) != nil {
-			t.Fatalf("%d bytes: %v", len(text), err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(text) > maxResultBytes {
+			t.Fatalf("encoded size = %d bytes, want at most %d", len(text), maxResultBytes)
+		}
+
+		var got JobResult
+		if err := json.Unmarshal(text, &got); err != nil {
+			t.Fatal(err)
 		}
 
 		for _, s := range slices.Concat(got.Warnings, got.Unused, []string{got.Error, got.Pruning}) {
-			hasEnds := strings.HasPrefix(s, "it has failed") && strings.HasSuffix(s, "do this")
-			if !hasEnds || strings.ContainsRune(s, utf8.RuneError) || (s == message) != whole {
-				t.Errorf("%.20q has become %q", quoted, s)
+			if !strings.HasPrefix(s, "it has failed") || !strings.HasSuffix(s, "do this") {
+				t.Errorf("%.20q: text = %q, want it to keep both ends", quoted, s)
+			}
+			if strings.ContainsRune(s, utf8.RuneError) {
+				t.Errorf("%.20q: text = %q, want no broken characters", quoted, s)
+			}
+			if unchanged := s == message; unchanged != whole {
+				t.Errorf("%.20q: text unchanged = %v, want %v", quoted, unchanged, whole)
 			}
 		}
 	}

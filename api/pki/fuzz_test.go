@@ -19,7 +19,7 @@ func FuzzPEM(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, cert, key []byte) {
 		if r, err := ParseCA(KeyPair{Cert: cert, Key: key}); err == nil && !r.Certificate.IsCA {
-			t.Error("a leaf is accepted as a CA")
+			t.Error("ParseCA accepted a leaf certificate, want an error")
 		}
 
 		chain, err := ParseCertificates(cert)
@@ -29,12 +29,12 @@ func FuzzPEM(f *testing.F) {
 
 		again, err := ParseCertificates(EncodeCertificates(chain...))
 		if err != nil || !slices.EqualFunc(again, chain, (*x509.Certificate).Equal) {
-			t.Errorf("%d certificates became %d: %v", len(chain), len(again), err)
+			t.Errorf("round trip = %d certificates, %v; want the original %d", len(again), err, len(chain))
 		}
 
 		user := UserOf(chain[0])
 		if id, _ := IdentityOf(chain[0]); Verify(chain, []*x509.Certificate{other.Certificate}, issuedAt, id) == nil {
-			t.Errorf("another CA verifies %v, user %q", id, user)
+			t.Errorf("the certificate of %v (user %q) verified against an unrelated CA, want an error", id, user)
 		}
 	})
 }

@@ -69,7 +69,7 @@ func TestUserOf(t *testing.T) {
 	} {
 		got := UserOf(chainOf(testCA(), Leaf{CommonName: "alice", URI: must(url.Parse(uri))}, time.Hour)[0])
 		if got != want {
-			t.Errorf("%s is the user %q, want %q", uri, got, want)
+			t.Errorf("UserOf(%s) = %q, want %q", uri, got, want)
 		}
 	}
 }
@@ -77,17 +77,17 @@ func TestUserOf(t *testing.T) {
 func TestLifetimes(t *testing.T) {
 	r := testCA()
 	if after := RenewalTime(chainOf(r, Leaf{}, time.Minute)[0]).Sub(issuedAt); after != 40*time.Second {
-		t.Errorf("a certificate for one minute is renewed after %v", after)
+		t.Errorf("a one-minute certificate is renewed after %v, want 40s", after)
 	}
 	if end := chainOf(r, Leaf{}, 48*time.Hour)[0].NotAfter; !end.Equal(r.Certificate.NotAfter) {
-		t.Errorf("a certificate expires at %v, its CA at %v", end, r.Certificate.NotAfter)
+		t.Errorf("a certificate that would outlive its CA expires at %v, want %v", end, r.Certificate.NotAfter)
 	}
 }
 
 func TestParse(t *testing.T) {
 	one, two := testCA(), testCA()
 	if all, err := ParseCertificates(slices.Concat(one.Key, one.Cert, two.Cert)); len(all) != 2 {
-		t.Errorf("a key and two certificates: %d, %v", len(all), err)
+		t.Errorf("ParseCertificates of a key and two certificates = %d certificates, %v; want 2", len(all), err)
 	}
 
 	for name, text := range map[string][]byte{
@@ -96,7 +96,7 @@ func TestParse(t *testing.T) {
 		"truncated":  slices.Concat(one.Cert, two.Cert[:100]),
 	} {
 		if _, err := ParseCertificates(text); err == nil {
-			t.Errorf("%s: accepted", name)
+			t.Errorf("%s: ParseCertificates succeeded, want an error", name)
 		}
 	}
 
@@ -105,7 +105,7 @@ func TestParse(t *testing.T) {
 		"a leaf":      must(one.Issue(Leaf{}, issuedAt, time.Hour)),
 	} {
 		if _, err := ParseCA(pair); err == nil {
-			t.Errorf("%s: accepted as a CA", name)
+			t.Errorf("%s: ParseCA succeeded, want an error", name)
 		}
 	}
 }
@@ -117,7 +117,10 @@ func TestDigest(t *testing.T) {
 	for _, name := range Files() {
 		seen[Digest(map[string][]byte{name: []byte("x")})] = true
 	}
-	if len(seen) != len(Files())+1 || !seen["7c74166c14b454a9"] {
-		t.Errorf("the digests are %v", seen)
+	if want := len(Files()) + 1; len(seen) != want {
+		t.Errorf("got %d distinct digests, want %d", len(seen), want)
+	}
+	if frozen := "7c74166c14b454a9"; !seen[frozen] {
+		t.Errorf("digests = %v, want them to include %s", seen, frozen)
 	}
 }

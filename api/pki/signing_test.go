@@ -53,14 +53,14 @@ func TestInvalidSigningKeys(t *testing.T) {
 		"damaged block": strings.Replace(opensslPrivateKey, "MC4C", "AAAA", 1),
 	} {
 		if _, err := ParseSigningKey([]byte(text)); err == nil {
-			t.Errorf("%s is accepted as a signing key", name)
+			t.Errorf("%s: ParseSigningKey succeeded, want an error", name)
 		}
 		if _, err := ParsePublicKeys([]byte(text)); err == nil {
-			t.Errorf("%s is accepted as a public key", name)
+			t.Errorf("%s: ParsePublicKeys succeeded, want an error", name)
 		}
 	}
 
 	if _, err := ParseSigningKey([]byte(opensslPublicKey)); err == nil {
-		t.Error("a public key is accepted as a signing key")
+		t.Error("ParseSigningKey succeeded on a public key, want an error")
 	}
 }
