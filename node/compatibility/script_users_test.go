@@ -45,6 +45,7 @@ func (s *script) addTwice(title string, commands ...command.Command) {
 	}
 }
 
+// users covers creating, changing and deleting users and roles, both by clients and by the operator.
 func (s *script) users() {
 	s.addTwice("add", password(auth.AddUser, "u", "1"), password(auth.AddUser, "v", ""), change(auth.AddRole, "", "r"))
 	s.add("no name", change(auth.AddUser, "", ""), change(auth.AddRole, "", ""))
@@ -79,6 +80,7 @@ func (s *script) users() {
 	s.rows()
 }
 
+// permissions covers the permission checks for keys and leases while authentication is enabled.
 func (s *script) permissions() {
 	s.add("u and v share a role, and w has another one",
 		change(auth.AddUser, "u", ""), change(auth.AddUser, "v", ""), change(auth.AddUser, "w", ""),
@@ -109,7 +111,8 @@ func (s *script) permissions() {
 	s.rows()
 }
 
-// leaseShares reaches the limits at which the first lease is set aside for root, in steps of one.
+// leaseShares covers the share of the lease limit that is reserved for root. It raises the number of leases one at a
+// time, across the point at which the first lease is reserved.
 func (s *script) leaseShares() {
 	s.caller = auth.Caller{Name: "u"}
 	for lease := range int64(8) {
