@@ -71,7 +71,7 @@ type Event struct {
 
 	Reason  string `json:"reason,omitempty"`
 	Granted bool   `json:"granted,omitempty"`
-	// Silence is the time since the leader's last message, rounded to whole heartbeat intervals.
+	// Silence is the time since the leader's last message, in whole heartbeat intervals.
 	Silence time.Duration `json:"silence,omitempty"`
 	// Disconnected is set if the connection to the leader has failed since its last message.
 	Disconnected bool `json:"disconnected,omitempty"`
