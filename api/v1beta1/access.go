@@ -6,12 +6,12 @@ import (
 )
 
 const (
-	// SignerName is the signer that a Pod names in a projected podCertificate to get a client certificate.
+	// SignerName is the signer that a Pod specifies in a projected podCertificate volume to get a client certificate.
 	SignerName = "raftsman.dev/client"
 	// TrustBundlePrefix, followed by NAMESPACE.NAME, is the name of the ClusterTrustBundle of a RaftCluster.
 	TrustBundlePrefix = "raftsman.dev:client:"
-	// AnnotationCluster in the userAnnotations of a podCertificate names its RaftCluster: NAMESPACE/NAME, or NAME in
-	// the Pod's namespace. Without it, the RaftCluster follows from the trust bundle in the same volume.
+	// AnnotationCluster, in the userAnnotations of a podCertificate, specifies the RaftCluster as NAMESPACE/NAME, or as
+	// NAME in the Pod's namespace. Without it, the RaftCluster is derived from the trust bundle in the same volume.
 	AnnotationCluster = "raftsman.dev/cluster"
 )
 
@@ -26,11 +26,11 @@ const (
 	PermissionReadWrite Permission = "ReadWrite"
 )
 
-// The bounds below and the bound of spec.access keep all entries within the 1 MiB of one request to a member, even if
-// JSON needs six bytes for every character. The name of the ServiceAccount must fit into the name of a Secret, after
-// cluster and namespace.
+// The length limits below, together with the limit on spec.access, keep all entries within the 1 MiB limit for a
+// request to a member, even if JSON needs six bytes for every character. The ServiceAccount name must also fit into a
+// Secret name, together with the cluster name and the namespace.
 
-// RootUser is the user that may do everything.
+// RootUser is the name of the user with full access.
 const RootUser = "root"
 
 // AccessEntry grants a ServiceAccount or a user access to keys. Multiple entries for the same subject are combined.
@@ -115,7 +115,7 @@ type CertificateSecret struct {
 	PrivateKeyKey SecretKey `json:"privateKeyKey,omitempty"`
 }
 
-// AccessEntries returns spec.access with a namespace in every entry of a ServiceAccount.
+// AccessEntries returns a copy of spec.access in which every ServiceAccount entry has its namespace filled in.
 func (c *RaftCluster) AccessEntries() []AccessEntry {
 	all := slices.Clone(c.Spec.Access)
 	for i, e := range all {
@@ -126,7 +126,7 @@ func (c *RaftCluster) AccessEntries() []AccessEntry {
 	return all
 }
 
-// Passwords returns the passwords of spec.access by user.
+// Passwords returns the password references in spec.access, by user name.
 func (c *RaftCluster) Passwords() map[string]PasswordSource {
 	all := map[string]PasswordSource{}
 	for _, e := range c.Spec.Access {

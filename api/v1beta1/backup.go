@@ -8,21 +8,21 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Conditions of a RaftBackup, as in a Job, and their reasons. For Helm and Flux it also has ConditionReconciling until
-// it ends, and ConditionStalled if it has failed.
+// The condition types of a RaftBackup, which match a Job's, and their reasons. For Helm and Flux, a RaftBackup also has
+// ConditionReconciling until it ends, and ConditionStalled if it has failed.
 const (
 	BackupComplete = "Complete"
 	BackupFailed   = "Failed"
 
 	BackupReasonPending   = "Pending"   // the cluster cannot be backed up, or Kubernetes does not run the Job
-	BackupReasonRunning   = "Running"   // the message has the error of the last attempt, if any
+	BackupReasonRunning   = "Running"   // the message contains the last attempt's error, if any
 	BackupReasonSucceeded = "Succeeded" // the manifest is written
 	BackupReasonFailed    = "BackupFailed"
 )
 
-// ScheduleBackingUp is the condition of a RaftBackupSchedule that says whether it protects its cluster. Its other
-// conditions, ConditionReady and ConditionStalled, say only whether its spec is in effect: Helm and Flux wait for them,
-// and last night's backup must not block a deployment.
+// ScheduleBackingUp is the RaftBackupSchedule condition that reports whether backups are being taken successfully. The
+// other conditions, ConditionReady and ConditionStalled, report only whether the spec is in effect, because Helm and
+// Flux wait for them, and a failed nightly backup must not block a deployment.
 const ScheduleBackingUp = "BackingUp"
 
 // Reasons of the conditions of a RaftBackupSchedule. ScheduleBackingUp may also have BackupReasonFailed.
@@ -43,8 +43,8 @@ const (
 const (
 	// LabelSchedule on a RaftBackup is the name of its schedule.
 	LabelSchedule = "raftsman.dev/schedule"
-	// LabelJobOf on the Pod of a Job or of helm test is the name of its RaftCluster. With LabelCluster, Services would
-	// select the Pod.
+	// LabelJobOf on a Job's Pod, or on a helm test Pod, is the name of its RaftCluster. These Pods cannot use
+	// LabelCluster, because the Services would then select them.
 	LabelJobOf = "raftsman.dev/job-of"
 )
 
@@ -52,15 +52,15 @@ const (
 const (
 	// AnnotationScheduleGeneration on a RaftBackup is the generation of the schedule that has created it.
 	AnnotationScheduleGeneration = "raftsman.dev/schedule-generation"
-	// AnnotationRecord on a RaftBackup shows that it has begun, and how it has ended. Unlike the status, it survives
-	// when a tool such as Velero creates the object again.
+	// AnnotationRecord on a RaftBackup records that the backup has started, and how it ended. Unlike the status, it
+	// survives when a tool such as Velero recreates the object.
 	AnnotationRecord = "raftsman.dev/record"
-	// AnnotationPublicKey on the Job of a backup is the public key of the signing key that it was given.
+	// AnnotationPublicKey on a backup Job is the public key that matches the Job's signing key.
 	AnnotationPublicKey = "raftsman.dev/public-key"
-	// AnnotationTrustedKeys on the Pod of a restore has the public keys that it trusts, in PEM.
+	// AnnotationTrustedKeys on a restore Pod holds the public keys that the restore trusts, in PEM.
 	AnnotationTrustedKeys = "raftsman.dev/trusted-keys"
-	// AnnotationUnusedKey on the Secret with a signing key is its public key, until a cluster is initialized with it.
-	// Such a key has signed nothing, so a restore does not require its signature.
+	// AnnotationUnusedKey on a signing key Secret holds the public key until a cluster is initialized with that key. An
+	// unused key has signed nothing, so a restore does not require its signature.
 	AnnotationUnusedKey = "raftsman.dev/unused-key"
 )
 
@@ -179,8 +179,8 @@ type Location struct {
 	Volume *VolumeLocation `json:"volume,omitempty"`
 }
 
-// DirectoryOf returns the directory of a RaftCluster in a target. It depends only on the name, so a RaftCluster that is
-// created again finds the backups of its predecessors, and never the backups of others.
+// DirectoryOf returns the directory for a RaftCluster's backups within this location. The directory depends only on the
+// namespace and name, so a recreated RaftCluster finds its predecessors' backups, but never another cluster's.
 func (l *Location) DirectoryOf(namespace, name string) *Location {
 	dir := l.DeepCopy()
 	if dir.S3 != nil {

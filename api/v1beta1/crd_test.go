@@ -10,8 +10,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestQuantitiesThatPassTheSchemaAreDecoded tries all short texts: Go must be able to decode every quantity that the
-// CRDs' pattern accepts. One object that cannot be decoded stops the operator's informer.
+// TestQuantitiesThatPassTheSchemaAreDecoded checks, for all short strings, that Go can parse every quantity that the
+// CRDs' pattern accepts. A single object that cannot be decoded would stop the operator's informer.
 func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 	patterns := map[string]int{}
 	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
@@ -59,7 +59,7 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 	}
 }
 
-// quantities counts the patterns of all quantities in a part of a schema.
+// quantities walks a part of a schema, and counts how often each validation pattern for quantities occurs.
 func quantities(part any, patterns map[string]int) {
 	switch p := part.(type) {
 	case map[string]any:
@@ -76,7 +76,7 @@ func quantities(part any, patterns map[string]int) {
 	}
 }
 
-// short calls f with all strings of up to n characters that occur in quantities.
+// short calls f with every string of up to n characters, built from the characters that occur in quantities.
 func short(n int, f func(string)) {
 	if n == 0 {
 		return
@@ -87,8 +87,9 @@ func short(n int, f func(string)) {
 	}
 }
 
-// TestClientSideApply checks that the CRDs fit into the annotation in which kubectl apply and Argo CD store an object.
-// A tenth of it must stay free: the fields of Pods grow with every version of Kubernetes, and users add annotations.
+// TestClientSideApply checks that each CRD fits into the annotation in which kubectl apply and Argo CD store the last
+// applied object. A tenth of the limit must stay free, because the Pod schema grows with every Kubernetes version and
+// users add their own annotations.
 func TestClientSideApply(t *testing.T) {
 	const most = validation.TotalAnnotationSizeLimitB * 9 / 10
 

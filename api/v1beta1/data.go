@@ -92,7 +92,7 @@ type EncryptionSpec struct {
 	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
 }
 
-// Identity returns the name of the Secret with the private keys; empty if there is none, or no encryption.
+// Identity returns the name of the Secret with the private keys. It is empty if no Secret is specified or e is nil.
 func (e *EncryptionSpec) Identity() ObjectName {
 	if e == nil {
 		return ""
@@ -172,7 +172,8 @@ type BootstrapSpec struct {
 	Migration *MigrationSpec `json:"migration,omitempty"`
 }
 
-// RestoresByDefault reports whether a new cluster restores its own newest state, or begins empty if it has none.
+// RestoresByDefault reports whether a new cluster restores the newest state from its own backups because spec.bootstrap
+// is unset. If it has no backups, it starts empty.
 func (c *RaftCluster) RestoresByDefault() bool {
 	return c.Spec.Backup != nil && c.Spec.Bootstrap == BootstrapSpec{}
 }
@@ -183,10 +184,11 @@ func (c *RaftCluster) ContinuesBackups() bool {
 	return r != nil && r.From == nil && r.BackupName == "" && r.Branch == "" && r.Time == "" && r.Revision == 0
 }
 
-// InitialRestore returns a copy of the restore with which a new cluster begins; nil if it begins otherwise.
+// InitialRestore returns a copy of the restore that initializes a new cluster, or nil if the cluster is not initialized
+// by a restore.
 func (c *RaftCluster) InitialRestore() *RestoreSpec {
 	if c.RestoresByDefault() {
-		return &RestoreSpec{RestoreOptions: RestoreOptions{Timeout: "12h"}} // the default of the field
+		return &RestoreSpec{RestoreOptions: RestoreOptions{Timeout: "12h"}} // the field's default
 	}
 	return c.Spec.Bootstrap.Restore.DeepCopy()
 }
@@ -289,7 +291,8 @@ type RestoreSelection struct {
 	File RelativePath `json:"file,omitempty"`
 }
 
-// RequestedRestore returns the next value of status.requestedRestore. It follows the spec until the restore has ended.
+// RequestedRestore returns the new value for status.requestedRestore. The value tracks the spec until the restore has
+// ended, and is frozen after that.
 func (c *RaftCluster) RequestedRestore() *RestoreSelection {
 	r, recorded := c.Spec.Bootstrap.Restore, c.Status.RequestedRestore
 	ended := c.Status.Restore != nil && !c.Status.Restore.InProgress()
@@ -307,10 +310,10 @@ const (
 	PhasePlanned  Phase = "Planned"  // a recovery waits for its confirmation
 	PhaseStopping Phase = "Stopping" // a confirmed recovery stops the Pods, and can still be canceled
 	PhaseRunning  Phase = "Running"  // the Pods are stopped, and the Job runs
-	PhaseFailed   Phase = "Failed"   // the Job has failed; the phase is Running again once that is corrected
+	PhaseFailed   Phase = "Failed"   // the Job has failed; the phase returns to Running once the cause is fixed
 	PhaseStarting Phase = "Starting" // the Job has succeeded, and the Pods are started
 	PhaseComplete Phase = "Complete"
-	// A restore or a migration did not begin, because the volumes already held a cluster.
+	// PhaseSkipped means that a restore or a migration did not start, because the volumes already held a cluster.
 	PhaseSkipped Phase = "Skipped"
 )
 

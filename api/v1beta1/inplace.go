@@ -50,7 +50,7 @@ type RestoreInPlaceStatus struct {
 	OldVoters int32 `json:"oldVoters,omitempty"`
 }
 
-// Cancelable reports whether the restore has begun, and the old data is still there.
+// Cancelable reports whether the restore has started and the old data still exists.
 func (s *RestoreInPlaceStatus) Cancelable() bool { return s != nil && s.RestoreStatus.InProgress() }
 
 // InProgress reports whether the Pods are stopped for the restore.
@@ -58,8 +58,8 @@ func (s *RestoreInPlaceStatus) InProgress() bool {
 	return s.Cancelable() || (s != nil && (s.Phase == PhaseCleaningUp || s.Phase == PhaseCanceling))
 }
 
-// Clusters returns the ID that the cluster has in the current phase, and the ID that is abandoned for it. Both are
-// empty in a phase that changes neither.
+// Clusters returns the cluster ID that becomes current in this phase, and the cluster ID that is abandoned in its
+// favour. Both are empty in phases that do not switch clusters.
 func (s *RestoreInPlaceStatus) Clusters() (current, abandoned string) {
 	switch s.Phase {
 	case PhaseStarting:

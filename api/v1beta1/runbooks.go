@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// DetailsMarker ends the text of a message whose middle is left out. status.details has the whole text.
+// DetailsMarker is appended to a condition message that was shortened. status.details has the full text.
 const DetailsMarker = " (see status.details)"
 
 // ConditionDetails is the complete text of a message that was too long for its conditions.
@@ -19,7 +19,7 @@ type ConditionDetails struct {
 	Message string `json:"message"`
 }
 
-// FullMessage returns the complete message of one of the conditions, without the name of the runbook.
+// FullMessage returns the full, unshortened message of condition c, without the runbook reference.
 func (s *RaftClusterStatus) FullMessage(c metav1.Condition) string {
 	for _, d := range s.Details {
 		if slices.Contains(d.Types, c.Type) {
@@ -33,10 +33,12 @@ func (s *RaftClusterStatus) FullMessage(c metav1.Condition) string {
 // docs/guides/runbooks.md.
 const RunbookMarker = "; runbook: "
 
-// RunbookOperatorNotRunning is the runbook for a status that no operator updates. No condition can have this reason.
+// RunbookOperatorNotRunning is the runbook for a cluster whose status no operator is updating. It is never the reason
+// of a condition.
 const RunbookOperatorNotRunning = "OperatorNotRunning"
 
-// Runbooks returns the names of the runbooks that messages refer to. A reason needs a person if it is among them.
+// Runbooks returns the names of the runbooks that messages refer to. A reason in this list requires manual
+// intervention.
 func Runbooks() []string {
 	return []string{
 		ReasonQuorumLost,

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestRunbooksExist: the operator names only runbooks of this list, and a test of the plugin compares its own with it.
+// TestRunbooksExist checks that every runbook that the operator refers to has a section with a mitigation in the docs.
+// A test of the kubectl plugin checks the plugin's references against the same list.
 func TestRunbooksExist(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guides/runbooks.md")
 	if err != nil {

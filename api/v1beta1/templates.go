@@ -2,7 +2,7 @@ package v1beta1
 
 import corev1 "k8s.io/api/core/v1"
 
-// The names of the containers that the operator completes. Templates refer to them.
+// The names of the containers that the operator fills in. Pod templates use these names to customize them.
 const (
 	MemberContainer = "member"
 	JobContainer    = "raftsman"

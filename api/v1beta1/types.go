@@ -249,7 +249,7 @@ type RaftClusterSpec struct {
 // +kubebuilder:validation:XValidation:rule="!self.contains('d')",message="a duration has the units ms, s, m and h: write 24h for a day"
 type Duration string
 
-// Or returns the length of time, or fallback if it is not set. The API server rejects values that cannot be parsed.
+// Or returns the parsed duration, or fallback if d is not set. The API server rejects values that cannot be parsed.
 func (d Duration) Or(fallback time.Duration) time.Duration {
 	parsed, err := time.ParseDuration(string(d))
 	if err != nil {
@@ -647,7 +647,7 @@ type Operation struct {
 	LastProgressTime metav1.Time `json:"lastProgressTime,omitempty"`
 }
 
-// Name returns the type of the operation; empty if there is none.
+// Name returns the operation's type, or "" if o is nil.
 func (o *Operation) Name() OperationType {
 	if o == nil {
 		return ""
@@ -658,8 +658,8 @@ func (o *Operation) Name() OperationType {
 // DesiredReplicas returns the desired number of voters.
 func (c *RaftCluster) DesiredReplicas() int32 { return ptr.Deref(c.Spec.Replicas, DefaultReplicas) }
 
-// HasOtherOperator reports whether an operator outside a namespace manages the cluster. The operator in that namespace
-// must then leave the cluster alone, with its backups and schedules.
+// HasOtherOperator reports whether the cluster is managed by an operator in a namespace other than the given one. If
+// so, the operator in the given namespace must ignore the cluster, its backups and its schedules.
 func (c *RaftCluster) HasOtherOperator(namespace string) bool {
 	return c.Status.OperatorNamespace != "" && c.Status.OperatorNamespace != namespace
 }

@@ -19,7 +19,7 @@ type AutoFinalizeSpec struct {
 	After Duration `json:"after,omitempty"`
 }
 
-// Delay returns After or its default, and 0 if upgrades are finalized only on request.
+// Delay returns After or its default. It returns 0 if automatic finalization is disabled.
 func (s AutoFinalizeSpec) Delay() time.Duration {
 	if !IsEnabled(s.Enabled) {
 		return 0

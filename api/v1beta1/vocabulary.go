@@ -208,8 +208,9 @@ const (
 	// LabelAuxiliary is on the Pods of a job, a test, a clone and the operator. The anti-affinity and the
 	// spread constraints of the members ignore such Pods.
 	LabelAuxiliary = "raftsman.dev/auxiliary"
-	// LabelCloneOf on a RaftCluster names the cluster from whose backups kubectl raft clone has made it. Its Pods are
-	// auxiliary, its claims have this label too, and its signing key is deleted with it.
+	// LabelCloneOf on a RaftCluster is the name of the cluster from whose backups kubectl raft clone created it. The
+	// clone's Pods have LabelAuxiliary, its PersistentVolumeClaims also have LabelCloneOf, and its signing key is
+	// deleted with it.
 	LabelCloneOf = "raftsman.dev/clone-of"
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
@@ -248,7 +249,7 @@ const (
 	// AnnotationCreationRetriedAt on a StatefulSet is the time at which the operator last triggered another attempt
 	// to create a Pod.
 	AnnotationCreationRetriedAt = "raftsman.dev/creation-retried-at"
-	// AnnotationAddedMetadata on a PersistentVolumeClaim or a Secret lists the labels and annotations that it has got
+	// AnnotationAddedMetadata on a PersistentVolumeClaim or a Secret lists the labels and annotations that were added
 	// from the spec, so that the operator can remove them again.
 	AnnotationAddedMetadata = "raftsman.dev/added-metadata"
 	// AnnotationChecksum on an object is a checksum of what the operator last applied.
