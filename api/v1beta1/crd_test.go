@@ -27,7 +27,7 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 	}
 
 	if len(patterns) != 1 {
-		t.Fatalf("patterns of quantities: %v", patterns)
+		t.Fatalf("quantity patterns = %v, want exactly one", patterns)
 	}
 
 	for p, n := range patterns {
@@ -38,13 +38,13 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 		accepts := regexp.MustCompile(p).MatchString
 		for _, good := range []string{"1", "100m", "1.5Gi", "1e3", "1E-2", "+5", "0.5", "500M"} {
 			if !accepts(good) {
-				t.Errorf("%q is not accepted", good)
+				t.Errorf("the pattern rejects %q, want it accepted", good)
 			}
 		}
 
 		for _, bad := range []string{"1e1.5", "1e-2000000000", "1e99999999999999999999"} {
 			if accepts(bad) {
-				t.Errorf("%q is accepted", bad)
+				t.Errorf("the pattern accepts %q, want it rejected", bad)
 			}
 		}
 
@@ -53,7 +53,7 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 				return
 			}
 			if _, err := resource.ParseQuantity(s); err != nil {
-				t.Errorf("%q is accepted: %v", s, err)
+				t.Errorf("the pattern accepts %q, but ParseQuantity fails: %v", s, err)
 			}
 		})
 	}
