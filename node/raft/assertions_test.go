@@ -20,26 +20,26 @@ func mustPanic(t *testing.T, why string, do func()) {
 
 // TestAssertionsFire checks that the core panics on each state transition that the protocol forbids.
 func TestAssertionsFire(t *testing.T) {
-	mustPanic(t, "back from term 5 to 4", func() { inRole(t, RoleFollower).becomeFollower(4, 0, "") })
-	inRole(t, RoleFollower).becomeFollower(5, 2, "") // the same term is allowed
+	mustPanic(t, "back from term 5 to 4", func() { harnessInRole(t, RoleFollower).becomeFollower(4, 0, "") })
+	harnessInRole(t, RoleFollower).becomeFollower(5, 2, "") // the same term is allowed
 	for _, role := range []Role{RoleFollower, RolePreCandidate, RoleLeader} {
-		mustPanic(t, "to leader in term 5", func() { inRole(t, role).becomeLeader() })
+		mustPanic(t, "to leader in term 5", func() { harnessInRole(t, role).becomeLeader() })
 	}
 
-	mustPanic(t, "would campaign", func() { inRole(t, RoleLeader).becomePreCandidate() })
-	mustPanic(t, "would campaign", func() { inRole(t, RoleLeader).becomeCandidate(true) })
-	mustPanic(t, "cannot read", func() { inRole(t, RoleLeader).append(EntryMembership, []byte("no membership")) })
+	mustPanic(t, "would campaign", func() { harnessInRole(t, RoleLeader).becomePreCandidate() })
+	mustPanic(t, "would campaign", func() { harnessInRole(t, RoleLeader).becomeCandidate(true) })
+	mustPanic(t, "cannot read", func() { harnessInRole(t, RoleLeader).append(EntryMembership, []byte("no membership")) })
 	mustPanic(t, "cannot read", func() {
-		l := inRole(t, RoleFollower)
-		l.merge([]Entry{sealed(l.log.last.Index+1, 5, EntryMembership, []byte("no membership"))})
+		h := harnessInRole(t, RoleFollower)
+		h.merge([]Entry{sealed(h.log.last.Index+1, 5, EntryMembership, []byte("no membership"))})
 	})
 }
 
-// TestCommittedConflict checks that a member detects appends that conflict with its committed entries, whether those
+// TestCommittedConflictIsDetected checks that a member detects appends that conflict with its committed entries, whether those
 // entries are still in its log or were compacted. Positions are written as Position{index, term}.
-func TestCommittedConflict(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1, 2, 3) // entries 2@1, 3@2 and 4@3, all committed by the next step
-	l.step(2, 3, Append{Prev: Position{4, 3}, Commit: 4})
+func TestCommittedConflictIsDetected(t *testing.T) {
+	h := newHarness(t, 1, voters(3), 1, 2, 3) // entries 2@1, 3@2 and 4@3, all committed by the next step
+	h.step(2, 3, Append{Prev: Position{4, 3}, Commit: 4})
 
 	compacted := harnessOf(t, Config{ID: 1}, Restored{
 		LogStart: LogStart{Position: Position{10, 3}, Config: 1, Membership: voters(3)},
@@ -49,39 +49,39 @@ func TestCommittedConflict(t *testing.T) {
 
 	for _, c := range []struct {
 		name string
-		l    *harness
+		h    *harness
 		a    Append
 		at   Index
 	}{
-		{"identical entries", l, Append{Prev: Position{1, 1}, Entries: commands(1, 1, 2, 3)}, 0},
+		{"identical entries", h, Append{Prev: Position{1, 1}, Entries: commands(1, 1, 2, 3)}, 0},
 		{
 			"different content in the same term",
-			l,
+			h,
 			Append{Prev: Position{2, 1}, Entries: []Entry{sealed(3, 2, EntryCommand, []byte("another"))}},
 			3,
 		},
-		{"entry from a later term", l, Append{Prev: Position{2, 1}, Entries: commands(2, 5)}, 3},
-		{"conflicting Prev", l, Append{Prev: Position{4, 2}, Entries: commands(4, 5)}, 4},
+		{"entry from a later term", h, Append{Prev: Position{2, 1}, Entries: commands(2, 5)}, 3},
+		{"conflicting Prev", h, Append{Prev: Position{4, 2}, Entries: commands(4, 5)}, 4},
 		{"compacted, plausible terms", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 3)}, 0},
 		{"compacted, term too high", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 5)}, 6},
 	} {
-		if got := c.l.committedConflict(c.a); got != c.at {
+		if got := c.h.committedConflict(c.a); got != c.at {
 			t.Errorf("%s: committedConflict = %d, want %d", c.name, got, c.at)
 		}
 	}
 
 	// If both entries have the same term, only the checksum lets another member confirm the conflict.
 	other := sealed(3, 2, EntryCommand, []byte("another"))
-	if got := l.conflictAt(2, Append{Prev: Position{2, 1}, Entries: []Entry{other}}, 3); got.Sum != other.Sum {
+	if got := h.conflictAt(2, Append{Prev: Position{2, 1}, Entries: []Entry{other}}, 3); got.Sum != other.Sum {
 		t.Errorf("conflictAt: Sum = %d, want the checksum of the leader's entry, %d", got.Sum, other.Sum)
 	}
 
 	// The leader's log may also end before a follower's committed entries. An ack beyond the end of the log must not
 	// change the leader's state.
-	l = inRole(t, RoleLeader)
-	before := l.Status()
-	l.handleAppendReply(2, AppendReply{Match: l.log.last.Index + 1})
-	after := l.Status()
+	h = harnessInRole(t, RoleLeader)
+	before := h.Status()
+	h.handleAppendReply(2, AppendReply{Match: h.log.last.Index + 1})
+	after := h.Status()
 	checkEqual(t, "commit index after an ack beyond the log", after.Commit, before.Commit)
 	checkEqual(t, "match index after an ack beyond the log", after.Progress[0].Match, before.Progress[0].Match)
 }
@@ -89,14 +89,14 @@ func TestCommittedConflict(t *testing.T) {
 // TestCommittedEntriesStay checks that truncating committed entries panics, while uncommitted entries can be truncated.
 func TestCommittedEntriesStay(t *testing.T) {
 	for _, from := range []Index{1, 2} {
-		l := newHarness(t, 1, voters(3), 2, 2)
-		l.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})
-		mustPanic(t, "is committed", func() { l.truncate(from) })
+		h := newHarness(t, 1, voters(3), 2, 2)
+		h.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})
+		mustPanic(t, "is committed", func() { h.truncate(from) })
 	}
-	l := newHarness(t, 1, voters(3), 2, 2)
-	l.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})
-	l.truncate(3)
-	if l.log.last != (Position{2, 2}) {
-		t.Errorf("log ends at %v, want 2@2", l.log.last)
+	h := newHarness(t, 1, voters(3), 2, 2)
+	h.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})
+	h.truncate(3)
+	if h.log.last != (Position{2, 2}) {
+		t.Errorf("log ends at %v, want 2@2", h.log.last)
 	}
 }

@@ -40,23 +40,23 @@ func (m Membership) AssignedTo(assignee MemberID) MemberID {
 
 // recordAssignments applies change.Assignments to m.
 func (c *Core) recordAssignments(m *Membership, change Change) Refusal {
-	for _, claim := range change.Assignments {
-		i, exists := m.search(claim.ID)
-		_, assigneeIsMember := m.Find(claim.Assignee)
+	for _, assignment := range change.Assignments {
+		i, exists := m.search(assignment.ID)
+		_, assigneeIsMember := m.Find(assignment.Assignee)
 		switch {
-		case claim.Assignee == 0:
+		case assignment.Assignee == 0:
 			return RefusedInvalid
 		case !exists || !m.Members[i].Unassigned:
 			return RefusedUnknownMember
-		case assigneeIsMember || m.AssignedTo(claim.Assignee) != 0:
+		case assigneeIsMember || m.AssignedTo(assignment.Assignee) != 0:
 			return RefusedExists // two peer addresses can lead to one directory
 		}
 
 		x := &m.Members[i]
 		x.Unassigned = false
-		x.Assignee = claim.Assignee
-		x.Name = claim.Name
-		x.ClientURLs = claim.ClientURLs
+		x.Assignee = assignment.Assignee
+		x.Name = assignment.Name
+		x.ClientURLs = assignment.ClientURLs
 	}
 	return NotRefused
 }

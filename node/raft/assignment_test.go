@@ -14,10 +14,10 @@ func leaderWithUnassigned(t *testing.T) *harness {
 	m.Members[3].AutoPromote = true
 	m.Members[4].Unassigned = true
 
-	l := newHarness(t, 1, m)
-	l.lead()
-	l.ack(2, 3)
-	return l
+	h := newHarness(t, 1, m)
+	h.winElection()
+	h.ack(2, 3)
+	return h
 }
 
 // assignmentOf returns a change that assigns the member ID id to the data directory whose own ID is assignee.
@@ -26,36 +26,36 @@ func assignmentOf(id, assignee MemberID) Change {
 }
 
 func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
-	l := leaderWithUnassigned(t)
+	h := leaderWithUnassigned(t)
 	wantVerdict := func(when string, assignee MemberID, want Verdict) {
 		t.Helper()
-		if got := l.Answer(assignee, Question{Report: ReportAssigned}).Verdict; got != want {
+		if got := h.Answer(assignee, Question{Report: ReportAssigned}).Verdict; got != want {
 			t.Errorf("%s: the verdict for %v is %d, want %d", when, assignee, got, want)
 		}
 	}
 
-	l.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
+	h.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
 	wantVerdict("before the commit", 40, VerdictNo)
 
-	l.ack(2, 4)
+	h.ack(2, 4)
 	wantVerdict("after the commit", 40, VerdictYes)
 	wantVerdict("after the commit", 41, VerdictNo)
 
-	l.input(func(c *Core) { c.ChangeMembership(2, Change{Promote: []MemberID{4}}) })
+	h.input(func(c *Core) { c.ChangeMembership(2, Change{Promote: []MemberID{4}}) })
 	wantVerdict("during the promotion", 40, VerdictNo)
 
-	l.ack(2, 4)
+	h.ack(2, 4)
 	want := Member{ID: 4, Name: "d", Suffrage: SuffrageVoter}
-	if got, _ := l.Membership().Find(4); !reflect.DeepEqual(got, want) {
+	if got, _ := h.Membership().Find(4); !reflect.DeepEqual(got, want) {
 		t.Errorf("the promoted member is %+v, want %+v", got, want)
 	}
 }
 
 // TestOneDirectoryGetsOneID assigns ID 4 to directory 40, and checks which further changes the leader rejects.
 func TestOneDirectoryGetsOneID(t *testing.T) {
-	l := leaderWithUnassigned(t)
-	l.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
-	l.ack(2, 5)
+	h := leaderWithUnassigned(t)
+	h.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
+	h.ack(2, 5)
 
 	for name, c := range map[string]struct {
 		change Change
@@ -70,7 +70,7 @@ func TestOneDirectoryGetsOneID(t *testing.T) {
 		"promote unassigned member":   {Change{Promote: []MemberID{5}}, RefusedLagging},
 		"other ID, other directory":   {assignmentOf(5, 41), NotRefused},
 	} {
-		if _, got := l.planChange(c.change); got != c.want {
+		if _, got := h.planChange(c.change); got != c.want {
 			t.Errorf("%s: planChange = %q, want %q", name, refusals[got], refusals[c.want])
 		}
 	}

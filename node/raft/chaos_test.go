@@ -57,38 +57,38 @@ func (w *world) chaosStep(step int) {
 		return
 	}
 
-	dice := w.rng.IntN(100)
+	roll := w.rng.IntN(100)
 	switch {
 	case !n.up:
-		if dice < 20 {
+		if roll < 20 {
 			w.start(n.id)
 		}
-	case dice < 52:
+	case roll < 52:
 		for range 1 + w.rng.IntN(4) {
 			w.deliverRandom()
 		}
-	case dice < 67:
+	case roll < 67:
 		w.syncRandom()
-	case dice < 69:
+	case roll < 69:
 		if len(w.streams) > 0 {
 			w.endStream(w.rng.IntN(len(w.streams)), w.rng.IntN(3) > 0)
 		}
-	case dice < 74:
+	case roll < 74:
 		n.core.Tick()
 		w.drain(n)
-	case dice < 78:
+	case roll < 78:
 		for _, id := range w.ids {
 			if m := w.nodes[id]; m.up {
 				m.core.Tick()
 				w.drain(m)
 			}
 		}
-	case dice < 92:
+	case roll < 92:
 		w.propose(n, fmt.Sprintf("%d:%d", n.id, step))
-	case dice < 95:
+	case roll < 95:
 		n.reads++
 		w.readWithRef(n, uint64(n.id)<<32|n.reads) // each incarnation uses the same refs again, as a real member does
-	case dice < 98:
+	case roll < 98:
 		w.deliverAgain()
 	default:
 		w.request(n)
@@ -155,8 +155,8 @@ func (w *world) request(n *node) {
 	}
 }
 
-// fault injects a fault on n, or heals n. The action is selected by dice, a number in [0, 100).
-func (w *world) fault(n *node, dice int) {
+// fault injects a fault on n, or heals n. The action is selected by roll, a number in [0, 100).
+func (w *world) fault(n *node, roll int) {
 	other := w.ids[w.rng.IntN(len(w.ids))]
 	report := func(pass func(*Core)) {
 		if n.up {
@@ -165,46 +165,46 @@ func (w *world) fault(n *node, dice int) {
 	}
 
 	switch {
-	case dice < 5: // duplicate a message
+	case roll < 5: // duplicate a message
 		if len(w.inflight) > 0 {
 			w.inflight = append(w.inflight, w.inflight[w.rng.IntN(len(w.inflight))])
 		}
-	case dice < 20: // drop a message
+	case roll < 20: // drop a message
 		if len(w.inflight) > 0 {
 			i := w.rng.IntN(len(w.inflight))
 			w.inflight = slices.Delete(w.inflight, i, i+1)
 		}
-	case dice < 35:
+	case roll < 35:
 		w.powerFails(n)
-	case dice < 42:
+	case roll < 42:
 		w.powerFails(n)
 		w.reportStopped(n)
-	case dice < 48:
+	case roll < 48:
 		w.isolate(n.id, true)
-	case dice < 58: // the others elect a new leader at once, while n keeps accepting entries that they never receive
+	case roll < 58: // the others elect a new leader at once, while n keeps accepting entries that they never receive
 		w.isolate(n.id, true)
 		w.reportStopped(n)
 		n.hung = w.rng.IntN(3) == 0
 		for range w.rng.IntN(30) {
 			report(func(core *Core) { core.Propose([]Proposal{{Payload: []byte("cut off")}}) })
 		}
-	case dice < 62: // cut one direction of one link
+	case roll < 62: // cut one direction of one link
 		w.cut[[2]MemberID{n.id, other}] = true
-	case dice < 68:
+	case roll < 68:
 		n.hung = !n.hung
-	case dice < 73: // the member's clock jumps ahead
+	case roll < 73: // the member's clock jumps ahead
 		for range 2 * w.tuning.ElectionTicks {
 			report((*Core).Tick)
 		}
-	case dice < 76:
+	case roll < 76:
 		report(func(core *Core) { core.Unreachable(other) })
-	case dice < 79: // the report may be false
+	case roll < 79: // the report may be false
 		report(func(core *Core) { core.PeerStopped(other) })
-	case dice < 83:
+	case roll < 83:
 		report(func(core *Core) { core.ReportDelay(w.rng.IntN(2 * w.tuning.ElectionTicks)) })
-	case dice < 86:
+	case roll < 86:
 		report(func(core *Core) { core.ReportSpace(Space{Out: w.rng.IntN(2) == 0}) })
-	case dice < 93:
+	case roll < 93:
 		w.isolate(n.id, false)
 	default:
 		n.hung = false
@@ -283,15 +283,15 @@ func (w *world) randomChange() {
 	var c Change
 	for _, id := range w.ids {
 		m, ok := in.Find(id)
-		dice := w.rng.IntN(6)
+		roll := w.rng.IntN(6)
 		switch {
-		case !ok && dice == 0 && w.nodes[id].core.BasicStatus().Last == 0:
+		case !ok && roll == 0 && w.nodes[id].core.BasicStatus().Last == 0:
 			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id), Unassigned: id%2 == 0})
-		case m.Unassigned, m.Assignee != 0 && dice == 5: // the leader must reject a second assignment
-			c.Assignments = append(c.Assignments, Assignment{ID: id, Assignee: 100*id + MemberID(dice)})
-		case ok && m.Suffrage == SuffrageLearner && dice < 4:
+		case m.Unassigned, m.Assignee != 0 && roll == 5: // the leader must reject a second assignment
+			c.Assignments = append(c.Assignments, Assignment{ID: id, Assignee: 100*id + MemberID(roll)})
+		case ok && m.Suffrage == SuffrageLearner && roll < 4:
 			c.Promote = append(c.Promote, id)
-		case ok && m.Suffrage == SuffrageVoter && dice == 0 && len(in.Members) > 3:
+		case ok && m.Suffrage == SuffrageVoter && roll == 0 && len(in.Members) > 3:
 			c.Remove = append(c.Remove, id)
 		}
 	}

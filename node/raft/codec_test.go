@@ -123,7 +123,7 @@ func TestEntriesFollowEachOther(t *testing.T) {
 	}
 }
 
-func TestOverTheBounds(t *testing.T) {
+func TestInvalidEntriesAndMembershipsAreRejected(t *testing.T) {
 	for name, e := range map[string]Entry{
 		"kind 0":         sealed(1, 1, 0, nil),
 		"kind 4":         sealed(1, 1, 4, nil),
@@ -217,7 +217,7 @@ func FuzzDecodeMembership(f *testing.F) {
 		}
 
 		m, err := DecodeMembership(b)
-		if got, limit := holds(m), 32*len(b)+1024; got > limit {
+		if got, limit := retainedBytes(m), 32*len(b)+1024; got > limit {
 			t.Fatalf("decoding %d bytes retains %d bytes, want at most %d", len(b), got, limit)
 		}
 
@@ -235,8 +235,8 @@ func FuzzDecodeMembership(f *testing.F) {
 	})
 }
 
-// holds returns the number of bytes that a decoded membership retains.
-func holds(m Membership) int {
+// retainedBytes returns the number of bytes that a decoded membership retains.
+func retainedBytes(m Membership) int {
 	n := cap(m.Members) * int(unsafe.Sizeof(Member{}))
 	for _, x := range m.Members {
 		n += len(x.Name) + len(x.PeerAddress) + cap(x.ClientURLs)*int(unsafe.Sizeof(""))

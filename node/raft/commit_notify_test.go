@@ -25,15 +25,15 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 			reads := map[uint64]*node{}
 			for step := range 30 {
 				n := w.nodes[w.ids[w.rng.IntN(len(w.ids))]]
-				dice := w.rng.IntN(100)
+				roll := w.rng.IntN(100)
 				switch {
-				case dice < 45:
-					w.nextInOrder()
-				case dice < 65:
+				case roll < 45:
+					w.deliverNextInOrder()
+				case roll < 65:
 					w.sync(n, 1+w.rng.IntN(3))
-				case dice < 80:
+				case roll < 80:
 					w.propose(n, fmt.Sprintf("%d:%d.%d", n.id, round, step))
-				case dice < 98:
+				case roll < 98:
 					reads[w.read(n)] = n
 				default:
 					w.nextRef++
@@ -42,14 +42,14 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 			}
 
 			w.runUntilIdle()
-			w.allApplied(seed, reads)
+			w.requireAllApplied(seed, reads)
 			w.settle(first.core.cfg.ElectionTicks)
 		}
 	}
 }
 
-// nextInOrder delivers the oldest message between a random pair of members.
-func (w *world) nextInOrder() {
+// deliverNextInOrder delivers the oldest message between a random pair of members.
+func (w *world) deliverNextInOrder() {
 	if len(w.inflight) == 0 {
 		return
 	}
@@ -57,9 +57,9 @@ func (w *world) nextInOrder() {
 	w.deliver(slices.IndexFunc(w.inflight, func(x Message) bool { return x.From == m.From && x.To == m.To }))
 }
 
-// allApplied fails the test unless every member has applied all committed entries, and has reached the index of every
+// requireAllApplied fails the test unless every member has applied all committed entries, and has reached the index of every
 // read that it was granted.
-func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
+func (w *world) requireAllApplied(seed uint64, reads map[uint64]*node) {
 	w.t.Helper()
 	for ref, n := range reads {
 		if at, ok := w.granted[ref]; ok && n.applied < at {
@@ -78,23 +78,23 @@ func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
 // TestCommitNotifyKeepsDivergence checks that a peer whose store has diverged is notified of a commit like any other
 // peer, and that the next regular heartbeat still reports the divergence.
 func TestCommitNotifyKeepsDivergence(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.takeSent()
-	l.peer(2).divergence = Divergence{Index: 1, Own: 2, Majority: 3}
-	l.propose("a")
-	l.ack(2, 3)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.takeSent()
+	h.peer(2).divergence = Divergence{Index: 1, Own: 2, Majority: 3}
+	h.propose("a")
+	h.ack(2, 3)
 	for _, id := range []MemberID{2, 3} {
-		if got, want := onlySent[Heartbeat](l, id), (Heartbeat{Commit: l.commit, NoReply: true}); got != want {
+		if got, want := onlySent[Heartbeat](h, id), (Heartbeat{Commit: h.commit, NoReply: true}); got != want {
 			t.Errorf("member %v receives %+v, want %+v", id, got, want)
 		}
 	}
 
-	l.takeSent()
-	l.tick(l.cfg.HeartbeatTicks)
-	want := Heartbeat{Commit: l.commit, StateHash: StateHash{1, 3}, Diverged: true, Replicated: l.commit}
-	if got := onlySent[Heartbeat](l, 2); got != want {
+	h.takeSent()
+	h.tick(h.cfg.HeartbeatTicks)
+	want := Heartbeat{Commit: h.commit, StateHash: StateHash{1, 3}, Diverged: true, Replicated: h.commit}
+	if got := onlySent[Heartbeat](h, 2); got != want {
 		t.Errorf("regular heartbeat to the diverged peer = %+v, want %+v", got, want)
 	}
 }

@@ -165,20 +165,20 @@ func TestRestoredMustFitTogether(t *testing.T) {
 	}
 }
 
-// TestRestoredCommit checks that a member starts with the stored commit index, limited to the range between its applied
+// TestRestoredCommitIndexIsClamped checks that a member starts with the stored commit index, limited to the range between its applied
 // index and the end of its log.
-func TestRestoredCommit(t *testing.T) {
+func TestRestoredCommitIndexIsClamped(t *testing.T) {
 	for _, c := range []struct{ commit, applied, want Index }{{0, 0, 0}, {2, 1, 2}, {9, 1, 3}, {1, 3, 3}, {3, 3, 3}} {
 		entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 1, 1)...)
-		l := harnessOf(t, Config{ID: 1}, Restored{
+		h := harnessOf(t, Config{ID: 1}, Restored{
 			Hard:    HardState{Term: 1, Commit: c.commit},
 			Entries: entries,
 			Applied: c.applied,
 		})
-		if l.commit != c.want || l.BasicStatus().Commit != c.want {
-			t.Errorf("stored commit %d, applied %d: commit index = %d, want %d", c.commit, c.applied, l.commit, c.want)
+		if h.commit != c.want || h.BasicStatus().Commit != c.want {
+			t.Errorf("stored commit %d, applied %d: commit index = %d, want %d", c.commit, c.applied, h.commit, c.want)
 		}
-		if n := Index(len(l.applied)); n != c.want-c.applied {
+		if n := Index(len(h.applied)); n != c.want-c.applied {
 			t.Errorf("stored commit %d, applied %d: applied %d entries at startup, want %d",
 				c.commit, c.applied, n, c.want-c.applied)
 		}

@@ -56,10 +56,10 @@ const oneFullTick = 2
 // leader campaign at nearly the same time, so with more than three voters, two of them may pass the pre-vote and split
 // the vote. The candidate with priority (see hasPriorityOver) then campaigns again after one full tick, unless a leader
 // has been elected by then. It retries early only once, because on a slow disk or network the votes may simply be late.
-func (c *Core) expectSplitVote(rival MemberID, last Position) {
+func (c *Core) expectSplitVote(competitor MemberID, last Position) {
 	// The pre-vote counts as one campaign, so the election that follows it has the next campaign number.
 	afterFailover := c.failoverCampaign != 0 && c.campaign == c.failoverCampaign+1
-	if afterFailover && c.hasPriorityOver(rival, last) {
+	if afterFailover && c.hasPriorityOver(competitor, last) {
 		c.timeout = min(c.timeout, c.elapsed+oneFullTick)
 	}
 }

@@ -8,15 +8,15 @@ import (
 // TestLargeForwardsAreSplit checks that a follower splits proposals into Forward messages of at most maxForwardBytes,
 // and sends an oversized proposal alone.
 func TestLargeForwardsAreSplit(t *testing.T) {
-	l := inRole(t, RoleFollower)
+	h := harnessInRole(t, RoleFollower)
 	var ps []Proposal
 	for i, size := range []int{maxForwardBytes - 1, 1, 1, maxForwardBytes + 1, 1, 1} {
 		ps = append(ps, Proposal{Ref: uint64(i + 1), Payload: make([]byte, size)})
 	}
 
-	l.Core.Propose(ps)
+	h.Core.Propose(ps)
 	var got [][]uint64
-	for _, m := range l.Take().Messages {
+	for _, m := range h.Take().Messages {
 		if f, ok := m.Body.(Forward); ok {
 			var refs []uint64
 			for _, p := range f.Proposals {

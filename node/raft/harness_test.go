@@ -41,11 +41,11 @@ func indexesOf(entries []Entry) []Index {
 }
 
 // harness runs a single Core. A test plays the role of the peers by passing in messages one at a time, and inspects the
-// recorded outputs. The simulated disk and applier complete their work immediately, unless slow is set.
+// recorded outputs. The simulated disk and applier complete their work immediately, unless holdWrites is set.
 type harness struct {
 	*Core
 	t            testing.TB
-	slow         bool // if set, writes complete only when flush is called
+	holdWrites   bool // if set, writes complete only when flush is called
 	seq          uint64
 	batches      []Batch   // writes that are not durable yet
 	afterPersist []Message // messages that are waiting for those writes
@@ -109,64 +109,64 @@ func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &harness{Core: c, t: t, disk: node{disk: r}}
-	l.run()
-	return l
+	h := &harness{Core: c, t: t, disk: node{disk: r}}
+	h.run()
+	return h
 }
 
 // step delivers a message from a peer, and processes the resulting output.
-func (l *harness) step(from MemberID, term Term, b Body) {
-	l.t.Helper()
-	if err := l.Step(Message{
+func (h *harness) step(from MemberID, term Term, b Body) {
+	h.t.Helper()
+	if err := h.Step(Message{
 		From:            from,
-		To:              l.cfg.ID,
+		To:              h.cfg.ID,
 		FromIncarnation: 1,
 		Term:            term,
 		Body:            b,
 	}); err != nil {
-		l.t.Fatalf("Step(%T from member %d): %v", b, uint64(from), err)
+		h.t.Fatalf("Step(%T from member %d): %v", b, uint64(from), err)
 	}
-	l.run()
+	h.run()
 }
 
 // input calls a method of the core, and processes the resulting output.
-func (l *harness) input(pass func(*Core)) {
-	pass(l.Core)
-	l.run()
+func (h *harness) input(pass func(*Core)) {
+	pass(h.Core)
+	h.run()
 }
 
-func (l *harness) tick(n int) {
+func (h *harness) tick(n int) {
 	for range n {
-		l.Tick()
-		l.run()
+		h.Tick()
+		h.run()
 	}
 }
 
 // fireElectionTimer ticks until the election timer fires.
-func (l *harness) fireElectionTimer() { l.tick(l.timeout - l.elapsed) }
+func (h *harness) fireElectionTimer() { h.tick(h.timeout - h.elapsed) }
 
 // run records the core's output until the core is idle.
-func (l *harness) run() {
+func (h *harness) run() {
 	for {
-		out := l.Take()
-		l.sent = append(l.sent, out.Messages...)
-		l.afterPersist = append(l.afterPersist, out.MessagesAfterPersist...)
-		l.seq = max(l.seq, out.Persist.Seq)
-		l.batches = append(l.batches, out.Persist)
-		l.applied = append(l.applied, out.Commit...)
-		l.reads = append(l.reads, out.Reads...)
-		l.accepted = append(l.accepted, out.Accepted...)
-		l.refused = append(l.refused, out.Refused...)
-		l.fetches = append(l.fetches, out.Fetches...)
-		l.streams = append(l.streams, out.Snapshots...)
-		l.events = append(l.events, out.Events...)
-		l.removed = l.removed || out.Removed
+		out := h.Take()
+		h.sent = append(h.sent, out.Messages...)
+		h.afterPersist = append(h.afterPersist, out.MessagesAfterPersist...)
+		h.seq = max(h.seq, out.Persist.Seq)
+		h.batches = append(h.batches, out.Persist)
+		h.applied = append(h.applied, out.Commit...)
+		h.reads = append(h.reads, out.Reads...)
+		h.accepted = append(h.accepted, out.Accepted...)
+		h.refused = append(h.refused, out.Refused...)
+		h.fetches = append(h.fetches, out.Fetches...)
+		h.streams = append(h.streams, out.Snapshots...)
+		h.events = append(h.events, out.Events...)
+		h.removed = h.removed || out.Removed
 		if len(out.Commit) > 0 {
-			l.Core.Applied(out.Commit[len(out.Commit)-1].Index, nil, false)
+			h.Core.Applied(out.Commit[len(out.Commit)-1].Index, nil, false)
 		}
 
-		if !l.slow && (!out.Persist.Empty() || len(l.afterPersist) > 0) {
-			l.flush()
+		if !h.holdWrites && (!out.Persist.Empty() || len(h.afterPersist) > 0) {
+			h.flush()
 			continue
 		}
 		if len(out.Commit)+len(out.Messages) == 0 {
@@ -176,37 +176,37 @@ func (l *harness) run() {
 }
 
 // flush makes all queued batches durable.
-func (l *harness) flush() {
-	for _, b := range l.batches {
-		l.disk.write(b)
+func (h *harness) flush() {
+	for _, b := range h.batches {
+		h.disk.write(b)
 	}
-	l.sent = append(l.sent, l.afterPersist...)
-	l.afterPersist, l.batches = nil, nil
-	l.Persisted(l.seq)
-	if l.slow {
-		l.run()
+	h.sent = append(h.sent, h.afterPersist...)
+	h.afterPersist, h.batches = nil, nil
+	h.Persisted(h.seq)
+	if h.holdWrites {
+		h.run()
 	}
 }
 
 // restart returns a new harness for the same member after a power failure. All unflushed writes are lost.
-func (l *harness) restart() *harness {
-	l.t.Helper()
-	r := l.disk.disk
+func (h *harness) restart() *harness {
+	h.t.Helper()
+	r := h.disk.disk
 	r.Applied = r.LogStart.Position.Index
-	return harnessOf(l.t, Config{ID: l.cfg.ID}, r)
+	return harnessOf(h.t, Config{ID: h.cfg.ID}, r)
 }
 
 // takeSent returns the messages that were sent since the last call.
-func (l *harness) takeSent() []Message {
-	sent := l.sent
-	l.sent = nil
+func (h *harness) takeSent() []Message {
+	sent := h.sent
+	h.sent = nil
 	return sent
 }
 
 // sentTo returns the messages of type B that were sent to a member since the last call to takeSent, in order.
-func sentTo[B Body](l *harness, to MemberID) []B {
+func sentTo[B Body](h *harness, to MemberID) []B {
 	var found []B
-	for _, m := range l.sent {
+	for _, m := range h.sent {
 		if b, ok := m.Body.(B); ok && m.To == to {
 			found = append(found, b)
 		}
@@ -215,88 +215,88 @@ func sentTo[B Body](l *harness, to MemberID) []B {
 }
 
 // onlySent is like sentTo, but fails the test unless there is exactly one such message.
-func onlySent[B Body](l *harness, to MemberID) B {
-	l.t.Helper()
-	found := sentTo[B](l, to)
+func onlySent[B Body](h *harness, to MemberID) B {
+	h.t.Helper()
+	found := sentTo[B](h, to)
 	if len(found) != 1 {
 		var none B
-		l.t.Fatalf("sent %d %T messages to member %d, want 1; all messages: %v", len(found), none, uint64(to), l.sent)
+		h.t.Fatalf("sent %d %T messages to member %d, want 1; all messages: %v", len(found), none, uint64(to), h.sent)
 	}
 	return found[0]
 }
 
-func (l *harness) wantRole(r Role, term Term) {
-	l.t.Helper()
-	if l.role != r || l.hard.Term != term {
-		l.t.Fatalf("role = %v in term %d, want %v in term %d", l.role, l.hard.Term, r, term)
+func (h *harness) wantRole(r Role, term Term) {
+	h.t.Helper()
+	if h.role != r || h.hard.Term != term {
+		h.t.Fatalf("role = %v in term %d, want %v in term %d", h.role, h.hard.Term, r, term)
 	}
 }
 
 // wantRefused stops the test unless the requests rejected so far had exactly the given reasons.
-func (l *harness) wantRefused(want ...Refusal) {
-	l.t.Helper()
+func (h *harness) wantRefused(want ...Refusal) {
+	h.t.Helper()
 	var gotNames, wantNames []string
-	for _, r := range l.refused {
+	for _, r := range h.refused {
 		gotNames = append(gotNames, refusals[r.Reason])
 	}
 	for _, reason := range want {
 		wantNames = append(wantNames, refusals[reason])
 	}
-	requireSlice(l.t, "reasons of rejected requests", gotNames, wantNames...)
+	requireSlice(h.t, "reasons of rejected requests", gotNames, wantNames...)
 }
 
 // campaign makes the member a candidate: its election timer fires, and all other voters grant their pre-votes.
-func (l *harness) campaign() {
-	l.t.Helper()
-	l.fireElectionTimer()
-	if l.role == RolePreCandidate {
-		l.grantVotes(true)
+func (h *harness) campaign() {
+	h.t.Helper()
+	h.fireElectionTimer()
+	if h.role == RolePreCandidate {
+		h.grantVotes(true)
 	}
 }
 
-// lead makes the member the leader by granting it all votes. The member appends its no-op, which is not committed yet.
-func (l *harness) lead() {
-	l.t.Helper()
-	l.campaign()
-	if l.role == RoleCandidate {
-		l.grantVotes(false)
+// winElection makes the member the leader by granting it all votes. The member appends its no-op, which is not committed yet.
+func (h *harness) winElection() {
+	h.t.Helper()
+	h.campaign()
+	if h.role == RoleCandidate {
+		h.grantVotes(false)
 	}
-	if l.role != RoleLeader {
-		l.t.Fatalf("role after receiving all votes = %v, want leader", l.role)
+	if h.role != RoleLeader {
+		h.t.Fatalf("role after receiving all votes = %v, want leader", h.role)
 	}
-	l.takeSent()
+	h.takeSent()
 }
 
 // grantVotes answers the current campaign with the votes of all voters.
-func (l *harness) grantVotes(pre bool) {
-	term, campaign := l.hard.Term, l.Core.campaign
+func (h *harness) grantVotes(pre bool) {
+	term, campaign := h.hard.Term, h.Core.campaign
 	if pre {
 		term++
 	}
-	for _, x := range l.log.config().membership.Members {
-		if x.ID != l.cfg.ID && l.voters.Has(x.ID) && l.role != RoleLeader {
-			l.step(x.ID, term, VoteReply{Pre: pre, Granted: true, Campaign: campaign})
+	for _, x := range h.log.config().membership.Members {
+		if x.ID != h.cfg.ID && h.voters.Has(x.ID) && h.role != RoleLeader {
+			h.step(x.ID, term, VoteReply{Pre: pre, Granted: true, Campaign: campaign})
 		}
 	}
 }
 
 // makeFollower makes the member a follower of the leader of a term.
-func (l *harness) makeFollower(leader MemberID, term Term) {
-	l.t.Helper()
-	l.step(leader, term, Heartbeat{})
-	l.wantRole(RoleFollower, term)
-	l.takeSent()
+func (h *harness) makeFollower(leader MemberID, term Term) {
+	h.t.Helper()
+	h.step(leader, term, Heartbeat{})
+	h.wantRole(RoleFollower, term)
+	h.takeSent()
 }
 
 // ack makes each given peer acknowledge the leader's whole log.
-func (l *harness) ack(from ...MemberID) {
-	l.t.Helper()
+func (h *harness) ack(from ...MemberID) {
+	h.t.Helper()
 	for _, id := range from {
-		l.step(id, l.hard.Term, AppendReply{Match: l.log.last.Index})
+		h.step(id, h.hard.Term, AppendReply{Match: h.log.last.Index})
 	}
 }
 
-func (l *harness) propose(payload string) {
-	l.t.Helper()
-	l.input(func(core *Core) { core.Propose([]Proposal{{Ref: 1, Payload: []byte(payload)}}) })
+func (h *harness) propose(payload string) {
+	h.t.Helper()
+	h.input(func(core *Core) { core.Propose([]Proposal{{Ref: 1, Payload: []byte(payload)}}) })
 }

@@ -33,7 +33,7 @@ func (c *Core) violatedInvariant() string {
 		},
 		{c.role == RoleFollower || len(c.remoteReads) == 0, "only a follower waits for read indexes from a leader"},
 		{c.configIndex == c.log.config().index, "the active membership is the newest one in the log"},
-		{payload(c.log.entries) == c.log.bytes, "the count of payload bytes in memory is correct"},
+		{sumPayloads(c.log.entries) == c.log.bytes, "the count of payload bytes in memory is correct"},
 		{c.lostAreListed(), "every lost entry is listed, and within the log"},
 		{c.intact() || c.role == RoleFollower, "only a member that can read its whole log campaigns or leads"},
 	}
@@ -53,7 +53,7 @@ func (c *Core) violatedInvariant() string {
 func (c *Core) violatedLeaderInvariant() string {
 	uncommitted := 0
 	if c.commit < c.log.last.Index {
-		uncommitted = payload(c.log.slice(c.commit+1, c.log.last.Index, 1<<40))
+		uncommitted = sumPayloads(c.log.slice(c.commit+1, c.log.last.Index, 1<<40))
 	}
 	if uncommitted != c.uncommitted {
 		return fmt.Sprintf("the count of uncommitted bytes is correct: got %d, want %d", c.uncommitted, uncommitted)
@@ -106,4 +106,13 @@ func (c *Core) lostAreListed() bool {
 		}
 	}
 	return slices.IsSorted(c.repair.lost)
+}
+
+// sumPayloads is an independent implementation of PayloadBytes.
+func sumPayloads(entries []Entry) int {
+	n := 0
+	for i := range entries {
+		n += len(entries[i].Payload)
+	}
+	return n
 }

@@ -83,20 +83,20 @@ func TestMemlogAgainstModel(t *testing.T) {
 
 		p := &plainLog{start: start, memory: start.Position.Index + 1}
 		for step := range 40 {
-			what := change(rng, &l, p)
-			if diff := compare(&l, p); diff != "" {
+			what := applyRandomOp(rng, &l, p)
+			if diff := compareLogs(&l, p); diff != "" {
 				t.Fatalf("seed=%d step %d, %s: %s", seed, step, what, diff)
 			}
 		}
 	}
 }
 
-// change applies a random append, truncation, trim or compaction to both logs, and returns a description of it.
-func change(rng *rand.Rand, l *memlog, p *plainLog) string {
+// applyRandomOp applies a random append, truncation, trim or compaction to both logs, and returns a description of it.
+func applyRandomOp(rng *rand.Rand, l *memlog, p *plainLog) string {
 	low, high := p.start.Position.Index, p.last().Index
-	dice := rng.IntN(10)
+	roll := rng.IntN(10)
 	switch {
-	case dice < 6:
+	case roll < 6:
 		term := p.last().Term + Term(rng.IntN(2))
 		var entries []Entry
 		for i := range 1 + rng.IntN(3) {
@@ -111,16 +111,16 @@ func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 		}
 		p.entries = append(p.entries, entries...)
 		return fmt.Sprintf("append %d", len(entries))
-	case dice < 7 && high > low:
+	case roll < 7 && high > low:
 		from := low + 1 + Index(rng.IntN(int(high-low)))
 		l.truncate(from)
 		p.entries = p.entries[:from-low-1]
 		p.memory = min(p.memory, from)
 		return fmt.Sprintf("truncate from %d", from)
-	case dice < 9:
+	case roll < 9:
 		upTo, most := low+Index(rng.IntN(int(high-low)+1)), rng.IntN(60)
 		l.trim(upTo, most)
-		for bytes := payload(p.inMemory()); p.memory <= upTo && p.memory <= high && bytes > most; p.memory++ {
+		for bytes := sumPayloads(p.inMemory()); p.memory <= upTo && p.memory <= high && bytes > most; p.memory++ {
 			bytes -= len(p.inMemory()[0].Payload)
 		}
 		return fmt.Sprintf("trim up to %d beyond %d bytes", upTo, most)
@@ -141,17 +141,17 @@ func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 	return fmt.Sprintf("compact at %d", at)
 }
 
-// compare runs all queries on both logs. It describes the first difference, or returns "" if there is none.
-func compare(l *memlog, p *plainLog) string {
+// compareLogs runs all queries on both logs. It describes the first difference, or returns "" if there is none.
+func compareLogs(l *memlog, p *plainLog) string {
 	kept := p.inMemory()
 	switch {
 	case l.last != p.last():
 		return fmt.Sprintf("last = %v, want %v", l.last, p.last())
 	case !reflect.DeepEqual(l.start, p.start):
 		return fmt.Sprintf("start = %+v, want %+v", l.start, p.start)
-	case len(l.entries) != len(kept) || l.bytes != payload(kept):
+	case len(l.entries) != len(kept) || l.bytes != sumPayloads(kept):
 		return fmt.Sprintf("%d entries with %d bytes in memory, want %d with %d bytes",
-			len(l.entries), l.bytes, len(kept), payload(kept))
+			len(l.entries), l.bytes, len(kept), sumPayloads(kept))
 	case !reflect.DeepEqual(l.config(), p.configUpTo(p.last().Index)):
 		return fmt.Sprintf("config() = %+v, want %+v", l.config(), p.configUpTo(p.last().Index))
 	}

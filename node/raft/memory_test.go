@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// heap returns the number of live heap bytes after a garbage collection.
-func heap() int {
+// liveHeap returns the number of live heap bytes after a garbage collection.
+func liveHeap() int {
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
@@ -15,8 +15,8 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// restored returns a log with a membership entry and n commands of size bytes each, all committed and applied.
-func restored(n, size int) Restored {
+// appliedLog returns a log with a membership entry and n commands of size bytes each, all committed and applied.
+func appliedLog(n, size int) Restored {
 	entries := []Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}
 	for i := range n {
 		entries = append(entries, sealed(Index(i+2), 1, EntryCommand, make([]byte, size)))
@@ -24,16 +24,16 @@ func restored(n, size int) Restored {
 	return Restored{Hard: HardState{Term: 1, Commit: Index(n + 1)}, Entries: entries, Applied: Index(n + 1)}
 }
 
-// TestMemoryAfterTheStart checks that New drops applied entries from memory, except for the last TailBytes.
-func TestMemoryAfterTheStart(t *testing.T) {
+// TestAppliedEntriesAreFreedAtStartup checks that New drops applied entries from memory, except for the last TailBytes.
+func TestAppliedEntriesAreFreedAtStartup(t *testing.T) {
 	const tail, size = 1 << 20, 1 << 10
-	before := heap()
+	before := liveHeap()
 	cfg := Config{ID: 1, Incarnation: 1, TailBytes: tail, Rand: rand.New(rand.NewPCG(1, 1))}
-	c, err := New(cfg, restored(50_000, size))
+	c, err := New(cfg, appliedLog(50_000, size))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if held := heap() - before; held > 4*tail {
+	if held := liveHeap() - before; held > 4*tail {
 		t.Errorf("heap growth after starting with 50 MB of log = %d bytes, want at most %d", held, 4*tail)
 	}
 	if c.log.bytes > tail {
@@ -47,14 +47,14 @@ func TestMemoryAfterTheStart(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
-// TestMemoryComesBack checks that a member keeps the tail of its log in memory while a follower may need it, and frees
+// TestLogTailIsFreedOnceReplicated checks that a member keeps the tail of its log in memory while a follower may need it, and frees
 // the tail afterwards even if no further writes arrive. It covers both many small entries and a few large ones.
-func TestMemoryComesBack(t *testing.T) {
+func TestLogTailIsFreedOnceReplicated(t *testing.T) {
 	const tail = 8 << 20
 	for _, size := range []int{1 << 10, 500 << 10} {
-		before := heap()
-		l := harnessOf(t, Config{ID: 1, TailBytes: tail}, restored(tail/size, size))
-		c := l.Core // use only the core from here on, because the harness also references the entries
+		before := liveHeap()
+		h := harnessOf(t, Config{ID: 1, TailBytes: tail}, appliedLog(tail/size, size))
+		c := h.Core // use only the core from here on, because the harness also references the entries
 
 		c.Tick()
 		if c.log.bytes < tail-size {
@@ -63,7 +63,7 @@ func TestMemoryComesBack(t *testing.T) {
 
 		c.handleHeartbeat(2, Heartbeat{Replicated: c.log.last.Index})
 		c.Tick()
-		if held := heap() - before; held > tail/8 {
+		if held := liveHeap() - before; held > tail/8 {
 			t.Errorf("entry size %d: %d bytes are held after full replication, want at most %d", size, held, tail/8)
 		}
 		runtime.KeepAlive(c)
@@ -79,12 +79,12 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 		rounds = 1000
 		batch  = 64
 	)
-	l := newHarness(t, 1, voters(3), 1, 1)
-	l.cfg.TailBytes = tail
-	l.lead()
-	l.ack(2)
-	c := l.Core
-	before, most := heap(), 0
+	h := newHarness(t, 1, voters(3), 1, 1)
+	h.cfg.TailBytes = tail
+	h.winElection()
+	h.ack(2)
+	c := h.Core
+	before, most := liveHeap(), 0
 
 	for round := range rounds {
 		var proposals []Proposal
@@ -110,7 +110,7 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 		c.Take()
 		c.Applied(c.commit, nil, false)
 		if round%100 == 99 {
-			most = max(most, heap()-before)
+			most = max(most, liveHeap()-before)
 		}
 	}
 
@@ -128,14 +128,14 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 // number) of any sender, because the sender may be a new member. The flood must neither grow the map without limit nor
 // evict a real member.
 func TestRecordedIncarnationsAreBounded(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	most := 0
 	for id := MemberID(2); id < 10*maxRecordedIncarnations; id++ {
-		l.RecordIncarnation(id, 7)
-		most = max(most, len(l.incarnations))
+		h.RecordIncarnation(id, 7)
+		most = max(most, len(h.incarnations))
 	}
 	checkEqual(t, "peak number of recorded incarnations", most, maxRecordedIncarnations+1)
-	checkEqual(t, "recorded incarnation of member 2", l.incarnations[2], 7)
+	checkEqual(t, "recorded incarnation of member 2", h.incarnations[2], 7)
 }
 
 // TestMemoryWhileTheStoreCannotKeepUp checks that new entries do not pile up in a follower's memory while its store is
@@ -152,7 +152,7 @@ func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 		},
 		"old entries are on disk": func(r *Restored) { r.OnDisk = 3 },
 	} {
-		found := restored(4, size)
+		found := appliedLog(4, size)
 		found.Applied = 1
 		prepare(&found)
 		c := harnessOf(t, Config{ID: 1, TailBytes: tail}, found).Core
@@ -176,28 +176,28 @@ func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 // TestRepairOfAnEntryOnDisk damages an entry that is older than the entries in memory. The replacement must be verified
 // and written as usual, and then be read back from disk to be applied.
 func TestRepairOfAnEntryOnDisk(t *testing.T) {
-	found := restored(9, 10)
+	found := appliedLog(9, 10)
 	intact := found.Entries[4]
 	lost := Entry{Index: intact.Index, Term: intact.Term, Kind: EntryLost, Sum: intact.Sum}
 	found.Entries = []Entry{found.Entries[0], lost, found.Entries[8], found.Entries[9]}
 	found.OnDisk = 8
 	found.Applied = 4
 
-	l := harnessOf(t, Config{ID: 1}, found)
-	l.repairEntries([]Entry{sealed(intact.Index, intact.Term, EntryCommand, []byte("another"))})
-	if got := l.firstUnknown(); got != intact.Index {
+	h := harnessOf(t, Config{ID: 1}, found)
+	h.repairEntries([]Entry{sealed(intact.Index, intact.Term, EntryCommand, []byte("another"))})
+	if got := h.firstUnknown(); got != intact.Index {
 		t.Fatalf("after a copy with another checksum, the first unknown entry is %d, want %d", got, intact.Index)
 	}
 
-	l.repairEntries([]Entry{intact})
-	batch := l.Take().Persist
+	h.repairEntries([]Entry{intact})
+	batch := h.Take().Persist
 	if len(batch.Repairs) != 1 || batch.Repairs[0].Sum != intact.Sum {
 		t.Fatalf("the repairs for the log are %v, want entry %v", batch.Repairs, intact.Position())
 	}
 
-	l.Persisted(batch.Seq)
+	h.Persisted(batch.Seq)
 	want := Fetch{To: 1, From: intact.Index, MaxBytes: maxCommitBytes}
-	if got := l.Take().Fetches; len(got) != 1 || got[0] != want {
+	if got := h.Take().Fetches; len(got) != 1 || got[0] != want {
 		t.Errorf("the reads from the log are %+v, want %+v", got, want)
 	}
 }

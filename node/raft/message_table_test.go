@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// cell is one row of the behaviour table. It describes how a member reacts to one input, in each of the four roles.
-type cell struct {
+// tableRow is one row of the behaviour table. It describes how a member reacts to one input, in each of the four roles.
+type tableRow struct {
 	// kind is a message type with an optional variant, such as "VoteRequest pre", or the name of a Core method.
 	kind string
 	term string // the message's term relative to the member's: lower, same or higher; empty for a method call
@@ -41,7 +41,7 @@ func TestEveryKindHasARow(t *testing.T) {
 	peer, own := map[string]bool{}, map[string]bool{}
 	rows := map[string]bool{}
 	for _, c := range peerTable() {
-		peer[base(c.kind)] = true
+		peer[baseKind(c.kind)] = true
 		rows[c.kind+"/"+c.term] = true
 	}
 
@@ -71,23 +71,23 @@ func TestEveryKindHasARow(t *testing.T) {
 func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 	for role := range Role(4) {
 		for _, c := range peerTable() {
-			l := inRole(t, role)
-			b := body(l, c.kind, l.hard.Term)
-			before := fingerprint(l)
-			err := l.Step(Message{To: 1, FromIncarnation: 1, Term: l.hard.Term, Body: b})
-			l.run()
+			h := harnessInRole(t, role)
+			b := sampleBody(h, c.kind, h.hard.Term)
+			before := fingerprint(h)
+			err := h.Step(Message{To: 1, FromIncarnation: 1, Term: h.hard.Term, Body: b})
+			h.run()
 			if !errors.Is(err, ErrMalformed) {
 				t.Errorf("%s without a sender, role %v: error = %v, want ErrMalformed", c.kind, role, err)
 			}
-			if got := fingerprint(l); got != before {
+			if got := fingerprint(h); got != before {
 				t.Errorf("%s without a sender, role %v: state = %s, want it unchanged: %s", c.kind, role, got, before)
 			}
 		}
 	}
 }
 
-// base strips the variant from a row's kind. For example, it turns "VoteRequest pre" into "VoteRequest".
-func base(kind string) string {
+// baseKind strips the variant from a row's kind. For example, it turns "VoteRequest pre" into "VoteRequest".
+func baseKind(kind string) string {
 	name, _, _ := strings.Cut(kind, " ")
 	return name
 }
@@ -126,39 +126,39 @@ func declaredInputs() map[string]bool {
 	return inputs
 }
 
-// inRole returns member 1 of three voters in the given role, in term 5, with a log up to index 3 (term 4). A leader has
+// harnessInRole returns member 1 of three voters in the given role, in term 5, with a log up to index 3 (term 4). A leader has
 // also committed its no-op and appended one uncommitted command. A follower and a leader have read 70 pending.
-func inRole(t *testing.T, role Role) *harness {
-	l := newHarness(t, 1, voters(3), 4, 4)
+func harnessInRole(t *testing.T, role Role) *harness {
+	h := newHarness(t, 1, voters(3), 4, 4)
 	switch role {
 	case RoleFollower:
-		l.makeFollower(2, 5)
-		l.input(func(core *Core) { core.Read(70) }) // forwarded to the leader
+		h.makeFollower(2, 5)
+		h.input(func(core *Core) { core.Read(70) }) // forwarded to the leader
 	case RolePreCandidate:
-		l.makeFollower(2, 5)
-		l.fireElectionTimer()
+		h.makeFollower(2, 5)
+		h.fireElectionTimer()
 	case RoleCandidate:
-		l.campaign()
+		h.campaign()
 	case RoleLeader:
-		l.lead()
-		l.ack(2, 3)
-		l.propose("not committed")
-		l.input(func(core *Core) { core.Read(70) })
+		h.winElection()
+		h.ack(2, 3)
+		h.propose("not committed")
+		h.input(func(core *Core) { core.Read(70) })
 	}
 
-	l.wantRole(role, 5)
-	l.takeSent()
-	l.refused = nil
-	l.accepted = nil
-	l.events = nil
-	l.reads = nil
-	return l
+	h.wantRole(role, 5)
+	h.takeSent()
+	h.refused = nil
+	h.accepted = nil
+	h.events = nil
+	h.reads = nil
+	return h
 }
 
-// body returns a sample message of the given kind, with contents that the member is likely to accept.
-func body(l *harness, kind string, term Term) Body {
-	last := l.log.last
-	switch base(kind) {
+// sampleBody returns a sample message of the given kind, with contents that the member is likely to accept.
+func sampleBody(h *harness, kind string, term Term) Body {
+	last := h.log.last
+	switch baseKind(kind) {
 	case "VoteRequest":
 		return VoteRequest{
 			Pre:      strings.HasSuffix(kind, " pre"),
@@ -170,10 +170,10 @@ func body(l *harness, kind string, term Term) Body {
 		return VoteReply{
 			Pre:      strings.HasSuffix(kind, " pre"),
 			Granted:  !strings.HasSuffix(kind, " refused"),
-			Campaign: l.Core.campaign,
+			Campaign: h.Core.campaign,
 		}
 	case "Append":
-		last = l.log.findConflictByTerm(last.Index, term) // a leader has no entries of later terms
+		last = h.log.findConflictByTerm(last.Index, term) // a leader has no entries of later terms
 		return Append{Prev: last, Commit: last.Index, Entries: commands(last.Index, last.Term)}
 	case "AppendReply":
 		return AppendReply{Match: last.Index, Rejected: strings.HasSuffix(kind, " rejected"), Hint: Position{1, 1}}
@@ -192,65 +192,65 @@ func body(l *harness, kind string, term Term) Body {
 		}
 	}
 
-	l.t.Fatalf("no sample of %s: add one", kind)
+	h.t.Fatalf("no sample of %s: add one", kind)
 	return nil
 }
 
 // passInput calls the Core method named by kind, with arguments that the member is likely to accept.
-func passInput(l *harness, kind string) {
-	l.t.Helper()
+func passInput(h *harness, kind string) {
+	h.t.Helper()
 	switch kind {
 	case "Propose":
-		l.Propose([]Proposal{{Ref: 74, Payload: []byte("p")}})
+		h.Propose([]Proposal{{Ref: 74, Payload: []byte("p")}})
 	case "Read":
-		l.Read(75)
+		h.Read(75)
 	case "ChangeMembership":
-		l.ChangeMembership(76, Change{Remove: []MemberID{3}})
+		h.ChangeMembership(76, Change{Remove: []MemberID{3}})
 	case "Transfer":
-		l.Transfer(77, 2)
+		h.Transfer(77, 2)
 	case "Persisted":
-		l.Persisted(l.seq)
+		h.Persisted(h.seq)
 	case "Applied":
-		l.Core.Applied(l.Core.applied, nil, false)
+		h.Core.Applied(h.Core.applied, nil, false)
 	case "Fetched":
-		l.Fetched(Fetch{To: 2}, Span{})
+		h.Fetched(Fetch{To: 2}, Span{})
 	case "SnapshotReceived":
-		l.SnapshotReceived(2, LogStart{Position: Position{9, 4}, Config: 1, Membership: voters(3)})
+		h.SnapshotReceived(2, LogStart{Position: Position{9, 4}, Config: 1, Membership: voters(3)})
 	case "SnapshotSent":
-		l.SnapshotSent(2, Position{}, true)
+		h.SnapshotSent(2, Position{}, true)
 	case "Compacted":
-		l.Compacted(LogStart{Position: Position{1, 1}, Config: 1, Membership: voters(3)})
+		h.Compacted(LogStart{Position: Position{1, 1}, Config: 1, Membership: voters(3)})
 	case "RecordIncarnation":
-		l.RecordIncarnation(2, 2)
+		h.RecordIncarnation(2, 2)
 	case "ClearDivergence":
-		l.ClearDivergence()
+		h.ClearDivergence()
 	case "Unreachable":
-		l.Unreachable(2)
+		h.Unreachable(2)
 	case "PeerStopped":
-		l.PeerStopped(2)
+		h.PeerStopped(2)
 	case "ReportDelay":
-		l.ReportDelay(1)
+		h.ReportDelay(1)
 	case "ReportSpace":
-		l.ReportSpace(Space{Low: true})
+		h.ReportSpace(Space{Low: true})
 	case "Backlogged":
-		l.Backlogged(true)
+		h.Backlogged(true)
 	default:
-		l.t.Fatalf("no sample of %s: add one", kind)
+		h.t.Fatalf("no sample of %s: add one", kind)
 	}
 }
 
 // fingerprint formats the parts of a member's state that an input can change, so that they can be compared.
-func fingerprint(l *harness) string {
+func fingerprint(h *harness) string {
 	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v %v",
-		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads,
-		l.rounds, l.newReads, l.incarnations, l.backlogged, l.placement)
+		h.Status(), h.space, h.hard, h.log.start.Position, h.remoteReads,
+		h.rounds, h.newReads, h.incarnations, h.backlogged, h.placement)
 }
 
 // observe passes the row's input to a member in the given role, and describes the effects in the wording of the tables.
-func observe(t *testing.T, role Role, c cell) (does string) {
-	l := inRole(t, role)
-	l.slow = true // hold back disk writes, so that only the input itself has effects
-	term := l.hard.Term
+func observe(t *testing.T, role Role, c tableRow) (does string) {
+	h := harnessInRole(t, role)
+	h.holdWrites = true // hold back disk writes, so that only the input itself has effects
+	term := h.hard.Term
 	switch c.term {
 	case "lower":
 		term--
@@ -259,30 +259,30 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 	}
 
 	if c.kind == "Persisted" && role == RoleLeader {
-		l.propose("not durable")
-		l.takeSent()
+		h.propose("not durable")
+		h.takeSent()
 	}
 
-	before := fingerprint(l)
-	role0 := l.role
-	leader := l.leader
-	hard := l.hard
-	last := l.log.last
-	commit := l.commit
+	before := fingerprint(h)
+	role0 := h.role
+	leader := h.leader
+	hard := h.hard
+	last := h.log.last
+	commit := h.commit
 	if c.term == "" {
-		passInput(l, c.kind)
-	} else if err := l.Step(Message{
+		passInput(h, c.kind)
+	} else if err := h.Step(Message{
 		From:            2,
 		To:              1,
 		FromIncarnation: 1,
 		Term:            term,
-		Body:            body(l, c.kind, term),
+		Body:            sampleBody(h, c.kind, term),
 	}); err != nil {
 		return "malformed"
 	}
 
-	l.run()
-	l.flush()
+	h.run()
+	h.flush()
 	var did []string
 
 	say := func(when bool, what string) {
@@ -291,31 +291,31 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 		}
 	}
 
-	say(l.hard.Term != hard.Term, "enters the term")
-	say(l.role != role0, fmt.Sprintf("becomes %v", l.role))
-	say(l.leader == 2 && leader != 2, "follows")
-	say(l.leader == 0 && leader == 2 && l.role == role0, "forgets the leader")
-	say(l.hard.Vote == 2, "votes for it")
-	say(l.log.last.Index > last.Index, "log grows")
-	say(l.commit > commit, "commits")
-	did = append(did, sends(l)...)
-	say(len(l.reads) > 0, "grants reads")
-	say(len(l.accepted) > 0, "accepts")
-	say(len(l.refused) > 0, "refuses to clients")
-	say(l.removed, "learns that it was removed")
-	say(len(l.streams) > 0, "streams a snapshot")
+	say(h.hard.Term != hard.Term, "enters the term")
+	say(h.role != role0, fmt.Sprintf("becomes %v", h.role))
+	say(h.leader == 2 && leader != 2, "follows")
+	say(h.leader == 0 && leader == 2 && h.role == role0, "forgets the leader")
+	say(h.hard.Vote == 2, "votes for it")
+	say(h.log.last.Index > last.Index, "log grows")
+	say(h.commit > commit, "commits")
+	did = append(did, describeSent(h)...)
+	say(len(h.reads) > 0, "grants reads")
+	say(len(h.accepted) > 0, "accepts")
+	say(len(h.refused) > 0, "refuses to clients")
+	say(h.removed, "learns that it was removed")
+	say(len(h.streams) > 0, "streams a snapshot")
 	if len(did) == 0 {
-		say(fingerprint(l) == before, "ignored")
-		say(fingerprint(l) != before, "updates its state")
+		say(fingerprint(h) == before, "ignored")
+		say(fingerprint(h) != before, "updates its state")
 	}
 
 	return strings.Join(did, ", ")
 }
 
-// sends describes the sent messages. Replies are described by their outcome, and other messages by their type.
-func sends(l *harness) []string {
+// describeSent describes the sent messages. Replies are described by their outcome, and other messages by their type.
+func describeSent(h *harness) []string {
 	var kinds []string
-	for _, m := range l.sent {
+	for _, m := range h.sent {
 		what := "sends " + kind(m.Body)
 		switch b := m.Body.(type) {
 		case VoteReply:
@@ -338,13 +338,13 @@ func sends(l *harness) []string {
 	return kinds
 }
 
-// all returns the same expectation for all four roles.
-func all(what string) [4]string { return [4]string{what, what, what, what} }
+// inAllRoles returns the same expectation for all four roles.
+func inAllRoles(what string) [4]string { return [4]string{what, what, what, what} }
 
 // peerTable lists the expected effects of each message. The columns are follower, pre-candidate, candidate and leader.
-func peerTable() []cell {
-	return []cell{
-		{"VoteRequest", "lower", all("answers no")},
+func peerTable() []tableRow {
+	return []tableRow{
+		{"VoteRequest", "lower", inAllRoles("answers no")},
 		{"VoteRequest", "same", [4]string{"answers no", "votes for it, answers yes", "answers no", "answers no"}},
 		{"VoteRequest", "higher", [4]string{
 			"ignored",
@@ -352,10 +352,10 @@ func peerTable() []cell {
 			"enters the term, becomes follower, votes for it, answers yes",
 			"ignored",
 		}},
-		{"VoteRequest pre", "lower", all("answers no")},
-		{"VoteRequest pre", "same", all("answers no")},
+		{"VoteRequest pre", "lower", inAllRoles("answers no")},
+		{"VoteRequest pre", "same", inAllRoles("answers no")},
 		{"VoteRequest pre", "higher", [4]string{"ignored", "becomes follower, answers yes", "answers yes", "ignored"}},
-		{"VoteRequest transfer", "lower", all("answers no")},
+		{"VoteRequest transfer", "lower", inAllRoles("answers no")},
 		{
 			"VoteRequest transfer",
 			"same",
@@ -367,7 +367,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower, votes for it, answers yes",
 			"enters the term, becomes follower, votes for it, answers yes, refuses to clients",
 		}},
-		{"VoteReply", "lower", all("ignored")},
+		{"VoteReply", "lower", inAllRoles("ignored")},
 		{"VoteReply", "same", [4]string{"ignored", "ignored", "becomes leader, log grows, sends Append", "ignored"}},
 		{"VoteReply", "higher", [4]string{
 			"enters the term, forgets the leader, refuses to clients",
@@ -375,22 +375,22 @@ func peerTable() []cell {
 			"enters the term, becomes follower",
 			"enters the term, becomes follower, refuses to clients",
 		}},
-		{"VoteReply refused", "lower", all("ignored")},
-		{"VoteReply refused", "same", all("ignored")},
+		{"VoteReply refused", "lower", inAllRoles("ignored")},
+		{"VoteReply refused", "same", inAllRoles("ignored")},
 		{"VoteReply refused", "higher", [4]string{
 			"enters the term, forgets the leader, refuses to clients",
 			"enters the term, becomes follower",
 			"enters the term, becomes follower",
 			"enters the term, becomes follower, refuses to clients",
 		}},
-		{"VoteReply pre", "lower", all("ignored")},
-		{"VoteReply pre", "same", all("ignored")},
+		{"VoteReply pre", "lower", inAllRoles("ignored")},
+		{"VoteReply pre", "same", inAllRoles("ignored")},
 		{
 			"VoteReply pre",
 			"higher",
 			[4]string{"ignored", "enters the term, becomes candidate, sends VoteRequest", "ignored", "ignored"},
 		},
-		{"Append", "lower", all("rejects")},
+		{"Append", "lower", inAllRoles("rejects")},
 		{"Append", "same", [4]string{
 			"log grows, commits, acks",
 			"becomes follower, follows, log grows, commits, acks",
@@ -403,7 +403,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower, follows, log grows, commits, acks",
 			"enters the term, becomes follower, follows, log grows, commits, acks, refuses to clients",
 		}},
-		{"AppendReply", "lower", all("ignored")},
+		{"AppendReply", "lower", inAllRoles("ignored")},
 		{"AppendReply", "same", [4]string{"ignored", "ignored", "ignored", "commits, sends Heartbeat"}},
 		{"AppendReply", "higher", [4]string{
 			"enters the term, forgets the leader, refuses to clients",
@@ -411,7 +411,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower",
 			"enters the term, becomes follower, refuses to clients",
 		}},
-		{"AppendReply rejected", "lower", all("ignored")},
+		{"AppendReply rejected", "lower", inAllRoles("ignored")},
 		{"AppendReply rejected", "same", [4]string{"ignored", "ignored", "ignored", "sends Append"}},
 		{"AppendReply rejected", "higher", [4]string{
 			"enters the term, forgets the leader, refuses to clients",
@@ -419,7 +419,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower",
 			"enters the term, becomes follower, refuses to clients",
 		}},
-		{"Heartbeat", "lower", all("answers")},
+		{"Heartbeat", "lower", inAllRoles("answers")},
 		{
 			"Heartbeat",
 			"same",
@@ -433,7 +433,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower, follows, answers",
 			"enters the term, becomes follower, follows, answers, refuses to clients",
 		}},
-		{"Heartbeat no-reply", "lower", all("answers")},
+		{"Heartbeat no-reply", "lower", inAllRoles("answers")},
 		{
 			"Heartbeat no-reply",
 			"same",
@@ -445,7 +445,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower, follows",
 			"enters the term, becomes follower, follows, refuses to clients",
 		}},
-		{"HeartbeatReply", "lower", all("ignored")},
+		{"HeartbeatReply", "lower", inAllRoles("ignored")},
 		{"HeartbeatReply", "same", [4]string{"ignored", "ignored", "ignored", "grants reads"}},
 		{"HeartbeatReply", "higher", [4]string{
 			"enters the term, forgets the leader, refuses to clients",
@@ -453,7 +453,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower",
 			"enters the term, becomes follower, refuses to clients",
 		}},
-		{"TimeoutNow", "lower", all("ignored")},
+		{"TimeoutNow", "lower", inAllRoles("ignored")},
 		{"TimeoutNow", "same", [4]string{
 			"enters the term, becomes candidate, sends VoteRequest, refuses to clients",
 			"enters the term, becomes candidate, sends VoteRequest",
@@ -468,25 +468,25 @@ func peerTable() []cell {
 		}},
 		{"Forward", "lower", [4]string{"answers", "answers", "answers", "log grows, sends Append"}},
 		{"Forward", "same", [4]string{"answers", "answers", "answers", "log grows, sends Append"}},
-		{"Forward", "higher", all("answers")},
-		{"ForwardRefused", "lower", all("refuses to clients")},
-		{"ForwardRefused", "same", all("refuses to clients")},
-		{"ForwardRefused", "higher", all("refuses to clients")},
+		{"Forward", "higher", inAllRoles("answers")},
+		{"ForwardRefused", "lower", inAllRoles("refuses to clients")},
+		{"ForwardRefused", "same", inAllRoles("refuses to clients")},
+		{"ForwardRefused", "higher", inAllRoles("refuses to clients")},
 		{"ReadRequest", "lower", [4]string{"answers", "answers", "answers", "sends Heartbeat"}},
 		{"ReadRequest", "same", [4]string{"answers", "answers", "answers", "sends Heartbeat"}},
-		{"ReadRequest", "higher", all("answers")},
+		{"ReadRequest", "higher", inAllRoles("answers")},
 		{"ReadReply", "lower", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
 		{"ReadReply", "same", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
 		{"ReadReply", "higher", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
-		{"RepairRequest", "lower", all("sends RepairReply")},
-		{"RepairRequest", "same", all("sends RepairReply")},
-		{"RepairRequest", "higher", all("sends RepairReply")},
-		{"RepairReply", "lower", all("ignored")},
-		{"RepairReply", "same", all("ignored")},
-		{"RepairReply", "higher", all("ignored")},
-		{"SnapshotRequest", "lower", all("streams a snapshot")},
-		{"SnapshotRequest", "same", all("streams a snapshot")},
-		{"SnapshotRequest", "higher", all("streams a snapshot")},
+		{"RepairRequest", "lower", inAllRoles("sends RepairReply")},
+		{"RepairRequest", "same", inAllRoles("sends RepairReply")},
+		{"RepairRequest", "higher", inAllRoles("sends RepairReply")},
+		{"RepairReply", "lower", inAllRoles("ignored")},
+		{"RepairReply", "same", inAllRoles("ignored")},
+		{"RepairReply", "higher", inAllRoles("ignored")},
+		{"SnapshotRequest", "lower", inAllRoles("streams a snapshot")},
+		{"SnapshotRequest", "same", inAllRoles("streams a snapshot")},
+		{"SnapshotRequest", "higher", inAllRoles("streams a snapshot")},
 		{
 			"NotMember",
 			"lower",
@@ -512,8 +512,8 @@ func peerTable() []cell {
 }
 
 // inputTable lists the expected effects of each input method, with the same columns as peerTable.
-func inputTable() []cell {
-	return []cell{
+func inputTable() []tableRow {
+	return []tableRow{
 		{
 			"Propose",
 			"",
@@ -529,16 +529,16 @@ func inputTable() []cell {
 		},
 		{"Transfer", "", [4]string{"refuses to clients", "refuses to clients", "refuses to clients", "accepts"}},
 		{"Persisted", "", [4]string{"ignored", "ignored", "ignored", "updates its state"}},
-		{"Applied", "", all("ignored")},
-		{"Fetched", "", all("ignored")},
+		{"Applied", "", inAllRoles("ignored")},
+		{"Fetched", "", inAllRoles("ignored")},
 		{"SnapshotReceived", "", [4]string{
 			"log grows, commits, acks",
 			"becomes follower, log grows, commits",
 			"becomes follower, log grows, commits",
 			"ignored",
 		}},
-		{"SnapshotSent", "", all("ignored")},
-		{"Compacted", "", all("updates its state")},
+		{"SnapshotSent", "", inAllRoles("ignored")},
+		{"Compacted", "", inAllRoles("updates its state")},
 		{"RecordIncarnation", "", [4]string{
 			"updates its state", "updates its state", "updates its state", "sends Append",
 		}},

@@ -31,13 +31,13 @@ func TestNewCluster(t *testing.T) {
 		t.Errorf("new membership = %+v, %v; want one member with peer address a:1", m.Members, err)
 	}
 
-	l := harnessOf(t, Config{ID: 77}, found)
-	checkEqual(t, "initial commit index", l.commit, 4)
-	checkEqual(t, "initial term", l.hard.Term, 9)
+	h := harnessOf(t, Config{ID: 77}, found)
+	checkEqual(t, "initial commit index", h.commit, 4)
+	checkEqual(t, "initial term", h.hard.Term, 9)
 
-	l.campaign()
-	checkEqual(t, "role after the election", l.role, RoleLeader)
-	checkEqual(t, "commit index after the election", l.commit, 5)
+	h.campaign()
+	checkEqual(t, "role after the election", h.role, RoleLeader)
+	checkEqual(t, "commit index after the election", h.commit, 5)
 }
 
 // TestNewClusterNeedsTheWholeLog checks that an empty log is rejected, and so is a log with damaged entries, which only

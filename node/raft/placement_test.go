@@ -19,23 +19,23 @@ type slowLeader struct {
 
 // run simulates up to the given number of ticks. It returns the tick at which the leader starts a transfer, or 0 if it
 // does not.
-func (s slowLeader) run(l *harness, ticks int) int {
-	l.slow = true
-	l.ReportDelay(s.reported)
+func (s slowLeader) run(h *harness, ticks int) int {
+	h.holdWrites = true
+	h.ReportDelay(s.reported)
 	for tick := 1; tick <= ticks; tick++ {
-		l.propose("write")
-		if l.BasicStatus().WriteTicks >= s.write {
-			l.flush()
+		h.propose("write")
+		if h.BasicStatus().WriteTicks >= s.write {
+			h.flush()
 		}
 		for i, delay := range s.followers {
 			if delay != silent {
-				l.ack(MemberID(2 + i))
-				l.step(MemberID(2+i), 2, HeartbeatReply{Delay: delay})
+				h.ack(MemberID(2 + i))
+				h.step(MemberID(2+i), 2, HeartbeatReply{Delay: delay})
 			}
 		}
 
-		l.tick(1)
-		if l.transferTarget != 0 {
+		h.tick(1)
+		if h.transferTarget != 0 {
 			return tick
 		}
 	}
@@ -43,9 +43,9 @@ func (s slowLeader) run(l *harness, ticks int) int {
 }
 
 func leaderOfThree(t *testing.T) *harness {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	return l
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	return h
 }
 
 // frozen is a write duration that is longer than any test.
@@ -67,37 +67,37 @@ func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 		"every quorum has a slow disk":  {slowLeader{write: 16, followers: [2]int{0, 16}}, 0, 0},
 		"every quorum needs the leader": {slowLeader{write: frozen, followers: [2]int{0, silent}}, 0, 0},
 	} {
-		l := leaderOfThree(t)
-		checkEqual(t, name+": tick of the transfer", c.run(l, 400), c.at)
-		checkEqual(t, name+": transfer target", l.transferTarget, c.to)
-		checkEqual(t, name+": role", l.role, RoleLeader)
+		h := leaderOfThree(t)
+		checkEqual(t, name+": tick of the transfer", c.run(h, 400), c.at)
+		checkEqual(t, name+": transfer target", h.transferTarget, c.to)
+		checkEqual(t, name+": role", h.role, RoleLeader)
 	}
 }
 
 // TestOccasionalSlowWritesKeepLeader checks that isolated slow writes do not add up to a transfer.
 func TestOccasionalSlowWritesKeepLeader(t *testing.T) {
-	l := leaderOfThree(t)
+	h := leaderOfThree(t)
 	for range 10 {
-		requireEqual(t, "tick of a transfer during a slow write", slowLeader{write: 10}.run(l, 10), 0)
-		requireEqual(t, "tick of a transfer during fast writes", slowLeader{}.run(l, 50), 0)
+		requireEqual(t, "tick of a transfer during a slow write", slowLeader{write: 10}.run(h, 10), 0)
+		requireEqual(t, "tick of a transfer during fast writes", slowLeader{}.run(h, 50), 0)
 	}
 }
 
 // TestFailedYieldTriesOtherMember checks that proposals are rejected during a transfer, and that the leader tries the
 // other follower after the first transfer has timed out.
 func TestFailedYieldTriesOtherMember(t *testing.T) {
-	l := leaderOfThree(t)
+	h := leaderOfThree(t)
 	s := slowLeader{write: frozen}
-	s.run(l, 100)
+	s.run(h, 100)
 
-	l.propose("more")
-	l.wantRefused(RefusedTransferring)
+	h.propose("more")
+	h.wantRefused(RefusedTransferring)
 
-	for range l.cfg.ElectionTicks {
-		s.run(l, 1)
+	for range h.cfg.ElectionTicks {
+		s.run(h, 1)
 	}
 	for _, id := range []MemberID{2, 3} {
-		if len(sentTo[TimeoutNow](l, id)) == 0 {
+		if len(sentTo[TimeoutNow](h, id)) == 0 {
 			t.Errorf("the leader sent no TimeoutNow to member %d, want at least one", id)
 		}
 	}
@@ -107,109 +107,109 @@ func TestFailedYieldTriesOtherMember(t *testing.T) {
 // arrive there. A transfer that was requested by the user must not do that.
 func TestYieldDoesNotWaitForSlowLink(t *testing.T) {
 	for _, requested := range []bool{false, true} {
-		l := leaderOfThree(t)
-		l.ack(2, 3)
-		l.propose("on its way")
+		h := leaderOfThree(t)
+		h.ack(2, 3)
+		h.propose("on its way")
 		if requested {
-			l.input(func(c *Core) { c.Transfer(1, 2) })
+			h.input(func(c *Core) { c.Transfer(1, 2) })
 		} else {
-			l.ReportDelay(20)
+			h.ReportDelay(20)
 		}
 
-		for range 3 * l.cfg.ElectionTicks {
-			l.step(2, 2, HeartbeatReply{})
-			l.step(3, 2, HeartbeatReply{})
-			l.tick(1)
+		for range 3 * h.cfg.ElectionTicks {
+			h.step(2, 2, HeartbeatReply{})
+			h.step(3, 2, HeartbeatReply{})
+			h.tick(1)
 		}
-		if asked := len(sentTo[TimeoutNow](l, 2)) > 0; asked == requested {
+		if asked := len(sentTo[TimeoutNow](h, 2)) > 0; asked == requested {
 			t.Errorf("requested transfer = %v: sent TimeoutNow = %v, want %v", requested, asked, !requested)
 		}
 	}
 }
 
 // reportedDelay sends a heartbeat from leader 2 and returns the delay in the member's reply.
-func (l *harness) reportedDelay() int {
-	l.takeSent()
-	l.step(2, 3, Heartbeat{})
-	return onlySent[HeartbeatReply](l, 2).Delay
+func (h *harness) reportedDelay() int {
+	h.takeSent()
+	h.step(2, 3, Heartbeat{})
+	return onlySent[HeartbeatReply](h, 2).Delay
 }
 
 // TestLeadershipDoesNotReturnAtOnce checks that a former leader keeps reporting its old delay for resignedElections
 // timeouts, even though the delay disappeared when it stepped down.
 func TestLeadershipDoesNotReturnAtOnce(t *testing.T) {
-	l := leaderOfThree(t)
-	slowLeader{reported: 4}.run(l, 100)
-	l.ReportDelay(0)
-	l.slow = false
+	h := leaderOfThree(t)
+	slowLeader{reported: 4}.run(h, 100)
+	h.ReportDelay(0)
+	h.holdWrites = false
 
-	for range resignedElections * l.cfg.ElectionTicks {
-		if got := l.reportedDelay(); got != 4 {
-			t.Fatalf("reports a delay of %d at tick %d, want 4", got, l.now)
+	for range resignedElections * h.cfg.ElectionTicks {
+		if got := h.reportedDelay(); got != 4 {
+			t.Fatalf("reports a delay of %d at tick %d, want 4", got, h.now)
 		}
-		l.tick(1)
+		h.tick(1)
 	}
-	if got := l.reportedDelay(); got != 0 {
+	if got := h.reportedDelay(); got != 0 {
 		t.Errorf("reported delay after resignedElections = %d, want 0", got)
 	}
 }
 
 // TestSlowDiskCountsBetweenWrites checks that a follower keeps reporting a slow write until a fast write completes.
 func TestSlowDiskCountsBetweenWrites(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.slow = true
-	l.reportedDelay() // the heartbeat's new term starts a write
-	l.tick(7)
-	during := l.reportedDelay()
-	l.flush()
-	after := l.reportedDelay()
+	h := newHarness(t, 1, voters(3))
+	h.holdWrites = true
+	h.reportedDelay() // the heartbeat's new term starts a write
+	h.tick(7)
+	during := h.reportedDelay()
+	h.flush()
+	after := h.reportedDelay()
 
-	l.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3)})
-	l.flush()
+	h.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3)})
+	h.flush()
 	checkEqual(t, "delay during the slow write", during, 7)
 	checkEqual(t, "delay after the slow write", after, 7)
-	checkEqual(t, "delay after a fast write", l.reportedDelay(), 0)
+	checkEqual(t, "delay after a fast write", h.reportedDelay(), 0)
 }
 
 // TestElectionOnSlowDisks checks that a candidate can win when every write takes longer than the longest election
 // timeout.
 func TestElectionOnSlowDisks(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	write := 5 * l.cfg.ElectionTicks / 2
-	l.slow = true
-	l.step(2, 1, TimeoutNow{})
-	l.tick(write)
-	l.flush()
+	h := newHarness(t, 1, voters(3))
+	write := 5 * h.cfg.ElectionTicks / 2
+	h.holdWrites = true
+	h.step(2, 1, TimeoutNow{})
+	h.tick(write)
+	h.flush()
 
-	l.tick(write) // the voters write their votes
-	l.step(2, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
-	l.wantRole(RoleLeader, 2)
+	h.tick(write) // the voters write their votes
+	h.step(2, 2, VoteReply{Granted: true, Campaign: h.Core.campaign})
+	h.wantRole(RoleLeader, 2)
 }
 
 // TestElectionOnSlowLinks checks that a candidate can win when a round trip takes longer than the longest election
 // timeout.
 func TestElectionOnSlowLinks(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	roundTrip := 5 * l.cfg.ElectionTicks / 2
-	l.ReportDelay(roundTrip)
-	l.step(2, 1, TimeoutNow{})
+	h := newHarness(t, 1, voters(3))
+	roundTrip := 5 * h.cfg.ElectionTicks / 2
+	h.ReportDelay(roundTrip)
+	h.step(2, 1, TimeoutNow{})
 
-	l.tick(roundTrip)
-	l.step(2, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
-	l.wantRole(RoleLeader, 2)
+	h.tick(roundTrip)
+	h.step(2, 2, VoteReply{Granted: true, Campaign: h.Core.campaign})
+	h.wantRole(RoleLeader, 2)
 }
 
 // TestLateAnswersDeposeOnlyForFasterMember stops all replies to the leader. After two election timeouts, the leader
 // must have stepped down only if a fast successor exists. Eventually it must step down in either case.
 func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
 	for delay, want := range map[int]Role{0: RoleFollower, 10: RoleLeader} {
-		l := leaderOfThree(t)
-		l.step(2, 2, HeartbeatReply{Delay: maxDelay})
-		l.step(3, 2, HeartbeatReply{Delay: delay})
-		l.tick(2 * l.cfg.ElectionTicks)
-		l.wantRole(want, 2)
+		h := leaderOfThree(t)
+		h.step(2, 2, HeartbeatReply{Delay: maxDelay})
+		h.step(3, 2, HeartbeatReply{Delay: delay})
+		h.tick(2 * h.cfg.ElectionTicks)
+		h.wantRole(want, 2)
 
-		l.tick(2 * maxWaitElections * l.cfg.ElectionTicks)
-		if l.role == RoleLeader {
+		h.tick(2 * maxWaitElections * h.cfg.ElectionTicks)
+		if h.role == RoleLeader {
 			t.Errorf("follower delay %d: the leader never stepped down, although it has no quorum", delay)
 		}
 	}
@@ -219,12 +219,12 @@ func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
 // appends may keep arriving from the queue of a slow link.
 func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 	for campaigns, body := range map[bool]Body{false: Heartbeat{}, true: Append{Prev: Position{1, 1}}} {
-		l := newHarness(t, 1, voters(3))
-		for range 2 * l.cfg.ElectionTicks {
-			l.step(2, 1, body)
-			l.tick(1)
+		h := newHarness(t, 1, voters(3))
+		for range 2 * h.cfg.ElectionTicks {
+			h.step(2, 1, body)
+			h.tick(1)
 		}
-		if got := len(sentTo[VoteRequest](l, 3)) > 0; got != campaigns {
+		if got := len(sentTo[VoteRequest](h, 3)) > 0; got != campaigns {
 			t.Errorf("with a %T at every tick: campaigned = %v, want %v", body, got, campaigns)
 		}
 	}
@@ -233,14 +233,14 @@ func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 // TestSilentLearnerHasNotCaughtUp checks that an unresponsive learner cannot be promoted, even though its log stays
 // complete in an idle cluster.
 func TestSilentLearnerHasNotCaughtUp(t *testing.T) {
-	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
-	l.lead()
-	l.ack(2, 3)
-	checkEqual(t, "caughtUp while the learner replies", l.caughtUp(l.peer(3)), true)
+	h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
+	h.winElection()
+	h.ack(2, 3)
+	checkEqual(t, "caughtUp while the learner replies", h.caughtUp(h.peer(3)), true)
 
-	for range 2 * l.cfg.ElectionTicks {
-		l.ack(2)
-		l.tick(1)
+	for range 2 * h.cfg.ElectionTicks {
+		h.ack(2)
+		h.tick(1)
 	}
-	checkEqual(t, "caughtUp after the learner fell silent", l.caughtUp(l.peer(3)), false)
+	checkEqual(t, "caughtUp after the learner fell silent", h.caughtUp(h.peer(3)), false)
 }

@@ -90,9 +90,9 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "paused during a snapshot", p.isPaused(&cfg), true)
 }
 
-// TestAlive checks that a peer counts as alive in the CheckQuorum period in which it replied, and in the following
+// TestPeerStaysAliveForTwoPeriods checks that a peer counts as alive in the CheckQuorum period in which it replied, and in the following
 // period.
-func TestAlive(t *testing.T) {
+func TestPeerStaysAliveForTwoPeriods(t *testing.T) {
 	for _, c := range []struct{ active, recent, want bool }{
 		{false, false, false},
 		{true, false, true},

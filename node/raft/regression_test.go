@@ -24,18 +24,18 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 		sealed(3, 1, EntryMembership, final.AppendTo(nil)),
 	}
 
-	l := harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: 1, Commit: 2}, Entries: entries})
-	l.lead()
+	h := harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: 1, Commit: 2}, Entries: entries})
+	h.winElection()
 
 	// Once its removal is committed, the member steps down and never campaigns again.
-	l.ack(2, 3)
-	l.wantRole(RoleFollower, 2)
-	if !l.removed {
+	h.ack(2, 3)
+	h.wantRole(RoleFollower, 2)
+	if !h.removed {
 		t.Error("Output.Removed was not set after the removal was committed")
 	}
 
-	l.tick(100)
-	l.wantRole(RoleFollower, 2)
+	h.tick(100)
+	h.wantRole(RoleFollower, 2)
 }
 
 // TestRemovedMemberIsNotified checks that the leader notifies a removed member as soon as the removal is committed.
@@ -43,62 +43,62 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 // timeout.
 func TestRemovedMemberIsNotified(t *testing.T) {
 	for suffrage, entries := range map[Suffrage]int{SuffrageVoter: 2, SuffrageLearner: 1} {
-		l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, suffrage))
-		l.lead()
-		l.ack(2, 3)
-		l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{3}}) })
+		h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, suffrage))
+		h.winElection()
+		h.ack(2, 3)
+		h.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{3}}) })
 
 		for range entries {
-			for _, m := range l.takeSent() {
+			for _, m := range h.takeSent() {
 				if _, early := m.Body.(NotMember); early {
 					t.Fatalf("the %v is notified before its removal is committed", suffrage)
 				}
 			}
-			l.ack(2)
+			h.ack(2)
 		}
 
-		onlySent[NotMember](l, 3)
+		onlySent[NotMember](h, 3)
 	}
 }
 
 // TestLongClientURLIsRefused checks that the leader rejects a member with an oversized client URL. No member could
 // decode the resulting membership, so the request used to make the leader panic.
 func TestLongClientURLIsRefused(t *testing.T) {
-	l := newHarness(t, 1, voters(1))
-	l.lead()
+	h := newHarness(t, 1, voters(1))
+	h.winElection()
 	long := Member{ID: 9, ClientURLs: []string{strings.Repeat("u", maxString+1)}}
-	l.input(func(core *Core) { core.ChangeMembership(5, Change{AddLearners: []Member{long}}) })
-	l.wantRefused(RefusedInvalid)
+	h.input(func(core *Core) { core.ChangeMembership(5, Change{AddLearners: []Member{long}}) })
+	h.wantRefused(RefusedInvalid)
 }
 
 // TestVoteRequestsDoNotKeepALeader checks that incoming vote requests do not count as contact for CheckQuorum. A leader
 // whose own messages reach nobody cannot commit anything, and must step down.
 func TestVoteRequestsDoNotKeepALeader(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	for range 3 * l.cfg.ElectionTicks {
-		l.tick(1)
-		l.step(2, 3, VoteRequest{Pre: true, Last: Position{1, 1}})
-		l.step(3, 3, VoteRequest{Pre: true, Last: Position{1, 1}})
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	for range 3 * h.cfg.ElectionTicks {
+		h.tick(1)
+		h.step(2, 3, VoteRequest{Pre: true, Last: Position{1, 1}})
+		h.step(3, 3, VoteRequest{Pre: true, Last: Position{1, 1}})
 	}
-	l.wantRole(RolePreCandidate, 2) // it campaigns at once, because the campaigning peers have shorter logs
-	if l.stepDowns != 1 {
-		t.Errorf("stepped down %d times, want 1", l.stepDowns)
+	h.wantRole(RolePreCandidate, 2) // it campaigns at once, because the campaigning peers have shorter logs
+	if h.stepDowns != 1 {
+		t.Errorf("stepped down %d times, want 1", h.stepDowns)
 	}
 }
 
 // TestTimeoutNowIsRepeated checks that the leader repeats TimeoutNow, and that a target that is collecting pre-votes
 // acts on it. Otherwise the transfer would fail after an election timeout.
 func TestTimeoutNowIsRepeated(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.takeSent()
-	l.input(func(core *Core) { core.Transfer(1, 2) })
-	onlySent[TimeoutNow](l, 2)
-	l.takeSent()
-	l.tick(l.cfg.HeartbeatTicks)
-	onlySent[TimeoutNow](l, 2)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.takeSent()
+	h.input(func(core *Core) { core.Transfer(1, 2) })
+	onlySent[TimeoutNow](h, 2)
+	h.takeSent()
+	h.tick(h.cfg.HeartbeatTicks)
+	onlySent[TimeoutNow](h, 2)
 
 	target := newHarness(t, 2, voters(3))
 	target.fireElectionTimer()
@@ -113,71 +113,71 @@ func TestTimeoutNowIsRepeated(t *testing.T) {
 // it receives an old TimeoutNow.
 func TestRemovedMemberIgnoresTimeoutNow(t *testing.T) {
 	for _, suffrage := range []Suffrage{SuffrageOutgoing, SuffrageLearner} {
-		l := newHarness(t, 1, membershipOf(suffrage, SuffrageVoter, SuffrageVoter))
-		l.makeFollower(2, 1)
-		l.step(2, 1, TimeoutNow{})
-		l.wantRole(RoleFollower, 1)
+		h := newHarness(t, 1, membershipOf(suffrage, SuffrageVoter, SuffrageVoter))
+		h.makeFollower(2, 1)
+		h.step(2, 1, TimeoutNow{})
+		h.wantRole(RoleFollower, 1)
 	}
 }
 
 // TestTransferPrefersReachableTarget checks that the leader prefers a responsive transfer target to one that has an
 // equally long log but has been down for a while.
 func TestTransferPrefersReachableTarget(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	for range 3 * l.cfg.ElectionTicks {
-		l.tick(1)
-		l.step(3, 2, HeartbeatReply{})
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	for range 3 * h.cfg.ElectionTicks {
+		h.tick(1)
+		h.step(3, 2, HeartbeatReply{})
 	}
-	l.takeSent()
-	l.input(func(core *Core) { core.Transfer(1, 0) })
-	onlySent[TimeoutNow](l, 3)
+	h.takeSent()
+	h.input(func(core *Core) { core.Transfer(1, 0) })
+	onlySent[TimeoutNow](h, 3)
 }
 
 // TestLearnerDropsSilentLeader checks that a member that cannot campaign still stops following a silent leader, and
 // rejects the reads that it had forwarded instead of waiting forever.
 func TestLearnerDropsSilentLeader(t *testing.T) {
-	l := newHarness(t, 3, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
-	l.makeFollower(1, 2)
-	l.input(func(core *Core) { core.Read(7) })
-	onlySent[ReadRequest](l, 1)
-	l.fireElectionTimer()
-	requireEqual(t, "leader", l.leader, 0)
-	requireSlice(t, "rejected requests", l.refused, Refused{Ref: 7, Reason: RefusedNoLeader})
-	l.wantRole(RoleFollower, 2)
+	h := newHarness(t, 3, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
+	h.makeFollower(1, 2)
+	h.input(func(core *Core) { core.Read(7) })
+	onlySent[ReadRequest](h, 1)
+	h.fireElectionTimer()
+	requireEqual(t, "leader", h.leader, 0)
+	requireSlice(t, "rejected requests", h.refused, Refused{Ref: 7, Reason: RefusedNoLeader})
+	h.wantRole(RoleFollower, 2)
 }
 
 // TestStaleFetchStartsNoSnapshot checks that an empty result from a disk read does not start a snapshot if the peer has
 // caught up in the meantime.
 func TestStaleFetchStartsNoSnapshot(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1, 1, 1)
-	l.cfg.TailBytes = 1
-	l.lead()
-	l.ack(2)
-	l.input(func(core *Core) { core.Applied(5, nil, false) }) // drops the applied entries from memory
-	l.step(3, 2, AppendReply{Match: 4, Rejected: true, Hint: Position{1, 1}})
-	if len(l.fetches) != 1 {
-		t.Fatalf("fetches %v, want one", l.fetches)
+	h := newHarness(t, 1, voters(3), 1, 1, 1)
+	h.cfg.TailBytes = 1
+	h.winElection()
+	h.ack(2)
+	h.input(func(core *Core) { core.Applied(5, nil, false) }) // drops the applied entries from memory
+	h.step(3, 2, AppendReply{Match: 4, Rejected: true, Hint: Position{1, 1}})
+	if len(h.fetches) != 1 {
+		t.Fatalf("fetches %v, want one", h.fetches)
 	}
 
-	l.ack(3)
-	l.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
-	if len(l.streams) != 0 {
-		t.Fatalf("snapshot streams to %v, want none", l.streams)
+	h.ack(3)
+	h.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
+	if len(h.streams) != 0 {
+		t.Fatalf("snapshot streams to %v, want none", h.streams)
 	}
 }
 
 // TestProbesAreSmall checks that the size limit for probes also applies to entries that are read from disk, because a
 // probe may be sent many times.
 func TestProbesAreSmall(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1, 1, 1)
-	l.cfg.TailBytes = 1
-	l.lead()
-	l.ack(2)
-	l.input(func(core *Core) { core.Applied(5, nil, false) })
-	l.step(3, 2, AppendReply{Match: 4, Rejected: true, Hint: Position{1, 1}})
-	if got := l.fetches[0].MaxBytes; got != maxProbeBytes {
+	h := newHarness(t, 1, voters(3), 1, 1, 1)
+	h.cfg.TailBytes = 1
+	h.winElection()
+	h.ack(2)
+	h.input(func(core *Core) { core.Applied(5, nil, false) })
+	h.step(3, 2, AppendReply{Match: 4, Rejected: true, Hint: Position{1, 1}})
+	if got := h.fetches[0].MaxBytes; got != maxProbeBytes {
 		t.Fatalf("MaxBytes of the fetch for a probe = %d, want %d", got, maxProbeBytes)
 	}
 }
@@ -186,45 +186,45 @@ func TestProbesAreSmall(t *testing.T) {
 // is down.
 func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-	l := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
-	l.lead()
-	for range 4 * l.cfg.ElectionTicks {
-		l.tick(1)
-		l.ack(2)
+	h := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
+	h.winElection()
+	for range 4 * h.cfg.ElectionTicks {
+		h.tick(1)
+		h.ack(2)
 	}
 
 	// The leader learns that member 3 has no entries. Member 3 then stops replying, and every snapshot fails.
-	l.step(3, 2, AppendReply{Match: 10, Rejected: true})
-	if len(l.streams) != 1 {
-		t.Fatalf("streams to %v, want one to 3", l.streams)
+	h.step(3, 2, AppendReply{Match: 10, Rejected: true})
+	if len(h.streams) != 1 {
+		t.Fatalf("streams to %v, want one to 3", h.streams)
 	}
 
-	for range 4 * l.cfg.ElectionTicks {
-		l.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
-		l.tick(1)
-		l.ack(2)
+	for range 4 * h.cfg.ElectionTicks {
+		h.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
+		h.tick(1)
+		h.ack(2)
 	}
 
-	begun := len(l.streams)
-	for range 4 * l.cfg.ElectionTicks {
-		l.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
-		l.tick(1)
-		l.ack(2)
+	begun := len(h.streams)
+	for range 4 * h.cfg.ElectionTicks {
+		h.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
+		h.tick(1)
+		h.ack(2)
 	}
 
-	if len(l.streams) != begun {
-		t.Fatalf("started %d more snapshots for a peer that is down, want 0", len(l.streams)-begun)
+	if len(h.streams) != begun {
+		t.Fatalf("started %d more snapshots for a peer that is down, want 0", len(h.streams)-begun)
 	}
 
-	l.step(3, 2, HeartbeatReply{})
-	l.tick(1)
-	requireEqual(t, "snapshots started after the peer replied again", len(l.streams)-begun, 1)
+	h.step(3, 2, HeartbeatReply{})
+	h.tick(1)
+	requireEqual(t, "snapshots started after the peer replied again", len(h.streams)-begun, 1)
 }
 
-// TestAppendOfAHigherTermThanItsLeader checks that a follower rejects entries with a higher term than the message.
+// TestEntriesAboveLeaderTermAreRejected checks that a follower rejects entries with a higher term than the message.
 // Storing them would put its log ahead of its hard state, and the member could not restart.
-func TestAppendOfAHigherTermThanItsLeader(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+func TestEntriesAboveLeaderTermAreRejected(t *testing.T) {
+	h := newHarness(t, 1, voters(3))
 	m := Message{
 		From:            2,
 		To:              1,
@@ -233,37 +233,37 @@ func TestAppendOfAHigherTermThanItsLeader(t *testing.T) {
 		Body:            Append{Prev: Position{1, 1}, Entries: commands(1, 2, 3)},
 	}
 
-	if err := l.Step(m); !errors.Is(err, ErrMalformed) {
+	if err := h.Step(m); !errors.Is(err, ErrMalformed) {
 		t.Fatalf("error %v, want %v", err, ErrMalformed)
 	}
 
-	l.wantRole(RoleFollower, 1)
+	h.wantRole(RoleFollower, 1)
 }
 
 // TestRoundIsConfirmedByASmallerQuorum checks that replies to a read round still count after the membership has shrunk,
 // so that the read does not wait for further replies.
 func TestRoundIsConfirmedByASmallerQuorum(t *testing.T) {
-	l := newHarness(t, 1, voters(5))
-	l.lead()
-	l.ack(2, 3, 4, 5)
-	l.input(func(core *Core) { core.Read(7) })
-	l.step(2, 2, HeartbeatReply{Read: 1})
-	l.input(func(core *Core) { core.ChangeMembership(8, Change{Remove: []MemberID{4, 5}}) })
-	l.ack(2, 3) // commits the joint membership and appends the final one, with voters 1, 2 and 3
-	l.step(2, 2, HeartbeatReply{})
-	if len(l.reads) != 1 {
-		t.Fatalf("granted %v, want read 7", l.reads)
+	h := newHarness(t, 1, voters(5))
+	h.winElection()
+	h.ack(2, 3, 4, 5)
+	h.input(func(core *Core) { core.Read(7) })
+	h.step(2, 2, HeartbeatReply{Read: 1})
+	h.input(func(core *Core) { core.ChangeMembership(8, Change{Remove: []MemberID{4, 5}}) })
+	h.ack(2, 3) // commits the joint membership and appends the final one, with voters 1, 2 and 3
+	h.step(2, 2, HeartbeatReply{})
+	if len(h.reads) != 1 {
+		t.Fatalf("granted %v, want read 7", h.reads)
 	}
 }
 
 // TestForwardOfHigherTermIsRefused checks that a forwarded proposal with a higher term is rejected, and does not make
 // the leader step down. The sender has merely mistaken this member for the leader of that term.
 func TestForwardOfHigherTermIsRefused(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.step(2, 9, Forward{Proposals: []Proposal{{Ref: 5, Payload: []byte("a")}}})
-	l.wantRole(RoleLeader, 2)
-	if got := onlySent[ForwardRefused](l, 2); got.Reason != RefusedNoLeader {
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.step(2, 9, Forward{Proposals: []Proposal{{Ref: 5, Payload: []byte("a")}}})
+	h.wantRole(RoleLeader, 2)
+	if got := onlySent[ForwardRefused](h, 2); got.Reason != RefusedNoLeader {
 		t.Fatalf("refused as %s, want no leader", refusals[got.Reason])
 	}
 }
@@ -272,20 +272,20 @@ func TestForwardOfHigherTermIsRefused(t *testing.T) {
 // committed. If the end of the batch were lost, the member would restart and apply the old entries that the batch was
 // meant to replace. The real log writes batches atomically, but the core must not depend on that.
 func TestTornBatchCommitsNothing(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 2, 2)
-	l.slow = true
-	l.step(2, 3, Append{Prev: Position{1, 1}, Commit: 3, Entries: commands(1, 3, 3)})
-	if l.commit != 3 {
-		t.Fatalf("commit %d, want 3", l.commit)
+	h := newHarness(t, 1, voters(3), 2, 2)
+	h.holdWrites = true
+	h.step(2, 3, Append{Prev: Position{1, 1}, Commit: 3, Entries: commands(1, 3, 3)})
+	if h.commit != 3 {
+		t.Fatalf("commit %d, want 3", h.commit)
 	}
 
 	// Only the hard state reaches the disk.
-	for i := range l.batches {
-		l.batches[i].Entries = nil
+	for i := range h.batches {
+		h.batches[i].Entries = nil
 	}
 
-	l.flush()
-	again := l.restart()
+	h.flush()
+	again := h.restart()
 	requireEqual(t, "commit index after the restart", again.commit, 1)
 	requireEqual(t, "entries in the log after the restart", len(again.log.entries), 3)
 }
@@ -293,10 +293,10 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 // TestRestartedMembersReconnect covers two members that have both restarted, so that each knows only an old incarnation
 // (run number) of the other. They must not drop each other's messages forever.
 func TestRestartedMembersReconnect(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	receive := func(incarnation, to Incarnation) []Message {
 		t.Helper()
-		if err := l.Step(Message{
+		if err := h.Step(Message{
 			From:            2,
 			To:              1,
 			FromIncarnation: incarnation,
@@ -306,10 +306,10 @@ func TestRestartedMembersReconnect(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		return l.Take().Messages
+		return h.Take().Messages
 	}
 
-	mine := l.cfg.Incarnation
+	mine := h.cfg.Incarnation
 	receive(3, mine) // member 1 learns an old incarnation of member 2
 	replies := receive(4, mine+1)
 	requireEqual(t, "replies to a heartbeat for another incarnation", len(replies), 1)
@@ -317,7 +317,7 @@ func TestRestartedMembersReconnect(t *testing.T) {
 
 	// A candidate gets a reply too. It may need this member's vote, and would otherwise keep addressing the wrong
 	// incarnation.
-	if err := l.Step(Message{
+	if err := h.Step(Message{
 		From:            2,
 		To:              1,
 		FromIncarnation: 4,
@@ -328,7 +328,7 @@ func TestRestartedMembersReconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	out := l.Take()
+	out := h.Take()
 	requireEqual(t, "immediate replies to a vote request for another incarnation", len(out.Messages), 1)
 	requireEqual(t, "ToIncarnation of the reply to the vote request", out.Messages[0].ToIncarnation, 4)
 	requireEqual(t, "votes sent in reply", len(out.MessagesAfterPersist), 0)
@@ -359,23 +359,23 @@ func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 			}
 		}
 
-		l := harnessOf(t, Config{ID: 1}, restored)
-		l.makeFollower(2, 2)
-		l.input(func(core *Core) { core.SnapshotReceived(2, start) })
-		l.input(func(core *Core) { core.Applied(4, []StateHash{{4, 99}}, false) })
-		l.input(func(core *Core) { core.Applied(8, []StateHash{{8, 8}}, true) })
+		h := harnessOf(t, Config{ID: 1}, restored)
+		h.makeFollower(2, 2)
+		h.input(func(core *Core) { core.SnapshotReceived(2, start) })
+		h.input(func(core *Core) { core.Applied(4, []StateHash{{4, 99}}, false) })
+		h.input(func(core *Core) { core.Applied(8, []StateHash{{8, 8}}, true) })
 		// The leader reports a divergence with correct checksums, which the member must not confirm.
 		for _, p := range []StateHash{{4, 4}, {8, 8}} {
-			l.step(2, 2, Heartbeat{StateHash: p, Diverged: true})
+			h.step(2, 2, Heartbeat{StateHash: p, Diverged: true})
 		}
 
-		if d := l.Core.stateCheck.diverged; d != (Divergence{}) {
+		if d := h.Core.stateCheck.diverged; d != (Divergence{}) {
 			t.Errorf("KeepLog = %v: divergence after false reports = %+v, want none", keep, d)
 		}
 
 		// A real difference in the new state is still detected.
-		l.step(2, 2, Heartbeat{StateHash: StateHash{8, 7}, Diverged: true})
-		if d := l.Core.stateCheck.diverged; d.Index != 8 {
+		h.step(2, 2, Heartbeat{StateHash: StateHash{8, 7}, Diverged: true})
+		if d := h.Core.stateCheck.diverged; d.Index != 8 {
 			t.Errorf("KeepLog = %v: divergence after a true report = %+v, want one at index 8", keep, d)
 		}
 	}

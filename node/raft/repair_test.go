@@ -35,21 +35,21 @@ func loseEntries(entries []Entry, lost ...Index) []Entry {
 }
 
 // wantLost checks which entries are still lost, and that the core's invariants hold.
-func (l *harness) wantLost(lost ...Index) {
-	l.t.Helper()
-	if !slices.Equal(l.repair.lost, lost) {
-		l.t.Fatalf("lost entries = %d, want %d", l.repair.lost, lost)
+func (h *harness) wantLost(lost ...Index) {
+	h.t.Helper()
+	if !slices.Equal(h.repair.lost, lost) {
+		h.t.Fatalf("lost entries = %d, want %d", h.repair.lost, lost)
 	}
-	if rule := l.violatedInvariant(); rule != "" {
-		l.t.Fatalf("this invariant does not hold: %s", rule)
+	if rule := h.violatedInvariant(); rule != "" {
+		h.t.Fatalf("this invariant does not hold: %s", rule)
 	}
 }
 
 // wantApplied checks the last index that the core has passed to the applier.
-func (l *harness) wantApplied(upTo Index) {
-	l.t.Helper()
-	if l.applying != upTo {
-		l.t.Fatalf("last index passed to the applier = %d, want %d", l.applying, upTo)
+func (h *harness) wantApplied(upTo Index) {
+	h.t.Helper()
+	if h.applying != upTo {
+		h.t.Fatalf("last index passed to the applier = %d, want %d", h.applying, upTo)
 	}
 }
 
@@ -57,23 +57,23 @@ func (l *harness) wantApplied(upTo Index) {
 // log must not campaign, even after TimeoutNow.
 func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 	for last, want := range map[Position]bool{{3, 1}: false, {4, 1}: true, {5, 1}: true, {2, 2}: true} {
-		l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 4)
-		l.step(2, 2, VoteRequest{Campaign: 1, Last: last})
-		if got := onlySent[VoteReply](l, 2); got.Granted != want {
+		h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 4)
+		h.step(2, 2, VoteRequest{Campaign: 1, Last: last})
+		if got := onlySent[VoteReply](h, 2); got.Granted != want {
 			t.Errorf("candidate whose log ends at %v: vote granted = %v, want %v", last, got.Granted, want)
 		}
 	}
 
-	l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 2)
-	l.tick(5 * l.cfg.ElectionTicks)
-	l.wantRole(RoleFollower, 1)
-	l.makeFollower(2, 2)
-	l.step(2, 2, TimeoutNow{})
-	l.wantRole(RoleFollower, 2)
-	l.step(3, 1, RepairReply{First: 1, Entries: commands(1, 1)})
-	l.wantLost()
-	l.step(2, 2, TimeoutNow{})
-	l.wantRole(RoleCandidate, 3)
+	h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 2)
+	h.tick(5 * h.cfg.ElectionTicks)
+	h.wantRole(RoleFollower, 1)
+	h.makeFollower(2, 2)
+	h.step(2, 2, TimeoutNow{})
+	h.wantRole(RoleFollower, 2)
+	h.step(3, 1, RepairReply{First: 1, Entries: commands(1, 1)})
+	h.wantLost()
+	h.step(2, 2, TimeoutNow{})
+	h.wantRole(RoleCandidate, 3)
 }
 
 // An ack for an uncommitted entry promises that the member has its content, so acks stop before the first lost entry
@@ -96,9 +96,9 @@ func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 2)}, []Index{4}, 4}, // the append replaces it
 		{5, Append{Prev: Position{1, 1}, Entries: commands(1, 1)}, []Index{3}, 5},
 	} {
-		l := newDamagedHarness(t, c.commit, []Term{1, 1, 1, 1}, c.lost...)
-		l.step(2, 2, c.append)
-		if got := onlySent[AppendReply](l, 2); got.Rejected || got.Match != c.want {
+		h := newDamagedHarness(t, c.commit, []Term{1, 1, 1, 1}, c.lost...)
+		h.step(2, 2, c.append)
+		if got := onlySent[AppendReply](h, 2); got.Rejected || got.Match != c.want {
 			t.Errorf("commit %d, lost %d: %+v is answered with %+v, want an ack of %d",
 				c.commit, c.lost, c.append, got, c.want)
 		}
@@ -107,27 +107,27 @@ func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 
 // A repaired entry is applied and acknowledged only after it is durable.
 func TestRepairCountsOnceDurable(t *testing.T) {
-	l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 3)
-	l.slow = true
-	l.step(2, 2, Append{Prev: Position{2, 1}, Commit: 4, Entries: commands(2, 1, 1)})
-	l.wantLost(3)
-	l.wantApplied(2)
-	if acks := sentTo[AppendReply](l, 2); len(acks) > 0 {
+	h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 3)
+	h.holdWrites = true
+	h.step(2, 2, Append{Prev: Position{2, 1}, Commit: 4, Entries: commands(2, 1, 1)})
+	h.wantLost(3)
+	h.wantApplied(2)
+	if acks := sentTo[AppendReply](h, 2); len(acks) > 0 {
 		t.Fatalf("acks before the repair is durable = %+v, want none", acks)
 	}
 
-	batches := slices.DeleteFunc(slices.Clone(l.batches), Batch.Empty)
+	batches := slices.DeleteFunc(slices.Clone(h.batches), Batch.Empty)
 	requireEqual(t, "pending batches", len(batches), 1)
 	requireEqual(t, "repairs in the batch", len(batches[0].Repairs), 1)
 	requireEqual(t, "repaired position", batches[0].Repairs[0].Position(), Position{3, 1})
 	requireEqual(t, "new entries in the batch", len(batches[0].Entries), 0)
 
-	l.flush()
-	l.wantLost()
-	l.wantApplied(4)
-	requireEqual(t, "acknowledged index", onlySent[AppendReply](l, 2).Match, 4)
-	if l.BasicStatus().Repaired != 1 {
-		t.Errorf("%d entries repaired, want 1", l.BasicStatus().Repaired)
+	h.flush()
+	h.wantLost()
+	h.wantApplied(4)
+	requireEqual(t, "acknowledged index", onlySent[AppendReply](h, 2).Match, 4)
+	if h.BasicStatus().Repaired != 1 {
+		t.Errorf("%d entries repaired, want 1", h.BasicStatus().Repaired)
 	}
 }
 
@@ -143,22 +143,22 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	alsoLost.Kind = EntryLost
 
 	for _, e := range []Entry{otherContent, corrupt, otherTerm, alsoLost, commands(3, 1)[0], commands(9, 1)[0]} {
-		l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
-		l.step(3, 7, RepairReply{First: 1, Entries: []Entry{e}})
-		l.wantLost(3)
-		l.wantApplied(2)
-		l.wantRole(RoleFollower, 1) // a repair reply does not change the term
-		if !l.log.at(3).Lost() || !bytes.Equal(l.log.at(4).Payload, []byte("c4")) {
+		h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
+		h.step(3, 7, RepairReply{First: 1, Entries: []Entry{e}})
+		h.wantLost(3)
+		h.wantApplied(2)
+		h.wantRole(RoleFollower, 1) // a repair reply does not change the term
+		if !h.log.at(3).Lost() || !bytes.Equal(h.log.at(4).Payload, []byte("c4")) {
 			t.Errorf("the invalid repair %+v changed the log", e)
 		}
 	}
 
-	l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
-	l.step(3, 7, RepairReply{First: 1, Entries: []Entry{good}})
-	l.wantLost()
-	l.wantApplied(4)
-	if !bytes.Equal(l.applied[1].Payload, []byte("c3")) {
-		t.Errorf("payload applied at index 3 = %q, want \"c3\"", l.applied[1].Payload)
+	h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
+	h.step(3, 7, RepairReply{First: 1, Entries: []Entry{good}})
+	h.wantLost()
+	h.wantApplied(4)
+	if !bytes.Equal(h.applied[1].Payload, []byte("c3")) {
+		t.Errorf("payload applied at index 3 = %q, want \"c3\"", h.applied[1].Payload)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 		sealed(3, 1, EntryMembership, second.AppendTo(nil)),
 	}
 
-	l := harnessOf(t, Config{ID: 1}, Restored{
+	h := harnessOf(t, Config{ID: 1}, Restored{
 		Hard:    HardState{Term: 1, Commit: 3},
 		Entries: loseEntries(entries, 2, 3),
 		Applied: 1,
@@ -183,30 +183,30 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 		bring Entry
 		want  Index
 	}{{entries[2], 3}, {entries[1], 3}} {
-		l.step(2, 1, RepairReply{First: 1, Entries: []Entry{c.bring}})
-		if l.configIndex != c.want || l.log.configUpTo(2).index > 2 {
-			t.Fatalf("after repairing %v: membership index = %d, want %d", c.bring.Position(), l.configIndex, c.want)
+		h.step(2, 1, RepairReply{First: 1, Entries: []Entry{c.bring}})
+		if h.configIndex != c.want || h.log.configUpTo(2).index > 2 {
+			t.Fatalf("after repairing %v: membership index = %d, want %d", c.bring.Position(), h.configIndex, c.want)
 		}
 	}
 
-	l.wantLost()
-	if at := l.log.configUpTo(2); at.index != 2 || len(at.membership.Members) != 4 {
+	h.wantLost()
+	if at := h.log.configUpTo(2); at.index != 2 || len(at.membership.Members) != 4 {
 		t.Errorf("configUpTo(2) = %v from index %d, want four members from index 2", at.membership, at.index)
 	}
 }
 
 // A lost entry that the leader overwrites is no longer lost, and a pending repair for it is dropped.
 func TestTruncatedIsNotLost(t *testing.T) {
-	l := newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3, 5)
-	l.slow = true
-	l.step(3, 1, RepairReply{First: 1, Entries: commands(2, 1)})
-	l.step(2, 2, Append{Prev: Position{4, 1}, Entries: commands(4, 2)})
-	l.wantLost(3)
-	l.flush()
-	l.wantLost()
+	h := newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3, 5)
+	h.holdWrites = true
+	h.step(3, 1, RepairReply{First: 1, Entries: commands(2, 1)})
+	h.step(2, 2, Append{Prev: Position{4, 1}, Entries: commands(4, 2)})
+	h.wantLost(3)
+	h.flush()
+	h.wantLost()
 
-	l = newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3)
-	c := l.Core
+	h = newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3)
+	c := h.Core
 	for _, m := range []Message{
 		{
 			From:            3,
@@ -230,40 +230,40 @@ func TestTruncatedIsNotLost(t *testing.T) {
 	if b := c.Take().Persist; len(b.Repairs) > 0 || len(b.Entries) != 1 {
 		t.Errorf("batch = %+v, want one new entry and no repair of the entry that it replaces", b)
 	}
-	l.wantLost()
+	h.wantLost()
 }
 
 // A member in any role answers a repair request with its intact entries in the range, from memory or from disk.
 func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
-	l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
-	l.step(2, 9, RepairRequest{From: 2, To: 9})
-	got := onlySent[RepairReply](l, 2)
+	h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
+	h.step(2, 9, RepairRequest{From: 2, To: 9})
+	got := onlySent[RepairReply](h, 2)
 	requireSlice(t, "entries in the reply from memory", indexesOf(got.Entries), 2, 4)
 	requireEqual(t, "First in the reply from memory", got.First, 1)
-	l.wantRole(RoleFollower, 1)
+	h.wantRole(RoleFollower, 1)
 
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-	l = harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{
+	h = harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{
 		LogStart: start,
 		Hard:     HardState{Term: 1, Commit: 14},
 		Entries:  commands(10, 1, 1, 1, 1),
 		Applied:  10,
 	})
-	l.takeSent()
-	l.step(2, 1, RepairRequest{From: 9, To: 12})
-	if len(l.fetches) != 1 || l.fetches[0].From != 11 || !l.fetches[0].Repair || l.fetches[0].To != 2 {
-		t.Fatalf("fetches %+v, want from 11 on for member 2", l.fetches)
+	h.takeSent()
+	h.step(2, 1, RepairRequest{From: 9, To: 12})
+	if len(h.fetches) != 1 || h.fetches[0].From != 11 || !h.fetches[0].Repair || h.fetches[0].To != 2 {
+		t.Fatalf("fetches %+v, want from 11 on for member 2", h.fetches)
 	}
-	l.step(2, 1, RepairRequest{From: 12, To: 12}) // a second request does not start a second disk read
-	l.input(func(core *Core) {
+	h.step(2, 1, RepairRequest{From: 12, To: 12}) // a second request does not start a second disk read
+	h.input(func(core *Core) {
 		core.Fetched(Fetch{To: 2, Repair: true}, Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)})
 	})
-	got = onlySent[RepairReply](l, 2)
+	got = onlySent[RepairReply](h, 2)
 	requireSlice(t, "entries in the reply from disk", indexesOf(got.Entries), 11, 12)
 	requireEqual(t, "First in the reply from disk", got.First, 11)
-	requireEqual(t, "disk reads", len(l.fetches), 1)
+	requireEqual(t, "disk reads", len(h.fetches), 1)
 	for _, bad := range []RepairRequest{{From: 0, To: 1}, {From: 2, To: 1}} {
-		if err := l.Step(Message{
+		if err := h.Step(Message{
 			From:            2,
 			To:              1,
 			FromIncarnation: 1,
@@ -273,12 +273,12 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 			t.Errorf("request %+v: got %v, want ErrMalformed", bad, err)
 		}
 	}
-	if err := l.Step(Message{
+	if err := h.Step(Message{
 		From:            2,
 		To:              1,
 		FromIncarnation: 1,
 		Term:            1,
-		Body:            Append{Prev: l.log.last, Entries: []Entry{{Index: 15, Term: 1}}},
+		Body:            Append{Prev: h.log.last, Entries: []Entry{{Index: 15, Term: 1}}},
 	}); !errors.Is(err, ErrMalformed) {
 		t.Errorf("append with a lost entry: error = %v, want ErrMalformed", err)
 	}
@@ -287,38 +287,38 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 // A restarted peer may have lost entries that it acknowledged before the restart. The leader therefore resets the
 // peer's match index, and commits nothing with its help until it acknowledges again. The commit index does not change.
 func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.slow = true
-	l.propose("not yet durable here")
-	l.ack(2)
-	if l.commit != 2 {
-		t.Fatalf("commit %d, want 2: one of three holds 3@2 durably", l.commit)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.holdWrites = true
+	h.propose("not yet durable here")
+	h.ack(2)
+	if h.commit != 2 {
+		t.Fatalf("commit %d, want 2: one of three holds 3@2 durably", h.commit)
 	}
 
-	l.input(func(core *Core) { core.RecordIncarnation(2, 7) })
-	l.flush()
-	requireEqual(t, "commit index after the peer's restart", l.commit, 2)
-	requireEqual(t, "match index after the peer's restart", l.peer(2).match, 0)
+	h.input(func(core *Core) { core.RecordIncarnation(2, 7) })
+	h.flush()
+	requireEqual(t, "commit index after the peer's restart", h.commit, 2)
+	requireEqual(t, "match index after the peer's restart", h.peer(2).match, 0)
 
-	if err := l.Step(Message{
+	if err := h.Step(Message{
 		From:            2,
 		To:              1,
 		FromIncarnation: 7,
-		Term:            l.hard.Term,
+		Term:            h.hard.Term,
 		Body:            AppendReply{Match: 2},
 	}); err != nil {
 		t.Fatal(err)
 	}
 
-	l.run()
-	requireEqual(t, "commit index after the restarted peer acknowledged 2", l.commit, 2)
-	requireEqual(t, "match index after the restarted peer acknowledged 2", l.peer(2).match, 2)
+	h.run()
+	requireEqual(t, "commit index after the restarted peer acknowledged 2", h.commit, 2)
+	requireEqual(t, "match index after the restarted peer acknowledged 2", h.peer(2).match, 2)
 
-	l.ack(3)
-	if l.commit != 3 {
-		t.Fatalf("commit %d, want 3 with the third member's ack", l.commit)
+	h.ack(3)
+	if h.commit != 3 {
+		t.Fatalf("commit %d, want 3 with the third member's ack", h.commit)
 	}
 }
 
@@ -337,13 +337,13 @@ func newCompactedHarness(t *testing.T, applied Index, lost ...Index) *harness {
 
 // A member that has lost its store still votes, follows and acknowledges, but does not apply entries, campaign or send
 // snapshots. It requests a snapshot at or after its log's start, and then continues with its own log.
-func TestRebuilding(t *testing.T) {
-	l := newCompactedHarness(t, 0)
-	l.tick(5 * l.cfg.ElectionTicks)
-	l.wantRole(RoleFollower, 1)
+func TestRebuildingStoreFromSnapshot(t *testing.T) {
+	h := newCompactedHarness(t, 0)
+	h.tick(5 * h.cfg.ElectionTicks)
+	h.wantRole(RoleFollower, 1)
 	asked := map[MemberID]int{}
 
-	for _, m := range l.takeSent() {
+	for _, m := range h.takeSent() {
 		if r, ok := m.Body.(SnapshotRequest); ok {
 			asked[m.To]++
 			if r.Min != 10 || r.Committed != (Position{10, 1}) {
@@ -356,133 +356,133 @@ func TestRebuilding(t *testing.T) {
 		t.Errorf("snapshot requests by peer = %v, want at least one for each peer and at most 4 in total", asked)
 	}
 
-	l.step(2, 2, Append{Prev: Position{14, 1}, Commit: 14, Entries: commands(14, 2)})
-	checkEqual(t, "acknowledged index", onlySent[AppendReply](l, 2).Match, 15)
+	h.step(2, 2, Append{Prev: Position{14, 1}, Commit: 14, Entries: commands(14, 2)})
+	checkEqual(t, "acknowledged index", onlySent[AppendReply](h, 2).Match, 15)
 
-	l.step(3, 2, SnapshotRequest{Min: 1})
-	requireSlice(t, "entries applied without a store", indexesOf(l.applied))
-	requireSlice(t, "snapshots sent without a store", l.streams)
-	requireEqual(t, "Rebuilding", l.BasicStatus().Rebuilding, true)
+	h.step(3, 2, SnapshotRequest{Min: 1})
+	requireSlice(t, "entries applied without a store", indexesOf(h.applied))
+	requireSlice(t, "snapshots sent without a store", h.streams)
+	requireEqual(t, "Rebuilding", h.BasicStatus().Rebuilding, true)
 
 	// A snapshot from before the log's start is useless, because it would leave a gap.
 	early := LogStart{Position: Position{9, 1}, Config: 1, Membership: voters(3)}
-	l.input(func(core *Core) { core.SnapshotReceived(3, early) })
-	requireEqual(t, "Rebuilding after a snapshot that is too old", l.BasicStatus().Rebuilding, true)
-	requireEqual(t, "log start after a snapshot that is too old", l.log.start.Position.Index, 10)
+	h.input(func(core *Core) { core.SnapshotReceived(3, early) })
+	requireEqual(t, "Rebuilding after a snapshot that is too old", h.BasicStatus().Rebuilding, true)
+	requireEqual(t, "log start after a snapshot that is too old", h.log.start.Position.Index, 10)
 
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
-	l.input(func(core *Core) { core.SnapshotReceived(3, at) })
-	l.wantApplied(14)
-	l.input(func(core *Core) { core.Applied(14, nil, false) })
-	status := l.BasicStatus()
+	h.input(func(core *Core) { core.SnapshotReceived(3, at) })
+	h.wantApplied(14)
+	h.input(func(core *Core) { core.Applied(14, nil, false) })
+	status := h.BasicStatus()
 	requireEqual(t, "Rebuilding after the snapshot", status.Rebuilding, false)
 	requireEqual(t, "first index after the snapshot", status.First, 13)
 	requireEqual(t, "last index after the snapshot", status.Last, 15)
-	requireSlice(t, "entries applied after the snapshot", indexesOf(l.applied), 13, 14)
+	requireSlice(t, "entries applied after the snapshot", indexesOf(h.applied), 13, 14)
 
-	l.step(3, 2, SnapshotRequest{Min: 12})
-	requireSlice(t, "snapshot receivers after the rebuild", l.streams, 3)
+	h.step(3, 2, SnapshotRequest{Min: 12})
+	requireSlice(t, "snapshot receivers after the rebuild", h.streams, 3)
 }
 
 // A snapshot replaces lost entries up to its position. The log is kept, with the entries after the snapshot.
 func TestSnapshotReplacesLostEntries(t *testing.T) {
-	l := newCompactedHarness(t, 10, 12, 14)
-	l.wantApplied(11)
-	l.input(func(core *Core) {
+	h := newCompactedHarness(t, 10, 12, 14)
+	h.wantApplied(11)
+	h.input(func(core *Core) {
 		core.SnapshotReceived(3, LogStart{Position: Position{11, 1}, Config: 1, Membership: voters(3)})
 	})
-	l.wantLost(12, 14) // that snapshot ended before the first lost entry
-	l.input(func(core *Core) {
+	h.wantLost(12, 14) // that snapshot ended before the first lost entry
+	h.input(func(core *Core) {
 		core.SnapshotReceived(3, LogStart{Position: Position{13, 1}, Config: 1, Membership: voters(3)})
 	})
-	l.wantLost(14)
-	l.wantApplied(13)
-	requireEqual(t, "last position", l.log.last, Position{14, 1})
-	requireEqual(t, "log start", l.log.start.Position.Index, 13)
-	requireEqual(t, "commit index", l.commit, 13)
+	h.wantLost(14)
+	h.wantApplied(13)
+	requireEqual(t, "last position", h.log.last, Position{14, 1})
+	requireEqual(t, "log start", h.log.start.Position.Index, 13)
+	requireEqual(t, "commit index", h.commit, 13)
 
-	checkEqual(t, "pending log restart", l.writer.restart, nil)
-	checkEqual(t, "entries on disk", len(l.disk.disk.Entries), 4)
+	checkEqual(t, "pending log restart", h.writer.restart, nil)
+	checkEqual(t, "entries on disk", len(h.disk.disk.Entries), 4)
 }
 
 // A snapshot contains only committed state, so its receiver does not treat the sender as the leader. A leader ignores
 // snapshots.
 func TestSnapshotHasNoAuthority(t *testing.T) {
-	l := newCompactedHarness(t, 10)
-	l.input(func(core *Core) {
+	h := newCompactedHarness(t, 10)
+	h.input(func(core *Core) {
 		core.SnapshotReceived(3, LogStart{Position: Position{30, 4}, Config: 1, Membership: voters(3)})
 	})
-	l.wantRole(RoleFollower, 4)
-	checkEqual(t, "leader after the snapshot", l.leader, 0)
-	checkEqual(t, "last index after the snapshot", l.log.last.Index, 30)
-	checkEqual(t, "acks to the snapshot's sender", len(sentTo[AppendReply](l, 3)), 0)
+	h.wantRole(RoleFollower, 4)
+	checkEqual(t, "leader after the snapshot", h.leader, 0)
+	checkEqual(t, "last index after the snapshot", h.log.last.Index, 30)
+	checkEqual(t, "acks to the snapshot's sender", len(sentTo[AppendReply](h, 3)), 0)
 
-	l = newCompactedHarness(t, 10)
-	l.lead()
-	l.input(func(core *Core) {
+	h = newCompactedHarness(t, 10)
+	h.winElection()
+	h.input(func(core *Core) {
 		core.SnapshotReceived(3, LogStart{Position: Position{30, 4}, Config: 1, Membership: voters(3)})
 	})
-	l.wantRole(RoleLeader, 2)
-	checkEqual(t, "leader's last index after the snapshot", l.log.last.Index, 15)
+	h.wantRole(RoleLeader, 2)
+	checkEqual(t, "leader's last index after the snapshot", h.log.last.Index, 15)
 }
 
 // A snapshot request includes a committed position. A member whose log holds that position applies entries up to it,
 // and can then send the snapshot. A leader ignores the position, because it commits only by counting acks.
 func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
-	l := newCompactedHarness(t, 10)
-	l.wantApplied(11)
-	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 2}})
-	l.wantApplied(11)
-	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
-	l.wantApplied(13)
-	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
-	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}}) // one stream at a time
-	if !slices.Equal(l.streams, []MemberID{2}) {
-		t.Fatalf("streams to %v, want 2 once", l.streams)
+	h := newCompactedHarness(t, 10)
+	h.wantApplied(11)
+	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 2}})
+	h.wantApplied(11)
+	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
+	h.wantApplied(13)
+	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
+	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}}) // one stream at a time
+	if !slices.Equal(h.streams, []MemberID{2}) {
+		t.Fatalf("streams to %v, want 2 once", h.streams)
 	}
 
-	l.input(func(core *Core) { core.SnapshotSent(2, Position{}, false) })
-	l.step(2, 1, SnapshotRequest{Min: 14})
-	requireEqual(t, "snapshots after a request for an unapplied index", len(l.streams), 1)
+	h.input(func(core *Core) { core.SnapshotSent(2, Position{}, false) })
+	h.step(2, 1, SnapshotRequest{Min: 14})
+	requireEqual(t, "snapshots after a request for an unapplied index", len(h.streams), 1)
 
-	l = newCompactedHarness(t, 10)
-	l.lead()
-	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
-	checkEqual(t, "leader's commit index after a snapshot request", l.commit, 11)
+	h = newCompactedHarness(t, 10)
+	h.winElection()
+	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
+	checkEqual(t, "leader's commit index after a snapshot request", h.commit, 11)
 }
 
 // A voter that did not take over after TimeoutNow is the last choice for the next transfer.
 func TestTransferAvoidsFailedTarget(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.takeSent()
-	l.input(func(core *Core) { core.Transfer(1, 0) })
-	first := l.transferTarget
-	l.tick(l.cfg.ElectionTicks - 1)
-	l.ack(2, 3)
-	l.tick(1)
-	l.takeSent()
-	l.input(func(core *Core) { core.Transfer(2, 0) })
-	if l.transferTarget == first || l.transferTarget == 0 {
-		t.Errorf("second transfer target = %v, want a voter other than the failed target %v", l.transferTarget, first)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.takeSent()
+	h.input(func(core *Core) { core.Transfer(1, 0) })
+	first := h.transferTarget
+	h.tick(h.cfg.ElectionTicks - 1)
+	h.ack(2, 3)
+	h.tick(1)
+	h.takeSent()
+	h.input(func(core *Core) { core.Transfer(2, 0) })
+	if h.transferTarget == first || h.transferTarget == 0 {
+		t.Errorf("second transfer target = %v, want a voter other than the failed target %v", h.transferTarget, first)
 	}
 }
 
 // A voter whose state differs from the majority's may not serve clients, so another voter is preferred.
 func TestTransferAvoidsDivergedTarget(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.peer(2).divergence = Divergence{Index: 1}
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.peer(2).divergence = Divergence{Index: 1}
 
-	l.input(func(core *Core) { core.Transfer(1, 0) })
-	onlySent[TimeoutNow](l, 3)
+	h.input(func(core *Core) { core.Transfer(1, 0) })
+	onlySent[TimeoutNow](h, 3)
 }
 
 // Entries that are read from the log are applied up to the commit index, and no further.
 func TestRereadEndsAtTheCommitIndex(t *testing.T) {
-	l := harnessOf(t, Config{ID: 1}, Restored{
+	h := harnessOf(t, Config{ID: 1}, Restored{
 		LogStart: LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)},
 		Hard:     HardState{Term: 1, Commit: 12},
 		Entries:  commands(10, 1, 1, 1),
@@ -491,8 +491,8 @@ func TestRereadEndsAtTheCommitIndex(t *testing.T) {
 	})
 
 	read := Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)}
-	l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, read) })
-	requireSlice(t, "applied entries", indexesOf(l.applied), 11, 12)
+	h.input(func(core *Core) { core.Fetched(Fetch{To: 1}, read) })
+	requireSlice(t, "applied entries", indexesOf(h.applied), 11, 12)
 }
 
 // TestStartReadsChunks checks that committed entries need not be in memory at startup. The member reads them from disk
@@ -548,47 +548,47 @@ func TestStartReadsChunks(t *testing.T) {
 // them, they are read from the member's own log, in order, each once.
 func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-	l := harnessOf(t, Config{ID: 1, TailBytes: 8}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}})
+	h := harnessOf(t, Config{ID: 1, TailBytes: 8}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}})
 	for i := Index(10); i < 40; i++ {
-		l.step(2, 1, Append{Prev: Position{i, 1}, Commit: i, Entries: commands(i, 1)})
+		h.step(2, 1, Append{Prev: Position{i, 1}, Commit: i, Entries: commands(i, 1)})
 	}
 
-	if len(l.log.entries) > 8 {
-		t.Fatalf("entries in memory = %d, want at most 8", len(l.log.entries))
+	if len(h.log.entries) > 8 {
+		t.Fatalf("entries in memory = %d, want at most 8", len(h.log.entries))
 	}
 
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
-	l.input(func(core *Core) { core.SnapshotReceived(3, at) })
-	l.input(func(core *Core) { core.Applied(12, nil, false) })
-	for l.applying < 39 {
-		if n := len(l.fetches); n != 1 || l.fetches[0].To != 1 || l.fetches[0].From != l.applying+1 {
-			t.Fatalf("fetches = %+v, want one for this member from index %d", l.fetches, l.applying+1)
+	h.input(func(core *Core) { core.SnapshotReceived(3, at) })
+	h.input(func(core *Core) { core.Applied(12, nil, false) })
+	for h.applying < 39 {
+		if n := len(h.fetches); n != 1 || h.fetches[0].To != 1 || h.fetches[0].From != h.applying+1 {
+			t.Fatalf("fetches = %+v, want one for this member from index %d", h.fetches, h.applying+1)
 		}
 
-		l.fetches = nil
-		from := l.applying
+		h.fetches = nil
+		from := h.applying
 		if from == 20 {
 			// Simulate a failed disk read, which is retried only after a delay.
-			l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, Span{}) })
-			if len(l.fetches) > 0 {
+			h.input(func(core *Core) { core.Fetched(Fetch{To: 1}, Span{}) })
+			if len(h.fetches) > 0 {
 				t.Fatal("the failed disk read was retried immediately, want a delay")
 			}
-			l.tick(l.cfg.ElectionTicks)
-			l.fetches = nil
+			h.tick(h.cfg.ElectionTicks)
+			h.fetches = nil
 		}
 
-		l.input(func(core *Core) {
+		h.input(func(core *Core) {
 			core.Fetched(Fetch{To: 1}, Span{Prev: Position{from, 1}, Entries: commands(from, 1, 1, 1, 1)})
 		})
 	}
 
-	for i, e := range l.applied {
+	for i, e := range h.applied {
 		if e.Index != Index(13+i) {
 			t.Fatalf("applied entry %d has index %d, want %d", i, e.Index, 13+i)
 		}
 	}
 
-	if len(l.applied) != 27 {
-		t.Errorf("%d entries applied, want 27", len(l.applied))
+	if len(h.applied) != 27 {
+		t.Errorf("%d entries applied, want 27", len(h.applied))
 	}
 }

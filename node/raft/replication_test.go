@@ -13,20 +13,20 @@ import (
 
 // TestTakeFillsInflightWindow checks that one Take sends as many appends as MaxInflightMessages allows.
 func TestTakeFillsInflightWindow(t *testing.T) {
-	l := harnessOf(t, Config{ID: 1, MaxAppendBytes: 1, MaxInflightMessages: 3}, Restored{
+	h := harnessOf(t, Config{ID: 1, MaxAppendBytes: 1, MaxInflightMessages: 3}, Restored{
 		Hard:    HardState{Term: 1, Commit: 1},
 		Entries: []Entry{sealed(1, 1, EntryMembership, voters(2).AppendTo(nil))},
 	})
-	l.lead()
-	l.ack(2)
+	h.winElection()
+	h.ack(2)
 	var ps []Proposal
 	for i := range 5 {
 		ps = append(ps, Proposal{Ref: uint64(i), Payload: []byte("x")})
 	}
 
-	l.Propose(ps)
+	h.Propose(ps)
 	sent := 0
-	for _, m := range l.Take().Messages {
+	for _, m := range h.Take().Messages {
 		if _, ok := m.Body.(Append); ok {
 			sent++
 		}
@@ -40,49 +40,49 @@ func TestTakeFillsInflightWindow(t *testing.T) {
 // TestProposalsAtTheBounds checks that a payload of MaxPayload is accepted and a larger one is rejected. A payload
 // above MaxUncommittedBytes is accepted if nothing else is uncommitted.
 func TestProposalsAtTheBounds(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
 	for _, c := range []struct {
 		size int
 		want Refusal
 	}{{MaxPayload + 1, RefusedInvalid}, {MaxPayload, NotRefused}} {
-		l.refused = nil
-		l.input(func(core *Core) { core.Propose([]Proposal{{Ref: 5, Payload: make([]byte, c.size)}}) })
-		if refused := len(l.refused) == 1 && l.refused[0].Reason == c.want; refused != (c.want != NotRefused) {
-			t.Errorf("a payload of %d bytes: refused %v, want %s", c.size, l.refused, refusals[c.want])
+		h.refused = nil
+		h.input(func(core *Core) { core.Propose([]Proposal{{Ref: 5, Payload: make([]byte, c.size)}}) })
+		if refused := len(h.refused) == 1 && h.refused[0].Reason == c.want; refused != (c.want != NotRefused) {
+			t.Errorf("a payload of %d bytes: refused %v, want %s", c.size, h.refused, refusals[c.want])
 		}
 	}
 
-	l = newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.cfg.MaxUncommittedBytes = 10
-	l.propose("01234567890") // over the limit, but the only uncommitted entry
-	l.wantRefused()
+	h = newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.cfg.MaxUncommittedBytes = 10
+	h.propose("01234567890") // over the limit, but the only uncommitted entry
+	h.wantRefused()
 
-	l.propose("a")
-	l.wantRefused(RefusedBusy)
+	h.propose("a")
+	h.wantRefused(RefusedBusy)
 
-	l.ack(2)
-	l.propose("0123456789") // exactly the limit
-	l.propose("b")
-	l.wantRefused(RefusedBusy, RefusedBusy)
+	h.ack(2)
+	h.propose("0123456789") // exactly the limit
+	h.propose("b")
+	h.wantRefused(RefusedBusy, RefusedBusy)
 }
 
 // leaderWithTrimmedLog returns a leader that has started to read entries 2 to 5 from disk, because member 3 lacks them
 // and they are no longer in memory.
 func leaderWithTrimmedLog(t *testing.T) *harness {
-	l := newHarness(t, 1, voters(3), 1, 1, 1, 1)
-	l.cfg.TailBytes = 1
-	l.lead()
-	l.ack(2)
-	l.input(func(core *Core) { core.Applied(6, nil, false) })
-	l.step(3, 2, AppendReply{Match: 5, Rejected: true, Hint: Position{1, 1}})
-	if len(l.fetches) != 1 || l.fetches[0].To != 3 || l.fetches[0].From != 2 {
-		t.Fatalf("fetches %v, want one from 2 on", l.fetches)
+	h := newHarness(t, 1, voters(3), 1, 1, 1, 1)
+	h.cfg.TailBytes = 1
+	h.winElection()
+	h.ack(2)
+	h.input(func(core *Core) { core.Applied(6, nil, false) })
+	h.step(3, 2, AppendReply{Match: 5, Rejected: true, Hint: Position{1, 1}})
+	if len(h.fetches) != 1 || h.fetches[0].To != 3 || h.fetches[0].From != 2 {
+		t.Fatalf("fetches %v, want one from 2 on", h.fetches)
 	}
-	l.takeSent()
-	return l
+	h.takeSent()
+	return h
 }
 
 // TestFetchedEntriesAreSent checks that entries read from disk are sent once, and only if the peer still needs them.
@@ -104,23 +104,23 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 		"for an unknown member":      {Span{}, 0},
 		"while an answer is awaited": {Span{Prev: Position{1, 1}, Entries: entries}, 0},
 	} {
-		l := leaderWithTrimmedLog(t)
+		h := leaderWithTrimmedLog(t)
 		f := Fetch{To: 3}
 		switch name {
 		case "for an unknown member":
 			f.To = 9
 		case "while an answer is awaited":
-			l.peer(3).probeSent = true
+			h.peer(3).probeSent = true
 		}
 
-		l.input(func(core *Core) { core.Fetched(f, c.span) })
-		if n := len(sentTo[Append](l, 3)); n != c.sent {
+		h.input(func(core *Core) { core.Fetched(f, c.span) })
+		if n := len(sentTo[Append](h, 3)); n != c.sent {
 			t.Errorf("%s: sent %d appends, want %d", name, n, c.sent)
 		}
 
-		l.takeSent()
-		l.input(func(core *Core) { core.Fetched(f, c.span) }) // deliver the same result again
-		if n := len(sentTo[Append](l, 3)); n != 0 {
+		h.takeSent()
+		h.input(func(core *Core) { core.Fetched(f, c.span) }) // deliver the same result again
+		if n := len(sentTo[Append](h, 3)); n != 0 {
 			t.Errorf("%s: sent %d appends for a duplicate result, want 0", name, n)
 		}
 	}
@@ -129,31 +129,31 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 // TestFullFollowerAcknowledgesWhatItHas checks that a follower with a full disk ignores new commands, but still
 // acknowledges a repeated append, because the first ack may have been lost.
 func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1)
-	l.ReportSpace(Space{Out: true})
+	h := newHarness(t, 1, voters(3), 1)
+	h.ReportSpace(Space{Out: true})
 
-	l.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
-	l.step(2, 1, Append{Prev: Position{2, 1}, Entries: commands(2, 1)})
-	if got := onlySent[AppendReply](l, 2); got.Match != 2 {
+	h.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
+	h.step(2, 1, Append{Prev: Position{2, 1}, Entries: commands(2, 1)})
+	if got := onlySent[AppendReply](h, 2); got.Match != 2 {
 		t.Errorf("acknowledges up to %d, want 2", got.Match)
 	}
 }
 
-// TestFetchThatFindsNothing checks that a peer gets a snapshot if the entries that it needs were compacted.
-func TestFetchThatFindsNothing(t *testing.T) {
-	l := leaderWithTrimmedLog(t)
-	l.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
-	requireSlice(t, "snapshot receivers", l.streams, 3)
-	requireEqual(t, "replication mode", l.peer(3).mode, ModeSnapshot)
+// TestEmptyFetchStartsSnapshot checks that a peer gets a snapshot if the entries that it needs were compacted.
+func TestEmptyFetchStartsSnapshot(t *testing.T) {
+	h := leaderWithTrimmedLog(t)
+	h.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
+	requireSlice(t, "snapshot receivers", h.streams, 3)
+	requireEqual(t, "replication mode", h.peer(3).mode, ModeSnapshot)
 }
 
 // TestFetchIsAskedOnce checks that no second disk read starts while entries are being read for a peer.
 func TestFetchIsAskedOnce(t *testing.T) {
-	l := leaderWithTrimmedLog(t)
-	l.step(3, 2, HeartbeatReply{})
-	l.tick(3)
-	if len(l.fetches) != 1 {
-		t.Fatalf("%d fetches, want one", len(l.fetches))
+	h := leaderWithTrimmedLog(t)
+	h.step(3, 2, HeartbeatReply{})
+	h.tick(3)
+	if len(h.fetches) != 1 {
+		t.Fatalf("%d fetches, want one", len(h.fetches))
 	}
 }
 
@@ -167,23 +167,23 @@ func TestMembershipIsReadToItsEnd(t *testing.T) {
 // TestTransferOutlivesTheEndOfAJointMembership checks that a leadership transfer continues when a joint membership
 // ends, provided that the target is in the final membership.
 func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
-	l := newHarness(t, 1, voters(4))
-	l.lead()
-	l.ack(2, 3, 4)
-	l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{4}}) })
-	l.input(func(core *Core) { core.Transfer(6, 2) })
-	l.ack(3, 4) // commits the joint membership and appends the final one
-	requireEqual(t, "membership is joint", l.Membership().Joint(), false)
-	requireEqual(t, "transfer target", l.transferTarget, 2)
+	h := newHarness(t, 1, voters(4))
+	h.winElection()
+	h.ack(2, 3, 4)
+	h.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{4}}) })
+	h.input(func(core *Core) { core.Transfer(6, 2) })
+	h.ack(3, 4) // commits the joint membership and appends the final one
+	requireEqual(t, "membership is joint", h.Membership().Joint(), false)
+	requireEqual(t, "transfer target", h.transferTarget, 2)
 
-	l.takeSent()
-	l.ack(2)
-	onlySent[TimeoutNow](l, 2)
+	h.takeSent()
+	h.ack(2)
+	onlySent[TimeoutNow](h, 2)
 }
 
-// TestPlansOfMembership checks the membership that each change produces, or the reason for rejecting the change. The
+// TestPlanMembershipChange checks the membership that each change produces, or the reason for rejecting the change. The
 // cluster has voters 1 to 3, learner 4, which has caught up, and learner 5, which has not.
-func TestPlansOfMembership(t *testing.T) {
+func TestPlanMembershipChange(t *testing.T) {
 	newMember := Member{
 		ID:          7,
 		Name:        "m7",
@@ -283,11 +283,11 @@ func TestPlansOfMembership(t *testing.T) {
 		"promote both learners":     {change: Change{Promote: []MemberID{4, 5}}, reason: RefusedLagging},
 		"remove both learners":      {change: Change{Remove: []MemberID{5, 4}}, want: voters(3)},
 	} {
-		l := newHarness(t,
+		h := newHarness(t,
 			1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
-		l.lead()
-		l.ack(2, 3, 4) // 5 has not answered
-		got, reason := l.planChange(c.change)
+		h.winElection()
+		h.ack(2, 3, 4) // 5 has not answered
+		got, reason := h.planChange(c.change)
 		if reason != c.reason || got.String() != c.want.String() {
 			t.Errorf("%s: planChange = %v, %q; want %v, %q", name, got, refusals[reason], c.want, refusals[c.reason])
 		}
@@ -300,7 +300,7 @@ func TestPlansOfMembership(t *testing.T) {
 			if ok && (x.PeerAddress != move.PeerAddress || !slices.Equal(x.ClientURLs, move.ClientURLs)) {
 				t.Errorf("%s: updated member = %+v, want the addresses of %+v", name, x, move)
 			}
-			if x, _ := l.log.config().membership.Find(move.ID); x.PeerAddress != "" || x.ClientURLs != nil {
+			if x, _ := h.log.config().membership.Find(move.ID); x.PeerAddress != "" || x.ClientURLs != nil {
 				t.Errorf("%s: planChange modified the current membership: member = %+v, want no addresses", name, x)
 			}
 		}
@@ -311,29 +311,29 @@ func TestPlansOfMembership(t *testing.T) {
 // only one that can be removed without a replacement.
 func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 	report := func(r HeartbeatReply) func(*harness) {
-		return func(l *harness) {
-			l.step(3, l.hard.Term, r)
-			l.propose("missed")
-			l.ack(2, 4)
+		return func(h *harness) {
+			h.step(3, h.hard.Term, r)
+			h.propose("missed")
+			h.ack(2, 4)
 		}
 	}
 
 	for name, fail := range map[string]func(*harness){
-		"unreachable": func(l *harness) { l.Unreachable(3) },
-		"exited":      func(l *harness) { l.PeerStopped(3) },
+		"unreachable": func(h *harness) { h.Unreachable(3) },
+		"exited":      func(h *harness) { h.PeerStopped(3) },
 		"disk hangs":  report(HeartbeatReply{Delay: 100}),
 		"disk full":   report(HeartbeatReply{Space: Space{Low: true, Out: true}}),
-		"silent": func(l *harness) {
-			for range 2 * l.cfg.ElectionTicks {
-				l.tick(1)
-				l.ack(2, 4)
+		"silent": func(h *harness) {
+			for range 2 * h.cfg.ElectionTicks {
+				h.tick(1)
+				h.ack(2, 4)
 			}
 		},
 	} {
-		l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
-		l.lead()
-		l.ack(2, 3, 4)
-		fail(l)
+		h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
+		h.winElection()
+		h.ack(2, 3, 4)
+		fail(h)
 
 		for _, c := range []struct {
 			change Change
@@ -346,7 +346,7 @@ func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 			{Change{Remove: []MemberID{2}, Promote: []MemberID{4}}, NotRefused},
 			{Change{AddLearners: []Member{{ID: 5}}}, NotRefused},
 		} {
-			if _, got := l.planChange(c.change); got != c.want {
+			if _, got := h.planChange(c.change); got != c.want {
 				t.Errorf("%s: planChange(%+v) = %q, want %q", name, c.change, refusals[got], refusals[c.want])
 			}
 		}
@@ -356,29 +356,29 @@ func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 // TestTransferEndsWhenItsTargetExits checks that a new transfer can start as soon as the target's process exits,
 // without waiting for the election timeout.
 func TestTransferEndsWhenItsTargetExits(t *testing.T) {
-	l := newHarness(t, 1, voters(5))
-	l.lead()
-	l.ack(2, 3, 4, 5)
-	l.Unreachable(2)
+	h := newHarness(t, 1, voters(5))
+	h.winElection()
+	h.ack(2, 3, 4, 5)
+	h.Unreachable(2)
 
-	l.Transfer(1, 0)
-	l.PeerStopped(5)
-	if l.transferTarget != 3 {
-		t.Fatalf("the first target is %v, want 3", l.transferTarget)
+	h.Transfer(1, 0)
+	h.PeerStopped(5)
+	if h.transferTarget != 3 {
+		t.Fatalf("the first target is %v, want 3", h.transferTarget)
 	}
 
-	l.PeerStopped(3)
-	l.Transfer(2, 0)
-	if l.transferTarget != 4 {
-		t.Errorf("the second target is %v, want 4", l.transferTarget)
+	h.PeerStopped(3)
+	h.Transfer(2, 0)
+	if h.transferTarget != 4 {
+		t.Errorf("the second target is %v, want 4", h.transferTarget)
 	}
 }
 
 // TestCaughtUpAtTheBound checks that a learner in stream mode may be promoted if it lacks CaughtUpLag entries, but not
 // if it lacks more.
 func TestCaughtUpAtTheBound(t *testing.T) {
-	l := newHarness(t, 1, voters(3), slices.Repeat([]Term{1}, 19)...)
-	l.commit, l.cfg.CaughtUpLag = 20, 5
+	h := newHarness(t, 1, voters(3), slices.Repeat([]Term{1}, 19)...)
+	h.commit, h.cfg.CaughtUpLag = 20, 5
 	for _, c := range []struct {
 		mode  Mode
 		match Index
@@ -391,7 +391,7 @@ func TestCaughtUpAtTheBound(t *testing.T) {
 		{ModeProbe, 20, false},
 		{ModeSnapshot, 20, false},
 	} {
-		if got := l.caughtUp(&progress{active: true, mode: c.mode, match: c.match}); got != c.want {
+		if got := h.caughtUp(&progress{active: true, mode: c.mode, match: c.match}); got != c.want {
 			t.Errorf("mode %v, match %d, commit 20: caughtUp = %v, want %v", c.mode, c.match, got, c.want)
 		}
 	}
@@ -444,13 +444,13 @@ func TestEncodingRoundTrip(t *testing.T) {
 
 // TestBatchesHaveNoSpareCapacity checks that appending to a batch's entries cannot overwrite later entries in the log.
 func TestBatchesHaveNoSpareCapacity(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.slow = true
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.holdWrites = true
 	for range 5 {
-		l.propose("a")
+		h.propose("a")
 	}
-	for _, b := range l.batches {
+	for _, b := range h.batches {
 		if cap(b.Entries) != len(b.Entries) {
 			t.Fatalf("capacity of a batch = %d, want its length %d", cap(b.Entries), len(b.Entries))
 		}
@@ -464,15 +464,15 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		age  int
 		want Role
 	}{{29, RolePreCandidate}, {30, RoleFollower}} {
-		l := newHarness(t, 1, voters(3))
-		l.slow = true
-		l.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
-		l.elapsed, l.timeout = l.cfg.ElectionTicks-1, l.cfg.ElectionTicks
-		l.writer.pending[0].at = l.now + 1 - uint64(c.age)
-		l.tick(1)
-		if l.role != c.want {
+		h := newHarness(t, 1, voters(3))
+		h.holdWrites = true
+		h.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
+		h.elapsed, h.timeout = h.cfg.ElectionTicks-1, h.cfg.ElectionTicks
+		h.writer.pending[0].at = h.now + 1 - uint64(c.age)
+		h.tick(1)
+		if h.role != c.want {
 			t.Errorf("write pending for %d ticks (limit %d): role = %v, want %v",
-				c.age, maxWaitElections*l.cfg.ElectionTicks, l.role, c.want)
+				c.age, maxWaitElections*h.cfg.ElectionTicks, h.role, c.want)
 		}
 	}
 }
@@ -481,7 +481,7 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 // once when the backlog ends, and that the leader resends them without waiting for a tick.
 func TestIgnoredAppendsAreRequestedAgain(t *testing.T) {
 	leader := newHarness(t, 1, voters(3))
-	leader.lead()
+	leader.winElection()
 	follower := newHarness(t, 2, voters(3))
 	term := leader.hard.Term
 	follower.step(1, term, Append{Prev: Position{1, 1}, Entries: leader.log.between(2, 2)})

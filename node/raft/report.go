@@ -35,14 +35,14 @@ const (
 )
 
 // String returns the name of the report.
-func (c Report) String() string {
-	if c > ReportAssigned {
-		c = 0
+func (r Report) String() string {
+	if r > ReportAssigned {
+		r = 0
 	}
 	return [...]string{
 		"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy", "store replaceable",
 		"assigned",
-	}[c]
+	}[r]
 }
 
 // Question asks another member whether a report is true.

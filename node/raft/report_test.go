@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestAnswers checks the verdict that a member gives when a peer asks it to confirm each kind of Report. The member is
+// TestAnswersToReports checks the verdict that a member gives when a peer asks it to confirm each kind of Report. The member is
 // one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at that index.
-func TestAnswers(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 2, 2)
-	l.step(2, 2, Heartbeat{Commit: 2})
-	l.Core.Applied(2, []StateHash{{2, 7}}, false)
-	sum := l.log.at(2).Sum
+func TestAnswersToReports(t *testing.T) {
+	h := newHarness(t, 1, voters(3), 2, 2)
+	h.step(2, 2, Heartbeat{Commit: 2})
+	h.Core.Applied(2, []StateHash{{2, 7}}, false)
+	sum := h.log.at(2).Sum
 
 	for _, c := range []struct {
 		from MemberID
@@ -37,7 +37,7 @@ func TestAnswers(t *testing.T) {
 		{3, Question{Report: ReportTerm, Term: 4}, VerdictNo},
 		{3, Question{Report: 200}, VerdictUnknown},
 	} {
-		if got := l.Answer(c.from, c.q).Verdict; got != c.want {
+		if got := h.Answer(c.from, c.q).Verdict; got != c.want {
 			t.Errorf("Answer(%d, %+v): verdict = %d, want %d", c.from, c.q, got, c.want)
 		}
 	}
@@ -47,48 +47,48 @@ func TestAnswers(t *testing.T) {
 // its leader, and a leader steps down.
 func TestSecondLeaderOfATerm(t *testing.T) {
 	for role, leader := range map[Role]MemberID{RoleFollower: 2, RoleLeader: 0} {
-		l := inRole(t, role)
-		last := l.log.last
+		h := harnessInRole(t, role)
+		last := h.log.last
 
-		err := l.Step(Message{
+		err := h.Step(Message{
 			From:            3,
 			To:              1,
 			FromIncarnation: 1,
 			Term:            5,
-			Body:            body(l, "Append", 5),
+			Body:            sampleBody(h, "Append", 5),
 		})
 
-		l.wantRole(RoleFollower, 5)
+		h.wantRole(RoleFollower, 5)
 		if !errors.Is(err, ErrMalformed) {
 			t.Errorf("%v: error = %v, want ErrMalformed", role, err)
 		}
-		checkEqual(t, role.String()+": leader", l.leader, leader)
-		checkEqual(t, role.String()+": last position", l.log.last, last)
+		checkEqual(t, role.String()+": leader", h.leader, leader)
+		checkEqual(t, role.String()+": last position", h.log.last, last)
 	}
 }
 
 func TestFutureReadRoundIsRejected(t *testing.T) {
-	l := inRole(t, RoleLeader)
-	err := l.Step(Message{
+	h := harnessInRole(t, RoleLeader)
+	err := h.Step(Message{
 		From:            2,
 		To:              1,
 		FromIncarnation: 1,
 		Term:            5,
-		Body:            HeartbeatReply{Read: l.readSeq + 1},
+		Body:            HeartbeatReply{Read: h.readSeq + 1},
 	})
 
-	l.run()
+	h.run()
 	if !errors.Is(err, ErrMalformed) {
 		t.Errorf("Step: error = %v, want ErrMalformed", err)
 	}
-	requireSlice(t, "granted reads", l.reads)
+	requireSlice(t, "granted reads", h.reads)
 }
 
 func TestCommitBeyondTheLogIsIgnored(t *testing.T) {
-	l := inRole(t, RoleFollower)
-	l.step(2, 5, Heartbeat{Commit: l.log.last.Index + 1})
-	if l.commit != 1 {
-		t.Errorf("the commit index is %d, want 1", l.commit)
+	h := harnessInRole(t, RoleFollower)
+	h.step(2, 5, Heartbeat{Commit: h.log.last.Index + 1})
+	if h.commit != 1 {
+		t.Errorf("the commit index is %d, want 1", h.commit)
 	}
 }
 
@@ -98,9 +98,9 @@ func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 		{Position{9, 0}, 1, voters(3)},
 		{Position{9, 5}, 10, voters(3)}, {Position{9, 5}, 1, Membership{}},
 	} {
-		l := inRole(t, RoleFollower)
-		l.SnapshotReceived(2, start)
-		if l.Take().Install != nil {
+		h := harnessInRole(t, RoleFollower)
+		h.SnapshotReceived(2, start)
+		if h.Take().Install != nil {
 			t.Errorf("the implausible snapshot %+v was installed, want it ignored", start)
 		}
 	}
@@ -144,19 +144,19 @@ func (in *fuzzInput) entries(at Position) (all []Entry) {
 	return all
 }
 
-func (in *fuzzInput) body(l *harness) Body {
+func (in *fuzzInput) body(h *harness) Body {
 	kind := in.number()*10 + in.number()
 	at := in.position()
 	n := in.number()
 	x := in.flag()
 	y := in.flag()
-	if term, ok := l.log.term(at.Index); ok && in.flag() {
+	if term, ok := h.log.term(at.Index); ok && in.flag() {
 		at.Term = term
 	}
 
 	hash, entries := StateHash{at.Index, uint32(n)}, in.entries(at)
 	all := []Body{
-		VoteRequest{x, y, n, at}, VoteReply{x, y, l.Core.campaign}, Append{at, Index(n), entries},
+		VoteRequest{x, y, n, at}, VoteReply{x, y, h.Core.campaign}, Append{at, Index(n), entries},
 		AppendReply{Index(n), x, at},
 		Heartbeat{at.Index, n, Space{x, y}, hash, x, y, Index(n), at.Index},
 		HeartbeatReply{n, Space{x, y}, hash, int(n)}, TimeoutNow{},
@@ -181,40 +181,40 @@ func FuzzStep(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		in := fuzzInput(data)
-		l := inRole(t, Role(in.number()%4))
+		h := harnessInRole(t, Role(in.number()%4))
 		for len(in) > 0 {
-			term := l.hard.Term
-			commit := l.commit
+			term := h.hard.Term
+			commit := h.commit
 			from := MemberID(in.number() % 5)
 			switch in.number() {
 			case 0:
-				l.tick(2 * int(in.number()%10))
+				h.tick(2 * int(in.number()%10))
 			case 1:
-				l.SnapshotReceived(from, LogStart{in.position(), in.index(), in.membership()})
+				h.SnapshotReceived(from, LogStart{in.position(), in.index(), in.membership()})
 			case 2:
-				l.Answer(from, Question{Report(in.number()), in.index(), Term(in.number()), uint32(in.number())})
+				h.Answer(from, Question{Report(in.number()), in.index(), Term(in.number()), uint32(in.number())})
 			default:
 				m := Message{
 					From:            from,
 					To:              1,
-					FromIncarnation: l.incarnations[from] + Incarnation(in.number()/9),
+					FromIncarnation: h.incarnations[from] + Incarnation(in.number()/9),
 					Term:            term + Term(in.number()/9),
-					Body:            in.body(l),
+					Body:            in.body(h),
 				}
-				err := l.Step(m)
-				if err != nil && (!errors.Is(err, ErrMalformed) || l.hard.Term != term || l.commit != commit) {
+				err := h.Step(m)
+				if err != nil && (!errors.Is(err, ErrMalformed) || h.hard.Term != term || h.commit != commit) {
 					t.Fatalf("Step(%+v) = %v, term %d -> %d, commit index %d -> %d; want ErrMalformed and no change",
-						m, err, term, l.hard.Term, commit, l.commit)
+						m, err, term, h.hard.Term, commit, h.commit)
 				}
 			}
 
-			l.run()
-			if l.hard.Term < term || l.commit < commit {
+			h.run()
+			if h.hard.Term < term || h.commit < commit {
 				t.Fatalf("term %d -> %d, commit index %d -> %d; neither may decrease",
-					term, l.hard.Term, commit, l.commit)
+					term, h.hard.Term, commit, h.commit)
 			}
 		}
 
-		l.restart()
+		h.restart()
 	})
 }

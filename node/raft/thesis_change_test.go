@@ -14,18 +14,18 @@ import (
 
 // The prior leader stops accepting requests, brings the target's log up to date, and then sends TimeoutNow.
 func TestSection310TransferSteps(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(3) // 2 lags
-	l.takeSent()
-	l.input(func(core *Core) { core.Transfer(5, 2) })
-	l.propose("a")
-	requireEqual(t, "accepted transfers", len(l.accepted), 1)
-	l.wantRefused(RefusedTransferring)
-	requireEqual(t, "TimeoutNow messages before the target has caught up", len(sentTo[TimeoutNow](l, 2)), 0)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(3) // 2 lags
+	h.takeSent()
+	h.input(func(core *Core) { core.Transfer(5, 2) })
+	h.propose("a")
+	requireEqual(t, "accepted transfers", len(h.accepted), 1)
+	h.wantRefused(RefusedTransferring)
+	requireEqual(t, "TimeoutNow messages before the target has caught up", len(sentTo[TimeoutNow](h, 2)), 0)
 
-	l.ack(2)
-	onlySent[TimeoutNow](l, 2)
+	h.ack(2)
+	onlySent[TimeoutNow](h, 2)
 }
 
 // The target campaigns at once in a new term, without a pre-vote and although the others have a leader.
@@ -45,24 +45,24 @@ func TestSection310TargetCampaigns(t *testing.T) {
 
 // If the transfer is not over after an election timeout, the prior leader accepts requests again.
 func TestSection310TransferIsGivenUp(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(3)
-	l.input(func(core *Core) { core.Transfer(5, 2) })
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(3)
+	h.input(func(core *Core) { core.Transfer(5, 2) })
 
-	for range l.cfg.ElectionTicks {
-		l.propose("a")
-		l.tick(1)
-		l.ack(3)
+	for range h.cfg.ElectionTicks {
+		h.propose("a")
+		h.tick(1)
+		h.ack(3)
 	}
 
-	if n := len(l.refused); n != l.cfg.ElectionTicks {
-		t.Fatalf("%d proposals refused in %d ticks, want all", n, l.cfg.ElectionTicks)
+	if n := len(h.refused); n != h.cfg.ElectionTicks {
+		t.Fatalf("%d proposals refused in %d ticks, want all", n, h.cfg.ElectionTicks)
 	}
 
-	l.propose("b")
-	requireEqual(t, "rejected proposals after the transfer timed out", len(l.refused), l.cfg.ElectionTicks)
-	requireEqual(t, "payload of the last entry", string(l.log.entries[len(l.log.entries)-1].Payload), "b")
+	h.propose("b")
+	requireEqual(t, "rejected proposals after the transfer timed out", len(h.refused), h.cfg.ElectionTicks)
+	requireEqual(t, "payload of the last entry", string(h.log.entries[len(h.log.entries)-1].Payload), "b")
 }
 
 // ---- §4, membership
@@ -70,63 +70,63 @@ func TestSection310TransferIsGivenUp(t *testing.T) {
 // §4.1: a configuration takes effect as soon as it is in the log, committed or not. If its entry is overwritten, the
 // previous configuration applies again.
 func TestSection41ConfigurationIsInForceAtOnce(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	five := sealed(2, 2, EntryMembership, voters(5).AppendTo(nil))
-	l.step(2, 2, Append{Prev: Position{1, 1}, Entries: []Entry{five}})
-	requireEqual(t, "voters after the append", len(l.voters.Incoming), 5)
-	requireEqual(t, "commit index", l.commit, 1)
-	l.step(3, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3)})
-	requireEqual(t, "voters after the entry was overwritten", len(l.voters.Incoming), 3)
-	requireEqual(t, "configuration index", l.configIndex, 1)
+	h.step(2, 2, Append{Prev: Position{1, 1}, Entries: []Entry{five}})
+	requireEqual(t, "voters after the append", len(h.voters.Incoming), 5)
+	requireEqual(t, "commit index", h.commit, 1)
+	h.step(3, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3)})
+	requireEqual(t, "voters after the entry was overwritten", len(h.voters.Incoming), 3)
+	requireEqual(t, "configuration index", h.configIndex, 1)
 }
 
 // §4.1: only one change may be in progress, and none may start before the leader has committed an entry of its own
 // term. The second condition fixes the known bug in single-server changes.
 func TestSection41OneChangeAtATime(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
 
 	request := func(want Refusal) {
 		t.Helper()
-		l.refused, l.accepted = nil, nil
-		l.input(func(core *Core) {
-			core.ChangeMembership(5, Change{AddLearners: []Member{{ID: MemberID(10 + l.log.last.Index)}}})
+		h.refused, h.accepted = nil, nil
+		h.input(func(core *Core) {
+			core.ChangeMembership(5, Change{AddLearners: []Member{{ID: MemberID(10 + h.log.last.Index)}}})
 		})
 		if want == NotRefused {
-			requireEqual(t, "accepted changes", len(l.accepted), 1)
+			requireEqual(t, "accepted changes", len(h.accepted), 1)
 		} else {
-			l.wantRefused(want)
+			h.wantRefused(want)
 		}
 	}
 
 	request(RefusedInFlight) // the no-op is not committed
-	l.ack(2)
+	h.ack(2)
 	request(NotRefused)
 	request(RefusedInFlight)
-	l.ack(2)
+	h.ack(2)
 	request(NotRefused)
 }
 
 // §4.2.1: a new server must catch up before it counts. A learner is not part of any quorum, and is promoted only when
 // it has nearly all entries.
 func TestSection421LearnersCountForNothing(t *testing.T) {
-	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
-	l.campaign()
-	checkEqual(t, "vote requests to a learner", len(sentTo[VoteRequest](l, 4)), 0)
+	h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
+	h.campaign()
+	checkEqual(t, "vote requests to a learner", len(sentTo[VoteRequest](h, 4)), 0)
 
-	l.grantVotes(false)
-	l.ack(4, 5)
-	requireEqual(t, "commit index after acks from learners only", l.commit, 1)
+	h.grantVotes(false)
+	h.ack(4, 5)
+	requireEqual(t, "commit index after acks from learners only", h.commit, 1)
 
-	l.ack(2)
-	requireEqual(t, "commit index after an ack from a voter", l.commit, 2)
+	h.ack(2)
+	requireEqual(t, "commit index after an ack from a voter", h.commit, 2)
 
-	l.cfg.CaughtUpLag = 2
-	l.peer(4).match = 0
-	l.propose("a")
-	l.ack(2, 5)
-	l.input(func(core *Core) { core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}}) })
-	l.wantRefused(RefusedLagging)
+	h.cfg.CaughtUpLag = 2
+	h.peer(4).match = 0
+	h.propose("a")
+	h.ack(2, 5)
+	h.input(func(core *Core) { core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}}) })
+	h.wantRefused(RefusedLagging)
 
 	learner := newHarness(t, 4, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	learner.tick(100)
@@ -140,9 +140,9 @@ func TestSection42LearnersVote(t *testing.T) {
 		"learner":      membershipOf(SuffrageLearner, SuffrageVoter, SuffrageVoter),
 		"not a member": {Members: voters(3).Members[1:]},
 	} {
-		l := newHarness(t, 1, m)
-		l.step(9, 5, VoteRequest{Last: Position{1, 1}}) // 9 is in no membership that this member knows
-		if !onlySent[VoteReply](l, 9).Granted {
+		h := newHarness(t, 1, m)
+		h.step(9, 5, VoteRequest{Last: Position{1, 1}}) // 9 is in no membership that this member knows
+		if !onlySent[VoteReply](h, 9).Granted {
 			t.Errorf("%s: the vote was denied, want it granted", name)
 		}
 	}
@@ -151,47 +151,47 @@ func TestSection42LearnersVote(t *testing.T) {
 // §4.2.2: a leader that removes itself stops counting itself once the new configuration is in its log. It keeps leading
 // until that configuration is committed, and then steps down.
 func TestSection422LeaderRemovesItself(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{1}}) })
-	l.ack(2) // with the leader's own copy a majority of {1, 2, 3}, but only one of {2, 3}
-	requireEqual(t, "commit index without a majority of the new voters", l.commit, 2)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{1}}) })
+	h.ack(2) // with the leader's own copy a majority of {1, 2, 3}, but only one of {2, 3}
+	requireEqual(t, "commit index without a majority of the new voters", h.commit, 2)
 
-	l.ack(3) // commits the joint membership; the final one is appended
-	requireEqual(t, "commit index with both majorities", l.commit, 3)
-	requireEqual(t, "index of the final membership", l.log.last.Index, 4)
+	h.ack(3) // commits the joint membership; the final one is appended
+	requireEqual(t, "commit index with both majorities", h.commit, 3)
+	requireEqual(t, "index of the final membership", h.log.last.Index, 4)
 
-	l.ack(2)
-	l.wantRole(RoleLeader, 2) // its own copy does not count: 2 alone is no majority of {2, 3}
-	requireEqual(t, "commit index after one of two new voters acknowledged", l.commit, 3)
+	h.ack(2)
+	h.wantRole(RoleLeader, 2) // its own copy does not count: 2 alone is no majority of {2, 3}
+	requireEqual(t, "commit index after one of two new voters acknowledged", h.commit, 3)
 
-	l.ack(3)
-	l.wantRole(RoleFollower, 2)
-	requireEqual(t, "commit index after both new voters acknowledged", l.commit, 4)
-	requireEqual(t, "Output.Removed", l.removed, true)
+	h.ack(3)
+	h.wantRole(RoleFollower, 2)
+	requireEqual(t, "commit index after both new voters acknowledged", h.commit, 4)
+	requireEqual(t, "Output.Removed", h.removed, true)
 }
 
 // §4.2.3: a removed or partitioned server cannot disturb the cluster: a member that has a leader ignores vote requests
 // of any term.
 func TestSection423DisruptiveServers(t *testing.T) {
 	for _, role := range []Role{RoleFollower, RoleLeader} {
-		l := inRole(t, role)
-		l.tick(1)
-		l.takeSent()
+		h := harnessInRole(t, role)
+		h.tick(1)
+		h.takeSent()
 		for _, pre := range []bool{true, false} {
-			l.step(3, 99, VoteRequest{Pre: pre, Last: Position{99, 98}})
+			h.step(3, 99, VoteRequest{Pre: pre, Last: Position{99, 98}})
 		}
-		l.wantRole(role, 5)
-		if n := len(sentTo[VoteReply](l, 3)); n != 0 {
+		h.wantRole(role, 5)
+		if n := len(sentTo[VoteReply](h, 3)); n != 0 {
 			t.Errorf("%v: sent %d replies to a disruptive server, want 0", role, n)
 		}
 	}
 
-	l := inRole(t, RoleFollower)
-	l.elapsed = l.cfg.ElectionTicks // the minimum election timeout has passed
-	l.step(3, 99, VoteRequest{Last: Position{99, 98}})
-	if !onlySent[VoteReply](l, 3).Granted {
+	h := harnessInRole(t, RoleFollower)
+	h.elapsed = h.cfg.ElectionTicks // the minimum election timeout has passed
+	h.step(3, 99, VoteRequest{Last: Position{99, 98}})
+	if !onlySent[VoteReply](h, 3).Granted {
 		t.Error("the vote was denied after the leader was silent for an election timeout, want it granted")
 	}
 }
@@ -207,30 +207,30 @@ func TestSection43BothHalvesDecide(t *testing.T) {
 		{[]MemberID{2}, false}, {[]MemberID{2, 3}, false}, {[]MemberID{4, 5}, false},
 		{[]MemberID{2, 4}, true}, {[]MemberID{3, 5}, true}, {[]MemberID{2, 3, 4, 5}, true},
 	} {
-		l := newHarness(t, 1, joint)
-		l.fireElectionTimer()
+		h := newHarness(t, 1, joint)
+		h.fireElectionTimer()
 		for _, id := range c.of {
-			l.step(id, 2, VoteReply{Pre: true, Granted: true, Campaign: l.Core.campaign})
+			h.step(id, 2, VoteReply{Pre: true, Granted: true, Campaign: h.Core.campaign})
 		}
 
-		if won := l.role == RoleCandidate; won != c.both {
+		if won := h.role == RoleCandidate; won != c.both {
 			t.Errorf("pre-votes of %v: won %v, want %v", c.of, won, c.both)
 		}
 
-		l = newHarness(t, 1, joint)
-		l.campaign()
+		h = newHarness(t, 1, joint)
+		h.campaign()
 		for _, id := range c.of {
-			l.step(id, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
+			h.step(id, 2, VoteReply{Granted: true, Campaign: h.Core.campaign})
 		}
 
-		if won := l.role == RoleLeader; won != c.both {
+		if won := h.role == RoleLeader; won != c.both {
 			t.Errorf("votes of %v: won %v, want %v", c.of, won, c.both)
 		}
 
-		l = newHarness(t, 1, joint)
-		l.lead()
-		l.ack(c.of...)
-		if done := l.commit > 1; done != c.both {
+		h = newHarness(t, 1, joint)
+		h.winElection()
+		h.ack(c.of...)
+		if done := h.commit > 1; done != c.both {
 			t.Errorf("acks of %v: committed %v, want %v", c.of, done, c.both)
 		}
 	}
@@ -239,39 +239,39 @@ func TestSection43BothHalvesDecide(t *testing.T) {
 // §4.3: the new configuration is appended only after the joint configuration is committed. Every leader does this,
 // including one that found the joint entry in its log.
 func TestSection43AnyLeaderLeavesTheJointConfiguration(t *testing.T) {
-	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageVoter, SuffrageIncoming))
-	l.lead()
-	if !l.Membership().Joint() {
+	h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageVoter, SuffrageIncoming))
+	h.winElection()
+	if !h.Membership().Joint() {
 		t.Fatal("the leader left the joint configuration before its no-op was committed")
 	}
 
-	l.ack(3)
-	l.ack(4) // {1 3 4} and {1 2 3}: 1 and 3 are a majority of both
-	if l.Membership().Joint() {
-		t.Fatalf("membership = %v, want it to be no longer joint", l.Membership())
+	h.ack(3)
+	h.ack(4) // {1 3 4} and {1 2 3}: 1 and 3 are a majority of both
+	if h.Membership().Joint() {
+		t.Fatalf("membership = %v, want it to be no longer joint", h.Membership())
 	}
-	if _, ok := l.Membership().Find(2); ok || l.Membership().Members[2].Suffrage != SuffrageVoter {
-		t.Fatalf("membership = %v, want voters 1, 3 and 4", l.Membership())
+	if _, ok := h.Membership().Find(2); ok || h.Membership().Members[2].Suffrage != SuffrageVoter {
+		t.Fatalf("membership = %v, want voters 1, 3 and 4", h.Membership())
 	}
 }
 
 // §4.3: acks are counted against the current configuration, not the one under which the entry was sent.
 func TestSection43AcksAreJudgedByTheConfigurationInForce(t *testing.T) {
-	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
-	l.lead()
-	l.ack(2, 3, 4, 5)
-	l.slow = true // the leader's own copies do not count
-	l.propose("a")
-	l.input(func(core *Core) {
+	h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
+	h.winElection()
+	h.ack(2, 3, 4, 5)
+	h.holdWrites = true // the leader's own copies do not count
+	h.propose("a")
+	h.input(func(core *Core) {
 		core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}, Remove: []MemberID{2, 3}})
 	})
-	l.step(2, 2, AppendReply{Match: 3})
-	l.step(3, 2, AppendReply{Match: 3})
-	requireEqual(t, "commit index after acks from the old voters only", l.commit, 2)
+	h.step(2, 2, AppendReply{Match: 3})
+	h.step(3, 2, AppendReply{Match: 3})
+	requireEqual(t, "commit index after acks from the old voters only", h.commit, 2)
 
-	l.step(4, 2, AppendReply{Match: 3})
-	l.step(5, 2, AppendReply{Match: 3})
-	requireEqual(t, "commit index after acks from the new voters", l.commit, 3)
+	h.step(4, 2, AppendReply{Match: 3})
+	h.step(5, 2, AppendReply{Match: 3})
+	requireEqual(t, "commit index after acks from the new voters", h.commit, 3)
 }
 
 // ---- §5, snapshots
@@ -290,17 +290,17 @@ func TestFigure53Snapshot(t *testing.T) {
 		{"in conflict with the log", Position{3, 3}, Position{3, 3}, 3},
 		{"past the log", Position{9, 3}, Position{9, 3}, 9},
 	} {
-		l := newHarness(t, 1, voters(3), 2, 2, 2)
-		l.makeFollower(2, 5)
-		l.input(func(core *Core) {
+		h := newHarness(t, 1, voters(3), 2, 2, 2)
+		h.makeFollower(2, 5)
+		h.input(func(core *Core) {
 			core.SnapshotReceived(2, LogStart{Position: c.at, Config: 1, Membership: voters(3)})
 		})
-		checkEqual(t, c.name+": last position", l.log.last, c.last)
-		checkEqual(t, c.name+": log start", l.log.start.Position.Index, c.base)
-		if l.commit < c.at.Index {
-			t.Errorf("%s: commit index = %d, want at least %d", c.name, l.commit, c.at.Index)
+		checkEqual(t, c.name+": last position", h.log.last, c.last)
+		checkEqual(t, c.name+": log start", h.log.start.Position.Index, c.base)
+		if h.commit < c.at.Index {
+			t.Errorf("%s: commit index = %d, want at least %d", c.name, h.commit, c.at.Index)
 		}
-		if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match < c.at.Index {
+		if r := onlySent[AppendReply](h, 2); r.Rejected || r.Match < c.at.Index {
 			t.Errorf("%s: answers %+v, want an ack of %d at least", c.name, r, c.at.Index)
 		}
 	}
@@ -311,34 +311,34 @@ func TestFigure53Snapshot(t *testing.T) {
 func TestSection54SnapshotIsSentOnce(t *testing.T) {
 	for _, ok := range []bool{true, false} {
 		start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-		l := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
-		l.lead()
-		l.ack(2)
-		l.step(3, 2, AppendReply{Match: 10, Rejected: true})
-		l.takeSent()
+		h := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
+		h.winElection()
+		h.ack(2)
+		h.step(3, 2, AppendReply{Match: 10, Rejected: true})
+		h.takeSent()
 
-		for range l.cfg.ElectionTicks {
-			l.propose("a")
-			l.tick(1)
-			l.ack(2)
-			l.step(3, 2, HeartbeatReply{})
+		for range h.cfg.ElectionTicks {
+			h.propose("a")
+			h.tick(1)
+			h.ack(2)
+			h.step(3, 2, HeartbeatReply{})
 		}
 
-		requireEqual(t, "snapshots started", len(l.streams), 1)
-		requireEqual(t, "appends sent during the snapshot", len(sentTo[Append](l, 3)), 0)
+		requireEqual(t, "snapshots started", len(h.streams), 1)
+		requireEqual(t, "appends sent during the snapshot", len(sentTo[Append](h, 3)), 0)
 
-		l.input(func(core *Core) { core.SnapshotSent(3, Position{10, 1}, ok) })
+		h.input(func(core *Core) { core.SnapshotSent(3, Position{10, 1}, ok) })
 		if !ok {
-			l.tick(1)
-			requireEqual(t, "snapshots started after a failure", len(l.streams), 2)
+			h.tick(1)
+			requireEqual(t, "snapshots started after a failure", len(h.streams), 2)
 			continue
 		}
 
-		requireEqual(t, "Prev.Index of the append after the snapshot", onlySent[Append](l, 3).Prev.Index, 10)
+		requireEqual(t, "Prev.Index of the append after the snapshot", onlySent[Append](h, 3).Prev.Index, 10)
 
-		l.ack(3)
-		requireEqual(t, "replication mode after the ack", l.peer(3).mode, ModeStream)
-		requireEqual(t, "snapshots started in total", len(l.streams), 1)
+		h.ack(3)
+		requireEqual(t, "replication mode after the ack", h.peer(3).mode, ModeStream)
+		requireEqual(t, "snapshots started in total", len(h.streams), 1)
 	}
 }
 
@@ -346,23 +346,23 @@ func TestSection54SnapshotIsSentOnce(t *testing.T) {
 
 // §6.2: a leader steps down if no majority answers it for an election timeout.
 func TestSection62LeaderWithoutQuorumStepsDown(t *testing.T) {
-	l := newHarness(t, 1, voters(5))
-	l.lead()
-	for range 5 * l.cfg.ElectionTicks {
-		l.tick(1)
-		l.step(2, 2, HeartbeatReply{})
-		l.step(3, 2, AppendReply{Match: 1})
+	h := newHarness(t, 1, voters(5))
+	h.winElection()
+	for range 5 * h.cfg.ElectionTicks {
+		h.tick(1)
+		h.step(2, 2, HeartbeatReply{})
+		h.step(3, 2, AppendReply{Match: 1})
 	}
 
-	l.wantRole(RoleLeader, 2)
-	for range 2 * l.cfg.ElectionTicks {
-		l.tick(1)
-		l.step(2, 2, HeartbeatReply{}) // 3 no longer answers either
+	h.wantRole(RoleLeader, 2)
+	for range 2 * h.cfg.ElectionTicks {
+		h.tick(1)
+		h.step(2, 2, HeartbeatReply{}) // 3 no longer answers either
 	}
 
-	l.wantRole(RoleFollower, 2)
-	checkEqual(t, "leader", l.leader, 0)
-	checkEqual(t, "step-downs", l.stepDowns, 1)
+	h.wantRole(RoleFollower, 2)
+	checkEqual(t, "leader", h.leader, 0)
+	checkEqual(t, "step-downs", h.stepDowns, 1)
 }
 
 // §6.4, step 1: reads wait until an entry of the leader's term is committed.
@@ -370,71 +370,71 @@ func TestSection62LeaderWithoutQuorumStepsDown(t *testing.T) {
 // Step 3: a round of heartbeats to a majority, sent after that, confirms leadership.
 // Step 5: one round serves all reads that were requested before it.
 func TestSection64ReadIndex(t *testing.T) {
-	l := newHarness(t, 1, voters(5), 1, 1)
-	l.lead()
-	l.input(func(core *Core) { core.Read(7) })
-	l.input(func(core *Core) { core.Read(8) })
-	l.step(2, 2, HeartbeatReply{})
-	requireEqual(t, "read rounds before the no-op is committed", len(l.rounds), 0)
+	h := newHarness(t, 1, voters(5), 1, 1)
+	h.winElection()
+	h.input(func(core *Core) { core.Read(7) })
+	h.input(func(core *Core) { core.Read(8) })
+	h.step(2, 2, HeartbeatReply{})
+	requireEqual(t, "read rounds before the no-op is committed", len(h.rounds), 0)
 
-	l.ack(2, 3)
-	requireEqual(t, "read rounds after the no-op is committed", len(l.rounds), 1)
-	requireEqual(t, "index of the round", l.rounds[0].index, 4)
-	requireEqual(t, "reads in the round", len(l.rounds[0].reads), 2)
+	h.ack(2, 3)
+	requireEqual(t, "read rounds after the no-op is committed", len(h.rounds), 1)
+	requireEqual(t, "index of the round", h.rounds[0].index, 4)
+	requireEqual(t, "reads in the round", len(h.rounds[0].reads), 2)
 
-	l.step(2, 2, HeartbeatReply{}) // answers a heartbeat that was sent before the round
-	l.step(3, 2, HeartbeatReply{})
-	l.step(2, 2, HeartbeatReply{Read: 1})
-	requireSlice(t, "reads granted before a majority answered the round", l.reads)
+	h.step(2, 2, HeartbeatReply{}) // answers a heartbeat that was sent before the round
+	h.step(3, 2, HeartbeatReply{})
+	h.step(2, 2, HeartbeatReply{Read: 1})
+	requireSlice(t, "reads granted before a majority answered the round", h.reads)
 
-	l.propose("later")
-	l.ack(2, 3)
-	l.step(3, 2, HeartbeatReply{Read: 1})
+	h.propose("later")
+	h.ack(2, 3)
+	h.step(3, 2, HeartbeatReply{Read: 1})
 	want := []ReadGrant{{Ref: 7, Index: 4}, {Ref: 8, Index: 4}}
-	if !slices.Equal(l.reads, want) {
-		t.Fatalf("granted %v, want %v", l.reads, want)
+	if !slices.Equal(h.reads, want) {
+		t.Fatalf("granted %v, want %v", h.reads, want)
 	}
 }
 
 // §6.4: while joint, a round needs a majority of both halves. Learners confirm nothing.
 func TestSection64JointRead(t *testing.T) {
-	l := newHarness(t, 1,
+	h := newHarness(t, 1,
 		membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner, SuffrageLearner))
-	l.lead()
-	l.ack(2, 3, 4, 5, 6)
-	l.input(func(core *Core) {
+	h.winElection()
+	h.ack(2, 3, 4, 5, 6)
+	h.input(func(core *Core) {
 		core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}, Remove: []MemberID{2, 3}})
 	})
-	l.input(func(core *Core) { core.Read(7) })
+	h.input(func(core *Core) { core.Read(7) })
 	for _, id := range []MemberID{2, 3, 6} {
-		l.step(id, 2, HeartbeatReply{Read: 1})
+		h.step(id, 2, HeartbeatReply{Read: 1})
 	}
 
-	requireSlice(t, "reads granted by the old voters alone", l.reads)
+	requireSlice(t, "reads granted by the old voters alone", h.reads)
 
-	l.step(5, 2, HeartbeatReply{Read: 1})
-	requireEqual(t, "reads granted by majorities of both halves", len(l.reads), 1)
+	h.step(5, 2, HeartbeatReply{Read: 1})
+	requireEqual(t, "reads granted by majorities of both halves", len(h.reads), 1)
 }
 
 // §6.4: round numbers are never used twice, not even by a member that becomes leader again.
 func TestSection64RoundsAreNeverUsedTwice(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	seen := map[uint64]bool{}
 	for term := range 3 {
-		l.lead()
-		l.ack(2, 3)
+		h.winElection()
+		h.ack(2, 3)
 		for range 3 {
-			l.takeSent()
-			l.input(func(core *Core) { core.Read(7) })
-			round := onlySent[Heartbeat](l, 2).Read
+			h.takeSent()
+			h.input(func(core *Core) { core.Read(7) })
+			round := onlySent[Heartbeat](h, 2).Read
 			if round == 0 || seen[round] {
 				t.Fatalf("election %d: read round = %d, want a new, non-zero number", term, round)
 			}
 			seen[round] = true
 		}
 
-		l.step(2, l.hard.Term+1, AppendReply{}) // a peer is in a higher term
-		l.wantRole(RoleFollower, l.hard.Term)
+		h.step(2, h.hard.Term+1, AppendReply{}) // a peer is in a higher term
+		h.wantRole(RoleFollower, h.hard.Term)
 	}
 }
 
@@ -462,35 +462,35 @@ func TestSection64FollowerRead(t *testing.T) {
 // §9.6: a pre-vote changes no durable state on either side. A real election begins only after a majority has granted
 // its pre-votes.
 func TestSection96PreVoteChangesNothing(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.step(2, 5, VoteRequest{Pre: true, Last: l.log.last})
-	requireEqual(t, "pre-vote granted", onlySent[VoteReply](l, 2).Granted, true)
-	requireEqual(t, "term after a pre-vote", l.hard.Term, 1)
-	requireEqual(t, "vote after a pre-vote", l.hard.Vote, 0)
-	requireEqual(t, "entries on disk after a pre-vote", len(l.disk.disk.Entries), 1)
+	h := newHarness(t, 1, voters(3))
+	h.step(2, 5, VoteRequest{Pre: true, Last: h.log.last})
+	requireEqual(t, "pre-vote granted", onlySent[VoteReply](h, 2).Granted, true)
+	requireEqual(t, "term after a pre-vote", h.hard.Term, 1)
+	requireEqual(t, "vote after a pre-vote", h.hard.Vote, 0)
+	requireEqual(t, "entries on disk after a pre-vote", len(h.disk.disk.Entries), 1)
 
-	l.takeSent()
-	l.step(3, 5, VoteRequest{Pre: true, Last: l.log.last})
-	requireEqual(t, "second pre-vote for the same term granted", onlySent[VoteReply](l, 3).Granted, true)
+	h.takeSent()
+	h.step(3, 5, VoteRequest{Pre: true, Last: h.log.last})
+	requireEqual(t, "second pre-vote for the same term granted", onlySent[VoteReply](h, 3).Granted, true)
 
 	for range 5 {
-		l.fireElectionTimer()
+		h.fireElectionTimer()
 	}
 
-	l.wantRole(RolePreCandidate, 1)
+	h.wantRole(RolePreCandidate, 1)
 }
 
 // §10.2.2: appends are sent ahead of their acknowledgements. The follower checks that they are in order.
 func TestSection1022AppendsArePipelined(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2)
-	l.takeSent()
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2)
+	h.takeSent()
 	for i := range 5 {
-		l.propose(fmt.Sprint(i))
+		h.propose(fmt.Sprint(i))
 	}
 
-	sent := sentTo[Append](l, 2)
+	sent := sentTo[Append](h, 2)
 	if len(sent) != 5 {
 		t.Fatalf("sent %d appends before any ack, want 5", len(sent))
 	}
@@ -515,27 +515,27 @@ func TestSection1022AppendsArePipelined(t *testing.T) {
 // §10.2.1: the leader writes its own copy in parallel with the followers. That copy counts once it is durable, which
 // may be after the followers' copies. The leader applies only entries that are durable in its own log.
 func TestSection1021ParallelWrites(t *testing.T) {
-	l := newHarness(t, 1, voters(5))
-	l.lead()
-	l.ack(2, 3, 4, 5)
-	l.slow = true
-	l.takeSent()
-	l.propose("a")
-	requireEqual(t, "appends sent before the leader's write completes", len(sentTo[Append](l, 2)), 1)
+	h := newHarness(t, 1, voters(5))
+	h.winElection()
+	h.ack(2, 3, 4, 5)
+	h.holdWrites = true
+	h.takeSent()
+	h.propose("a")
+	requireEqual(t, "appends sent before the leader's write completes", len(sentTo[Append](h, 2)), 1)
 
-	l.ack(2, 3)
-	requireEqual(t, "commit index with two durable copies", l.commit, 2)
+	h.ack(2, 3)
+	requireEqual(t, "commit index with two durable copies", h.commit, 2)
 
-	l.ack(4)
-	requireEqual(t, "commit index with three durable copies", l.commit, 3)
-	requireEqual(t, "applied index before the leader's write completes", l.applied[len(l.applied)-1].Index, 2)
+	h.ack(4)
+	requireEqual(t, "commit index with three durable copies", h.commit, 3)
+	requireEqual(t, "applied index before the leader's write completes", h.applied[len(h.applied)-1].Index, 2)
 
-	l.flush()
-	requireEqual(t, "applied index after the leader's write completes", l.applied[len(l.applied)-1].Index, 3)
+	h.flush()
+	requireEqual(t, "applied index after the leader's write completes", h.applied[len(h.applied)-1].Index, 3)
 
-	l.propose("b")
-	l.ack(2)
-	l.ack(3)
-	l.flush()
-	requireEqual(t, "commit index when the leader's copy is the third", l.commit, 4)
+	h.propose("b")
+	h.ack(2)
+	h.ack(3)
+	h.flush()
+	requireEqual(t, "commit index when the leader's copy is the third", h.commit, 4)
 }

@@ -24,19 +24,19 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 			"from another campaign":     {VoteReply{Pre: role == RolePreCandidate, Campaign: 1 << 40}, false},
 			"granted in the wrong term": {VoteReply{Pre: true, Granted: true}, false},
 		} {
-			l := newHarness(t, 1, voters(5))
-			l.fireElectionTimer()
+			h := newHarness(t, 1, voters(5))
+			h.fireElectionTimer()
 			if role == RoleCandidate {
-				l.grantVotes(true)
+				h.grantVotes(true)
 			}
 
-			l.wantRole(role, l.hard.Term)
+			h.wantRole(role, h.hard.Term)
 			// A zero Campaign in the table becomes the current campaign, and any other value becomes a different
 			// campaign.
-			c.reply.Campaign ^= l.Core.campaign
-			before := len(l.votes)
-			l.step(2, l.hard.Term, c.reply)
-			if counted := len(l.votes) > before; counted != c.counts {
+			c.reply.Campaign ^= h.Core.campaign
+			before := len(h.votes)
+			h.step(2, h.hard.Term, c.reply)
+			if counted := len(h.votes) > before; counted != c.counts {
 				t.Errorf("%v, reply %s: counted = %v, want %v", role, name, counted, c.counts)
 			}
 		}
@@ -48,69 +48,69 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 // §3.7: the leader recovers from lost messages. Until a follower replies, the leader sends it an empty append at every
 // heartbeat to find out which entries it has.
 func TestSection37AppendsAreRepeated(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(3)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(3)
 	for range 5 {
-		l.takeSent()
-		l.tick(l.cfg.HeartbeatTicks)
-		l.ack(3)
-		if a := onlySent[Append](l, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 0 {
+		h.takeSent()
+		h.tick(h.cfg.HeartbeatTicks)
+		h.ack(3)
+		if a := onlySent[Append](h, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 0 {
 			t.Fatalf("sends %+v to 2, want an empty append", a)
 		}
 	}
 
-	l.takeSent()
-	l.step(2, l.hard.Term, AppendReply{Match: 1})
-	if a := onlySent[Append](l, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 1 {
+	h.takeSent()
+	h.step(2, h.hard.Term, AppendReply{Match: 1})
+	if a := onlySent[Append](h, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 1 {
 		t.Fatalf("sends %+v to 2, want its no-op again", a)
 	}
 }
 
 // §3.8: a vote must be durable before it is sent, even if its term was already persisted earlier.
 func TestSection38AVoteInAKnownTermIsDurable(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.step(2, 5, VoteRequest{Last: Position{0, 0}}) // denied, but term 5 is persisted
-	requireEqual(t, "vote for an outdated log granted", onlySent[VoteReply](l, 2).Granted, false)
-	requireEqual(t, "durable hard state", l.disk.disk.Hard, HardState{Term: 5, Commit: 1})
+	h := newHarness(t, 1, voters(3))
+	h.step(2, 5, VoteRequest{Last: Position{0, 0}}) // denied, but term 5 is persisted
+	requireEqual(t, "vote for an outdated log granted", onlySent[VoteReply](h, 2).Granted, false)
+	requireEqual(t, "durable hard state", h.disk.disk.Hard, HardState{Term: 5, Commit: 1})
 
-	l.takeSent()
-	l.slow = true
-	l.step(3, 5, VoteRequest{Last: l.log.last})
-	requireEqual(t, "messages sent before the vote is durable", len(l.sent), 0)
+	h.takeSent()
+	h.holdWrites = true
+	h.step(3, 5, VoteRequest{Last: h.log.last})
+	requireEqual(t, "messages sent before the vote is durable", len(h.sent), 0)
 
-	l.flush()
-	requireEqual(t, "vote for member 3 granted", onlySent[VoteReply](l, 3).Granted, true)
-	requireEqual(t, "durable vote", l.disk.disk.Hard.Vote, 3)
+	h.flush()
+	requireEqual(t, "vote for member 3 granted", onlySent[VoteReply](h, 3).Granted, true)
+	requireEqual(t, "durable vote", h.disk.disk.Hard.Vote, 3)
 
-	again := l.restart()
+	again := h.restart()
 	again.step(2, 5, VoteRequest{Last: Position{9, 4}})
 	requireEqual(t, "second vote in term 5 granted after a restart", onlySent[VoteReply](again, 2).Granted, false)
 }
 
 // §3.8: a candidate's durable vote from an earlier term does not count in the current term.
 func TestSection38OwnVoteOfAnEarlierTerm(t *testing.T) {
-	l := newHarness(t, 1, voters(2))
-	l.campaign() // term 2, its own vote durable
-	l.slow = true
-	l.fireElectionTimer()
-	l.grantVotes(true) // term 3, not durable yet
-	earlier := l.seq
-	l.propose("x")
-	l.grantVotes(false)
-	l.wantRole(RoleCandidate, 3)
-	l.input(func(core *Core) { core.Persisted(earlier - 1) })
-	l.wantRole(RoleCandidate, 3)
-	l.flush()
-	l.wantRole(RoleLeader, 3)
+	h := newHarness(t, 1, voters(2))
+	h.campaign() // term 2, its own vote durable
+	h.holdWrites = true
+	h.fireElectionTimer()
+	h.grantVotes(true) // term 3, not durable yet
+	earlier := h.seq
+	h.propose("x")
+	h.grantVotes(false)
+	h.wantRole(RoleCandidate, 3)
+	h.input(func(core *Core) { core.Persisted(earlier - 1) })
+	h.wantRole(RoleCandidate, 3)
+	h.flush()
+	h.wantRole(RoleLeader, 3)
 }
 
 // §3.8: the commit index may be lost in a restart. Applied entries are not applied again, and the member learns the
 // rest from the leader.
 func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 2, 2, 2)
-	l.step(2, 2, Append{Prev: Position{4, 2}, Commit: 4})
-	r := l.disk.disk
+	h := newHarness(t, 1, voters(3), 2, 2, 2)
+	h.step(2, 2, Append{Prev: Position{4, 2}, Commit: 4})
+	r := h.disk.disk
 	r.Hard.Commit, r.Applied = 0, 3
 	again := harnessOf(t, Config{ID: 1}, r)
 	requireEqual(t, "commit index after the restart", again.commit, 3)
@@ -122,35 +122,35 @@ func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
 
 // ---- §5, snapshots
 
-// received makes the member a follower of leader, and delivers a snapshot from that leader.
-func (l *harness) received(leader MemberID, term Term, start LogStart) {
-	l.t.Helper()
-	l.makeFollower(leader, term)
-	l.input(func(core *Core) { core.SnapshotReceived(leader, start) })
+// receiveSnapshot makes the member a follower of leader, and delivers a snapshot from that leader.
+func (h *harness) receiveSnapshot(leader MemberID, term Term, start LogStart) {
+	h.t.Helper()
+	h.makeFollower(leader, term)
+	h.input(func(core *Core) { core.SnapshotReceived(leader, start) })
 }
 
 // §5.1: a snapshot includes the configuration at its last entry, and the position against which the next append is
 // checked.
 func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 2, 2)
-	l.received(2, 5, LogStart{Position: Position{9, 4}, Config: 7, Membership: voters(5)})
-	requireEqual(t, "configuration index", l.configIndex, 7)
-	requireEqual(t, "voters", len(l.voters.Incoming), 5)
-	requireEqual(t, "durable index", l.writer.durable, 9)
-	requireEqual(t, "term", l.hard.Term, 5)
-	requireEqual(t, "leader", l.leader, 2)
-	requireEqual(t, "log start on disk", l.disk.disk.LogStart.Position, Position{9, 4})
-	requireEqual(t, "configuration index on disk", l.disk.disk.LogStart.Config, 7)
+	h := newHarness(t, 1, voters(3), 2, 2)
+	h.receiveSnapshot(2, 5, LogStart{Position: Position{9, 4}, Config: 7, Membership: voters(5)})
+	requireEqual(t, "configuration index", h.configIndex, 7)
+	requireEqual(t, "voters", len(h.voters.Incoming), 5)
+	requireEqual(t, "durable index", h.writer.durable, 9)
+	requireEqual(t, "term", h.hard.Term, 5)
+	requireEqual(t, "leader", h.leader, 2)
+	requireEqual(t, "log start on disk", h.disk.disk.LogStart.Position, Position{9, 4})
+	requireEqual(t, "configuration index on disk", h.disk.disk.LogStart.Config, 7)
 
-	l.takeSent()
-	l.step(2, 5, Append{Prev: Position{9, 3}, Entries: commands(9, 5)})
-	if !onlySent[AppendReply](l, 2).Rejected {
+	h.takeSent()
+	h.step(2, 5, Append{Prev: Position{9, 3}, Entries: commands(9, 5)})
+	if !onlySent[AppendReply](h, 2).Rejected {
 		t.Fatal("an append that conflicts with the snapshot's position was accepted, want it rejected")
 	}
 
-	l.takeSent()
-	l.step(2, 5, Append{Prev: Position{9, 4}, Entries: commands(9, 5)})
-	if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match != 10 {
+	h.takeSent()
+	h.step(2, 5, Append{Prev: Position{9, 4}, Entries: commands(9, 5)})
+	if r := onlySent[AppendReply](h, 2); r.Rejected || r.Match != 10 {
 		t.Fatalf("reply to an append that follows the snapshot = %+v, want an ack of 10", r)
 	}
 }
@@ -158,19 +158,19 @@ func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
 // §5.2: batches that were still being written when a snapshot restarted the log do not make entries of the new log
 // durable.
 func TestSection52BatchesOfTheLogBefore(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.slow = true
-	l.step(2, 2, Append{Prev: Position{1, 1}, Entries: commands(1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2)})
-	before := l.seq
-	l.received(3, 3, LogStart{Position: Position{5, 3}, Config: 1, Membership: voters(3)})
-	l.step(3, 3, Append{Prev: Position{5, 3}, Entries: commands(5, 3, 3)})
-	requireEqual(t, "durable index after the snapshot", l.writer.durable, 5)
+	h := newHarness(t, 1, voters(3))
+	h.holdWrites = true
+	h.step(2, 2, Append{Prev: Position{1, 1}, Entries: commands(1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2)})
+	before := h.seq
+	h.receiveSnapshot(3, 3, LogStart{Position: Position{5, 3}, Config: 1, Membership: voters(3)})
+	h.step(3, 3, Append{Prev: Position{5, 3}, Entries: commands(5, 3, 3)})
+	requireEqual(t, "durable index after the snapshot", h.writer.durable, 5)
 
-	l.input(func(core *Core) { core.Persisted(before) })
-	requireEqual(t, "durable index after a batch of the old log completes", l.writer.durable, 5)
+	h.input(func(core *Core) { core.Persisted(before) })
+	requireEqual(t, "durable index after a batch of the old log completes", h.writer.durable, 5)
 
-	l.flush()
-	requireEqual(t, "durable index after all batches complete", l.writer.durable, 7)
+	h.flush()
+	requireEqual(t, "durable index after all batches complete", h.writer.durable, 7)
 }
 
 // ---- §6, clients
@@ -178,34 +178,34 @@ func TestSection52BatchesOfTheLogBefore(t *testing.T) {
 // §6.2: CheckQuorum runs once per election timeout, so a leader that gets no replies steps down after between one and
 // two election timeouts.
 func TestSection62ContactIsJudgedInTime(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.tick(l.cfg.ElectionTicks) // all peers count as active in a new leader's first check
-	l.wantRole(RoleLeader, 2)
-	l.tick(l.cfg.ElectionTicks - 1)
-	l.wantRole(RoleLeader, 2)
-	l.tick(1)
-	l.wantRole(RoleFollower, 2)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.tick(h.cfg.ElectionTicks) // all peers count as active in a new leader's first check
+	h.wantRole(RoleLeader, 2)
+	h.tick(h.cfg.ElectionTicks - 1)
+	h.wantRole(RoleLeader, 2)
+	h.tick(1)
+	h.wantRole(RoleFollower, 2)
 }
 
 // §6.4: a read that arrives while a round is in flight needs its own round, because replies that were sent before the
 // read confirm nothing.
 func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.input(func(core *Core) { core.Read(7) })
-	l.input(func(core *Core) { core.Read(8) })
-	l.step(2, 2, HeartbeatReply{Read: 1})
-	requireSlice(t, "reads granted by a reply to round 1", l.reads, ReadGrant{Ref: 7, Index: 2})
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.input(func(core *Core) { core.Read(7) })
+	h.input(func(core *Core) { core.Read(8) })
+	h.step(2, 2, HeartbeatReply{Read: 1})
+	requireSlice(t, "reads granted by a reply to round 1", h.reads, ReadGrant{Ref: 7, Index: 2})
 
-	l.step(3, 2, HeartbeatReply{Read: 1}) // answers the same round
-	requireEqual(t, "reads granted after a second reply to round 1", len(l.reads), 1)
+	h.step(3, 2, HeartbeatReply{Read: 1}) // answers the same round
+	requireEqual(t, "reads granted after a second reply to round 1", len(h.reads), 1)
 
-	l.input(func(core *Core) { core.Read(9) })
-	l.step(3, 2, HeartbeatReply{Read: 3}) // also confirms the earlier rounds
-	requireEqual(t, "reads granted after a reply to round 3", len(l.reads), 3)
-	requireEqual(t, "open rounds", len(l.rounds), 0)
+	h.input(func(core *Core) { core.Read(9) })
+	h.step(3, 2, HeartbeatReply{Read: 3}) // also confirms the earlier rounds
+	requireEqual(t, "reads granted after a reply to round 3", len(h.reads), 3)
+	requireEqual(t, "open rounds", len(h.rounds), 0)
 }
 
 // ---- §10.2, performance
@@ -213,20 +213,20 @@ func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
 // §10.2.3: proposals that arrive together are sent together, within the limit of one append, in order and without a
 // gap.
 func TestSection1023ProposalsAreBatched(t *testing.T) {
-	l := harnessOf(t, Config{ID: 1, MaxAppendBytes: 10}, Restored{
+	h := harnessOf(t, Config{ID: 1, MaxAppendBytes: 10}, Restored{
 		Hard:    HardState{Term: 1, Commit: 1},
 		Entries: []Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))},
 	})
-	l.lead()
-	l.ack(2, 3)
-	l.takeSent()
+	h.winElection()
+	h.ack(2, 3)
+	h.takeSent()
 	var ps []Proposal
 	for i := range 7 {
 		ps = append(ps, Proposal{Ref: uint64(i), Payload: fmt.Appendf(nil, "abc%d", i)}) // 4 bytes each
 	}
 
-	l.input(func(core *Core) { core.Propose(ps) })
-	sent := sentTo[Append](l, 2)
+	h.input(func(core *Core) { core.Propose(ps) })
+	sent := sentTo[Append](h, 2)
 	at := Position{2, 2}
 	var sizes []int
 
@@ -245,18 +245,18 @@ func TestSection1023ProposalsAreBatched(t *testing.T) {
 // §6.4: a leader that steps down rejects all pending reads, including those that are still waiting for the no-op to
 // commit.
 func TestSection64WaitingReadsAreRefused(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.input(func(core *Core) { core.Read(7) }) // waits for the no-op
-	l.step(2, 2, ReadRequest{Ref: 9})
-	l.takeSent()
-	l.step(3, 3, HeartbeatReply{})
-	l.wantRole(RoleFollower, 3)
-	if !slices.Equal(l.refused, []Refused{{Ref: 7, Reason: RefusedNoLeader}}) {
-		t.Errorf("refused %v, want read 7", l.refused)
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.input(func(core *Core) { core.Read(7) }) // waits for the no-op
+	h.step(2, 2, ReadRequest{Ref: 9})
+	h.takeSent()
+	h.step(3, 3, HeartbeatReply{})
+	h.wantRole(RoleFollower, 3)
+	if !slices.Equal(h.refused, []Refused{{Ref: 7, Reason: RefusedNoLeader}}) {
+		t.Errorf("refused %v, want read 7", h.refused)
 	}
 
-	if r := onlySent[ReadReply](l, 2); r != (ReadReply{Ref: 9, Reason: RefusedNoLeader}) {
+	if r := onlySent[ReadReply](h, 2); r != (ReadReply{Ref: 9, Reason: RefusedNoLeader}) {
 		t.Errorf("member 2 receives %+v, want read 9 refused", r)
 	}
 }

@@ -17,24 +17,24 @@ import (
 
 // 1. Reply false if term < currentTerm.
 func TestFigure31AppendOfALowerTermIsRejected(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 4)
-	l.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3, 3)})
-	checkEqual(t, "append rejected", onlySent[AppendReply](l, 2).Rejected, true)
-	checkEqual(t, "term of the reply", l.sent[0].Term, 4)
-	checkEqual(t, "last position", l.log.last, Position{2, 4})
-	checkEqual(t, "leader", l.leader, 0)
+	h := newHarness(t, 1, voters(3), 4)
+	h.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3, 3)})
+	checkEqual(t, "append rejected", onlySent[AppendReply](h, 2).Rejected, true)
+	checkEqual(t, "term of the reply", h.sent[0].Term, 4)
+	checkEqual(t, "last position", h.log.last, Position{2, 4})
+	checkEqual(t, "leader", h.leader, 0)
 }
 
 // 2. Reply false if the log has no entry at prevLogIndex whose term matches prevLogTerm.
 func TestFigure31AppendMustFollowTheLog(t *testing.T) {
 	for _, prev := range []Position{{3, 5}, {4, 4}, {9, 5}} {
-		l := newHarness(t, 1, voters(3), 4, 4)
-		l.step(2, 5, Append{Prev: prev, Entries: commands(prev.Index, 5)})
-		if r := onlySent[AppendReply](l, 2); !r.Rejected || r.Match != prev.Index {
+		h := newHarness(t, 1, voters(3), 4, 4)
+		h.step(2, 5, Append{Prev: prev, Entries: commands(prev.Index, 5)})
+		if r := onlySent[AppendReply](h, 2); !r.Rejected || r.Match != prev.Index {
 			t.Errorf("prev %v: reply = %+v, want a rejection of that index", prev, r)
 		}
-		if l.log.last != (Position{3, 4}) {
-			t.Errorf("prev %v: last position = %v, want 3@4", prev, l.log.last)
+		if h.log.last != (Position{3, 4}) {
+			t.Errorf("prev %v: last position = %v, want 3@4", prev, h.log.last)
 		}
 	}
 }
@@ -56,22 +56,22 @@ func TestFigure31ConflictsAreReplaced(t *testing.T) {
 		{"conflict in the middle", Position{2, 2}, []Term{4}, []Term{2, 4}},
 		{"conflict from the start", Position{1, 1}, []Term{4, 4, 4, 4}, []Term{4, 4, 4, 4}},
 	} {
-		l := newHarness(t, 1, voters(3), 2, 2, 3)
-		l.step(2, 4, Append{Prev: c.prev, Entries: commands(c.prev.Index, c.sent...)})
-		if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match != c.prev.Index+Index(len(c.sent)) {
+		h := newHarness(t, 1, voters(3), 2, 2, 3)
+		h.step(2, 4, Append{Prev: c.prev, Entries: commands(c.prev.Index, c.sent...)})
+		if r := onlySent[AppendReply](h, 2); r.Rejected || r.Match != c.prev.Index+Index(len(c.sent)) {
 			t.Errorf("%s: reply = %+v, want an ack of the last entry sent", c.name, r)
 		}
 
 		var got []Term
-		for _, e := range l.log.entries[1:] {
+		for _, e := range h.log.entries[1:] {
 			got = append(got, e.Term)
 		}
 
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: terms %v, want %v", c.name, got, c.want)
 		}
-		if last := l.disk.disk.Entries[len(l.disk.disk.Entries)-1]; last.Position() != l.log.last {
-			t.Errorf("%s: last position on disk = %v, want %v", c.name, last.Position(), l.log.last)
+		if last := h.disk.disk.Entries[len(h.disk.disk.Entries)-1]; last.Position() != h.log.last {
+			t.Errorf("%s: last position on disk = %v, want %v", c.name, last.Position(), h.log.last)
 		}
 	}
 }
@@ -88,15 +88,15 @@ func TestFigure31CommitFollowsTheLeader(t *testing.T) {
 		{Position{2, 2}, 0, 9, 2}, // 3@2 may still conflict with the leader's log
 		{Position{2, 2}, 1, 9, 3}, {Position{1, 1}, 0, 0, 1},
 	} {
-		l := newHarness(t, 1, voters(3), 2, 2)
-		l.step(2, 2, Append{
+		h := newHarness(t, 1, voters(3), 2, 2)
+		h.step(2, 2, Append{
 			Prev:    c.prev,
 			Commit:  c.commit,
 			Entries: commands(c.prev.Index, slices.Repeat([]Term{2}, c.n)...),
 		})
-		if l.commit != c.want {
+		if h.commit != c.want {
 			t.Errorf("prev %v, %d entries, leader's commit %d: commit %d, want %d",
-				c.prev, c.n, c.commit, l.commit, c.want)
+				c.prev, c.n, c.commit, h.commit, c.want)
 		}
 	}
 }
@@ -105,103 +105,103 @@ func TestFigure31CommitFollowsTheLeader(t *testing.T) {
 
 // 1. Reply false if term < currentTerm.
 func TestFigure31VoteOfALowerTermIsRefused(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 4)
-	l.step(2, 3, VoteRequest{Last: Position{9, 9}})
-	checkEqual(t, "vote granted", onlySent[VoteReply](l, 2).Granted, false)
-	checkEqual(t, "term of the reply", l.sent[0].Term, 4)
+	h := newHarness(t, 1, voters(3), 4)
+	h.step(2, 3, VoteRequest{Last: Position{9, 9}})
+	checkEqual(t, "vote granted", onlySent[VoteReply](h, 2).Granted, false)
+	checkEqual(t, "term of the reply", h.sent[0].Term, 4)
 }
 
 // 2. Grant if votedFor is null or the candidate, and the candidate's log is at least as up to date (§3.6.1).
 func TestFigure31OneVoteInATerm(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	for _, request := range []struct {
 		from    MemberID
 		granted bool
 	}{{2, true}, {2, true}, {3, false}, {2, true}} {
-		l.takeSent()
-		l.step(request.from, 5, VoteRequest{Last: l.log.last})
-		if r := onlySent[VoteReply](l, request.from); r.Granted != request.granted {
+		h.takeSent()
+		h.step(request.from, 5, VoteRequest{Last: h.log.last})
+		if r := onlySent[VoteReply](h, request.from); r.Granted != request.granted {
 			t.Errorf("asked by %d: granted %v, want %v", uint64(request.from), r.Granted, request.granted)
 		}
 	}
 
-	l.takeSent()
-	l.step(3, 6, VoteRequest{Last: l.log.last})
-	checkEqual(t, "vote in a new term granted", onlySent[VoteReply](l, 3).Granted, true)
+	h.takeSent()
+	h.step(3, 6, VoteRequest{Last: h.log.last})
+	checkEqual(t, "vote in a new term granted", onlySent[VoteReply](h, 3).Granted, true)
 }
 
 // ---- Figure 3.1, rules for servers
 
 // All servers: everything up to commitIndex is applied, in order, each once.
 func TestFigure31CommittedIsAppliedInOrder(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 2, 2, 2)
-	l.applied = nil
+	h := newHarness(t, 1, voters(3), 2, 2, 2)
+	h.applied = nil
 	for _, commit := range []Index{2, 2, 4, 3} {
-		l.step(2, 2, Append{Prev: Position{4, 2}, Commit: commit})
+		h.step(2, 2, Append{Prev: Position{4, 2}, Commit: commit})
 	}
 
-	requireSlice(t, "applied entries", indexesOf(l.applied), 2, 3, 4)
+	requireSlice(t, "applied entries", indexesOf(h.applied), 2, 3, 4)
 }
 
 // All servers: an RPC with a higher term makes a server a follower in that term (§3.3). message_table_test.go lists the
 // messages to which this applies. This test also checks that the new term is persisted.
 func TestFigure31HigherTermMakesAFollower(t *testing.T) {
 	for _, role := range []Role{RoleFollower, RolePreCandidate, RoleCandidate, RoleLeader} {
-		l := inRole(t, role)
-		l.step(3, 8, Append{Prev: l.log.last})
-		l.wantRole(RoleFollower, 8)
-		checkEqual(t, role.String()+": leader", l.leader, 3)
-		checkEqual(t, role.String()+": durable term", l.disk.disk.Hard.Term, 8)
-		checkEqual(t, role.String()+": vote", l.hard.Vote, 0)
+		h := harnessInRole(t, role)
+		h.step(3, 8, Append{Prev: h.log.last})
+		h.wantRole(RoleFollower, 8)
+		checkEqual(t, role.String()+": leader", h.leader, 3)
+		checkEqual(t, role.String()+": durable term", h.disk.disk.Hard.Term, 8)
+		checkEqual(t, role.String()+": vote", h.hard.Vote, 0)
 	}
 }
 
 // Followers: a follower starts an election if an election timeout passes in which it neither receives AppendEntries nor
 // grants a vote. Either event resets the timer (§3.4).
 func TestFigure31FollowerTimesOut(t *testing.T) {
-	for name, receive := range map[string]func(l *harness){
-		"append":       func(l *harness) { l.step(2, 1, Append{Prev: l.log.last}) },
-		"heartbeat":    func(l *harness) { l.step(2, 1, Heartbeat{}) },
-		"granted vote": func(l *harness) { l.step(2, 1, VoteRequest{Last: l.log.last}) },
+	for name, receive := range map[string]func(h *harness){
+		"append":       func(h *harness) { h.step(2, 1, Append{Prev: h.log.last}) },
+		"heartbeat":    func(h *harness) { h.step(2, 1, Heartbeat{}) },
+		"granted vote": func(h *harness) { h.step(2, 1, VoteRequest{Last: h.log.last}) },
 	} {
-		l := newHarness(t, 1, voters(3))
-		l.tick(l.timeout - 1)
-		receive(l)
-		l.wantRole(RoleFollower, 1)
-		if l.elapsed != 0 {
-			t.Errorf("%s: the election timer is at %d ticks, want 0", name, l.elapsed)
+		h := newHarness(t, 1, voters(3))
+		h.tick(h.timeout - 1)
+		receive(h)
+		h.wantRole(RoleFollower, 1)
+		if h.elapsed != 0 {
+			t.Errorf("%s: the election timer is at %d ticks, want 0", name, h.elapsed)
 		}
-		l.fireElectionTimer()
-		l.wantRole(RolePreCandidate, 1)
+		h.fireElectionTimer()
+		h.wantRole(RolePreCandidate, 1)
 	}
 
-	l := newHarness(t, 1, voters(3), 4)
-	l.tick(3)
-	l.step(2, 4, VoteRequest{Last: Position{1, 1}}) // refused: not up to date
-	checkEqual(t, "election timer after denying a vote", l.elapsed, 3)
+	h := newHarness(t, 1, voters(3), 4)
+	h.tick(3)
+	h.step(2, 4, VoteRequest{Last: Position{1, 1}}) // refused: not up to date
+	checkEqual(t, "election timer after denying a vote", h.elapsed, 3)
 }
 
 // Candidates: on conversion, the term grows by one, the server votes for itself, the timer restarts, and all others get
 // a vote request. Term and vote are durable before the requests are sent.
 func TestFigure31CandidateAsksForVotes(t *testing.T) {
-	l := newHarness(t, 1, voters(5), 2)
-	l.fireElectionTimer()
-	l.slow = true
-	l.takeSent()
-	l.grantVotes(true)
-	l.wantRole(RoleCandidate, 3)
-	checkEqual(t, "messages sent before the term and vote are durable", len(l.takeSent()), 0)
+	h := newHarness(t, 1, voters(5), 2)
+	h.fireElectionTimer()
+	h.holdWrites = true
+	h.takeSent()
+	h.grantVotes(true)
+	h.wantRole(RoleCandidate, 3)
+	checkEqual(t, "messages sent before the term and vote are durable", len(h.takeSent()), 0)
 
-	l.flush()
+	h.flush()
 	for id := MemberID(2); id <= 5; id++ {
-		if req := onlySent[VoteRequest](l, id); req.Pre || req.Last != (Position{2, 2}) {
+		if req := onlySent[VoteRequest](h, id); req.Pre || req.Last != (Position{2, 2}) {
 			t.Errorf("the request to %d is %+v, want its last position 2@2", uint64(id), req)
 		}
 	}
 
-	checkEqual(t, "durable term", l.disk.disk.Hard.Term, 3)
-	checkEqual(t, "durable vote", l.disk.disk.Hard.Vote, 1)
-	checkEqual(t, "election timer", l.elapsed, 0)
+	checkEqual(t, "durable term", h.disk.disk.Hard.Term, 3)
+	checkEqual(t, "durable vote", h.disk.disk.Hard.Vote, 1)
+	checkEqual(t, "election timer", h.elapsed, 0)
 }
 
 // Candidates: a candidate becomes the leader with the votes of a majority. Only each member's first reply counts
@@ -216,71 +216,71 @@ func TestFigure31MajorityWins(t *testing.T) {
 		{nil, []MemberID{2, 3}, RoleCandidate}, {nil, []MemberID{2, 3, 4}, RoleFollower},
 		{[]MemberID{3, 4}, []MemberID{3, 4, 5}, RoleFollower}, // 3 and 4 had refused before
 	} {
-		l := newHarness(t, 1, voters(5))
-		l.campaign()
+		h := newHarness(t, 1, voters(5))
+		h.campaign()
 		for _, id := range c.no {
-			l.step(id, 2, VoteReply{Campaign: l.Core.campaign})
+			h.step(id, 2, VoteReply{Campaign: h.Core.campaign})
 		}
 		for _, id := range c.yes {
-			l.step(id, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
+			h.step(id, 2, VoteReply{Granted: true, Campaign: h.Core.campaign})
 		}
-		if l.role != c.want {
-			t.Errorf("granted by %d, denied by %d: role = %v, want %v", c.yes, c.no, l.role, c.want)
+		if h.role != c.want {
+			t.Errorf("granted by %d, denied by %d: role = %v, want %v", c.yes, c.no, h.role, c.want)
 		}
 	}
 }
 
 // Candidates: AppendEntries from the leader of the current term makes a candidate a follower (§3.4).
 func TestFigure31CandidateYieldsToTheLeader(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.campaign()
-	l.step(3, 2, Append{Prev: l.log.last})
-	l.wantRole(RoleFollower, 2)
-	checkEqual(t, "leader", l.leader, 3)
+	h := newHarness(t, 1, voters(3))
+	h.campaign()
+	h.step(3, 2, Append{Prev: h.log.last})
+	h.wantRole(RoleFollower, 2)
+	checkEqual(t, "leader", h.leader, 3)
 }
 
 // Candidates: an election timeout without an outcome starts a new election (here: with its pre-votes).
 func TestFigure31CandidateTriesAgain(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.campaign()
-	first := l.Core.campaign
-	l.campaign()
-	l.wantRole(RoleCandidate, 3)
-	l.step(2, 3, VoteReply{Granted: true, Campaign: first})
-	l.wantRole(RoleCandidate, 3) // a reply to the first election does not count
+	h := newHarness(t, 1, voters(3))
+	h.campaign()
+	first := h.Core.campaign
+	h.campaign()
+	h.wantRole(RoleCandidate, 3)
+	h.step(2, 3, VoteReply{Granted: true, Campaign: first})
+	h.wantRole(RoleCandidate, 3) // a reply to the first election does not count
 }
 
 // Leaders: after the election they send an append to all others at once (here with the no-op), and heartbeats in idle
 // periods, before an election timeout can pass.
 func TestFigure31LeaderSendsHeartbeats(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.campaign()
-	l.takeSent()
-	l.grantVotes(false)
+	h := newHarness(t, 1, voters(3))
+	h.campaign()
+	h.takeSent()
+	h.grantVotes(false)
 
 	for id := MemberID(2); id <= 3; id++ {
-		if a := onlySent[Append](l, id); len(a.Entries) != 1 || a.Entries[0].Kind != EntryNoop {
+		if a := onlySent[Append](h, id); len(a.Entries) != 1 || a.Entries[0].Kind != EntryNoop {
 			t.Errorf("%d first receives %+v, want the no-op", uint64(id), a)
 		}
 	}
 
-	l.ack(2, 3)
-	l.takeSent()
-	l.tick(l.cfg.ElectionTicks - 1)
-	if n, want := len(sentTo[Heartbeat](l, 2)), (l.cfg.ElectionTicks-1)/l.cfg.HeartbeatTicks; n < want {
-		t.Errorf("sent %d heartbeats in %d ticks, want at least %d", n, l.cfg.ElectionTicks-1, want)
+	h.ack(2, 3)
+	h.takeSent()
+	h.tick(h.cfg.ElectionTicks - 1)
+	if n, want := len(sentTo[Heartbeat](h, 2)), (h.cfg.ElectionTicks-1)/h.cfg.HeartbeatTicks; n < want {
+		t.Errorf("sent %d heartbeats in %d ticks, want at least %d", n, h.cfg.ElectionTicks-1, want)
 	}
 }
 
 // Leaders: a client's command is appended to the log and sent to all. A follower gets everything from nextIndex on.
 func TestFigure31CommandsAreReplicated(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.lead()
-	l.ack(2, 3)
-	l.takeSent()
-	l.propose("a")
+	h := newHarness(t, 1, voters(3))
+	h.winElection()
+	h.ack(2, 3)
+	h.takeSent()
+	h.propose("a")
 	for id := MemberID(2); id <= 3; id++ {
-		a := onlySent[Append](l, id)
+		a := onlySent[Append](h, id)
 		if a.Prev != (Position{2, 2}) || len(a.Entries) != 1 || string(a.Entries[0].Payload) != "a" {
 			t.Errorf("append to member %d = %+v, want the command after 2@2", uint64(id), a)
 		}
@@ -290,12 +290,12 @@ func TestFigure31CommandsAreReplicated(t *testing.T) {
 // Leaders: an acknowledgement raises nextIndex and matchIndex. A rejection lowers nextIndex, and the leader retries
 // until it succeeds (§3.5).
 func TestFigure31NextIndexFindsTheLog(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1, 1, 1, 1)
-	l.lead()
+	h := newHarness(t, 1, voters(3), 1, 1, 1, 1)
+	h.winElection()
 	for rounds := 0; ; rounds++ {
-		a := l.takeSent()
+		a := h.takeSent()
 		if len(a) == 0 {
-			a = []Message{{To: 3, Body: Append{Prev: Position{l.peer(3).next - 1, 1}}}}
+			a = []Message{{To: 3, Body: Append{Prev: Position{h.peer(3).next - 1, 1}}}}
 		}
 
 		prev := Position{}
@@ -312,55 +312,55 @@ func TestFigure31NextIndexFindsTheLog(t *testing.T) {
 			t.Fatalf("after %d rejections the leader probes at %v, want index 1", rounds, prev)
 		}
 
-		l.step(3, 2, AppendReply{Match: prev.Index, Rejected: true, Hint: Position{1, 1}})
+		h.step(3, 2, AppendReply{Match: prev.Index, Rejected: true, Hint: Position{1, 1}})
 	}
 
-	l.step(3, 2, AppendReply{Match: 6})
-	checkEqual(t, "match index", l.peer(3).match, 6)
-	checkEqual(t, "next index", l.peer(3).next, 7)
+	h.step(3, 2, AppendReply{Match: 6})
+	checkEqual(t, "match index", h.peer(3).match, 6)
+	checkEqual(t, "next index", h.peer(3).next, 7)
 }
 
 // Leaders: an index N is committed if a majority holds it and log[N].term == currentTerm. An entry from an earlier term
 // is committed only together with an entry from the current term, no matter how many members hold it (§3.6.2).
 func TestFigure31CommitOnlyTheOwnTerm(t *testing.T) {
-	l := newHarness(t, 1, voters(3), 1, 1)
-	l.lead() // the no-op is 4@2
-	l.step(2, 2, AppendReply{Match: 3})
-	l.step(3, 2, AppendReply{Match: 3})
-	requireEqual(t, "commit index when a majority holds only entries of term 1", l.commit, 1)
-	l.step(2, 2, AppendReply{Match: 4})
-	requireEqual(t, "commit index when a majority holds the no-op", l.commit, 4)
+	h := newHarness(t, 1, voters(3), 1, 1)
+	h.winElection() // the no-op is 4@2
+	h.step(2, 2, AppendReply{Match: 3})
+	h.step(3, 2, AppendReply{Match: 3})
+	requireEqual(t, "commit index when a majority holds only entries of term 1", h.commit, 1)
+	h.step(2, 2, AppendReply{Match: 4})
+	requireEqual(t, "commit index when a majority holds the no-op", h.commit, 4)
 }
 
 // ---- §3.3 to §3.8
 
 // §3.4: timeouts are spread over [1, 2) times the base, so that split votes are rare.
 func TestSection34TimeoutsAreSpread(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	seen := map[int]bool{}
 	for range 1000 {
-		l.resetElectionTimer()
-		seen[l.timeout] = true
-		if l.timeout < l.cfg.ElectionTicks || l.timeout >= 2*l.cfg.ElectionTicks {
-			t.Fatalf("timeout of %d ticks, want [%d, %d)", l.timeout, l.cfg.ElectionTicks, 2*l.cfg.ElectionTicks)
+		h.resetElectionTimer()
+		seen[h.timeout] = true
+		if h.timeout < h.cfg.ElectionTicks || h.timeout >= 2*h.cfg.ElectionTicks {
+			t.Fatalf("timeout of %d ticks, want [%d, %d)", h.timeout, h.cfg.ElectionTicks, 2*h.cfg.ElectionTicks)
 		}
 	}
 
-	if len(seen) != l.cfg.ElectionTicks {
-		t.Errorf("%d different timeouts, want %d", len(seen), l.cfg.ElectionTicks)
+	if len(seen) != h.cfg.ElectionTicks {
+		t.Errorf("%d different timeouts, want %d", len(seen), h.cfg.ElectionTicks)
 	}
 }
 
 // §3.5: appends are idempotent. A late or duplicated one never shortens a log.
 func TestSection35AppendsAreIdempotent(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
+	h := newHarness(t, 1, voters(3))
 	first := Append{Prev: Position{1, 1}, Entries: commands(1, 2, 2)}
-	l.step(2, 2, first)
-	l.step(2, 2, Append{Prev: Position{3, 2}, Entries: commands(3, 2)})
+	h.step(2, 2, first)
+	h.step(2, 2, Append{Prev: Position{3, 2}, Entries: commands(3, 2)})
 	for range 2 {
-		l.step(2, 2, first)
-		if l.log.last != (Position{4, 2}) {
-			t.Fatalf("log ends at %v after an old append, want 4@2", l.log.last)
+		h.step(2, 2, first)
+		if h.log.last != (Position{4, 2}) {
+			t.Fatalf("log ends at %v after an old append, want 4@2", h.log.last)
 		}
 	}
 }
@@ -408,9 +408,9 @@ func TestSection361UpToDate(t *testing.T) {
 		{Position{2, 2}, false}, {Position{9, 1}, false}, {Position{0, 0}, false},
 	} {
 		for _, pre := range []bool{true, false} {
-			l := newHarness(t, 1, voters(3), 2, 2) // ends at 3@2
-			l.step(2, 5, VoteRequest{Pre: pre, Last: c.last})
-			if r := onlySent[VoteReply](l, 2); r.Granted != c.granted {
+			h := newHarness(t, 1, voters(3), 2, 2) // ends at 3@2
+			h.step(2, 5, VoteRequest{Pre: pre, Last: c.last})
+			if r := onlySent[VoteReply](h, 2); r.Granted != c.granted {
 				t.Errorf("pre %v, last %v: granted %v, want %v", pre, c.last, r.Granted, c.granted)
 			}
 		}
@@ -419,11 +419,11 @@ func TestSection361UpToDate(t *testing.T) {
 
 // §3.6.2, figure 3.7: an entry of term 2 on a majority is not committed, and a member without it may win. If an entry
 // of term 4 after it had been committed, that member could not win.
-func TestFigure37(t *testing.T) {
+func TestFigure37OldTermEntryCanBeOverwritten(t *testing.T) {
 	// (c) S1 leads term 4. 2@2 is on a majority (S1, S2 and S3), S1's own entry is not.
 	s1 := newHarness(t, 1, voters(5), 2)
 	s1.hard.Term, s1.writer.durableHard.Term = 3, 3
-	s1.lead()
+	s1.winElection()
 	s1.step(2, 4, AppendReply{Match: 2})
 	s1.step(3, 4, AppendReply{Match: 2})
 	requireEqual(t, "commit index when a majority holds 2@2 in term 4", s1.commit, 1)
@@ -448,22 +448,22 @@ func TestFigure37(t *testing.T) {
 
 // §3.8: term, vote and log survive a restart. Nothing is promised before they are durable.
 func TestSection38PromisesAreDurable(t *testing.T) {
-	l := newHarness(t, 1, voters(3))
-	l.slow = true
-	l.step(2, 5, VoteRequest{Last: l.log.last})
-	l.step(2, 5, Append{Prev: l.log.last, Entries: commands(1, 5)})
-	if len(l.sent) > 0 {
-		t.Fatalf("messages sent before the write completed = %v, want none", l.sent)
+	h := newHarness(t, 1, voters(3))
+	h.holdWrites = true
+	h.step(2, 5, VoteRequest{Last: h.log.last})
+	h.step(2, 5, Append{Prev: h.log.last, Entries: commands(1, 5)})
+	if len(h.sent) > 0 {
+		t.Fatalf("messages sent before the write completed = %v, want none", h.sent)
 	}
-	lost := l.restart()
+	lost := h.restart()
 	requireEqual(t, "term after a crash before the write", lost.hard.Term, 1)
 	requireEqual(t, "last position after a crash before the write", lost.log.last, Position{1, 1})
 
-	l.flush()
-	requireEqual(t, "vote granted", onlySent[VoteReply](l, 2).Granted, true)
-	requireEqual(t, "acknowledged index", onlySent[AppendReply](l, 2).Match, 2)
+	h.flush()
+	requireEqual(t, "vote granted", onlySent[VoteReply](h, 2).Granted, true)
+	requireEqual(t, "acknowledged index", onlySent[AppendReply](h, 2).Match, 2)
 
-	again := l.restart()
+	again := h.restart()
 	requireEqual(t, "term after a restart", again.hard.Term, 5)
 	requireEqual(t, "vote after a restart", again.hard.Vote, 2)
 	requireEqual(t, "last position after a restart", again.log.last, Position{2, 5})
@@ -474,14 +474,14 @@ func TestSection38PromisesAreDurable(t *testing.T) {
 
 // §3.8: a candidate's vote for itself counts once that vote is durable, not when an earlier batch is.
 func TestSection38OwnVoteCountsOnceDurable(t *testing.T) {
-	l := newHarness(t, 1, voters(2))
-	l.slow = true
-	l.step(2, 5, VoteRequest{Last: l.log.last}) // batch 1: term 5, vote for 2
-	l.step(2, 5, TimeoutNow{})                  // batch 2: term 6, vote for itself
-	l.grantVotes(false)
-	l.wantRole(RoleCandidate, 6)
-	l.input(func(core *Core) { core.Persisted(l.seq - 1) })
-	l.wantRole(RoleCandidate, 6)
-	l.input(func(core *Core) { core.Persisted(l.seq) })
-	l.wantRole(RoleLeader, 6)
+	h := newHarness(t, 1, voters(2))
+	h.holdWrites = true
+	h.step(2, 5, VoteRequest{Last: h.log.last}) // batch 1: term 5, vote for 2
+	h.step(2, 5, TimeoutNow{})                  // batch 2: term 6, vote for itself
+	h.grantVotes(false)
+	h.wantRole(RoleCandidate, 6)
+	h.input(func(core *Core) { core.Persisted(h.seq - 1) })
+	h.wantRole(RoleCandidate, 6)
+	h.input(func(core *Core) { core.Persisted(h.seq) })
+	h.wantRole(RoleLeader, 6)
 }

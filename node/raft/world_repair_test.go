@@ -79,7 +79,7 @@ func (w *world) mayLose(n *node, e Entry) bool {
 			return false
 		}
 	}
-	return !n.rebuilding() && n.threeVoters()
+	return !n.rebuilding() && n.hasThreeVoters()
 }
 
 // heldByOther reports whether a member other than n holds an entry.
@@ -87,9 +87,9 @@ func (w *world) heldByOther(n *node, e Entry) bool {
 	return slices.ContainsFunc(w.ids, func(id MemberID) bool { return w.nodes[id] != n && w.nodes[id].holds(e) })
 }
 
-// threeVoters reports whether no entry on the member's disk is lost, and every membership on it has at least three
+// hasThreeVoters reports whether no entry on the member's disk is lost, and every membership on it has at least three
 // voters (in both halves, if it is joint).
-func (n *node) threeVoters() bool {
+func (n *node) hasThreeVoters() bool {
 	all := []Membership{n.disk.LogStart.Membership}
 	for _, e := range n.disk.Entries {
 		if e.Kind == EntryMembership {
@@ -118,13 +118,13 @@ func (w *world) loseStore(n *node) {
 	before, replaced := n.applied, start == 0
 	for _, id := range w.ids {
 		x := w.nodes[id]
-		if x != n && len(x.lost()) > 0 && !x.committedLoss(w) {
+		if x != n && len(x.lost()) > 0 && !x.lostOnlyCommitted(w) {
 			return
 		}
 		replaced = replaced || (x != n && !x.rebuilding() && x.applied >= start)
 	}
 
-	if !replaced || !n.committedLoss(w) {
+	if !replaced || !n.lostOnlyCommitted(w) {
 		return
 	}
 
@@ -139,8 +139,8 @@ func (w *world) loseStore(n *node) {
 	}
 }
 
-// committedLoss reports whether all of the member's lost entries are committed.
-func (n *node) committedLoss(w *world) bool {
+// lostOnlyCommitted reports whether all of the member's lost entries are committed.
+func (n *node) lostOnlyCommitted(w *world) bool {
 	return !slices.ContainsFunc(n.lost(), func(e Entry) bool {
 		return int(e.Index) > len(w.committed) || w.committed[e.Index-1].Position() != e.Position()
 	})

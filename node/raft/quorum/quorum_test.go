@@ -116,8 +116,8 @@ func randomCase(rng *rand.Rand) (Joint[int], map[int]int, map[int]bool) {
 	values, answers := map[int]int{}, map[int]bool{}
 	for id := range 9 {
 		values[id] = rng.IntN(6)
-		if dice := rng.IntN(3); dice > 0 {
-			answers[id] = dice == 1
+		if roll := rng.IntN(3); roll > 0 {
+			answers[id] = roll == 1
 		}
 	}
 
