@@ -166,7 +166,7 @@ func TestEveryRecoveryOccurs(t *testing.T) {
 		if seed > maxSeeds {
 			t.Fatalf("%q did not occur in %d seeds", missing, maxSeeds)
 		}
-		faults := run(t, seed, false, nil).Faults
+		faults := runSeed(t, seed, false, nil).Faults
 		missing = slices.DeleteFunc(missing, func(name string) bool { return faults[name] > 0 })
 	}
 }

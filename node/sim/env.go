@@ -12,9 +12,9 @@ import (
 // and the transport on their own goroutines. Here each of them is a scheduled event with a random delay, in
 // microseconds of virtual time.
 
-// stopsHere is a crash point. It reports whether the process has crashed in the middle of its work, in which case the
+// maybeCrash is a crash point. It reports whether the process has crashed in the middle of its work, in which case the
 // caller must drop its side effect. With FaultPlan.CrashAnywhere, any call may trigger such a crash.
-func (h *host) stopsHere() bool {
+func (h *host) maybeCrash() bool {
 	if !h.stopped && !h.w.noFaults && h.w.chance(h.w.plan.CrashAnywhere) {
 		h.stopped = true
 		h.killed = h.w.rng.IntN(2) == 0
@@ -25,7 +25,7 @@ func (h *host) stopsHere() bool {
 
 // Send passes messages to the simulated network.
 func (h *host) Send(msgs []raft.Message) {
-	for len(msgs) > 0 && !h.stopsHere() { // the process may crash after sending only some of them
+	for len(msgs) > 0 && !h.maybeCrash() { // the process may crash after sending only some of them
 		n := 1 + h.w.rng.IntN(len(msgs))
 		h.w.checker.checkSent(h, msgs[:n])
 		h.w.net.send(h, msgs[:n])
@@ -36,14 +36,14 @@ func (h *host) Send(msgs []raft.Message) {
 
 // WriterReady schedules the log writer after a simulated disk delay.
 func (h *host) WriterReady() {
-	if h.writing || h.stopsHere() {
+	if h.writing || h.maybeCrash() {
 		return
 	}
 	h.writing = true
 	delay := h.diskTime()
 	// A fault before the write exposes any promise that was made before it was durable.
-	h.strike(h.w.plan.CrashInWrite, delay, "power lost before a write", h.crash)
-	h.strike(h.w.plan.PauseInWrite, delay, "paused in an fsync", h.pause)
+	h.maybeInject(h.w.plan.CrashInWrite, delay, "power lost before a write", h.crash)
+	h.maybeInject(h.w.plan.PauseInWrite, delay, "paused in an fsync", h.pause)
 	h.later(delay, h.write)
 }
 
@@ -78,7 +78,7 @@ func (h *host) deliverResult(report func()) {
 	h.stepLater(h.w.between(0, 200), func() {
 		report := h.results[0]
 		h.results = h.results[1:]
-		if !h.stopsHere() {
+		if !h.maybeCrash() {
 			report()
 		}
 	})
@@ -113,7 +113,7 @@ func (h *host) diskTime() int64 {
 
 // ApplierReady schedules the applier, which then keeps running until it has no more work.
 func (h *host) ApplierReady() {
-	if h.applying || h.stopsHere() {
+	if h.applying || h.maybeCrash() {
 		return
 	}
 
@@ -146,7 +146,7 @@ func (h *host) apply() {
 
 	if result.Installed {
 		h.w.countFault("snapshot installed")
-		h.strike(5*h.w.plan.TargetedFault, 200, "power lost between the switch of the store and of the log", h.crash)
+		h.maybeInject(5*h.w.plan.TargetedFault, 200, "power lost between the switch of the store and of the log", h.crash)
 		h.storeCorrupt = false
 		h.endAlteration()
 		log := &h.checked.log
@@ -171,7 +171,7 @@ func (h *host) apply() {
 
 // Fetch reads entries from the log after a simulated disk delay.
 func (h *host) Fetch(f raft.Fetch) {
-	if h.stopsHere() {
+	if h.maybeCrash() {
 		return
 	}
 	h.stepLater(h.w.between(50, 1000)+h.diskDelay, func() {
@@ -189,7 +189,7 @@ func (h *host) Fetch(f raft.Fetch) {
 
 // CompactLog flushes the store and truncates the start of the log.
 func (h *host) CompactLog(start raft.LogStart) {
-	if h.stopsHere() {
+	if h.maybeCrash() {
 		return
 	}
 	h.later(h.w.between(millisecond, 10*millisecond)+h.diskDelay, func() { h.compactLog(start) })

@@ -88,8 +88,8 @@ type process struct {
 // errPower is the injected error for a write that is interrupted by a power loss.
 var errPower = errors.New("power is lost here")
 
-// add starts a new host with an empty disk and a generated name.
-func (w *World) add() *host { return w.addNamed(fmt.Sprint("m", len(w.hosts)+1)) }
+// addHost starts a new host with an empty disk and a generated name.
+func (w *World) addHost() *host { return w.addNamed(fmt.Sprint("m", len(w.hosts)+1)) }
 
 // addNamed starts a host with an empty disk.
 func (w *World) addNamed(name string) *host {
@@ -119,7 +119,7 @@ func (h *host) member() raft.Member { return raft.Member{ID: h.id, Name: h.name}
 
 // start starts the process from the data on its disk.
 func (h *host) start() {
-	if !h.identify() {
+	if !h.openDataDir() {
 		return
 	}
 
@@ -196,9 +196,9 @@ const segmentBytes = 8 << 10
 // member must read most entries back from disk to apply them.
 const keepBytes = 256
 
-// identify resets the process state, opens the data directory, and reads the member's ID and incarnation (the number of
+// openDataDir resets the process state, opens the data directory, and reads the member's ID and incarnation (the number of
 // this run). It returns false if the start has failed.
-func (h *host) identify() bool {
+func (h *host) openDataDir() bool {
 	h.runID++
 	h.process = process{
 		readRevisions: map[string]int64{},
@@ -281,9 +281,9 @@ func (h *host) endStep() {
 	h.later(h.w.between(0, millisecond), h.pump)
 }
 
-// strike is like World.strike, but counts the fault under name, and drops it if the process has exited first.
-func (h *host) strike(perMillion int, within int64, name string, inject func()) {
-	h.w.strike(perMillion, within, h.inThisRun(func() {
+// maybeInject is like World.maybeInject, but counts the fault under name, and drops it if the process has exited first.
+func (h *host) maybeInject(perMillion int, within int64, name string, inject func()) {
+	h.w.maybeInject(perMillion, within, h.inThisRun(func() {
 		h.w.countFault(name)
 		inject()
 	}))

@@ -53,7 +53,7 @@ func (w *World) newMember() raft.Member {
 	if w.rng.IntN(2) == 0 {
 		return w.addUnstarted()
 	}
-	return w.add().member()
+	return w.addHost().member()
 }
 
 // change asks the leader l for a membership change, unless too few of the given voters are healthy at the time that the

@@ -76,5 +76,5 @@ func (w *World) unjoinedHost() *host {
 			return h
 		}
 	}
-	return w.add()
+	return w.addHost()
 }

@@ -84,6 +84,6 @@ func firstDifference(a, b []string) string {
 func TestSimOnPebble(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= 6; seed++ {
-		run(t, seed, true, nil)
+		runSeed(t, seed, true, nil)
 	}
 }

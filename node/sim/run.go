@@ -62,7 +62,7 @@ func Run(seed uint64, plan FaultPlan, report func(string)) (Result, error) {
 // bootstrap creates a cluster on the first host and grows it to the planned size, without faults.
 func (w *World) bootstrap() error {
 	w.noFaults = true
-	first := w.add()
+	first := w.addHost()
 	if err := first.replica.Bootstrap(first.member()); err != nil {
 		return fmt.Errorf("seed %d: bootstrap: %w", w.seed, err)
 	}
@@ -75,7 +75,7 @@ func (w *World) bootstrap() error {
 
 	var learners []raft.Member
 	for range w.plan.Members - 1 {
-		learners = append(learners, w.add().member())
+		learners = append(learners, w.addHost().member())
 	}
 
 	w.runUntil(w.now+bootstrapTime, func() bool { return w.leader() != nil })

@@ -42,7 +42,7 @@ var options = flags{
 func TestSim(t *testing.T) {
 	t.Parallel()
 	if *options.seed != 0 {
-		run(t, *options.seed, *pebble, func(line string) { fmt.Println(line) })
+		runSeed(t, *options.seed, *pebble, func(line string) { fmt.Println(line) })
 		return
 	}
 
@@ -57,7 +57,7 @@ func TestSim(t *testing.T) {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for seed, ok := s.next(); ok && !t.Failed(); seed, ok = s.next() {
-				s.add(run(t, seed, *pebble, nil))
+				s.add(runSeed(t, seed, *pebble, nil))
 			}
 		})
 	}
@@ -85,7 +85,7 @@ func TestPastBugs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		run(t, seed, *pebble, nil)
+		runSeed(t, seed, *pebble, nil)
 	}
 }
 
@@ -142,7 +142,7 @@ func (s *summary) print() {
 	}
 }
 
-func run(t *testing.T, seed uint64, onPebble bool, report func(string)) Result {
+func runSeed(t *testing.T, seed uint64, onPebble bool, report func(string)) Result {
 	t.Helper()
 	plan := RandomFaultPlan(rand.New(rand.NewPCG(seed, 0xfade)))
 	plan.Pebble = onPebble

@@ -32,7 +32,7 @@ type snapshotTransfer struct {
 
 // SendSnapshot implements replica.Env.
 func (h *host) SendSnapshot(to raft.MemberID) {
-	if h.stopsHere() {
+	if h.maybeCrash() {
 		return
 	}
 	if s := h.transfers[to]; s != nil {
@@ -60,7 +60,7 @@ func (h *host) SendSnapshot(to raft.MemberID) {
 // injectFault may crash one end during the transfer, or break the connection.
 func (s *snapshotTransfer) injectFault() {
 	w := s.from.w
-	w.strike(3*w.plan.TargetedFault, 80*millisecond, func() {
+	w.maybeInject(3*w.plan.TargetedFault, 80*millisecond, func() {
 		end := pick(w, []*host{s.from, s.to, nil, nil})
 		if !s.isConnected() || s.to.incoming == nil || s.installing {
 			return
@@ -264,7 +264,7 @@ func (s *snapshotTransfer) install() {
 
 	// The receiver may crash in one of the steps that follow: before its core receives the snapshot, while the store
 	// switches to it, or before the log has restarted.
-	s.from.w.strike(3*s.from.w.plan.TargetedFault, 5*millisecond, func() {
+	s.from.w.maybeInject(3*s.from.w.plan.TargetedFault, 5*millisecond, func() {
 		if s.installing && s.receiverRuns() {
 			s.from.w.countFault("receiver of a snapshot crashes as it is installed")
 			s.to.crash()

@@ -8,13 +8,13 @@ func (h *host) injectTargetedFault(e raft.Event) {
 	rate := h.w.plan.TargetedFault
 	switch e := e.(type) {
 	case raft.RoleChanged:
-		h.strike(rate, 400, "power lost at a vote", h.crash)
+		h.maybeInject(rate, 400, "power lost at a vote", h.crash)
 	case raft.ConfigChanged:
 		if e.Membership.Joint() {
-			h.w.strike(3*rate, 5*millisecond, func() { h.w.injectJointFault(e.Membership) })
+			h.w.maybeInject(3*rate, 5*millisecond, func() { h.w.injectJointFault(e.Membership) })
 		}
 	case raft.TransferStarted:
-		h.w.strike(2*rate, 2*millisecond, func() { h.injectTransferFault(e) })
+		h.w.maybeInject(2*rate, 2*millisecond, func() { h.injectTransferFault(e) })
 	}
 }
 
