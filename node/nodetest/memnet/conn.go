@@ -14,8 +14,8 @@ import (
 // bufferBytes is the amount of unread data at which writes block. It matches Linux's largest default socket buffer.
 const bufferBytes = 4 << 20
 
-// narrowSegmentBytes is the largest packet on a rate-limited link, so that a large write arrives gradually.
-const narrowSegmentBytes = 32 << 10
+// maxPacketBytes is the largest packet on a rate-limited link, so that a large write arrives gradually.
+const maxPacketBytes = 32 << 10
 
 // pipe is one direction of a connection, modeled as a queue of packets with arrival times. It has no goroutine.
 // Instead, the reader waits for the first packet's arrival time, and simulates the retransmission if that packet was
@@ -27,7 +27,7 @@ type pipe struct {
 
 	mu            sync.Mutex
 	changed       *sync.Cond
-	segments      []segment
+	packets       []packet
 	bytes         int       // total size of the queued data
 	busyUntil     time.Time // when a rate-limited link will have sent all queued data
 	readerClosed  bool
@@ -36,8 +36,8 @@ type pipe struct {
 	writeDeadline time.Time
 }
 
-// segment holds the data of one write, or part of it. If data is nil, it signals the end of the stream.
-type segment struct {
+// packet holds the data of one write, or part of it. If data is nil, it signals the end of the stream.
+type packet struct {
 	data []byte
 	// at is the arrival time or, if the packet was lost, the time of its retransmission.
 	at   time.Time
@@ -53,7 +53,7 @@ func newPipe(n *Network, r, dialed route) *pipe {
 }
 
 // transmit makes one attempt to send s, and records when it arrives or must be retransmitted.
-func (p *pipe) transmit(s *segment) {
+func (p *pipe) transmit(s *packet) {
 	delay, lost := p.network.transmit(p, s.timeout)
 	if lost {
 		delay = 2*delay + s.timeout
@@ -72,7 +72,7 @@ func (p *pipe) sendLocked(data []byte) {
 		return
 	}
 
-	for chunk := range slices.Chunk(data, narrowSegmentBytes) {
+	for chunk := range slices.Chunk(data, maxPacketBytes) {
 		wait := max(time.Until(p.busyUntil), 0) + time.Duration(len(chunk))*time.Second/time.Duration(rate)
 		p.busyUntil = time.Now().Add(wait)
 		p.queueLocked(chunk, wait)
@@ -81,11 +81,11 @@ func (p *pipe) sendLocked(data []byte) {
 
 // queueLocked queues a packet that leaves its host after wait.
 func (p *pipe) queueLocked(data []byte, wait time.Duration) {
-	s := segment{data: data, timeout: retransmitTimeout}
+	s := packet{data: data, timeout: retransmitTimeout}
 	p.transmit(&s)
 	s.at = s.at.Add(wait)
 
-	p.segments = append(p.segments, s)
+	p.packets = append(p.packets, s)
 	p.bytes += len(data)
 	p.changed.Broadcast()
 }
@@ -93,14 +93,14 @@ func (p *pipe) queueLocked(data []byte, wait time.Duration) {
 // retransmitLocked resends the first packet, whose timeout has expired. If it gets through, so do all other overdue
 // packets, because TCP has a single timer and resends the rest as soon as the first has arrived.
 func (p *pipe) retransmitLocked() {
-	first := &p.segments[0]
+	first := &p.packets[0]
 	p.transmit(first)
 	if first.lost {
 		return
 	}
 
-	for i := range p.segments {
-		if s := &p.segments[i]; s.lost && hasPassed(s.at) {
+	for i := range p.packets {
+		if s := &p.packets[i]; s.lost && hasPassed(s.at) {
 			s.at = first.at
 			s.lost = false
 		}
@@ -147,13 +147,13 @@ func (c *conn) Read(b []byte) (int, error) {
 			return 0, net.ErrClosed
 		case hasPassed(p.readDeadline):
 			return 0, os.ErrDeadlineExceeded
-		case len(p.segments) == 0:
+		case len(p.packets) == 0:
 			p.waitLocked(p.readDeadline)
-		case !hasPassed(p.segments[0].at):
-			p.waitLocked(p.readDeadline, p.segments[0].at)
-		case p.segments[0].lost:
+		case !hasPassed(p.packets[0].at):
+			p.waitLocked(p.readDeadline, p.packets[0].at)
+		case p.packets[0].lost:
 			p.retransmitLocked()
-		case p.segments[0].data == nil:
+		case p.packets[0].data == nil:
 			return 0, io.EOF
 		default:
 			return p.takeLocked(b), nil
@@ -163,11 +163,11 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // takeLocked moves data from the first packet to b.
 func (p *pipe) takeLocked(b []byte) int {
-	first := &p.segments[0]
+	first := &p.packets[0]
 	n := copy(b, first.data)
 	first.data = first.data[n:]
 	if len(first.data) == 0 {
-		p.segments = p.segments[1:]
+		p.packets = p.packets[1:]
 	}
 
 	p.bytes -= n
@@ -182,8 +182,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	// because it retries without a pause until its reader fails too.
 	if errors.Is(err, syscall.EPIPE) {
 		c.in.update(func() {
-			for i, s := range c.in.segments {
-				c.in.segments[i] = segment{data: s.data, at: time.Now()}
+			for i, s := range c.in.packets {
+				c.in.packets[i] = packet{data: s.data, at: time.Now()}
 			}
 		})
 	}
