@@ -202,8 +202,8 @@ func remove(key, end string) command.Op {
 	return command.Op{Delete: &command.DeleteRequest{Key: []byte(key), End: []byte(end)}}
 }
 
-// take returns a delete that also returns the deleted keys.
-func take(key, end string) command.Op {
+// removeWithPrev returns a delete that also returns the deleted keys.
+func removeWithPrev(key, end string) command.Op {
 	op := remove(key, end)
 	op.Delete.PrevKV = true
 	return op

@@ -94,10 +94,10 @@ func (s *script) permissions() {
 	for _, s.caller = range []auth.Caller{{}, {Name: "missing"}, {Name: "u", Number: 1}, {Name: "u", Number: 2}} {
 		s.add("who may write", txn(put("b", "")))
 	}
-	s.add("permitted", txn(get("a", "c"), put("c", ""), take("b", "c")), grant(1, 100), txn(attach("b", 1)))
+	s.add("permitted", txn(get("a", "c"), put("c", ""), removeWithPrev("b", "c")), grant(1, 100), txn(attach("b", 1)))
 
 	otherBranch := command.Command{Txn: command.Txn{Failure: []command.Op{nested(txn(put("a", "")))}}}
-	s.add("denied", txn(put("a", "")), txn(get("a", "c\x00")), txn(remove("b", "d")), txn(take("c", "")),
+	s.add("denied", txn(put("a", "")), txn(get("a", "c\x00")), txn(remove("b", "d")), txn(removeWithPrev("c", "")),
 		txn(putWith("c", command.PutRequest{PrevKV: true})), when(command.Compare{Key: []byte("c")}), otherBranch,
 		compact(2), alarm(1, command.AlarmNoSpace, true), change(auth.AddRole, "", "t"))
 	s.add("a lease with a forbidden key", txn(attach("b", 9)), revoke(9))
