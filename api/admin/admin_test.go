@@ -12,29 +12,29 @@ import (
 	"testing"
 )
 
-// scripted is a fake Node that records the last request and returns err.
-type scripted struct {
-	err   error
-	asked any
+// fakeNode is a fake Node that records the last request and returns err.
+type fakeNode struct {
+	err      error
+	received any
 }
 
-func (s *scripted) Status(_ context.Context, o StatusOptions) (Status, error) {
-	s.asked = o
+func (s *fakeNode) Status(_ context.Context, o StatusOptions) (Status, error) {
+	s.received = o
 	return Status{MemberID: "00000000000000aa", Name: "m-0", State: StateUnjoined}, s.err
 }
 
-func (s *scripted) record(request any) error {
-	s.asked = request
+func (s *fakeNode) record(request any) error {
+	s.received = request
 	return s.err
 }
 
-func (s *scripted) Bootstrap(_ context.Context, r BootstrapRequest) error { return s.record(r) }
-func (s *scripted) Change(_ context.Context, r ChangeRequest) error       { return s.record(r) }
-func (s *scripted) Transfer(_ context.Context, r TransferRequest) error   { return s.record(r) }
-func (s *scripted) SetAccess(_ context.Context, r AccessRequest) error    { return s.record(r) }
-func (s *scripted) Migrate(_ context.Context, r MigrateRequest) error     { return s.record(r) }
-func (s *scripted) Finalize(_ context.Context, r FinalizeRequest) error   { return s.record(r) }
-func (s *scripted) Open(_ context.Context, r OpenRequest) error           { return s.record(r) }
+func (s *fakeNode) Bootstrap(_ context.Context, r BootstrapRequest) error { return s.record(r) }
+func (s *fakeNode) Change(_ context.Context, r ChangeRequest) error       { return s.record(r) }
+func (s *fakeNode) Transfer(_ context.Context, r TransferRequest) error   { return s.record(r) }
+func (s *fakeNode) SetAccess(_ context.Context, r AccessRequest) error    { return s.record(r) }
+func (s *fakeNode) Migrate(_ context.Context, r MigrateRequest) error     { return s.record(r) }
+func (s *fakeNode) Finalize(_ context.Context, r FinalizeRequest) error   { return s.record(r) }
+func (s *fakeNode) Open(_ context.Context, r OpenRequest) error           { return s.record(r) }
 
 func serve(t *testing.T, m Node) string {
 	t.Helper()
@@ -44,7 +44,7 @@ func serve(t *testing.T, m Node) string {
 }
 
 func TestRequestsArriveAsTheyWereMade(t *testing.T) {
-	m := &scripted{}
+	m := &fakeNode{}
 	base := serve(t, m)
 	c := Client{}
 	ctx := t.Context()
@@ -57,8 +57,8 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 	if status.Name != "m-0" {
 		t.Errorf("Name = %q, want \"m-0\"", status.Name)
 	}
-	if m.asked != options {
-		t.Errorf("received %+v, want %+v", m.asked, options)
+	if m.received != options {
+		t.Errorf("received %+v, want %+v", m.received, options)
 	}
 
 	change := ChangeRequest{
@@ -87,8 +87,8 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 		if err := call.do(); err != nil {
 			t.Fatal(err)
 		}
-		if !reflect.DeepEqual(m.asked, call.want) {
-			t.Errorf("received %+v, want %+v", m.asked, call.want)
+		if !reflect.DeepEqual(m.received, call.want) {
+			t.Errorf("received %+v, want %+v", m.received, call.want)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestRefusalsKeepTheirReason(t *testing.T) {
 		ReasonNotLeader, ReasonNotJoined, ReasonOtherCluster, ReasonOtherMember, ReasonStaleIndex, ReasonInFlight,
 		ReasonUnknownMember, ReasonExists, ReasonLagging, ReasonInvalid, ReasonUnavailable,
 	} {
-		m := &scripted{err: &Error{Reason: reason, Message: "why", Leader: "00000000000000bb"}}
+		m := &fakeNode{err: &Error{Reason: reason, Message: "why", Leader: "00000000000000bb"}}
 		err := Client{}.Open(t.Context(), serve(t, m), OpenRequest{})
 		var refusal *Error
 		if !errors.As(err, &refusal) || refusal.Reason != reason || refusal.Leader != "00000000000000bb" {
@@ -109,14 +109,14 @@ func TestRefusalsKeepTheirReason(t *testing.T) {
 
 func TestAnUnexpectedErrorIsAnUnknownOutcome(t *testing.T) {
 	var refusal *Error
-	err := Client{}.Open(t.Context(), serve(t, &scripted{err: io.ErrClosedPipe}), OpenRequest{})
+	err := Client{}.Open(t.Context(), serve(t, &fakeNode{err: io.ErrClosedPipe}), OpenRequest{})
 	if !errors.As(err, &refusal) || refusal.Reason != ReasonUnavailable {
 		t.Errorf("Open: error = %v, want an *Error with reason %s", err, ReasonUnavailable)
 	}
 }
 
 func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
-	m := &scripted{}
+	m := &fakeNode{}
 	base := serve(t, m)
 	for name, body := range map[string]string{
 		"not JSON":      "{",
@@ -136,8 +136,8 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 		}
 	}
 
-	if m.asked != nil {
-		t.Errorf("the member received %+v, want no request", m.asked)
+	if m.received != nil {
+		t.Errorf("the member received %+v, want no request", m.received)
 	}
 
 	response, err := http.Get(base + "/v1/form")

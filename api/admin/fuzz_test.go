@@ -27,15 +27,15 @@ func FuzzRequests(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, verb := range []string{"form", "change", "transfer", "open", "access"} {
-			m, w := &scripted{}, httptest.NewRecorder()
+			m, w := &fakeNode{}, httptest.NewRecorder()
 			NewHandler(m).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/"+verb, bytes.NewReader(body)))
 			var refusal Error
-			accepted := m.asked != nil && w.Code == http.StatusNoContent && json.Valid(body)
-			rejected := m.asked == nil && json.Unmarshal(w.Body.Bytes(), &refusal) == nil &&
+			accepted := m.received != nil && w.Code == http.StatusNoContent && json.Valid(body)
+			rejected := m.received == nil && json.Unmarshal(w.Body.Bytes(), &refusal) == nil &&
 				refusal.Reason == ReasonInvalid
 			if !accepted && !rejected {
 				t.Errorf("%s: status %d, response %s, the member received %+v; want it accepted or rejected as invalid",
-					verb, w.Code, w.Body, m.asked)
+					verb, w.Code, w.Body, m.received)
 			}
 		}
 	})

@@ -23,7 +23,7 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 		if err := yaml.Unmarshal(text, &crd); err != nil {
 			t.Fatal(err)
 		}
-		quantities(crd, patterns)
+		countQuantityPatterns(crd, patterns)
 	}
 
 	if len(patterns) != 1 {
@@ -48,7 +48,7 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 			}
 		}
 
-		short(5, func(s string) {
+		forEachShortString(5, func(s string) {
 			if !accepts(s) {
 				return
 			}
@@ -59,31 +59,31 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 	}
 }
 
-// quantities walks a part of a schema, and counts how often each validation pattern for quantities occurs.
-func quantities(part any, patterns map[string]int) {
+// countQuantityPatterns walks a part of a schema, and counts how often each validation pattern for quantities occurs.
+func countQuantityPatterns(part any, patterns map[string]int) {
 	switch p := part.(type) {
 	case map[string]any:
 		if pattern, ok := p["pattern"].(string); ok && p["x-kubernetes-int-or-string"] == true {
 			patterns[pattern]++
 		}
 		for _, below := range p {
-			quantities(below, patterns)
+			countQuantityPatterns(below, patterns)
 		}
 	case []any:
 		for _, below := range p {
-			quantities(below, patterns)
+			countQuantityPatterns(below, patterns)
 		}
 	}
 }
 
-// short calls f with every string of up to n characters, built from the characters that occur in quantities.
-func short(n int, f func(string)) {
+// forEachShortString calls f with every string of up to n characters, built from the characters that occur in quantities.
+func forEachShortString(n int, f func(string)) {
 	if n == 0 {
 		return
 	}
 	for _, c := range "09.+-eEmKi" {
 		f(string(c))
-		short(n-1, func(tail string) { f(string(c) + tail) })
+		forEachShortString(n-1, func(tail string) { f(string(c) + tail) })
 	}
 }
 
