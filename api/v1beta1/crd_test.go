@@ -76,7 +76,8 @@ func countQuantityPatterns(part any, patterns map[string]int) {
 	}
 }
 
-// forEachShortString calls f with every string of up to n characters, built from the characters that occur in quantities.
+// forEachShortString calls f with every string of up to n characters, built from the characters that occur in
+// quantities.
 func forEachShortString(n int, f func(string)) {
 	if n == 0 {
 		return

@@ -35,8 +35,8 @@ func TestAssertionsFire(t *testing.T) {
 	})
 }
 
-// TestCommittedConflictIsDetected checks that a member detects appends that conflict with its committed entries, whether those
-// entries are still in its log or were compacted. Positions are written as Position{index, term}.
+// TestCommittedConflictIsDetected checks that a member detects appends that conflict with its committed entries,
+// whether those entries are still in its log or were compacted. Positions are written as Position{index, term}.
 func TestCommittedConflictIsDetected(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 1, 2, 3) // entries 2@1, 3@2 and 4@3, all committed by the next step
 	h.step(2, 3, Append{Prev: Position{4, 3}, Commit: 4})

@@ -57,8 +57,8 @@ func (w *world) deliverNextInOrder() {
 	w.deliver(slices.IndexFunc(w.inflight, func(x Message) bool { return x.From == m.From && x.To == m.To }))
 }
 
-// requireAllApplied fails the test unless every member has applied all committed entries, and has reached the index of every
-// read that it was granted.
+// requireAllApplied fails the test unless every member has applied all committed entries, and has reached the index of
+// every read that it was granted.
 func (w *world) requireAllApplied(seed uint64, reads map[uint64]*node) {
 	w.t.Helper()
 	for ref, n := range reads {

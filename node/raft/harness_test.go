@@ -254,7 +254,8 @@ func (h *harness) campaign() {
 	}
 }
 
-// winElection makes the member the leader by granting it all votes. The member appends its no-op, which is not committed yet.
+// winElection makes the member the leader by granting it all votes. The member appends its no-op, which is not
+// committed yet.
 func (h *harness) winElection() {
 	h.t.Helper()
 	h.campaign()

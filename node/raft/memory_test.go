@@ -47,8 +47,9 @@ func TestAppliedEntriesAreFreedAtStartup(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
-// TestLogTailIsFreedOnceReplicated checks that a member keeps the tail of its log in memory while a follower may need it, and frees
-// the tail afterwards even if no further writes arrive. It covers both many small entries and a few large ones.
+// TestLogTailIsFreedOnceReplicated checks that a member keeps the tail of its log in memory while a follower may need
+// it, and frees the tail afterwards even if no further writes arrive. It covers both many small entries and a few large
+// ones.
 func TestLogTailIsFreedOnceReplicated(t *testing.T) {
 	const tail = 8 << 20
 	for _, size := range []int{1 << 10, 500 << 10} {

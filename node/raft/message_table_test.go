@@ -126,8 +126,9 @@ func declaredInputs() map[string]bool {
 	return inputs
 }
 
-// harnessInRole returns member 1 of three voters in the given role, in term 5, with a log up to index 3 (term 4). A leader has
-// also committed its no-op and appended one uncommitted command. A follower and a leader have read 70 pending.
+// harnessInRole returns member 1 of three voters in the given role, in term 5, with a log up to index 3 (term 4). A
+// leader has also committed its no-op and appended one uncommitted command. A follower and a leader have read 70
+// pending.
 func harnessInRole(t *testing.T, role Role) *harness {
 	h := newHarness(t, 1, voters(3), 4, 4)
 	switch role {

@@ -90,8 +90,8 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "paused during a snapshot", p.isPaused(&cfg), true)
 }
 
-// TestPeerStaysAliveForTwoPeriods checks that a peer counts as alive in the CheckQuorum period in which it replied, and in the following
-// period.
+// TestPeerStaysAliveForTwoPeriods checks that a peer counts as alive in the CheckQuorum period in which it replied, and
+// in the following period.
 func TestPeerStaysAliveForTwoPeriods(t *testing.T) {
 	for _, c := range []struct{ active, recent, want bool }{
 		{false, false, false},

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestAnswersToReports checks the verdict that a member gives when a peer asks it to confirm each kind of Report. The member is
-// one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at that index.
+// TestAnswersToReports checks the verdict that a member gives when a peer asks it to confirm each kind of Report. The
+// member is one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at that index.
 func TestAnswersToReports(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 2, 2)
 	h.step(2, 2, Heartbeat{Commit: 2})

@@ -52,7 +52,7 @@
 //	replication/snapshot        runs, with resume and rate limit; events call the steps of Send and Receive
 //	replication/transport       the decisions of the handshake and the records of peers run; connections do not
 //	replication/runner          none: events call the replica, the log writer and the applier (env.go)
-//	replication/membership      none: the simulated operator requests changes and claims from the replica
+//	replication/membership      none: the simulated operator requests changes and assignments from the replica
 //	replication/activity        none: it only observes the runner
 //	replication/handover        none: it passes on connections
 //	replication/wait            none: nothing blocks in virtual time

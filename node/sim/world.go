@@ -83,8 +83,8 @@ func (w *World) injectAfter(delay int64, inject func()) {
 	})
 }
 
-// maybeInject schedules a fault at a random time within the next within microseconds, with a probability of perMillion in a
-// million.
+// maybeInject schedules a fault at a random time within the next within microseconds, with a probability of perMillion
+// in a million.
 func (w *World) maybeInject(perMillion int, within int64, inject func()) {
 	if !w.noFaults && w.chance(perMillion) {
 		w.injectAfter(w.between(0, within), inject)
