@@ -37,7 +37,8 @@ func (s *script) keys() {
 	branches.Txn.Failure = []command.Op{put("g", "else"), get("g", "")}
 	s.add("compares see the state before the transaction", txn(put("f", "1"), nested(branches)), branches)
 
-	s.add("delete", txn(remove("missing", "")), txn(removeWithPrev("a", "")), txn(removeWithPrev("b", "e"), removeWithPrev("d", "g")))
+	s.add("delete", txn(remove("missing", "")), txn(removeWithPrev("a", "")),
+		txn(removeWithPrev("b", "e"), removeWithPrev("d", "g")))
 	s.add("create a key again", txn(put("a", "again"), remove("h", "\x00")))
 	s.add("compact", compact(0), compact(4), compact(4), compact(99))
 	for _, revision := range []command.Revision{-1, 3, 4, 99} {

@@ -50,7 +50,8 @@ func (s *script) work() {
 	s.addAtLimit("size of keys only", size, txn(getWith("a", "z", past)))
 	s.addAtLimit("size with a large value that is dropped again", size, txn(getWith("a", "d", last)))
 	s.addAtLimit("size while sorting by value", size, txn(getWith("b", "d", byValue)))
-	s.addAtLimit("size of previous versions", size, txn(putWith("a", command.PutRequest{PrevKV: true}), removeWithPrev("b", "z")))
+	s.addAtLimit("size of previous versions", size,
+		txn(putWith("a", command.PutRequest{PrevKV: true}), removeWithPrev("b", "z")))
 }
 
 // sizes covers the fixed limits on the size and structure of a command.

@@ -28,7 +28,9 @@ func TestAssertionsFire(t *testing.T) {
 
 	mustPanic(t, "would campaign", func() { harnessInRole(t, RoleLeader).becomePreCandidate() })
 	mustPanic(t, "would campaign", func() { harnessInRole(t, RoleLeader).becomeCandidate(true) })
-	mustPanic(t, "cannot read", func() { harnessInRole(t, RoleLeader).append(EntryMembership, []byte("no membership")) })
+	mustPanic(t, "cannot read", func() {
+		harnessInRole(t, RoleLeader).append(EntryMembership, []byte("no membership"))
+	})
 	mustPanic(t, "cannot read", func() {
 		h := harnessInRole(t, RoleFollower)
 		h.merge([]Entry{sealed(h.log.last.Index+1, 5, EntryMembership, []byte("no membership"))})

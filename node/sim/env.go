@@ -146,7 +146,8 @@ func (h *host) apply() {
 
 	if result.Installed {
 		h.w.countFault("snapshot installed")
-		h.maybeInject(5*h.w.plan.TargetedFault, 200, "power lost between the switch of the store and of the log", h.crash)
+		h.maybeInject(5*h.w.plan.TargetedFault, 200,
+			"power lost between the switch of the store and of the log", h.crash)
 		h.storeCorrupt = false
 		h.endAlteration()
 		log := &h.checked.log
