@@ -14,19 +14,21 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Keys encrypt, decrypt, sign and verify. The zero value does none of that.
+// Keys holds the keys that encrypt, decrypt, sign and verify backup objects. The zero value disables encryption and
+// signatures.
 type Keys struct {
-	// Recipients are public keys of age. Each of their private keys can decrypt what is written.
+	// Recipients are the age public keys to which objects are encrypted. Any one of the matching private keys can
+	// decrypt an object.
 	Recipients []string
-	// IdentityFile holds private keys of age.
+	// IdentityFile is the path of a file with age private keys, for decryption.
 	IdentityFile string
-	// SigningKey signs what is written.
+	// SigningKey signs new manifests and deltas.
 	SigningKey ed25519.PrivateKey
-	// PublicKeys, and the public half of SigningKey, verify what is read.
+	// PublicKeys verify signatures. The public half of SigningKey is trusted as well.
 	PublicKeys []ed25519.PublicKey
 }
 
-// Check returns an error for an invalid public key.
+// Check returns an error if a recipient is not a valid age public key.
 func (k Keys) Check() error {
 	_, err := k.recipients()
 	return err
@@ -39,14 +41,14 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 
 	all, err := age.ParseRecipients(strings.NewReader(strings.Join(k.Recipients, "\n")))
 	if err != nil {
-		// The cause is left out, because it would quote a private key that was given by mistake.
+		// Omit the parser's error, because it would print a private key that was passed by mistake.
 		return nil, errors.New("a recipient is not an age public key: use a key that begins with age1, " +
 			"as printed by age-keygen")
 	}
 	return all, nil
 }
 
-// suffix returns the end of the name of an object that Encode has written.
+// suffix returns the file name extension for an object that Encode has written.
 func (k Keys) suffix() string {
 	if len(k.Recipients) == 0 {
 		return compressedSuffix
@@ -54,19 +56,20 @@ func (k Keys) suffix() string {
 	return compressedSuffix + encryptedSuffix
 }
 
-// RecipientsSum returns a checksum of a set of public keys.
+// RecipientsSum returns a checksum of the recipients that does not depend on their order.
 func RecipientsSum(recipients []string) uint32 {
 	sorted := slices.Sorted(slices.Values(recipients))
 	return crc32.ChecksumIEEE([]byte(strings.Join(sorted, "\n")))
 }
 
-// Encode compresses and encrypts what write writes. It uses one goroutine and a few MiB. After an error it closes
-// neither stream, so that the output stays incomplete.
+// Encode calls write, and compresses and encrypts the written data to out. It uses one goroutine and a few MiB of
+// memory. After an error it finishes neither the zstd stream nor the age stream, so that the output is visibly
+// incomplete.
 func (k Keys) Encode(out io.Writer, write func(io.Writer) error) error {
 	return k.encrypt(out, func(encrypted io.Writer) error { return compress(encrypted, write) })
 }
 
-// encrypt is Encode without compression.
+// encrypt is like Encode, but does not compress.
 func (k Keys) encrypt(out io.Writer, write func(io.Writer) error) error {
 	recipients, err := k.recipients()
 	if err != nil {
@@ -102,19 +105,19 @@ func compress(out io.Writer, write func(io.Writer) error) error {
 	return compressed.Close()
 }
 
-// ErrKey matches the errors for a private key that is missing or wrong.
+// ErrKey is wrapped by the errors that report a missing or wrong private key.
 var ErrKey = errors.New("set the private key of one of its recipients (--identity, or identitySecretName)")
 
-// encoding says how an object is stored.
+// encoding describes how an object is stored.
 type encoding struct{ encrypted, compressed bool }
 
-// encodingOf returns the encoding that the name of an object shows.
+// encodingOf derives an object's encoding from its file name extensions.
 func encodingOf(name string) encoding {
 	name, encrypted := strings.CutSuffix(name, encryptedSuffix)
 	return encoding{encrypted: encrypted, compressed: strings.HasSuffix(name, compressedSuffix)}
 }
 
-// Decode decrypts and decompresses an object as its name requires, and passes the result to read.
+// Decode decrypts and decompresses in, as the extensions of name require, and passes the result to read.
 func (k Keys) Decode(name string, in io.Reader, read func(io.Reader) error) error {
 	return k.decode(encodingOf(name), in, read)
 }
@@ -139,7 +142,7 @@ func (k Keys) decode(form encoding, in io.Reader, read func(io.Reader) error) er
 	return read(decompressed)
 }
 
-// decrypt returns the plain text of an object. The error matches ErrKey if the private key is missing or wrong.
+// decrypt returns a reader for the plaintext of in. The error wraps ErrKey if the private key is missing or wrong.
 func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if k.IdentityFile == "" {
 		return nil, fmt.Errorf("it is encrypted: %w", ErrKey)

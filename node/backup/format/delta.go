@@ -22,63 +22,80 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// A delta is one object of the backup archive. It holds the events (puts and deletes) of a range of revisions. This
+// file writes and reads the content of a delta, and delta_name.go handles its name. The content has three parts:
+//
+//	magic    "raftsman-archive 2\n"
+//	digests  8 bytes for each revision, which identify the history up to that revision (see Digest)
+//	body     DeltaHeader as one line of JSON, then the events; compressed, and optionally encrypted
+//
+// To write a delta, fill a Draft and pass it to Keys.EncodeDelta. To read a delta, verify its checksum with SplitDelta,
+// and then decode the body with Keys.OpenDelta.
+
 const (
 	deltaMagic  = "raftsman-archive 2\n"
 	digestBytes = 8
-	// MaxDeltaBytes bounds the size of a delta that is read. One is a few MiB, unless a single revision is larger.
+	// MaxDeltaBytes is the largest delta that a reader accepts. A delta is normally a few MiB, unless a single revision
+	// is larger.
 	MaxDeltaBytes = 1 << 30
-	// maxHeaderBytes bounds the size of its header after decompression.
+	// maxHeaderBytes is the largest uncompressed header that a reader accepts.
 	maxHeaderBytes = 32 << 20
 )
 
-// DeltaHeader is what a delta holds besides its events.
+// DeltaHeader holds the data that a restore needs in addition to the events: timestamps, users and roles, and lease
+// TTLs.
 type DeltaHeader struct {
-	// Cut is when the delta was put together. It gives the replacement of a damaged delta another name.
+	// Cut is the time at which the delta was created. It changes the checksum, so a delta that replaces a damaged delta
+	// gets a different name.
 	Cut time.Time `json:"cut"`
-	// HistorySum is the store's history sum before the first event.
+	// HistorySum is the store's history sum (the sum of the hashes of all earlier events) before the first event.
 	HistorySum uint64 `json:"historySum,string"`
-	// Marks are in the order in which they were recorded. None has a revision after the delta's last one.
+	// Marks are in the order in which they were recorded. No mark refers to a revision after the end of the delta.
 	Marks []Mark `json:"marks"`
-	// Auth are users and roles, encoded by encodeAuth. The last ones apply at the end of the delta.
+	// Auth holds successive versions of the users and roles, each encoded by encodeAuth. The last element is the
+	// version at the end of the delta.
 	Auth [][]byte `json:"auth"`
-	// LeaseTTLs are the granted TTLs, in seconds, of the leases that the events name, unless they had already ended.
+	// LeaseTTLs maps the ID of each lease that the events use to its granted TTL in seconds. It omits leases that had
+	// already ended when the delta was created.
 	LeaseTTLs map[int64]int64 `json:"leaseTTLs,omitempty"`
 }
 
-// valid reports whether the header has users and roles for its end and for each mark.
+// valid reports whether Auth is not empty, and every mark refers to an element of Auth.
 func (h DeltaHeader) valid() bool {
 	lacksAuth := func(m Mark) bool { return m.Auth < 0 || m.Auth >= len(h.Auth) }
 	return len(h.Auth) > 0 && !slices.ContainsFunc(h.Marks, lacksAuth)
 }
 
-// LastAuth returns the users and roles at the end of the delta.
+// LastAuth returns the encoded users and roles at the end of the delta.
 func (h DeltaHeader) LastAuth() []byte { return h.Auth[len(h.Auth)-1] }
 
-// Mark is the state at the beginning of a second. It has all writes that were acknowledged before that moment, and none
-// that began more than MarkTolerance after it.
+// Mark records which revision was current at the start of a given second, so that a restore can convert a time to a
+// revision. The revision includes all writes that were acknowledged before that moment. It includes no write that
+// started more than MarkTolerance after that moment.
 type Mark struct {
-	// Time is in seconds since 1970, by the clock of a member.
+	// Time is a Unix time in seconds, according to the clock of the member that recorded the mark.
 	Time     int64 `json:"time"`
 	Revision int64 `json:"revision"`
-	// Auth is an index into DeltaHeader.Auth.
+	// Auth is the index in DeltaHeader.Auth of the users and roles at that time.
 	Auth int `json:"auth"`
-	// Repeated says that the member's clock was set back to before its earlier marks.
+	// Repeated is set if the member had already marked this second or a later second, because its clock was set back.
 	Repeated bool `json:"repeated,omitempty"`
 }
 
-// MarkTolerance is the longest time that the linearizable read for a Mark may take. It usually takes a millisecond.
+// MarkTolerance is the time limit for the linearizable read that determines a mark's revision. The read usually takes a
+// millisecond.
 const MarkTolerance = 250 * time.Millisecond
 
-// encodeAuth encodes users and roles for a delta, without the key for tokens. Errors come from auth.Restore.
+// encodeAuth encodes users and roles for a delta. It replaces the secret key that signs tokens with a placeholder.
 func encodeAuth(s *auth.State) ([]byte, error) {
-	s, err := WithTokenKey(s, s.Revision()-1, "none") // auth.Restore adds 1
+	s, err := WithTokenKey(s, s.Revision()-1, "none") // auth.Restore adds 1 to the revision
 	if err != nil {
 		return nil, err
 	}
 	return s.AppendTo(nil), nil
 }
 
-// DecodeAuth is the reverse of encodeAuth.
+// DecodeAuth decodes an element of DeltaHeader.Auth.
 func DecodeAuth(encoded []byte) (*auth.State, error) {
 	s, ok := auth.DecodeState(encoded)
 	if !ok {
@@ -87,7 +104,8 @@ func DecodeAuth(encoded []byte) (*auth.State, error) {
 	return s, nil
 }
 
-// WithTokenKey returns the same users and roles with another key for tokens, if authentication is enabled.
+// WithTokenKey returns a copy of the users and roles in s that signs tokens with key. The key is ignored if
+// authentication is disabled. revision is passed to auth.Restore.
 func WithTokenKey(s *auth.State, revision uint64, key string) (*auth.State, error) {
 	if !s.Enabled() {
 		key = ""
@@ -95,16 +113,22 @@ func WithTokenKey(s *auth.State, revision uint64, key string) (*auth.State, erro
 	return auth.Restore(revision, key, s.Users(), s.Roles())
 }
 
-// chainer computes the digests of consecutive revisions from their events.
+// digestChain computes the digest at each revision from a sequence of events. The writer stores these digests in the
+// delta, and the reader computes them again to verify the events.
+//
+// A revision can have several events, so its digest is final only when the next revision begins. For example, after the
+// events a@5, b@5 and c@6, completed holds the digest at revision 5, while revision and sum describe revision 6.
 type chainer struct {
+	// revision and sum are the revision and the history sum after the last event.
 	revision kv.Revision
 	sum      uint64
-	// completed has the digests of the revisions before the current one, in their stored form.
+	// completed holds the encoded digests of the earlier revisions.
 	completed []byte
 	hasEvents bool
 }
 
-// add returns an error that matches kv.ErrMalformed unless the event has the current revision or the next one.
+// add adds the next event. The error wraps kv.ErrMalformed unless the event belongs to the current revision or to the
+// next revision.
 func (c *chainer) add(event *kv.KeyValue) error {
 	sameRevision := c.hasEvents && event.ModRevision == c.revision
 	if !sameRevision && event.ModRevision != c.revision+1 {
@@ -121,9 +145,10 @@ func (c *chainer) add(event *kv.KeyValue) error {
 	return nil
 }
 
+// position returns the position after the last event.
 func (c *chainer) position() Position { return PositionAt(c.revision, c.sum) }
 
-// digests returns the digests of all revisions with events.
+// digests returns the encoded digests of all revisions that were added, including the current revision.
 func (c *chainer) digests() []byte {
 	if !c.hasEvents {
 		return nil
@@ -131,23 +156,28 @@ func (c *chainer) digests() []byte {
 	return binary.BigEndian.AppendUint64(c.completed, uint64(c.position().Digest))
 }
 
-// Draft is a delta that is not stored yet.
+// Draft is a delta under construction.
+//
+// A draft normally buffers its events uncompressed until it is encoded. However, a revision is never split between
+// deltas, so a draft can grow very large. To limit its memory, the draft compresses the buffer into a zstd frame
+// whenever the buffer reaches frameBytes.
 type Draft struct {
 	version version.Version
 	start   Position
 	header  DeltaHeader
 	chain   chainer
-	// frames are the first events, compressed. events are the others.
+	// frames holds the events that are already compressed, and events buffers the events that follow them. eventBytes
+	// is the uncompressed size of all events.
 	frames     [][]byte
 	events     bytes.Buffer
 	eventBytes int
-	// authVersion is the version of the last users and roles in the header, and authBytes the size of all.
+	// authVersion is the version of the last element of header.Auth, and authBytes is the total size of header.Auth.
 	authVersion uint64
 	authBytes   int
 }
 
-// NewDraft returns an empty delta that begins after a revision, at which the store had a history sum. v is the
-// cluster version.
+// NewDraft returns an empty draft whose first event will follow the revision after. historySum is the store's history
+// sum at that revision, and v is the cluster version.
 func NewDraft(v version.Version, after kv.Revision, historySum uint64, now time.Time) *Draft {
 	return &Draft{
 		version: v,
@@ -157,7 +187,7 @@ func NewDraft(v version.Version, after kv.Revision, historySum uint64, now time.
 	}
 }
 
-// AddEvent adds the next event. The error matches kv.ErrMalformed if a revision is missing before it.
+// AddEvent appends the next event. The error wraps kv.ErrMalformed if the event skips a revision or is out of order.
 func (d *Draft) AddEvent(event kv.KeyValue) error {
 	if err := d.chain.add(&event); err != nil {
 		return err
@@ -174,10 +204,10 @@ func (d *Draft) AddEvent(event kv.KeyValue) error {
 	return err
 }
 
-// frameBytes is the size from which a draft compresses its events. Only a large revision reaches it.
+// frameBytes is the buffer size at which a draft compresses its events. Only a very large revision reaches this size.
 const frameBytes = 5 << 20
 
-// compressEvents moves the events into a frame.
+// compressEvents compresses the buffered events into a new frame, and empties the buffer.
 func (d *Draft) compressEvents() error {
 	var frame bytes.Buffer
 	err := compress(&frame, func(out io.Writer) error {
@@ -188,7 +218,8 @@ func (d *Draft) compressEvents() error {
 	return err
 }
 
-// CompressedBytes returns the size of the events that are already compressed: all but the last few MiB.
+// CompressedBytes returns the total size of the compressed frames. It excludes the last few MiB of events, which are
+// still buffered.
 func (d *Draft) CompressedBytes() (n int) {
 	for _, frame := range d.frames {
 		n += len(frame)
@@ -196,11 +227,12 @@ func (d *Draft) CompressedBytes() (n int) {
 	return n
 }
 
-// AddLease records the TTL of a lease that an event names.
+// AddLease records the TTL of a lease that one of the events uses.
 func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
 
-// AddMark adds a mark with its users and roles. It leaves the mark out if the header has no room for further ones.
-// Errors come from SetAuth.
+// AddMark appends a mark, together with the users and roles at the time of the mark. To keep the header small enough to
+// be read, it drops a mark that needs a new version of the users and roles once the stored versions exceed a quarter of
+// maxHeaderBytes.
 func (d *Draft) AddMark(m Mark, users *auth.State) error {
 	if users.Version() != d.authVersion && d.authBytes > maxHeaderBytes/4 {
 		return nil
@@ -214,7 +246,8 @@ func (d *Draft) AddMark(m Mark, users *auth.State) error {
 	return nil
 }
 
-// SetAuth sets the users and roles at the end of the delta. Errors come from auth.Restore.
+// SetAuth records the users and roles at the end of the delta, unless this version is already the last element of the
+// header.
 func (d *Draft) SetAuth(users *auth.State) error {
 	if users.Version() == d.authVersion {
 		return nil
@@ -230,17 +263,17 @@ func (d *Draft) SetAuth(users *auth.State) error {
 	return nil
 }
 
-// End returns the revision after the last event, and the history sum there.
+// End returns the revision and the history sum after the last event.
 func (d *Draft) End() (kv.Revision, uint64) { return d.chain.revision, d.chain.sum }
 
-// EventBytes returns the size of the events without compression.
+// EventBytes returns the uncompressed size of the events.
 func (d *Draft) EventBytes() int { return d.eventBytes }
 
 // AuthVersion returns the version of the users and roles at the end of the delta.
 func (d *Draft) AuthVersion() uint64 { return d.authVersion }
 
-// EncodeDelta returns the description and the stored form of a draft in a branch of a cluster. previous is the
-// delta that it continues, or nil. It returns an error if a recipient is invalid.
+// EncodeDelta encodes the draft for the given cluster and branch, and returns the delta's metadata and content.
+// previous is the delta that the draft continues, or nil. EncodeDelta returns an error if a recipient is invalid.
 func (k Keys) EncodeDelta(cluster string, branch int, previous *Delta, d *Draft) (Delta, []byte, error) {
 	object, err := k.encodeDraft(d)
 	if err != nil {
@@ -269,7 +302,8 @@ func (k Keys) EncodeDelta(cluster string, branch int, previous *Delta, d *Draft)
 	return s, object, nil
 }
 
-// timesOf returns the earliest and the latest time of marks. They are not sorted if the clock was set back.
+// markTimeRange returns the earliest and the latest time of the marks. The marks are not sorted by time if the clock
+// was set back.
 func timesOf(marks []Mark) (from, until int64) {
 	for i, m := range marks {
 		if i == 0 || m.Time < from {
@@ -280,10 +314,11 @@ func timesOf(marks []Mark) (from, until int64) {
 	return from, until
 }
 
+// encodeDraft returns the content of a delta: the magic string, the digests and the body.
 func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
 	object := bytes.NewBufferString(deltaMagic)
 	object.Write(d.chain.digests())
-	object.Grow(d.CompressedBytes() + d.CompressedBytes()/8) // the rest usually fits too
+	object.Grow(d.CompressedBytes() + d.CompressedBytes()/8) // the extra eighth is for the header and the buffer
 
 	writeHeader := func(out io.Writer) error { return json.NewEncoder(out).Encode(d.header) }
 	writeEvents := func(out io.Writer) error {
@@ -296,7 +331,7 @@ func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
 			return compress(out, func(out io.Writer) error { return errors.Join(writeHeader(out), writeEvents(out)) })
 		}
 
-		// Consecutive frames are one stream of zstd.
+		// Concatenated zstd frames form one valid stream, so the existing frames are copied unchanged.
 		if err := compress(out, writeHeader); err != nil {
 			return err
 		}
@@ -310,20 +345,23 @@ func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
 	return object.Bytes(), err
 }
 
+// deltaSum returns the checksum that is stored in a delta's name: the first 16 bytes of the object's SHA-256.
 func deltaSum(object []byte) [16]byte {
 	sum := sha256.Sum256(object)
 	return [16]byte(sum[:])
 }
 
-// FetchedDelta is a delta in memory whose checksum is right.
+// FetchedDelta is a downloaded delta whose checksum has been verified.
 type FetchedDelta struct {
 	Delta
+	// digests holds the digest at each revision after Start, up to and including End.
 	digests []byte
-	// body is compressed, and perhaps encrypted.
+	// body is still compressed, and possibly encrypted.
 	body []byte
 }
 
-// SplitDelta checks the object of a delta, and finds its parts. The error is ErrDamaged.
+// SplitDelta verifies a downloaded object against the checksum in the delta's name, and splits it into the digests and
+// the body. The only possible error is ErrDamaged.
 func SplitDelta(s Delta, object []byte) (FetchedDelta, error) {
 	rest, hasMagic := bytes.CutPrefix(object, []byte(deltaMagic))
 	revisions := s.End.Revision - s.Start.Revision
@@ -333,7 +371,7 @@ func SplitDelta(s Delta, object []byte) (FetchedDelta, error) {
 	return FetchedDelta{Delta: s, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil
 }
 
-// PositionAt returns the position at a revision that the delta covers.
+// PositionAt returns the position at the given revision, which the delta must cover.
 func (f FetchedDelta) PositionAt(revision int64) Position {
 	if revision == f.Start.Revision {
 		return f.Start
@@ -342,11 +380,11 @@ func (f FetchedDelta) PositionAt(revision int64) Position {
 	return Position{Revision: revision, Digest: Digest(binary.BigEndian.Uint64(f.digests[offset:]))}
 }
 
-// DeltaVisitor receives the content of a delta. The events can be read only during the call. They end with an error
-// unless they lead exactly from the delta's start to its end.
+// DeltaVisitor receives the header and the events of a delta. The events are only valid during the call. The sequence
+// ends with an error unless the events lead exactly from the delta's start position to its end position.
 type DeltaVisitor func(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error
 
-// OpenDelta decrypts and decompresses a delta, and passes its content to visit.
+// OpenDelta decrypts and decompresses the delta, and passes its content to visit.
 func (k Keys) OpenDelta(f FetchedDelta, visit DeltaVisitor) error {
 	form := encoding{encrypted: strings.HasSuffix(f.Path, encryptedSuffix), compressed: true}
 	return k.decode(form, bytes.NewReader(f.body), func(content io.Reader) error {
@@ -359,7 +397,8 @@ func (k Keys) OpenDelta(f FetchedDelta, visit DeltaVisitor) error {
 	})
 }
 
-// checked passes on the events of the delta, and compares them with the positions that the delta names.
+// verifiedEvents wraps events in an iterator that recomputes the digests. After the last event, the iterator yields an
+// error if the result differs from the positions in the delta's name, or from the stored digests.
 func (f FetchedDelta) checked(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		chain := chainer{revision: kv.Revision(f.Start.Revision), sum: h.HistorySum}
@@ -382,7 +421,7 @@ func (f FetchedDelta) checked(h DeltaHeader, events iter.Seq2[kv.KeyValue, error
 	}
 }
 
-// readDeltaHeader reads the line that precedes the events.
+// readDeltaHeader reads and decodes the line of JSON that precedes the events.
 func readDeltaHeader(in *bufio.Reader) (DeltaHeader, error) {
 	line, err := readLine(in, maxHeaderBytes)
 	if err != nil {
@@ -396,7 +435,7 @@ func readDeltaHeader(in *bufio.Reader) (DeltaHeader, error) {
 	return h, nil
 }
 
-// readLine reads a line. The error matches ErrDamaged if that is longer than a limit.
+// readLine reads one line. The error wraps ErrDamaged if the line does not end within maxBytes.
 func readLine(in *bufio.Reader, maxBytes int) (line []byte, _ error) {
 	for len(line) <= maxBytes {
 		part, err := in.ReadSlice('\n')

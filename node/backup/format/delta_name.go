@@ -16,42 +16,49 @@ import (
 const (
 	versionPrefix = ".v"
 	deltaSuffix   = ".delta"
-	// deltaPrefix is the readable part of a delta's name: branch, first and last revision, and the two times.
+	// deltaPrefix is the format of the human-readable part of a delta's name: the branch number, the first and last
+	// revision, and the times of the earliest and latest mark.
 	deltaPrefix = "%d-%016d-%016d-%d-%d-"
 )
 
-// Delta is an object of the archive, as its name describes it. See the package documentation.
+// Delta describes one object of the backup archive, which holds the changes in a range of revisions. This metadata is
+// encoded in the object's name, so that a listing is enough to plan a restore:
+//
+//	BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.vVERSION.delta
+//
+// FIELDS is the base64 encoding of packedFields, followed by an optional signature.
 type Delta struct {
-	// Version is the cluster version when the delta was cut. It selects the layout of the name and of the content.
+	// Version is the cluster version at the time the delta was created. It determines the layout of the name and the
+	// content.
 	Version version.Version
-	// Branch is the number of the delta's branch.
+	// Branch is the number of the branch (one history of the cluster) that the delta was written to.
 	Branch int
-	// Start is the position before its first event, and End the one after its last event.
+	// Start is the position before the first event, and End is the position after the last event.
 	Start, End Position
-	// From and Until are the earliest and the latest time of its marks, in seconds since 1970; 0 without marks.
+	// From and Until are the Unix times of the earliest and the latest Mark in the delta, or 0 if it has no marks.
 	From, Until int64
 
-	// AuthVersion is the version of the users and roles at its end.
+	// AuthVersion is the version of the users and roles at the end of the delta.
 	AuthVersion uint64
-	// RecipientsSum identifies the public keys to which it is encrypted.
+	// RecipientsSum identifies the public keys to which the delta is encrypted.
 	RecipientsSum uint32
-	// EventBytes is the size of its events without compression. The time of a replay follows from it.
+	// EventBytes is the uncompressed size of the events, which determines how long a replay takes.
 	EventBytes uint32
-	// Previous is the ID of the delta that it continues; 0 if the writer began anew.
+	// Previous is the ID of the preceding delta, or 0 if the writer did not continue a delta.
 	Previous uint32
-	// Bytes and sum are the size and the checksum of the object.
+	// Bytes and sum are the size and the checksum of the stored object.
 	Bytes uint32
 	sum   [16]byte
 
-	// Path is relative to the location.
+	// Path is the object's path, relative to the backup location.
 	Path string
-	// Stored is when the delta was written, by the clock of the store.
+	// Stored is the time at which the object was written, according to the object store's clock.
 	Stored time.Time
-	// Suspect says that the object has another size than its name, or has failed a check.
+	// Suspect is set if the object's size differs from the size in its name, or if the object failed verification.
 	Suspect bool
 }
 
-// packedFields are the fields of a delta's name that people need not read.
+// packedFields is the binary part of a delta's name, which is not meant for human readers.
 type packedFields struct {
 	Start, End  Digest
 	AuthVersion uint64
@@ -62,21 +69,22 @@ type packedFields struct {
 	Sum         [16]byte
 }
 
-// Is reports whether two deltas are the same object.
+// Is reports whether d and other are the same object.
 func (s Delta) Is(other Delta) bool { return s.Path == other.Path }
 
-// Intact reports whether the listing shows nothing wrong with the delta.
+// Intact reports whether the delta has no known damage.
 func (s Delta) Intact() bool { return !s.Suspect }
 
-// ID is how the next delta refers to this one.
+// ID returns the value that the following delta stores in Previous.
 func (s Delta) ID() uint32 { return binary.BigEndian.Uint32(s.sum[:]) }
 
-// Covers reports whether the delta has the position at a revision.
+// Covers reports whether revision is between the delta's start and end, inclusive.
 func (s Delta) Covers(revision int64) bool {
 	return s.Start.Revision <= revision && revision <= s.End.Revision
 }
 
-// Precedes reports whether a backup makes the delta unnecessary for all states from its own on.
+// Precedes reports whether the delta contains nothing newer than the backup m. A restore that starts from m never needs
+// such a delta.
 func (s Delta) Precedes(m Manifest) bool {
 	if s.End.Revision != m.Revision {
 		return s.End.Revision < m.Revision
@@ -84,7 +92,7 @@ func (s Delta) Precedes(m Manifest) bool {
 	return s.AuthVersion <= m.AuthVersion && s.Until < m.Started.Unix()
 }
 
-// CompareDeltas orders deltas as the states at their ends have followed each other.
+// CompareDeltas orders deltas by the state at their end, oldest first.
 func CompareDeltas(a, b Delta) int {
 	return cmp.Or(
 		cmp.Compare(a.End.Revision, b.End.Revision),
@@ -95,7 +103,7 @@ func CompareDeltas(a, b Delta) int {
 	)
 }
 
-// deltaPath returns the path at which a delta is stored.
+// deltaPath encodes and signs the delta's name, and returns its path in the backup location.
 func (k Keys) deltaPath(cluster string, s Delta) (string, error) {
 	prefix := fmt.Sprintf(deltaPrefix, s.Branch, s.Start.Revision+1, s.End.Revision, s.From, s.Until)
 	fields, err := binary.Append(nil, binary.BigEndian, packedFields{
@@ -120,19 +128,20 @@ func (k Keys) deltaPath(cluster string, s Delta) (string, error) {
 	return path.Join(cluster, ArchiveDir, prefix+base64.RawURLEncoding.EncodeToString(fields)+suffix), nil
 }
 
-// signedName returns the bytes that the signature of a delta covers.
+// signedName returns the bytes that a delta's signature covers: the cluster ID, and the whole name except for the
+// signature.
 func signedName(cluster, prefix string, fields []byte, suffix string) []byte {
 	return fmt.Appendf(nil, "%s/%s%s%s", cluster, prefix, fields, suffix)
 }
 
-// nameParts are the parts of a delta's name.
+// nameParts is a delta's name, split into its components.
 type nameParts struct {
 	version           version.Version
 	prefix, suffix    string
 	fields, signature []byte
 }
 
-// splitName returns the parts of a name. It returns the errors of ParseDeltaName.
+// splitName splits a delta's name into its components. It returns the same errors as ParseDeltaName.
 func splitName(name string) (nameParts, error) {
 	stem, rest, _ := strings.Cut(name, versionPrefix)
 	number, hasSuffix := strings.CutSuffix(strings.TrimSuffix(rest, encryptedSuffix), deltaSuffix)
@@ -161,7 +170,8 @@ func splitName(name string) (nameParts, error) {
 	return parts, nil
 }
 
-// TrustsDelta verifies the signature in the name of a delta.
+// TrustsDelta reports whether the signature in the delta's name was made by a trusted key. Without keys, every
+// well-formed name is trusted.
 func (k Keys) TrustsDelta(s Delta) bool {
 	cluster, _, _ := strings.Cut(s.Path, "/")
 	parts, err := splitName(path.Base(s.Path))
@@ -169,8 +179,9 @@ func (k Keys) TrustsDelta(s Delta) bool {
 	return err == nil && k.trusts(signedDelta, signed, parts.signature)
 }
 
-// ParseDeltaName returns the delta of a cluster that has a name. The error is a version.UnsupportedError for a
-// delta of a later release, and ErrDamaged for any other object, such as the temporary file of an upload.
+// ParseDeltaName decodes the name of an object in the cluster's archive directory. It returns a
+// version.UnsupportedError if a later release wrote the delta, and ErrDamaged for any other name that it cannot decode,
+// such as the temporary file of an upload.
 func ParseDeltaName(cluster, name string) (Delta, error) {
 	parts, err := splitName(name)
 	if err != nil {
@@ -202,7 +213,7 @@ func ParseDeltaName(cluster, name string) (Delta, error) {
 	return s, nil
 }
 
-// valid reports whether the readable part of the name is in range.
+// valid reports whether the numbers in the human-readable part of the name are in range.
 func (s Delta) valid() bool {
 	revisionsInOrder := 1 <= s.Start.Revision && s.Start.Revision <= s.End.Revision
 	return s.Branch >= 1 && revisionsInOrder && 0 <= s.From && s.From <= s.Until

@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// readEvents encodes a draft, and reads it as a restore does.
+// readEvents encodes the draft, and then reads all of its events as a restore would.
 func (f fixture) readEvents(d *Draft) error {
 	fetched, err := SplitDelta(f.encode(d))
 	if err != nil {
@@ -30,13 +30,13 @@ func (f fixture) readEvents(d *Draft) error {
 	})
 }
 
-// TestGoldenDelta pins the name and the unencrypted part of a delta, and with them the digests.
+// The name and the unencrypted part of a delta, including the digests, are a stored format that must not change.
 func TestGoldenDelta(t *testing.T) {
 	f := fixture{t: t}
 	f.now = time.Unix(100, 0)
 	s, object := f.encode(f.draft(2, 3, at(100, 2), at(101, 3)))
 
-	// The size and the checksum that follow in the name depend on the compressor.
+	// The rest of the name is not compared, because the size and the checksum depend on the compressor.
 	const wantName = "1-0000000000000002-0000000000000003-100-101-eDglgipvnmKROeYFSYF4oAAAAAAAAAACAAAA"
 	const wantStart = "72616674736d616e2d6172636869766520320a3f7ddcaaa2649b4f9139e605498178a0"
 	if name := path.Base(s.Path); !strings.HasPrefix(name, wantName) {
@@ -47,7 +47,7 @@ func TestGoldenDelta(t *testing.T) {
 	}
 }
 
-// TestLongestDeltaName: a file system allows 255 bytes.
+// The longest possible delta name must fit into the 255 bytes that file systems allow.
 func TestLongestDeltaName(t *testing.T) {
 	_, key := newSigningKey(t)
 	keys := Keys{Recipients: []string{"any"}, SigningKey: key}
@@ -68,8 +68,7 @@ func TestLongestDeltaName(t *testing.T) {
 	}
 }
 
-// TestIncompleteDelta: a delta with the right checksum is still rejected unless its events are exactly those that
-// it names.
+// Even with a correct checksum, a delta is rejected if its events do not match the positions in its name.
 func TestIncompleteDelta(t *testing.T) {
 	f := fixture{t: t}
 	must(t, f.readEvents(f.draft(2, 5)))
@@ -89,7 +88,7 @@ func TestIncompleteDelta(t *testing.T) {
 	}
 }
 
-// TestHeaderWithoutAnEnd: a small object that expands to any size is rejected early.
+// A small object can decompress to any size, so the reader must give up on a header that never ends.
 func TestHeaderWithoutAnEnd(t *testing.T) {
 	t.Parallel()
 	if _, err := readDeltaHeader(bufio.NewReader(endless{})); !errors.Is(err, ErrDamaged) {
@@ -97,6 +96,7 @@ func TestHeaderWithoutAnEnd(t *testing.T) {
 	}
 }
 
+// endlessZeros is a reader that returns zero bytes forever.
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) {
@@ -104,7 +104,7 @@ func (endless) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestSignedNames: a signature fits only its own name in its own cluster.
+// A signature is only valid for the name and the cluster that it was made for.
 func TestSignedNames(t *testing.T) {
 	public, private := newSigningKey(t)
 	otherPublic, _ := newSigningKey(t)

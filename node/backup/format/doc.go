@@ -1,59 +1,67 @@
-// Package format defines the objects at a backup location: their names, contents, encryption and signatures. It encodes
-// and decodes one object at a time, and sends no request to an object store. Package catalog explains how the objects
-// form histories and branches.
+// Package format defines the objects in a backup location: their names, contents, encryption and signatures. It encodes
+// and decodes one object at a time, and never contacts an object store. Package catalog explains how the objects form
+// histories and branches.
+//
+// There are two kinds of data. A backup is a full copy of the store at one revision, and consists of a snapshot and a
+// manifest. The archive is a continuous record of all changes, and consists of deltas. A delta is one object that holds
+// the changes in a range of revisions.
 //
 // # Layout
 //
-// A repository is a location of package objectstore. Several clusters can share one:
+// A repository is a bucket prefix or a directory (see package objectstore). Several clusters can share a repository:
 //
 //	CLUSTER/backups/NAME.json        Manifest
-//	CLUSTER/data/NAME-RANDOM.db.zst  the snapshot that the manifest names, in etcd's format (package etcdfile)
+//	CLUSTER/data/NAME-RANDOM.db.zst  the backup's snapshot, in etcd's format (package etcdfile)
 //	CLUSTER/archive/BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.vVERSION.delta
 //	                                 a delta of the archive
 //
-// CLUSTER is the cluster ID. Snapshots and deltas are compressed with zstd. If they are then encrypted with age,
-// their names end with ".age". Manifests are not encrypted.
+// CLUSTER is the cluster ID. Snapshots and deltas are compressed with zstd. If they are also encrypted with age, their
+// names end with ".age". Manifests are not encrypted.
 //
-// A backup exists when its manifest does. The manifest is written last, and only if it is absent. No object is ever
-// replaced, and there is no index: a listing is the list of backups. The last field of a manifest is its seal, on a
-// line of its own. It has the SHA-256 of all preceding bytes, and their signature.
+// A backup exists as soon as its manifest exists. The manifest is written last, and only if it does not exist yet. No
+// object is ever overwritten, and there is no index: readers find the backups by listing the location. The last field
+// of a manifest is the seal, which is on a separate line. The seal contains the SHA-256 and the signature of all
+// preceding bytes.
 //
 // # Archive
 //
-// A delta holds all events of the revisions FIRST to LAST, and none if FIRST is LAST+1. Its marks are within the
-// seconds FROM to UNTIL since 1970; both are 0 without marks. FIELDS is URL-safe base64 of the following. Numbers are
-// big-endian.
+// A delta holds all events of the revisions FIRST to LAST. If FIRST is LAST+1, it holds no events. A delta also holds
+// marks. A Mark records which revision was current at a given second, so that a restore can convert a time to a
+// revision. FROM and UNTIL are the Unix times of the earliest and the latest mark, or 0 if the delta has no marks.
+// FIELDS is the URL-safe base64 encoding of the following bytes, with big-endian numbers:
 //
-//	8   digest before FIRST
-//	8   digest at LAST
-//	8   version of the users and roles at the end (auth.State.Version)
-//	4   checksum of the recipients
-//	4   size of the events without compression, or 2^32-1 if it is larger
+//	8   digest of the history before FIRST (see Digest)
+//	8   digest of the history at LAST
+//	8   version of the users and roles at the end of the delta (auth.State.Version)
+//	4   checksum of the encryption recipients
+//	4   uncompressed size of the events, capped at 2^32-1
 //	4   size of the object
-//	4   beginning of the SHA-256 of the delta that the writer has continued; 0 if it began anew
-//	16  beginning of the object's SHA-256
-//	64  signature of the cluster ID and of everything before it; missing without a signing key
+//	4   prefix of the SHA-256 of the preceding delta; 0 if the writer did not continue a delta
+//	16  prefix of the object's SHA-256
+//	64  signature of the cluster ID and the rest of the name; omitted if there is no signing key
 //
-// So a listing is enough to find a route, and to reject forged objects. The content is
+// Because the name contains all of this, a listing is enough to plan a restore and to reject forged objects. The
+// content of a delta is:
 //
 //	"raftsman-archive 2\n"
-//	the digest at each revision (8), which places a backup within the delta without a private key
-//	compressed and perhaps encrypted: DeltaHeader as one line of JSON, and the events (etcdfile.WriteEvent)
+//	the digest at each revision (8 bytes each), so that a backup can be matched without a private key
+//	compressed and optionally encrypted: DeltaHeader as one line of JSON, then the events (etcdfile.WriteEvent)
 //
-// Deltas overlap after a change of leader, and a replay skips what it already has. After a gap only a later backup
-// can be continued. A Mark says which revision was current at a second, and turns a time into a revision.
+// Deltas can overlap after a leader change, and a replay skips the revisions that it has already applied. If the
+// archive has a gap, the deltas after the gap can only be replayed on a backup that was taken after the gap.
 //
 // # Versions
 //
-// Each manifest and each delta has the cluster version of its data (package version), and the layout of that version.
-// The release of the writer does not matter: until an upgrade is finalized, the previous release can read every object.
-// A reader accepts all versions from the first one up to its own, also mixed in one archive.
+// Each manifest and each delta records the cluster version of its data (see package version), and uses the layout of
+// that version. The writer's release does not matter, so the previous release can read every object until an upgrade is
+// finalized. A reader accepts all versions up to its own, even if one archive contains several versions.
 //
-// To tell the object of a later release from damage, a reader relies on the following, which no version may change:
-// the path of a manifest, its seal, its field clusterVersion, and the directory and the end of a delta's name.
+// A reader must be able to distinguish an object that a later release wrote from a damaged object. Therefore no version
+// may change the manifest's path, seal or clusterVersion field, or the directory and name suffix of deltas.
 //
 // # Signatures
 //
-// Signatures are Ed25519 (RFC 8032). The message is "raftsman manifest\n" or "raftsman delta\n", followed by the
-// signed bytes. A repository that has keys ignores every manifest and delta that none of them has signed.
+// Signatures use Ed25519 (RFC 8032). The signed message is "raftsman manifest\n" or "raftsman delta\n", followed by the
+// bytes to sign. If a repository is configured with keys, it ignores every manifest and delta that is not signed by one
+// of those keys.
 package format

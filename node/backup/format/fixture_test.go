@@ -29,12 +29,13 @@ func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
 	return public, private
 }
 
-// fixture encodes the deltas of one history.
+// fixture builds deltas for a synthetic history in which each revision overwrites the key "k".
 type fixture struct {
 	t    testing.TB
 	keys Keys
 	now  time.Time
-	// divergedAt is the last revision that the history shares with the usual one; 0 is all.
+	// divergedAt is the revision after which this history writes different values than the default history. 0 means
+	// that it never diverges.
 	divergedAt int64
 }
 
@@ -53,6 +54,7 @@ func (f fixture) event(revision int64) kv.KeyValue {
 	}
 }
 
+// historySum returns the store's history sum at the given revision.
 func (f fixture) historySum(revision int64) (sum uint64) {
 	for r := int64(2); r <= revision; r++ {
 		sum += mvcc.EventSum(new(f.event(r)))
@@ -60,7 +62,7 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 	return sum
 }
 
-// draft returns a delta with the revisions first to last.
+// draft returns a draft with the revisions first to last, and the given marks.
 func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
 	d := NewDraft(version.First, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
@@ -73,7 +75,7 @@ func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
 	return d
 }
 
-// at returns a mark.
+// markAt returns a mark that maps the Unix time second to revision.
 func at(second, revision int64) Mark { return Mark{Time: second, Revision: revision} }
 
 func (f fixture) encode(d *Draft) (Delta, []byte) {
@@ -82,7 +84,7 @@ func (f fixture) encode(d *Draft) (Delta, []byte) {
 	return s, object
 }
 
-// delta returns the description of a delta with the revisions first to last.
+// delta returns the metadata of a delta with the revisions first to last.
 func (f fixture) delta(first, last int64, marks ...Mark) Delta {
 	s, _ := f.encode(f.draft(first, last, marks...))
 	return s

@@ -14,7 +14,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// FuzzManifest seals any fields. The manifest is rejected as damaged, or it describes a backup of its own cluster.
+// FuzzManifest adds a valid seal to arbitrary fields. The resulting manifest must either be rejected as damaged, or
+// describe a backup within its own cluster's directory.
 func FuzzManifest(f *testing.F) {
 	_, text, _ := signedManifestText(f)
 	good, _, _ := bytes.Cut(text, []byte(sealPrefix))
@@ -42,7 +43,7 @@ func FuzzManifest(f *testing.F) {
 	})
 }
 
-// FuzzDeltaName: a name is rejected, or it describes a delta whose parts can be looked up.
+// FuzzDeltaName checks that any accepted name describes a delta whose digests can be looked up without a panic.
 func FuzzDeltaName(f *testing.F) {
 	name := path.Base(fixture{t: f}.delta(2, 3, at(100, 2)).Path)
 	f.Add(name)
@@ -64,7 +65,8 @@ func FuzzDeltaName(f *testing.F) {
 	})
 }
 
-// FuzzDelta gives any content the right checksum, and uses all parts of it as a restore does. Nothing may panic.
+// FuzzDelta stores arbitrary content with a correct checksum, and then reads all of it as a restore would. This must
+// not panic.
 func FuzzDelta(f *testing.F) {
 	fixture := fixture{t: f}
 	d := fixture.draft(2, 3, at(100, 2))
@@ -101,7 +103,7 @@ func FuzzDelta(f *testing.F) {
 	})
 }
 
-// useDelta decodes the users and roles at each mark and at the end of a delta, and all its events.
+// decodeEverything decodes all events of a delta, and the users and roles at each mark and at the end.
 func useDelta(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
 	_, all := DecodeAuth(h.LastAuth())
 	for _, m := range h.Marks {

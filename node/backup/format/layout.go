@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// The directories of a cluster.
+// Each cluster has these subdirectories in a backup location.
 const (
 	ManifestDir = "backups"
 	DataDir     = "data"
@@ -16,37 +16,38 @@ const (
 
 var clusterPattern = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// IsClusterID reports whether a name has the form of a cluster ID.
+// IsClusterID reports whether name has the form of a cluster ID.
 func IsClusterID(name string) bool { return clusterPattern.MatchString(name) }
 
-// ErrDamaged matches the error for an object that fails its checksum or cannot be decoded.
+// ErrDamaged is wrapped by the errors for an object that fails its checksum or cannot be decoded.
 var ErrDamaged = errors.New("the object is damaged")
 
-// Suffixes of the names of objects.
+// File name extensions.
 const (
 	snapshotSuffix   = ".db"
 	compressedSuffix = ".zst"
 	encryptedSuffix  = ".age"
 )
 
-// IsSnapshot reports whether an object in the directory data is a complete snapshot, and not the temporary file of an
-// upload.
+// IsSnapshot reports whether an object in DataDir is a complete snapshot, rather than the temporary file of an upload.
 func IsSnapshot(name string) bool {
 	return strings.HasSuffix(strings.TrimSuffix(name, encryptedSuffix), snapshotSuffix+compressedSuffix)
 }
 
-// BackupOfData returns the name of the backup after which an object in the directory data is named.
+// BackupOfData returns the name of the backup that an object in DataDir belongs to. For example, it returns "daily" for
+// "daily-k3x7a2bq.db.zst".
 func BackupOfData(object string) string { return object[:max(strings.LastIndex(object, "-"), 0)] }
 
-// NewDataName returns a random name for the snapshot of a backup.
+// NewDataName returns a name for the backup's snapshot, which consists of the backup name, a random part and the
+// extensions.
 func (k Keys) NewDataName(backup string) string {
 	return backup + "-" + strings.ToLower(rand.Text()[:8]) + snapshotSuffix + k.suffix()
 }
 
-// HasDeltaSuffix reports whether an object is named like a delta of any version.
+// HasDeltaSuffix reports whether name has the extension that deltas of all versions use.
 func HasDeltaSuffix(name string) bool {
 	return strings.HasSuffix(strings.TrimSuffix(name, encryptedSuffix), deltaSuffix)
 }
 
-// IsEncrypted reports whether the name of an object shows that it is encrypted.
+// IsEncrypted reports whether name has the extension of an encrypted object.
 func IsEncrypted(name string) bool { return encodingOf(name).encrypted }

@@ -17,93 +17,105 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// MaxManifestBytes bounds the size of a manifest, and MaxReplaced the number of branches in Replaces.
+// MaxManifestBytes is the maximum size of a manifest, and MaxReplaced is the maximum number of entries in
+// Manifest.Replaces.
 const (
 	MaxManifestBytes = 256 << 10
 	MaxReplaced      = 512
 )
 
-// MaxAncestors bounds Manifest.Ancestors, which would otherwise grow with each restore until no backup fits into a
-// manifest. That many take 48 KiB. An older cluster stays in the lineage as long as the backups of its successors do.
+// MaxAncestors is the maximum length of Manifest.Ancestors, which takes 48 KiB. Without a limit, the list would grow
+// with each restore until the manifest became too large. A cluster that drops off the list remains part of the lineage
+// for as long as backups of its successors exist.
 const MaxAncestors = 2048
 
 var namePattern = regexp.MustCompile(`^[a-zA-Z0-9][-._a-zA-Z0-9]{0,127}$`)
 
-// IsBackupName reports whether a backup may have a name.
+// IsBackupName reports whether name is a valid backup name.
 func IsBackupName(name string) bool { return namePattern.MatchString(name) }
 
-// Manifest describes a backup.
+// Manifest is the JSON object that describes a backup. It is uploaded after the snapshot, so its existence shows that
+// the backup is complete.
+//
+// Several fields record where the backup belongs, so that a restore can find the newest state. A branch is one history
+// of a cluster, and a cluster starts a new branch if it is rolled back. A lineage is a cluster together with all
+// clusters that were restored or recovered from it. Package catalog explains both in detail.
 type Manifest struct {
-	// Version is the cluster version of the snapshot. It selects the layout of the manifest and of the data.
+	// Version is the cluster version of the snapshot. It determines the layout of the manifest and the snapshot.
 	Version version.Version `json:"clusterVersion"`
 
 	ClusterID string `json:"clusterID"`
 	Name      string `json:"name"`
-	// RequestID tells a repeated attempt from another backup of the same name.
+	// RequestID distinguishes a retry of the same request from a different backup with the same name.
 	RequestID string `json:"requestID,omitempty"`
-	// Schedule is the schedule that may prune the backup, or AnySchedule. A backup without one is never pruned.
+	// Schedule is the name of the schedule that may prune the backup, or AnySchedule. A backup without a schedule is
+	// never pruned.
 	Schedule string `json:"schedule,omitempty"`
-	// Member is the endpoint or the directory that the snapshot came from, and Program the version that has stored it.
+	// Member is the endpoint or data directory that the snapshot was read from. Program is the version of the program
+	// that uploaded the backup.
 	Member  string `json:"member"`
 	Program string `json:"program"`
 
-	// Position and AuthVersion describe the snapshot. It has all writes that were acknowledged before Started,
-	// unless Salvage says otherwise.
+	// Position and AuthVersion identify the state in the snapshot. The snapshot includes all writes that were
+	// acknowledged before Started, except for the losses that Salvage describes.
 	Position
 	AuthVersion uint64    `json:"authVersion"`
 	Started     time.Time `json:"started"`
 	Finished    time.Time `json:"finished"`
 
-	// Branch is the number of the backup's branch, from 1.
+	// Branch is the number of the backup's branch, starting at 1.
 	Branch int `json:"branch"`
-	// Ancestors are the ID of the cluster that this one was restored or recovered from, and the nearest of those
-	// before it.
+	// Ancestors lists the ID of the cluster that this cluster was restored or recovered from, followed by the ancestors
+	// of that cluster, nearest first.
 	Ancestors []string `json:"ancestors,omitempty"`
-	// Inherited is the revision of the nearest ancestor from which the cluster began.
+	// Inherited is the revision of the nearest ancestor that this cluster started from.
 	Inherited int64 `json:"inherited,omitempty"`
-	// Abandoned are the clusters that a person has given up for this one, in a restore in place or a recovery. Its data
-	// need not come from them. They stay replaced even if one of their members uploads later.
+	// Abandoned lists the clusters that a user replaced with this cluster, in an in-place restore or a quorum recovery.
+	// This cluster's data may come from elsewhere. An abandoned cluster counts as replaced even if one of its members
+	// uploads more data later.
 	Abandoned []string `json:"abandoned,omitempty"`
-	// Predecessors are the other clusters that came before Ancestors and Abandoned. They keep the lineage connected
-	// after the backups of those clusters have been pruned.
+	// Predecessors lists the other clusters that preceded the clusters in Ancestors and Abandoned. It keeps the lineage
+	// connected after the backups of the clusters in between have been pruned.
 	Predecessors []string `json:"predecessors,omitempty"`
-	// Replaces has the ends of the lineage's other branches, by their IDs, when the first backup of this one was taken.
+	// Replaces records where each other branch of the lineage ended when the first backup of this branch was taken. The
+	// keys are branch IDs.
 	Replaces map[string]End `json:"replaces,omitempty"`
 
-	// Data is the name of the object in the directory data. Bytes and SHA256 describe the object.
+	// Data is the name of the snapshot object in DataDir. Bytes and SHA256 are the size and checksum of that object.
 	Data   string `json:"data"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
-	// SnapshotBytes is the size before compression. KeysSum is the member's etcdfile.KeysSum.
+	// SnapshotBytes is the uncompressed size of the snapshot. KeysSum is the etcdfile.KeysSum that the member computed.
 	SnapshotBytes int64  `json:"snapshotBytes"`
 	KeysSum       string `json:"keysSum"`
-	// Bounds limit the memory in which a restore reads the snapshot before it has verified SHA256.
+	// Bounds limit the memory that a restore uses to read the snapshot before it has verified SHA256.
 	Bounds etcdfile.Bounds `json:"bounds"`
-	// Recipients are the public keys to which the data is encrypted.
+	// Recipients are the public keys to which the snapshot is encrypted.
 	Recipients []string `json:"recipients,omitempty"`
-	// Verified says that the backup was restored and compared before the manifest was written.
+	// Verified is set if the backup passed a test restore before the manifest was written.
 	Verified bool `json:"verified,omitempty"`
-	// Salvage is set if the snapshot has only the readable data of a damaged member.
+	// Salvage is set if the snapshot contains only the data that could be read from a damaged member.
 	Salvage *Salvage `json:"salvage,omitempty"`
 
-	// Signer is the public key that the seal names; nil if the manifest is not signed.
+	// Signer is the public key in the manifest's seal, or nil if the manifest is not signed.
 	Signer ed25519.PublicKey `json:"-"`
-	// Stored is when the manifest was written, by the clock of the store.
+	// Stored is the time at which the manifest was written, according to the object store's clock.
 	Stored time.Time `json:"-"`
-	// DataStored is the same for the snapshot; zero if it is not listed.
+	// DataStored is the corresponding time for the snapshot, or zero if the snapshot is not listed.
 	DataStored time.Time `json:"-"`
-	// Suspect says that the listing lacks the data or shows it with another size, or that it has failed a check.
+	// Suspect is set if the snapshot is missing from the listing, has the wrong size, or failed verification.
 	Suspect bool `json:"-"`
 }
 
-// AnySchedule is the Manifest.Schedule of a backup that was made for the archive. Every schedule prunes it, but does
-// not count it. Without a schedule the leader prunes it.
+// AnySchedule is the Manifest.Schedule of the backups that the leader takes automatically as a base for the archive.
+// Any schedule may prune such a backup, but does not count it toward its limit. If the cluster has no schedule, the
+// leader prunes these backups.
 const AnySchedule = "*"
 
-// ArchiveBackupPrefix begins the name of a backup that was made for the archive.
+// ArchiveBackupPrefix is the name prefix of the leader's automatic backups.
 const ArchiveBackupPrefix = "archive-"
 
-// Scheduled reports whether a schedule has taken the backup.
+// Scheduled reports whether the backup was taken by a schedule.
 func (m Manifest) Scheduled() bool { return m.Schedule != "" && m.Schedule != AnySchedule }
 
 // ManifestPath returns the path of a backup's manifest.
@@ -115,18 +127,19 @@ func (m Manifest) DataPath() string { return path.Join(m.ClusterID, DataDir, m.D
 // BranchID returns the ID of the backup's branch.
 func (m Manifest) BranchID() string { return BranchID(m.ClusterID, m.Branch) }
 
-// EarlierClusters returns all clusters that the backup's cluster has succeeded.
+// EarlierClusters returns the IDs of all clusters that preceded the backup's cluster.
 func (m Manifest) EarlierClusters() []string {
 	return slices.Concat(m.Ancestors, m.Abandoned, m.Predecessors)
 }
 
-// Intact reports whether the listing shows the backup's snapshot with the right size.
+// Intact reports whether the backup's snapshot has no known damage.
 func (m Manifest) Intact() bool { return !m.Suspect }
 
 // Signed reports whether the manifest has a signature.
 func (m Manifest) Signed() bool { return m.Signer != nil }
 
-// ReadableBy reports whether each of the recipients can read the backup. Without recipients it must not be encrypted.
+// ReadableBy reports whether every one of the recipients can read the backup. An unencrypted backup is always readable.
+// If recipients is empty, an encrypted backup is not readable.
 func (m Manifest) ReadableBy(recipients []string) bool {
 	if len(m.Recipients) == 0 {
 		return true
@@ -139,14 +152,15 @@ func (m Manifest) ReadableBy(recipients []string) bool {
 	return len(recipients) > 0
 }
 
-// seal is the last field of a stored manifest. The checksum tells damage from a signature by another key.
+// seal is the last field of a stored manifest, and covers all preceding bytes. It has a checksum in addition to the
+// signature, so that a reader can distinguish a damaged manifest from a manifest that another key signed.
 type seal struct {
 	SHA256    string            `json:"sha256"`
 	PublicKey ed25519.PublicKey `json:"publicKey,omitempty"`
 	Signature []byte            `json:"signature,omitempty"`
 }
 
-// The text around the seal.
+// The text that precedes and follows the seal in a stored manifest.
 const (
 	sealPrefix = ",\n  \"seal\": "
 	sealSuffix = "\n}\n"
@@ -157,7 +171,7 @@ func hexSum(content []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// EncodeManifest returns the stored form of a manifest.
+// EncodeManifest encodes m as JSON, and appends the seal.
 func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
 	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -179,11 +193,12 @@ func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
 	return text, err
 }
 
-// ErrUntrusted matches the error for an intact manifest that none of the repository's keys has signed.
+// ErrUntrusted means that a manifest is intact, but is not signed by any of the repository's keys.
 var ErrUntrusted = errors.New("it is not signed by a trusted key")
 
-// DecodeManifest decodes the manifest that is stored for a cluster under a name. The error matches ErrDamaged or
-// ErrUntrusted, or is a version.UnsupportedError.
+// DecodeManifest verifies and decodes a stored manifest. cluster and name come from the manifest's path, and must match
+// its content. The error wraps ErrDamaged, ErrUntrusted or a version.UnsupportedError. With ErrUntrusted, the result
+// contains only the fields that identify the backup, its lineage and its signer.
 func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error) {
 	fields, sealText, _ := bytes.Cut(text, []byte(sealPrefix))
 	var s seal
@@ -192,7 +207,8 @@ func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error
 		return Manifest{}, ErrDamaged
 	}
 
-	// Only the sealed fields count. So a flipped bit in the version is damage, and not a later release.
+	// Decode only the fields that the seal covers. The checksum was verified first, so a flipped bit in the version is
+	// reported as damage, and not as a later release.
 	sealed := slices.Concat(fields, []byte("}"))
 	if err := checkManifestVersion(sealed); err != nil {
 		return Manifest{}, err
@@ -226,15 +242,16 @@ func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error
 	return m, nil
 }
 
-// valid reports whether the manifest has what a restore relies on.
+// valid reports whether the fields that a restore relies on are present and well-formed.
 func (m Manifest) valid() bool {
 	complete := m.Revision >= 1 && m.Branch >= 1 && m.SHA256 != ""
-	dataIsOwn := BackupOfData(m.Data) == m.Name && m.Data == path.Base(m.Data) // a path could lead anywhere
+	dataIsOwn := BackupOfData(m.Data) == m.Name && m.Data == path.Base(m.Data) // prevents path traversal
 	isNoClusterID := func(id string) bool { return !IsClusterID(id) }
 	return complete && dataIsOwn && !slices.ContainsFunc(m.EarlierClusters(), isNoClusterID)
 }
 
-// checkManifestVersion decodes only the version, because a later release may have changed any other field.
+// checkManifestVersion returns an error if this release does not support the manifest's version. It decodes only the
+// version, because a later release may have changed any other field.
 func checkManifestVersion(text []byte) error {
 	var m struct{ ClusterVersion version.Version }
 	if err := json.Unmarshal(text, &m); err != nil || m.ClusterVersion == 0 {

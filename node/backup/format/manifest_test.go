@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// signedManifestText returns a stored manifest of the backup "b", and the keys that verify it.
+// signedManifestText returns the manifest of a backup named "b", its signed encoding, and the keys that verify the
+// signature.
 func signedManifestText(t testing.TB) (Manifest, []byte, Keys) {
 	public, private := newSigningKey(t)
 	m := Manifest{
@@ -31,7 +32,7 @@ func signedManifestText(t testing.TB) (Manifest, []byte, Keys) {
 	return m, text, Keys{PublicKeys: []ed25519.PublicKey{public}}
 }
 
-// TestEveryBitOfAManifest: no flipped bit changes what a reader gets, with or without the public key.
+// After any single bit flip, a manifest is either rejected or decoded unchanged, with or without the public key.
 func TestEveryBitOfAManifest(t *testing.T) {
 	t.Parallel()
 	want, text, verifying := signedManifestText(t)
@@ -80,7 +81,8 @@ func TestForgedManifest(t *testing.T) {
 	}
 }
 
-// TestManifestOfALaterRelease: it is not damaged, whatever has become of its other fields.
+// A manifest from a later release is reported as unsupported and not as damaged, even if its other fields have changed
+// their types.
 func TestManifestOfALaterRelease(t *testing.T) {
 	const fields = `{"revision": ["of another type"], "clusterVersion": "9.1"`
 	text := fields + sealPrefix + `{"sha256": "` + hexSum([]byte(fields)) + `"}` + sealSuffix

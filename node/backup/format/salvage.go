@@ -5,24 +5,24 @@ import (
 	"strings"
 )
 
-// Salvage records that a backup was salvaged from a damaged data directory, and what it lacks.
+// Salvage records that a backup was salvaged from a damaged data directory, and which data was lost.
 //
-// It contains no key names. A manifest is not encrypted, and this record also appears in the status of a RaftCluster,
-// whose readers may have no access to the keys.
+// It must not contain key names. Manifests are not encrypted, and this record also appears in the RaftCluster status,
+// which users without access to the keys can read.
 type Salvage struct {
-	// Cluster is the ID of the damaged member's cluster; "" if its identity was unreadable. The backup itself has a new
-	// cluster ID.
+	// Cluster is the ID of the damaged member's cluster, or "" if the member's identity was unreadable. The backup
+	// itself has a new cluster ID.
 	Cluster string `json:"cluster,omitempty"`
 	// Inconsistent is set if the cluster may never have had the backup's state, for example because keys are missing.
 	// Otherwise the cluster had exactly this state, and Lacks describes only later writes.
 	Inconsistent bool `json:"inconsistent,omitempty"`
-	// Lacks has one short phrase for each kind of loss, so its size does not depend on the amount of damage.
+	// Lacks contains one short phrase for each kind of loss, so its size does not depend on the amount of damage.
 	Lacks []string `json:"lacks,omitempty"`
 	// Uncommitted is the number of writes in the backup that the member had not recorded as committed.
 	Uncommitted int `json:"uncommitted,omitempty"`
 }
 
-// Summary says in a few words whether the backup's state existed.
+// Summary describes in a few words whether the cluster ever had the backup's state.
 func (s *Salvage) Summary() string {
 	switch {
 	case s.Inconsistent:
@@ -35,8 +35,8 @@ func (s *Salvage) Summary() string {
 	return "no detected loss"
 }
 
-// DescribeSalvage says in one sentence that the backup was salvaged, and what it lacks. It returns "" for any other
-// backup.
+// DescribeSalvage returns a sentence that describes the origin and the losses of a salvaged backup. It returns "" if
+// the backup was not salvaged.
 func (m Manifest) DescribeSalvage() string {
 	s := m.Salvage
 	if s == nil {

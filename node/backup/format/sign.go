@@ -9,21 +9,21 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// What is signed begins with the kind of the object, so that no signature is valid for another kind.
+// Each signed message starts with the object type, so that a signature for one type is never valid for another type.
 const (
 	signedManifest = "raftsman manifest\n"
 	signedDelta    = "raftsman delta\n"
 )
 
-// ReadSigningKey sets SigningKey from a PEM file, unless path is "". It returns an error if the file cannot be read or
-// has no private key of Ed25519.
+// ReadSigningKey sets SigningKey from the PEM file at path, or clears it if path is "". It returns an error if the file
+// cannot be read or contains no Ed25519 private key.
 func (k *Keys) ReadSigningKey(path string) (err error) {
 	k.SigningKey, err = readKeyFile(path, "the signing key", pki.ParseSigningKey)
 	return err
 }
 
-// ReadPublicKeys sets PublicKeys from a PEM file, unless path is "". It returns an error if the file cannot be read or
-// has no key of Ed25519.
+// ReadPublicKeys sets PublicKeys from the PEM file at path, or clears it if path is "". It returns an error if the file
+// cannot be read or contains no Ed25519 key.
 func (k *Keys) ReadPublicKeys(path string) (err error) {
 	k.PublicKeys, err = readKeyFile(path, "the public keys", pki.ParsePublicKeys)
 	return err
@@ -45,10 +45,10 @@ func readKeyFile[T any](path, what string, parse func([]byte) (T, error)) (key T
 	return key, nil
 }
 
-// Verifies reports whether there is a key with which signatures are verified.
+// Verifies reports whether any key is configured for verifying signatures.
 func (k Keys) Verifies() bool { return k.SigningKey != nil || len(k.PublicKeys) > 0 }
 
-// PublicKey returns the public half of the signing key; nil if there is none.
+// PublicKey returns the public half of the signing key, or nil if there is no signing key.
 func (k Keys) PublicKey() ed25519.PublicKey {
 	if k.SigningKey == nil {
 		return nil
@@ -56,7 +56,7 @@ func (k Keys) PublicKey() ed25519.PublicKey {
 	return k.SigningKey.Public().(ed25519.PublicKey)
 }
 
-// sign returns a signature; nil without a signing key.
+// sign returns the signature of content, or nil if there is no signing key.
 func (k Keys) sign(kind string, content []byte) []byte {
 	if k.SigningKey == nil {
 		return nil
@@ -64,7 +64,7 @@ func (k Keys) sign(kind string, content []byte) []byte {
 	return ed25519.Sign(k.SigningKey, append([]byte(kind), content...))
 }
 
-// trusts reports whether an object may be used: one of the keys has signed it, or there are no keys.
+// trusts reports whether the signature was made by one of the keys. If no keys are configured, it trusts everything.
 func (k Keys) trusts(kind string, content, signature []byte) bool {
 	if !k.Verifies() {
 		return true
