@@ -40,10 +40,10 @@ func TestGoldenDelta(t *testing.T) {
 	const wantName = "1-0000000000000002-0000000000000003-100-101-eDglgipvnmKROeYFSYF4oAAAAAAAAAACAAAA"
 	const wantStart = "72616674736d616e2d6172636869766520320a3f7ddcaaa2649b4f9139e605498178a0"
 	if name := path.Base(s.Path); !strings.HasPrefix(name, wantName) {
-		t.Errorf("the name has changed (it is frozen): %s", name)
+		t.Errorf("name = %s, want the prefix %s (the format is frozen)", name, wantName)
 	}
 	if start := hex.EncodeToString(object[:len(deltaMagic)+2*digestBytes]); start != wantStart {
-		t.Errorf("the format has changed (it is frozen): %s", start)
+		t.Errorf("start of the object = %s, want %s (the format is frozen)", start, wantStart)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestLongestDeltaName(t *testing.T) {
 	stored, err := keys.deltaPath(testCluster, s)
 	must(t, err)
 	if n := len(path.Base(stored)); n > 255 {
-		t.Errorf("the name has %d bytes", n)
+		t.Errorf("name length = %d bytes, want at most 255", n)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestIncompleteDelta(t *testing.T) {
 		d.events = events.events
 
 		if err := f.readEvents(d); !errors.Is(err, kv.ErrMalformed) {
-			t.Errorf("%s: got %v, want ErrMalformed", name, err)
+			t.Errorf("reading %s events: error = %v, want ErrMalformed", name, err)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func TestIncompleteDelta(t *testing.T) {
 func TestHeaderWithoutAnEnd(t *testing.T) {
 	t.Parallel()
 	if _, err := readDeltaHeader(bufio.NewReader(endless{})); !errors.Is(err, ErrDamaged) {
-		t.Error(err)
+		t.Errorf("readDeltaHeader: error = %v, want ErrDamaged", err)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestSignedNames(t *testing.T) {
 		return reader.TrustsDelta(s)
 	}
 	if !trusts(testCluster, signed) {
-		t.Fatal("the genuine name is rejected")
+		t.Fatal("the correctly signed name is rejected, want it to be trusted")
 	}
 
 	for what, trusted := range map[string]bool{
@@ -131,12 +131,12 @@ func TestSignedNames(t *testing.T) {
 		"another last revision": trusts(testCluster, strings.Replace(signed, "0005-", "0006-", 1)),
 	} {
 		if trusted {
-			t.Errorf("a name with %s is trusted", what)
+			t.Errorf("a name with %s is trusted, want it to be rejected", what)
 		}
 	}
 
 	reader.PublicKeys = reader.PublicKeys[:1]
 	if trusts(testCluster, signed) {
-		t.Error("a name of another key is trusted")
+		t.Error("a name that an unknown key signed is trusted, want it to be rejected")
 	}
 }

@@ -35,10 +35,13 @@ func FuzzManifest(f *testing.F) {
 		must(t, err)
 
 		if cluster, _, _ := strings.Cut(m.DataPath(), "/"); cluster != testCluster {
-			t.Errorf("the data is outside the cluster's directory: %s", m.DataPath())
+			t.Errorf("DataPath = %s, want a path below %s", m.DataPath(), testCluster)
 		}
-		if m.Branch < 1 || m.BranchEnd().Revision < 1 {
-			t.Errorf("the backup has revision %d in branch %d", m.Revision, m.Branch)
+		if m.Branch < 1 {
+			t.Errorf("Branch = %d, want at least 1", m.Branch)
+		}
+		if revision := m.BranchEnd().Revision; revision < 1 {
+			t.Errorf("Revision = %d, want at least 1", revision)
 		}
 	})
 }
@@ -92,7 +95,7 @@ func FuzzDelta(f *testing.F) {
 		}))
 
 		if _, err := SplitDelta(template, append(object.Bytes(), 0)); !errors.Is(err, ErrDamaged) {
-			t.Errorf("with a wrong checksum: %v", err)
+			t.Errorf("SplitDelta with a wrong checksum: error = %v, want ErrDamaged", err)
 		}
 
 		s := template

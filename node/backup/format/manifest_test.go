@@ -37,7 +37,7 @@ func TestEveryBitOfAManifest(t *testing.T) {
 	t.Parallel()
 	want, text, verifying := signedManifestText(t)
 	if !json.Valid(text) {
-		t.Errorf("other programs cannot read %s", text)
+		t.Errorf("the manifest is not valid JSON: %s", text)
 	}
 	wantText, _ := json.Marshal(want)
 
@@ -48,10 +48,10 @@ func TestEveryBitOfAManifest(t *testing.T) {
 		for _, keys := range []Keys{{}, verifying} {
 			m, err := keys.DecodeManifest(flipped, testCluster, "b")
 			if version.IsUnsupported(err) {
-				t.Fatalf("damage passes for a later release: %s", flipped)
+				t.Fatalf("bit %d flipped: error = %v, want damage instead of a later release", bit, err)
 			}
 			if got, _ := json.Marshal(m); err == nil && !bytes.Equal(got, wantText) {
-				t.Fatalf("accepted %s", flipped)
+				t.Fatalf("bit %d flipped: decoded %s, want an error or %s", bit, got, wantText)
 			}
 		}
 	}
@@ -60,10 +60,10 @@ func TestEveryBitOfAManifest(t *testing.T) {
 func TestForgedManifest(t *testing.T) {
 	m, text, keys := signedManifestText(t)
 	if _, err := keys.DecodeManifest(text, otherCluster, "b"); !errors.Is(err, ErrDamaged) {
-		t.Errorf("in the directory of another cluster: %v", err)
+		t.Errorf("DecodeManifest in another cluster's directory: error = %v, want ErrDamaged", err)
 	}
 	if _, err := keys.DecodeManifest(text, testCluster, "c"); !errors.Is(err, ErrDamaged) {
-		t.Errorf("under another name: %v", err)
+		t.Errorf("DecodeManifest under another name: error = %v, want ErrDamaged", err)
 	}
 
 	_, otherKey := newSigningKey(t)
@@ -77,7 +77,7 @@ func TestForgedManifest(t *testing.T) {
 
 	appended := bytes.Replace(text, []byte(sealSuffix), []byte(`, "revision": 9`+sealSuffix), 1)
 	if got, err := keys.DecodeManifest(appended, testCluster, "b"); err == nil && got.Revision != m.Revision {
-		t.Errorf("a field after the seal has changed the revision to %d", got.Revision)
+		t.Errorf("with a field after the seal: Revision = %d, want %d", got.Revision, m.Revision)
 	}
 }
 
@@ -89,6 +89,6 @@ func TestManifestOfALaterRelease(t *testing.T) {
 
 	_, err := Keys{}.DecodeManifest([]byte(text), testCluster, "b")
 	if errors.Is(err, ErrDamaged) || !version.IsUnsupported(err) {
-		t.Error(err)
+		t.Errorf("DecodeManifest: error = %v, want an UnsupportedError that does not wrap ErrDamaged", err)
 	}
 }
