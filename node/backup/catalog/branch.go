@@ -9,20 +9,24 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Branch is one history of a cluster. Within it, a revision identifies a state.
+// Branch is one history of a cluster: a set of backups and deltas within which each revision identifies exactly one
+// state. A cluster starts a new branch when its history diverges from the stored history, for example after a rollback.
+//
+// A branch's "own" objects are the objects that were written to it. It also inherits the objects of earlier branches
+// from before the histories diverged.
 type Branch struct {
-	// ID is unique in the repository.
+	// ID is unique within the repository.
 	ID      string
 	Cluster string
 	Number  int
-	// Backups and Deltas are sorted by revision. They include the objects of earlier branches from before this one
-	// diverged.
+	// Backups and Deltas are sorted by revision, and include the inherited objects.
 	Backups []format.Manifest
 	Deltas  []format.Delta
-	End     format.End
+	// End is the newest state that the branch's own objects record.
+	End format.End
 }
 
-// findEnd returns the end of the branch's own objects.
+// findEnd computes End from the branch's own objects.
 func (b *Branch) findEnd() format.End {
 	var end format.End
 	for _, s := range b.OwnDeltas() {
@@ -41,17 +45,17 @@ func (b *Branch) findEnd() format.End {
 	return end
 }
 
-// OwnBackups returns the backups that were taken in this branch.
+// OwnBackups returns the backups that were taken in this branch, without the inherited backups.
 func (b *Branch) OwnBackups() []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool { return m.Branch != b.Number })
 }
 
-// OwnDeltas returns the deltas that were written in this branch.
+// OwnDeltas returns the deltas that were written to this branch, without the inherited deltas.
 func (b *Branch) OwnDeltas() []format.Delta {
 	return slices.DeleteFunc(slices.Clone(b.Deltas), func(s format.Delta) bool { return s.Branch != b.Number })
 }
 
-// Beginning returns the first revision that the branch itself has recorded, and its first time.
+// Beginning returns the earliest revision and the earliest time that the branch's own objects record.
 func (b *Branch) Beginning() (revision int64, began time.Time) {
 	revision, began = b.End.Revision, b.End.Time
 	for _, m := range b.OwnBackups() {
@@ -71,7 +75,7 @@ func (b *Branch) Beginning() (revision int64, began time.Time) {
 	return revision, began
 }
 
-// lastStored returns when the branch's newest object was stored, by the clock of the store.
+// lastStored returns when the branch's newest object was written, according to the object store's clock.
 func (b *Branch) lastStored() time.Time {
 	var times []time.Time
 	for _, m := range b.OwnBackups() {
@@ -83,8 +87,9 @@ func (b *Branch) lastStored() time.Time {
 	return slices.MaxFunc(times, time.Time.Compare)
 }
 
-// Replaces reports whether this branch has taken the place of another one. A person's decision takes precedence over
-// the order of the uploads, unless each cluster was abandoned for the other.
+// Replaces reports whether b supersedes other as the source of the newest state. Normally, b must have started after
+// other ended. However, if a user abandoned one of the two clusters in favor of the other, that decision takes
+// precedence, unless each cluster was abandoned for the other.
 func (b *Branch) Replaces(other *Branch) bool {
 	if abandoned := b.hasAbandoned(other.Cluster); abandoned != other.hasAbandoned(b.Cluster) {
 		return abandoned
@@ -92,27 +97,28 @@ func (b *Branch) Replaces(other *Branch) bool {
 	return b.follows(other)
 }
 
-// hasAbandoned reports whether a cluster was given up for the cluster of this branch.
+// hasAbandoned reports whether a user replaced the given cluster with b's cluster.
 func (b *Branch) hasAbandoned(cluster string) bool {
 	return slices.ContainsFunc(b.Backups, func(m format.Manifest) bool { return slices.Contains(m.Abandoned, cluster) })
 }
 
-// follows reports whether this branch began after another one had ended.
+// follows reports whether b started after other had ended.
 func (b *Branch) follows(other *Branch) bool {
 	backups := b.OwnBackups()
-	if len(backups) == 0 { // its first backup is still being taken
+	if len(backups) == 0 { // b's first backup is still in progress
 		return b.Cluster == other.Cluster && b.Number > other.Number
 	}
 
 	return slices.ContainsFunc(backups, func(m format.Manifest) bool { return other.isReplacedBy(m) })
 }
 
-// isReplacedBy reports whether a backup has recorded the end of the branch, and the branch has not grown since.
+// isReplacedBy reports whether the backup m recorded the end of b, and b has not grown since.
 func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	end, recorded := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 
-	// A catalog has only maxBranches branches of a cluster. So the first backup of branch 300 records 44 to 299. Once
-	// those are pruned, 1 to 43 appear again. Nothing records the end of 43 then, but it must not look like the newest.
+	// Special case: a catalog contains only a cluster's last maxBranches branches, so the first backup of branch 300
+	// records only the branches 44 to 299. After those are pruned, the branches 1 to 43 become visible again. No backup
+	// has recorded the end of branch 43, but it must not be mistaken for the newest branch.
 	wasHidden := b.Cluster == m.ClusterID && b.Number < m.Branch-maxBranches && len(m.Replaces) >= maxBranches
 	if !recorded && wasHidden {
 		return !b.End.Time.After(m.Started)
@@ -123,8 +129,9 @@ func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	return recorded && !grown
 }
 
-// recordEnd adds the branch to Manifest.Replaces. Histories with the same number share an entry, because their suffixes
-// change when they are pruned. It has the latest time of any object, so that pruning never looks like growth.
+// recordEnd adds b's end to ends, which becomes Manifest.Replaces. Histories with the same branch number share one
+// entry, because their ID suffixes change when they are pruned. The entry gets the latest time of any object, so that
+// pruning can never make the branch appear to have grown.
 func (b *Branch) recordEnd(ends map[string]format.End) {
 	id := format.BranchID(b.Cluster, b.Number)
 	end := ends[id]
@@ -143,19 +150,20 @@ func (b *Branch) recordEnd(ends map[string]format.End) {
 	ends[id] = end
 }
 
-// Replay is the work of a restore after it has loaded a backup.
+// Replay measures the work that remains for a restore after it has loaded the backup Base.
 type Replay struct {
 	Base format.Manifest
-	// Deltas is the number of deltas that the backup does not make unnecessary.
+	// Deltas is the number of deltas that contain anything newer than Base.
 	Deltas int
-	// Bytes is the size of the events that the restore reads, without compression.
+	// Bytes is the uncompressed size of the events that the restore reads.
 	Bytes int64
 
+	// reached is the last revision that Bytes includes.
 	reached int64
 }
 
-// Add counts the next deltas of the backup's branch. Like Chain, it skips the events of a delta that ends no later
-// than an earlier delta.
+// Add counts the next deltas of Base's branch. Like Chain, it skips the events of a delta that does not extend beyond
+// the earlier deltas.
 func (r *Replay) Add(deltas ...format.Delta) {
 	for _, s := range deltas {
 		if !s.Precedes(r.Base) {
@@ -168,7 +176,7 @@ func (r *Replay) Add(deltas ...format.Delta) {
 	}
 }
 
-// Replay returns the replay from the newest intact backup to the end of the branch. It does not look for gaps.
+// Replay measures the replay from the newest intact backup to the end of the branch. It does not check for gaps.
 func (b *Branch) Replay() Replay {
 	var r Replay
 	for _, m := range b.Backups {
@@ -181,7 +189,7 @@ func (b *Branch) Replay() Replay {
 	return r
 }
 
-// replacementOf returns the first of some branches that replaces b; nil if none does.
+// replacementOf returns the first of the branches that replaces b, or nil if there is none.
 func replacementOf(b *Branch, branches []*Branch) *Branch {
 	for _, other := range branches {
 		if other != b && other.Replaces(b) {
@@ -196,7 +204,8 @@ func unreplaced(branches []*Branch) []*Branch {
 	return slices.DeleteFunc(slices.Clone(branches), func(b *Branch) bool { return replacementOf(b, branches) != nil })
 }
 
-// Chain returns the deltas that lead from one revision toward another, and the last revision in them.
+// Chain returns the deltas to replay, in order, to get from revision from to revision to. reached is the last revision
+// in those deltas, which is less than to if the archive has a gap or ends too early.
 func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached int64) {
 	reached = from
 	for _, s := range deltas {
@@ -209,19 +218,20 @@ func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached
 	return chain, reached
 }
 
-// intactDeltas returns those with which the listing shows nothing wrong.
+// intactDeltas returns the deltas that have no known damage.
 func (b *Branch) intactDeltas() []format.Delta {
 	return slices.DeleteFunc(slices.Clone(b.Deltas), func(s format.Delta) bool { return s.Suspect })
 }
 
-// Range is a range of states that can be restored: a backup, and the archive that continues it.
+// Range is a contiguous range of restorable states: a backup, and the deltas that continue it without a gap.
 type Range struct {
 	First, Last int64
-	// From is the time of the backup, and Until the time of the last state.
+	// From is the time of the backup, and Until is the time of the last state.
 	From, Until time.Time
 }
 
-// Ranges returns what can be restored as far as the listing shows, the oldest first. Gaps in the archive separate them.
+// Ranges returns the ranges that are restorable according to the listing, oldest first. Each gap in the archive ends a
+// range.
 func (b *Branch) Ranges() []Range {
 	deltas := b.intactDeltas()
 
@@ -242,8 +252,8 @@ func (b *Branch) Ranges() []Range {
 	return ranges
 }
 
-// LastMark returns the latest time in one of the branch's ranges that a Point can name; zero if the listing shows none.
-// Range.Until may instead be the time of a backup.
+// LastMark returns the latest time in r that a point-in-time restore accepts, or zero if the listing shows no such
+// time. It can differ from r.Until, which may be the time of a backup rather than a mark.
 func (b *Branch) LastMark(r Range) time.Time {
 	for _, s := range slices.Backward(b.OwnDeltas()) {
 		isInRange := r.First <= s.Start.Revision && s.End.Revision <= r.Last
@@ -254,7 +264,7 @@ func (b *Branch) LastMark(r Range) time.Time {
 	return time.Time{}
 }
 
-// rangeFrom returns the range that begins with a backup.
+// rangeFrom returns the range that starts at the backup m.
 func rangeFrom(m format.Manifest, deltas []format.Delta) Range {
 	r := Range{First: m.Revision, Last: m.Revision, From: m.Started, Until: m.Started}
 	for _, s := range deltas {
@@ -263,7 +273,7 @@ func rangeFrom(m format.Manifest, deltas []format.Delta) Range {
 		}
 		r.Last = s.End.Revision
 
-		// A delta that ends at the backup may be older than the backup.
+		// A delta that ends at the backup's revision may be older than the backup.
 		isLater := r.Last > m.Revision || format.Second(s.Until).After(m.Started)
 		if s.Until != 0 && isLater {
 			r.Until = format.Second(s.Until)
@@ -272,7 +282,7 @@ func rangeFrom(m format.Manifest, deltas []format.Delta) Range {
 	return r
 }
 
-// String says in one line which revisions and times can be restored.
+// String describes the restorable revisions and times in one line.
 func (b *Branch) String() string {
 	ranges := b.Ranges()
 	if len(ranges) == 0 {
@@ -296,8 +306,8 @@ func (b *Branch) String() string {
 	return text
 }
 
-// Salvage returns what the branch lacks if it consists of a salvaged backup, and otherwise nil. A salvaged backup has a
-// cluster ID that no member uses, so its branch has no other objects.
+// Salvage returns the loss report if the branch consists of a salvaged backup, and nil otherwise. A salvaged backup has
+// a cluster ID that no member uses, so its branch contains no other objects.
 func (b *Branch) Salvage() *format.Salvage {
 	if len(b.Backups) == 0 {
 		return nil
@@ -305,7 +315,7 @@ func (b *Branch) Salvage() *format.Salvage {
 	return b.Backups[0].Salvage
 }
 
-// String names the revisions and the times.
+// String describes the range's revisions and times.
 func (r Range) String() string {
 	if r.First == r.Last && format.Time(r.From) == format.Time(r.Until) {
 		return fmt.Sprintf("revision %d (%s)", r.First, format.Time(r.From))
@@ -313,8 +323,8 @@ func (r Range) String() string {
 	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format.Time(r.From), format.Time(r.Until))
 }
 
-// RunStart returns the earliest revision from which the archive leads to another one without a gap, with deltas that
-// are encrypted to the repository's recipients.
+// RunStart returns the earliest revision from which the archive leads to the revision to without a gap. It considers
+// only intact deltas that are encrypted to the repository's current recipients.
 func (r Repository) RunStart(b *Branch, to int64) int64 {
 	recipients := format.RecipientsSum(r.Keys.Recipients)
 	start := to
@@ -326,8 +336,8 @@ func (r Repository) RunStart(b *Branch, to int64) int64 {
 	return start
 }
 
-// HasBackupSince reports whether a branch has an intact backup of its own at or after a revision, which the private key
-// of any of the repository's recipients can read.
+// HasBackupSince reports whether b has an intact own backup at or after the given revision that each of the
+// repository's recipients can decrypt.
 func (r Repository) HasBackupSince(b *Branch, revision int64) bool {
 	return slices.ContainsFunc(b.OwnBackups(), func(m format.Manifest) bool {
 		return m.Revision >= revision && !m.Suspect && m.ReadableBy(r.Keys.Recipients)

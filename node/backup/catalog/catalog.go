@@ -16,49 +16,55 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Catalog is what a repository has of one cluster.
+// Catalog is the result of listing one cluster's directory in a repository. The usable backups and deltas are sorted
+// into branches, each of which is one history of the cluster. The catalog also records the objects that cannot be used,
+// so that restores can warn about them, and pruning can avoid deleting data that they may need.
 type Catalog struct {
 	Cluster string
 	// Branches are sorted by number.
 	Branches []*Branch
 
-	// keys have verified the objects.
+	// keys are the keys that the objects' signatures were verified with.
 	keys format.Keys
-	// partial says that deltas before the newest backups are left out.
+	// partial is set if some deltas that precede the newest backups were omitted to save memory.
 	partial bool
-	// firstDeltas has the first trusted delta of each branch number, even if it is left out.
+	// firstDeltas holds the first trusted delta of each branch number, even if that delta was omitted.
 	firstDeltas map[int]format.Delta
-	// ancestors are the clusters that this one came from, the nearest first.
+	// ancestors lists the clusters that this cluster was restored or recovered from, nearest first.
 	ancestors []string
-	// abandoned and predecessors combine those fields of all its manifests.
+	// abandoned and predecessors are the unions of the corresponding fields of all manifests.
 	abandoned, predecessors []string
-	// lineage is equal for the catalogs of one lineage. See linkLineages.
+	// lineage has the same value in all catalogs of related clusters. See linkLineages.
 	lineage string
-	// unverified is set for a writer whose key has signed nothing here yet. It has what other keys have written.
+	// unverified is the same cluster, listed without signature verification. It is only set for a writer whose key has
+	// not signed any of the cluster's objects yet, such as after a key change.
 	unverified *Catalog
 
-	// unlisted is the error if the cluster's directories cannot be listed. The catalog is empty then.
+	// listErr is set if the cluster's directories cannot be listed. The catalog is empty in that case.
 	unlisted error
-	// unreadable are the backups whose manifests cannot be read or decoded.
+	// unreadable lists the backups whose manifests cannot be read or decoded.
 	unreadable []unreadableBackup
-	// damaged are the names of the backups in which verifyBackup has found a wrong checksum.
+	// damaged lists the names of the backups in which verifyBackup found a checksum mismatch.
 	damaged []string
-	// unknownDelta is the newest object that is named like a delta, but whose name cannot be decoded.
+	// unknownDelta is the newest object that has a delta's extension, but whose name cannot be decoded.
 	unknownDelta objectstore.Object
-	// laterDeltas is the error for the deltas of a later release, if the archive has any. It names that release.
+	// laterDeltasErr is set if the archive contains deltas that only a later release can read. The error specifies that
+	// release.
 	laterDeltas error
-	// untrusted are the manifests, and untrustedDeltas the number of deltas, that no trusted key has signed.
+	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
 	untrusted       []format.Manifest
 	untrustedDeltas int
-	// orphans are the objects in the directory data that no manifest names.
+	// orphans lists the objects in the data directory that belong to no manifest.
 	orphans []objectstore.Object
 }
 
-// Catalogs lists all clusters that have objects in the repository. Errors come from the store.
+// Catalogs returns a catalog for each cluster that has objects in the repository. It returns an error if the object
+// store fails.
 func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 	return r.catalogs(ctx, math.MaxInt)
 }
 
+// catalogs is like Catalogs, but passes earlierDeltas to catalog.
 func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog, error) {
 	ids, err := r.Clusters(ctx)
 	if err != nil {
@@ -83,18 +89,19 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 	return all, nil
 }
 
-// Catalog lists one cluster. It reads the manifests, and those few deltas in which a backup or another delta ends.
-// An object that cannot be used does not prevent the use of the others. Errors come from the store.
+// Catalog lists one cluster. It downloads all manifests, but only the few deltas inside which a backup or another delta
+// ends. Unusable objects are recorded in the catalog and cause no error. Catalog returns an error if the object store
+// fails.
 func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, error) {
 	return r.catalog(ctx, cluster, math.MaxInt)
 }
 
-// RecentDeltas is how many deltas from before the newest backup of a branch RecentCatalog has: enough for a few
-// hours.
+// RecentDeltas is the number of deltas that RecentCatalog keeps from before each branch's newest backup. It covers a
+// few hours.
 const RecentDeltas = 2000
 
-// RecentCatalog is Catalog for a writer. It leaves out most deltas before the newest backup of each branch, so its
-// memory does not grow with the length of the archive.
+// RecentCatalog is like Catalog, but is meant for writers. It omits most deltas that precede each branch's newest
+// backup, so its memory usage does not grow with the length of the archive.
 func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog, error) {
 	c, err := r.catalog(ctx, cluster, RecentDeltas)
 	if err != nil || len(c.Branches) > 0 || c.ignored() == 0 {
@@ -105,7 +112,7 @@ func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog
 	return c, err
 }
 
-// catalog lists a cluster, with a number of the deltas before the newest backup of each branch.
+// catalog lists one cluster. It keeps at most earlierDeltas of the deltas that precede each branch's newest backup.
 func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas int) (*Catalog, error) {
 	c := &Catalog{Cluster: cluster, keys: r.Keys}
 	backups, err := r.listManifests(ctx, c)
@@ -120,7 +127,8 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 		c.predecessors = union(c.predecessors, m.Predecessors)
 	}
 
-	// Data is stored before its manifest, so it must be listed after it.
+	// A snapshot is uploaded before its manifest. List in the opposite order, or a new backup could appear to have no
+	// snapshot.
 	if err := r.listData(ctx, c, backups); err != nil {
 		return nil, err
 	}
@@ -133,7 +141,7 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 	return c, err
 }
 
-// listManifests returns the usable manifests, and notes the others in the catalog.
+// listManifests reads all manifests of the cluster. It returns the usable manifests, and records the others in c.
 func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Manifest, error) {
 	objects, err := r.Store.List(ctx, path.Join(c.Cluster, format.ManifestDir))
 	if err != nil {
@@ -162,7 +170,7 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Man
 		case err == nil:
 			usable = append(usable, manifests[i])
 		case errors.Is(err, ErrMissing):
-			// It was pruned after the listing.
+			// The backup was pruned after the listing.
 		case errors.Is(err, format.ErrUntrusted):
 			c.untrusted = append(c.untrusted, manifests[i])
 		case IsLost(err):
@@ -175,7 +183,8 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Man
 	return usable, nil
 }
 
-// listData compares the directory data with the manifests.
+// listData matches the snapshots in the data directory with the manifests. It sets Suspect and DataStored in backups,
+// and records the objects without a manifest in c.
 func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.Manifest) error {
 	objects, err := r.Store.List(ctx, path.Join(c.Cluster, format.DataDir))
 	if err != nil {
@@ -213,8 +222,8 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 	return nil
 }
 
-// listDeltas returns the trusted deltas, and counts the others in the catalog. Of the deltas that precede the
-// newest backup of a branch, it keeps only a number of the last ones.
+// listDeltas returns the trusted deltas in sorted order, and counts the untrusted deltas in c. Of the deltas that
+// precede a branch's newest backup, it returns only the last keep.
 func (r Repository) listDeltas(
 	ctx context.Context, c *Catalog, backups []format.Manifest, keep int,
 ) ([]format.Delta, error) {
@@ -234,6 +243,8 @@ func (r Repository) listDeltas(
 		}
 	}
 
+	// earlier collects the deltas that precede the newest backup, by branch number. Each list is trimmed whenever it
+	// has grown to twice the limit, which bounds the memory without sorting after every delta.
 	earlier := map[int][]format.Delta{}
 	c.firstDeltas = map[int]format.Delta{}
 	err := r.eachDelta(ctx, c, func(s format.Delta) {
@@ -266,8 +277,8 @@ func (r Repository) listDeltas(
 	return all, nil
 }
 
-// eachDelta lists the deltas of a cluster in any order, without verifying them. It notes in the catalog those whose
-// names it cannot decode.
+// eachDelta calls visit for each of the cluster's deltas, in any order and without verifying signatures. It records
+// names that it cannot decode in c.
 func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format.Delta)) error {
 	return r.Store.Each(ctx, path.Join(c.Cluster, format.ArchiveDir), func(o objectstore.Object) {
 		s, err := format.ParseDeltaName(c.Cluster, o.Name)
@@ -288,20 +299,20 @@ func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format
 	})
 }
 
-// lastDeltas removes all but a number of the last deltas.
+// lastDeltas sorts the deltas, and removes all but the last count.
 func lastDeltas(deltas []format.Delta, count int) []format.Delta {
 	slices.SortFunc(deltas, format.CompareDeltas)
 	return slices.Delete(deltas, 0, max(len(deltas)-count, 0))
 }
 
-// ignored returns the number of objects that no trusted key has signed.
+// untrustedCount returns the number of objects that are not signed by a trusted key.
 func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedDeltas }
 
-// Ancestors returns the clusters that this one was restored or recovered from, the nearest first. Only backups name
-// them.
+// Ancestors returns the clusters that this cluster was restored or recovered from, nearest first. Only backups record
+// this information.
 func (c *Catalog) Ancestors() []string { return c.ancestors }
 
-// NewestBranch returns the branch with the highest number; nil if there is none.
+// NewestBranch returns the branch with the highest number, or nil if there are no branches.
 func (c *Catalog) NewestBranch() *Branch {
 	if c.unverified != nil {
 		return c.unverified.NewestBranch()
@@ -312,7 +323,8 @@ func (c *Catalog) NewestBranch() *Branch {
 	return c.Branches[len(c.Branches)-1]
 }
 
-// NewestEnd returns the revision at which NewestBranch ends, if there is such a branch.
+// NewestEnd returns the last revision of NewestBranch as a one-element slice for HeadOf, or nil if there are no
+// branches.
 func (c *Catalog) NewestEnd() []int64 {
 	if b := c.NewestBranch(); b != nil {
 		return []int64{b.End.Revision}
@@ -320,10 +332,10 @@ func (c *Catalog) NewestEnd() []int64 {
 	return nil
 }
 
-// Distrust treats a delta as damaged, although the listing shows nothing wrong with it.
+// Distrust treats the delta as damaged, even if its listed size is correct.
 func (c *Catalog) Distrust(s format.Delta) { c.setSuspect(map[string]bool{s.Path: true}) }
 
-// setSuspect records for some snapshots and deltas, by their paths, whether they cannot be used.
+// setSuspect sets the Suspect flag of each snapshot and delta whose path is a key of lost to the value in the map.
 func (c *Catalog) setSuspect(lost map[string]bool) {
 	for _, b := range c.Branches {
 		for i, m := range b.Backups {

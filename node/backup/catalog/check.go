@@ -18,26 +18,29 @@ import (
 	"raftsman.dev/node/backup/progress"
 )
 
-// Findings are the result of Check. Each is a sentence.
+// Findings is the result of Check.
 type Findings struct {
-	// Problems are objects that are missing, damaged or inaccessible.
+	// Problems has a sentence for each object that is missing, damaged or inaccessible.
 	Problems []string
-	// Warnings are objects that a restore ignores.
+	// Warnings has sentences about objects that a restore ignores.
 	Warnings []string
-	// Objects is the number of snapshots and deltas. The checksums of Read of them were compared.
+	// Objects is the total number of snapshots and deltas. Read is the number whose checksums were verified.
 	Objects, Read int
 }
 
-// ReadEverything makes Check compare all checksums.
+// ReadEverything is the value of readBytes that makes Check verify all checksums.
 const ReadEverything = math.MaxInt64
 
-// minObjectCost is what Check counts for reading a small object, in bytes: a request takes about as long as these.
+// minObjectCost is the minimum number of bytes that Check charges to its budget for an object. A request takes about as
+// long as transferring this many bytes.
 const minObjectCost = 64 << 10
 
-// Check finds missing, damaged and inaccessible objects. It compares all sizes, opens all snapshots, and compares the
-// checksums of as many of the newest objects as fit into readBytes. It needs no private key. It cannot notice that the
-// newest delta is gone. The branches of the catalogs no longer count on the objects that it has found. Errors come
-// from the store.
+// Check searches the catalogs for missing, damaged and inaccessible objects, and flags them as Suspect. It compares the
+// sizes of all objects, opens all snapshots, and verifies the checksums of the newest objects until it has downloaded
+// readBytes.
+//
+// Check needs no private key. It cannot detect that the newest delta is missing. It returns an error if the object
+// store fails.
 func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) (Findings, error) {
 	var findings Findings
 	var objects []checkedObject
@@ -75,11 +78,11 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 	return findings, nil
 }
 
-// manifestDelay is the time after which a snapshot without a manifest is no longer taken for a backup that is being
-// verified.
+// manifestDelay is how long a new snapshot may lack its manifest, because the backup is still being verified. After
+// this time, the manifest counts as missing.
 const manifestDelay = time.Hour
 
-// addFindings adds what the listing itself shows.
+// addFindings adds the problems and warnings that are evident from the listing alone.
 func (c *Catalog) addFindings(f *Findings, now time.Time) {
 	if c.unlisted != nil {
 		f.Problems = append(f.Problems, fmt.Sprintf("cluster %s: %v", c.Cluster, c.unlisted))
@@ -119,13 +122,14 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 	}
 }
 
-// missingDeltas describes the deltas that others continue, but that are neither listed nor pruned.
+// missingDeltas describes each delta that a later delta refers to as its predecessor, but that is not listed and was
+// not pruned.
 func (b *Branch) missingDeltas() []string {
 	listed := map[uint32]bool{}
 	for _, s := range b.Deltas {
 		listed[s.ID()] = true
 	}
-	// Pruning deletes from the beginning, up to the oldest backup of a schedule.
+	// Pruning deletes the start of the archive, up to the oldest backup that belongs to a schedule.
 	prunedUpTo := int64(0)
 	if i := slices.IndexFunc(b.Backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
 		prunedUpTo = b.Backups[i].Revision
@@ -142,19 +146,20 @@ func (b *Branch) missingDeltas() []string {
 	return missing
 }
 
-// checkedObject is a snapshot or a delta.
+// checkedObject is a snapshot or a delta whose checksum can be verified.
 type checkedObject struct {
 	path        string
 	description string
 	bytes       int64
 	stored      time.Time
 	suspect     bool
-	// memoryBytes is how much of the object read holds in memory.
+	// memoryBytes is the amount of memory that read uses for the object's content.
 	memoryBytes int64
-	read        func(context.Context, *progress.Meter) error
+	// read downloads the object and verifies its checksum.
+	read func(context.Context, *progress.Meter) error
 }
 
-// objectsOf returns each snapshot and delta of a catalog once.
+// objectsOf returns the snapshots and deltas in c. An object that several branches share is returned only once.
 func (r Repository) objectsOf(c *Catalog) []checkedObject {
 	var all []checkedObject
 	for _, b := range c.Branches {
@@ -195,8 +200,8 @@ func (r Repository) snapshotObject(m format.Manifest) checkedObject {
 	}
 }
 
-// Interrupter returns a writer that discards its input, and fails once ctx has ended. A download from a directory needs
-// it, because reading a file does not stop when ctx ends.
+// Interrupter returns a writer that discards its input, and fails once ctx is done. Add it to a copy from a local
+// directory, because file reads do not observe the context.
 func Interrupter(ctx context.Context) io.Writer { return interrupter{ctx} }
 
 type interrupter struct{ ctx context.Context }
@@ -221,8 +226,8 @@ func (r Repository) deltaObject(s format.Delta) checkedObject {
 	}
 }
 
-// selectNewest returns the suspect objects, and the newest others that fit into a budget of bytes. It also returns
-// their size.
+// selectNewest returns all suspect objects, plus the newest other objects that fit into budget bytes. It also returns
+// the total size of the selected objects.
 func selectNewest(objects []checkedObject, budget int64) (selected []checkedObject, totalBytes int64) {
 	slices.SortStableFunc(objects, func(a, b checkedObject) int { return b.stored.Compare(a.stored) })
 	for _, o := range objects {
@@ -239,7 +244,8 @@ func selectNewest(objects []checkedObject, budget int64) (selected []checkedObje
 	return selected, totalBytes
 }
 
-// readAll reads objects, and returns the error of each one that is lost. Other errors end it.
+// readAll verifies the objects in parallel. The returned slice has an error at the index of each object that is
+// unusable (see IsLost). Any other error aborts readAll.
 func (r Repository) readAll(ctx context.Context, objects []checkedObject, totalBytes int64) ([]error, error) {
 	if len(objects) == 0 {
 		return nil, nil

@@ -5,12 +5,13 @@ import (
 	"slices"
 )
 
-// FindConflict returns a cluster because of which a restore with default settings would not return the newest branch of
-// own; "" if there is none. That branch must have a backup. Errors come from the store.
+// FindConflict checks that a restore with default settings would choose the newest branch of own, which must have a
+// backup. It returns the ID of another cluster in the location that prevents this, or "" if there is none. It returns
+// an error if the object store fails.
 //
-// It does not verify the signatures of other clusters, because a restore after a disaster may have their keys, or no
-// key at all. It holds one of their catalogs in memory at a time. Comparing pairs is enough, because the first backup
-// of a branch has recorded its whole lineage.
+// It does not verify the signatures of other clusters, because a restore after a disaster may run with their keys, or
+// with no keys at all. To save memory, it compares own with one other cluster at a time. This is sufficient, because
+// the first backup of a branch records its whole lineage (all related clusters).
 func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster string, _ error) {
 	ids, err := r.Clusters(ctx)
 	if err != nil {
@@ -35,7 +36,8 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 	return "", nil
 }
 
-// isDefaultBeside reports whether a restore with default settings chooses own in a repository of two clusters.
+// isDefaultChoice reports whether a restore with default settings would choose own if the repository contained only own
+// and other.
 func (r Repository) isDefaultBeside(own, other *Catalog) bool {
 	pair := []*Catalog{own, other}
 	linkLineages(pair)

@@ -10,11 +10,11 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// Delete deletes the backup with a name, also if it is damaged, unreadable or not trusted. It returns the ID of its
-// cluster. cluster may be "" if only one has such a backup.
+// Delete deletes the named backup, even if it is damaged, unreadable or untrusted, and returns the ID of its cluster.
+// cluster may be "" if only one cluster has a backup with that name.
 //
-// It returns an error if there is not exactly one such backup, if it is the last intact one of a branch that is not
-// replaced, or if the store fails.
+// It returns an error if the name does not match exactly one backup, or if the object store fails. It also rejects
+// deleting the last intact backup of a current branch, which is a history that no later branch has replaced.
 func (r Repository) Delete(ctx context.Context, cluster, name string) (string, error) {
 	all, err := r.catalogs(ctx, RecentDeltas)
 	if err != nil {
@@ -32,8 +32,8 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	}
 	c := owners[0]
 
-	// The first check protects the only backup even if it is in cold storage. The second one protects the only
-	// one that can be restored.
+	// Check twice. The first check uses only the listing, so it protects the only backup even if that backup is in cold
+	// storage. The second check runs after verification, so it protects the only backup that can actually be restored.
 	if err := checkNotLast(all, c.Cluster, name); err != nil {
 		return "", err
 	}
@@ -50,7 +50,8 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
 }
 
-// verifyAnother verifies the other backups in the branch of a backup, until one is usable. Errors come from the store.
+// verifyAnother verifies the other backups in the named backup's branch, newest first, until it finds a usable backup.
+// Unusable backups are flagged as Suspect. It returns an error if the object store fails.
 func (r Repository) verifyAnother(ctx context.Context, c *Catalog, name string) error {
 	isNamed := func(m format.Manifest) bool { return m.Name == name }
 	for _, b := range unreplaced(c.Branches) {
@@ -72,7 +73,7 @@ func (r Repository) verifyAnother(ctx context.Context, c *Catalog, name string) 
 	return nil
 }
 
-// checkNotLast returns an error if a backup is the last intact one of a branch that is not replaced.
+// checkNotLast returns an error if the named backup is the last intact backup of a branch that is not replaced.
 func checkNotLast(all []*Catalog, cluster, name string) error {
 	for _, b := range unreplaced(branchesOf(all)) {
 		intact := b.intactBackups()
@@ -85,7 +86,7 @@ func checkNotLast(all []*Catalog, cluster, name string) error {
 	return nil
 }
 
-// hasBackup reports whether the catalog has a manifest or a snapshot with a name, in any condition.
+// hasBackup reports whether the catalog contains a manifest or a snapshot of the named backup, whether usable or not.
 func (c *Catalog) hasBackup(name string) bool {
 	isNamed := func(m format.Manifest) bool { return m.Name == name }
 	isItsData := func(o objectstore.Object) bool { return format.BackupOfData(o.Name) == name }
@@ -95,7 +96,7 @@ func (c *Catalog) hasBackup(name string) bool {
 		slices.ContainsFunc(c.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.Backups, isNamed) })
 }
 
-// deleteNamed deletes a manifest, and then all data that is named after it.
+// deleteNamed deletes the named backup's manifest, and then all of its objects in the data directory.
 func (r Repository) deleteNamed(ctx context.Context, cluster, name string) error {
 	if err := r.Store.Delete(ctx, format.ManifestPath(cluster, name)); err != nil {
 		return err

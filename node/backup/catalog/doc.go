@@ -1,58 +1,88 @@
-// Package catalog lists a backup location and sorts its objects into histories. It makes every decision that follows
-// from such a listing: where a writer continues (place.go), which backup and deltas lead to a state (route.go), which
-// objects are damaged (check.go, verify.go), and which may be deleted (prune.go, prune_archive.go, prune_verify.go).
+// Package catalog works out what a backup location contains, and makes every decision that depends on its contents:
+// which objects a restore needs, where a writer continues, which objects are damaged, and which may be deleted.
 //
-// # Histories, branches and lineages
+// A location holds two kinds of data (see package format). A backup is a snapshot of the store at one revision. A delta
+// holds the changes in a range of revisions, and a cluster's deltas form its archive. A restore loads one backup,
+// called the base, and replays deltas on top of it until it reaches the requested revision.
 //
-// A revision does not identify a state: after a rollback of all its volumes, a cluster uses the same revisions for
-// other writes. A format.Position does. It is a revision with a digest of all writes up to it. A backup names its
-// position, and a delta of the archive those that it leads from and to. A replay joins two objects only where their
-// positions are equal, so it cannot mix two histories.
+// # Branches
+//
+// A revision alone does not identify a state. If all volumes of a cluster are rolled back from revision 50 to revision
+// 20, the cluster uses revision 21 again for a different write. A restore must never mix these two histories.
+//
+// Every object therefore records a format.Position, which is a revision plus a digest of all writes up to that
+// revision. A backup records one position, and a delta records its start and end positions. Two objects fit together
+// only where their positions are equal.
 //
 // The objects of one history form a Branch. A writer continues the cluster's newest branch if the end of that branch is
-// part of its own history. Otherwise it begins the branch with the next number (Catalog.Place). A restored or recovered
-// cluster has a new ID, and its backups name the clusters that it came from. All these clusters form a lineage.
+// part of the writer's own history. Otherwise, it starts a branch with the next number (Catalog.Place). The new branch
+// inherits the objects from before the histories diverged.
 //
-// The first backup of a branch records where the other branches of its lineage have ended. It replaces those that have
-// not grown since. The newest state of a lineage is the end of the only branch that is not replaced. No clock decides
-// that. If there are several such branches, two clusters ran at the same time, and a person must choose.
+// # Choosing a backup
 //
-// In a restore in place or a recovery, a person has already chosen. The backups of the new cluster name the old one as
-// abandoned. That puts both into one lineage, even if the data came from elsewhere. It also replaces all branches of
-// the old cluster for good, because a member that was cut off may upload its last writes much later. A point that names
-// such a branch still restores it. The leader reports any other cluster that is in the way (default.go).
+// Suppose that the cluster above has these objects. A@10 is a backup at revision 10, and [11-20] is a delta:
 //
-// A salvaged backup (format.Salvage) has a new cluster ID and no ancestors, so it begins a lineage of its own. It
-// replaces no branch, and no archive continues it. If the location also has the damaged cluster, a person must choose.
+//	branch 1:  A@10  [11-20]  [21-30]  gap  B@40  [41-50]
+//	branch 2:                 [21-25]  C@25  [26-28]           inherits A and [11-20]
 //
-// # The choice of a backup
+// The user specifies the state to restore as a Point, and FindRoute returns a Route to that state:
 //
-// The backup with the highest revision is not always the right one. It may belong to an abandoned history, and the
-// archive after it may have a gap. Here a cluster reached revision 50, and was then rolled back to revision 20:
-//
-//	branch 1:  A@10  [11-20]  [21-30]  gap  B@40  [41-50]      A@10 is a backup, [11-20] a delta
-//	branch 2:                 [21-25]  C@25  [26-28]           it inherits A and [11-20]
-//
-//	point                  branch  bases
-//	the newest state       2       C, A   revision 28, because branch 2 replaces branch 1
-//	revision 45            1       B      the gap rules out A
-//	revision 35            1       none   refused; the error recommends revision 30
-//	revision 23            both           refused; a person must name the branch
+//	point                  branch  bases  explanation
+//	the newest state       2       C, A   revision 28; B has a higher revision, but was rolled back
+//	revision 45            1       B      A is unusable because of the gap
+//	revision 35            1       none   rejected; the error recommends revision 30
+//	revision 23            both           rejected; the user must specify the branch
 //	branch 2, revision 23  2       A      C is too new
 //
-// FindRoute first chooses the branch (point.go), then the revision (mark.go, if the point is a time), and then the
-// bases (route.go). A restore loads the first base that it can read. If C is damaged, it loads A and replays three
-// deltas instead of one. That takes longer, and gives the same state.
+// The restore loads the first base that it can read. If C is damaged, it loads A and replays three deltas instead of
+// one, which takes longer but produces the same state.
 //
-// Invariants (Route.CheckInvariants):
+// # Finding the newest state
 //
-//  1. The route has the lineage, the branch and the revision that the point names. It never substitutes a nearby state.
-//  2. The newest state is the end of its branch. Unless the point names that branch, no other one that the point may
-//     mean replaces it. Otherwise B would bring back the writes that were rolled back.
-//  3. The branch is one history. Objects that end at the same revision have the same digest there. If deltas continue
-//     from that revision, one of them begins with that digest.
-//  4. The bases are exactly the backups from which deltas lead to the revision without a gap, the newest first. A
-//     point that names a backup admits no other one. There is at least one base.
+// A restored or recovered cluster gets a new ID, and its backups list the clusters that it came from. These related
+// clusters form a Lineage. By default, a restore returns the newest state of the lineage. That state is determined
+// without comparing the clocks of different clusters:
 //
-// Names do not show the digests inside a delta. So the replay compares positions again at each delta.
+//  1. The first backup of each branch records where all other branches of the lineage ended at that moment.
+//  2. The branch "replaces" each recorded branch that has not grown since then.
+//  3. The newest state is the end of the only branch that is not replaced. If several branches remain, then several
+//     clusters were running at the same time, and the user must choose a branch.
+//
+// There are two special cases:
+//
+//   - In an in-place restore or a quorum recovery, the user has already chosen. The new cluster's backups list the old
+//     cluster as "abandoned", which puts both clusters into one lineage even if the data came from elsewhere. The old
+//     cluster's branches stay replaced even if they grow, because a partitioned member may upload its last writes much
+//     later. They can still be restored by specifying the branch.
+//   - A backup that was salvaged from a damaged member (format.Salvage) has a new cluster ID and no ancestors, so it
+//     starts a separate lineage. It replaces no branch, and no archive continues it. If the location also contains the
+//     damaged cluster, the user must choose between them.
+//
+// # Invariants
+//
+// Route.CheckInvariants verifies the following for a route:
+//
+//  1. The route has exactly the lineage, branch and revision that the point specifies. A nearby state is never
+//     substituted.
+//  2. The newest state is the end of the route's branch. Unless the point specifies the branch, no other branch that
+//     matches the point replaces the route's branch. Otherwise, B in the example would bring back writes that were
+//     rolled back.
+//  3. The branch is a single history. Objects that end at the same revision have the same digest there. If any deltas
+//     start at that revision, at least one of them starts with that digest.
+//  4. The bases are exactly the backups from which the deltas lead to the revision without a gap, newest first. If the
+//     point specifies a backup, that backup is the only base. There is at least one base.
+//
+// A listing does not show the digests inside a delta, so the replay compares the positions again for each delta.
+//
+// # Where to find things
+//
+//	listing     catalog.go reads a cluster, find_branches.go builds its branches, lineage.go links clusters
+//	writing     place.go chooses the branch to write, default.go detects an ambiguous default restore
+//	restoring   route.go chooses the branch (point.go), the revision for a time (mark.go), and the bases
+//	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
+//	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects
+//	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name
+//
+// After changing a rule, run the randomized model test in package backup (make backup-model). It checks these rules
+// against simulated clusters, rollbacks and storage faults.
 package catalog

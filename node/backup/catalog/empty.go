@@ -13,14 +13,17 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// A location without a usable backup may still have data, or be a mistake for one that has. This file finds that out,
-// so that a person does not give up, and so that no empty cluster takes the place of the data.
+// A location without a usable backup may still contain data, such as snapshots without manifests or objects behind S3
+// delete markers. The user may also have specified a directory just above or below the right one. This file searches
+// for such data, so that the error can tell the user where it is, and so that an empty cluster is not started by
+// mistake.
 
 const (
-	// searchDepth is how many directories below a location are searched: the operator's PREFIX/NAMESPACE/NAME.
+	// searchDepth is the number of directory levels that are searched below a location. It matches the operator's
+	// layout, PREFIX/NAMESPACE/NAME.
 	searchDepth = 3
-	// maxSearched bounds the number of directories that are searched, and maxCandidates the number of clusters that are
-	// examined in each, because other programs may share the bucket.
+	// maxSearched limits the number of directories that are searched, and maxCandidates limits the number of possible
+	// clusters that are examined in each directory. The limits are needed because other programs may share the bucket.
 	maxSearched   = 100
 	maxCandidates = 10
 )
@@ -28,12 +31,12 @@ const (
 var (
 	// snapshotFilePattern matches the usual names of snapshot files.
 	snapshotFilePattern = regexp.MustCompile(`\.db(\.zip|\.gz|\.zst)?(\.age)?$`)
-	// objectPattern matches the path of a cluster's object, at any depth.
+	// objectPattern matches the path of a manifest, snapshot or delta at any depth.
 	objectPattern = regexp.MustCompile(`(^|/)[0-9a-f]{16}/(backups|data|archive)/[^/]+$`)
 )
 
-// ExplainNoBackup returns the error for a repository whose catalogs have no branch. It says what is there instead. It
-// matches ErrUnreachable if the store has failed.
+// ExplainNoBackup returns the error to report if none of the catalogs has a branch. The error describes what the
+// location contains instead. It wraps ErrUnreachable if the object store failed.
 func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
 	for _, c := range all {
 		if err := r.explainUnusable(c); err != nil {
@@ -51,7 +54,7 @@ func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
 	return fmt.Errorf("%s has no backup: check the location", r.Store)
 }
 
-// explainUnusable returns the error for a cluster whose objects cannot be read or trusted; nil if it has none.
+// explainUnusable returns an error if the cluster has objects that cannot be listed, read or trusted.
 func (r Repository) explainUnusable(c *Catalog) error {
 	switch {
 	case len(c.untrusted) > 0:
@@ -64,7 +67,8 @@ func (r Repository) explainUnusable(c *Catalog) error {
 	return c.unlisted
 }
 
-// CheckEmpty returns an error if a repository without a cluster must not be taken for a new one.
+// CheckEmpty confirms that a repository without clusters is really new. It returns an error if it finds data that the
+// user probably meant to restore.
 func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error) {
 	found, err := r.findHidden(ctx, nil)
 	switch {
@@ -80,8 +84,9 @@ func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error)
 	return nil, nil
 }
 
-// findHidden describes the data that no catalog can restore, and how to reach it. It is "" if there is none. The error
-// matches objectstore.ErrInaccessible if everything but the deleted objects was searched.
+// findHidden searches for data that the catalogs cannot restore. It returns a description of the data and how to access
+// it, or "" if it finds nothing. The error wraps objectstore.ErrInaccessible if the search was complete except for
+// deleted objects.
 func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, error) {
 	var found []string
 	deleted, deletedErr := r.Store.FindDeleted(ctx, objectPattern.MatchString)
@@ -109,7 +114,7 @@ func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, err
 	return "", deletedErr
 }
 
-// describeRemains describes the objects that are left of a cluster without a usable backup.
+// describeLeftovers describes the remaining objects of a cluster that has no usable backup.
 func (c *Catalog) describeRemains() []string {
 	var found []string
 	isIncomplete := func(o objectstore.Object) bool { return !format.IsSnapshot(o.Name) }
@@ -131,12 +136,12 @@ func (c *Catalog) describeRemains() []string {
 	return found
 }
 
-// searchAbove looks for a repository that contains the location. It does not look further up than a mistake would
-// explain, because unrelated repositories may be nested:
+// searchAbove checks whether the location is inside a repository. Unrelated repositories may be nested, so it searches
+// only as far up as these common mistakes require:
 //
 //	REPOSITORY/CLUSTER, REPOSITORY/anything
 //	REPOSITORY/CLUSTER/backups
-//	NAMESPACE/NAME/NAMESPACE/NAME            the operator adds to a prefix what it already has
+//	NAMESPACE/NAME/NAMESPACE/NAME            the prefix already contains what the operator appends
 func (r Repository) searchAbove(ctx context.Context) (string, error) {
 	dirs := []string{".."}
 	names := strings.Split(strings.TrimRight(r.Store.String(), "/"), "/")
@@ -159,7 +164,7 @@ func (r Repository) searchAbove(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// searchBelow looks for a repository or a snapshot file in the location, the nearest first.
+// searchBelow searches the location breadth-first for a repository or a snapshot file.
 func (r Repository) searchBelow(ctx context.Context) (string, error) {
 	dirs := []string{""}
 	for i := 0; i < min(len(dirs), maxSearched); i++ {
@@ -185,7 +190,8 @@ func (r Repository) searchBelow(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// describeRepository names another directory with its entries, if that is a repository. Otherwise it returns "".
+// describeRepository returns a hint to use dir if its entries show that it is a repository. It returns "" otherwise,
+// and for the location itself.
 func (r Repository) describeRepository(ctx context.Context, dir string, entries []objectstore.Object) (string, error) {
 	if dir == "" {
 		return "", nil
@@ -195,7 +201,7 @@ func (r Repository) describeRepository(ctx context.Context, dir string, entries 
 		scheme, location = before+"://", after
 	}
 
-	// Other programs, too, name directories with 16 hexadecimal digits.
+	// Other programs also use 16 hexadecimal digits as directory names, so check the subdirectories too.
 	candidates := slices.DeleteFunc(slices.Clone(entries), func(o objectstore.Object) bool { return !isClusterDir(o) })
 	isOfCluster := func(o objectstore.Object) bool {
 		return o.IsDir && (o.Name == format.ManifestDir || o.Name == format.ArchiveDir)
@@ -212,7 +218,7 @@ func (r Repository) describeRepository(ctx context.Context, dir string, entries 
 	return "", nil
 }
 
-// listIfAccessible lists a directory that the credentials need not have access to.
+// listIfAccessible lists dir, and treats it as empty if the credentials do not grant access to it.
 func (r Repository) listIfAccessible(ctx context.Context, dir string) ([]objectstore.Object, error) {
 	objects, err := r.Store.List(ctx, dir)
 	if isInaccessible(err) {

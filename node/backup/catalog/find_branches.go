@@ -11,8 +11,21 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Each branch takes a pass over all objects, so forged ones must not add any number. A catalog has the branches with
-// the highest maxBranches numbers, and maxRivals histories of each.
+// This file sorts a cluster's backups and deltas into branches, each of which is one history of the cluster. Every
+// object carries the branch number that its writer chose, but the number is not enough. A branch inherits objects from
+// earlier branches, and two running copies of a cluster may write different histories under the same number.
+//
+// Each branch is therefore built by walking backwards from its newest object, and accepting the objects whose end
+// position (revision and digest) lies on the history found so far. For example, for branch 2:
+//
+//	object   branch number  result
+//	[21-25]  2              accepted: it is the newest object of branch 2
+//	[21-22]  1              skipped: [21-25] has a different digest at revision 22
+//	[11-20]  1              inherited: it ends at the position where [21-25] starts
+
+// Building a branch takes a pass over all objects, so forged objects must not be able to add unlimited branches. A
+// catalog contains only the maxBranches highest branch numbers, and at most maxHistoriesPerNumber histories for each
+// number.
 const (
 	maxBranches = 256
 	maxRivals   = 8
@@ -26,17 +39,17 @@ type object struct {
 	end    format.Position
 }
 
-// branchFinder sorts the objects of a cluster into histories. The number in an object says which branch its writer has
-// meant. Only positions show which objects really belong together.
+// branchFinder sorts the objects of one cluster into branches.
 type branchFinder struct {
 	repository Repository
 	cluster    string
-	objects    []object
-	// last is the delta that was read last. Several objects often end in the same one.
+	// objects is sorted by end revision, highest first.
+	objects []object
+	// last caches the most recently downloaded delta, because several objects often end inside the same delta.
 	last format.FetchedDelta
 }
 
-// findBranches returns the branches of a cluster, sorted by number.
+// findBranches returns the cluster's branches, sorted by number.
 func (r Repository) findBranches(
 	ctx context.Context, cluster string, backups []format.Manifest, deltas []format.Delta,
 ) ([]*Branch, error) {
@@ -66,8 +79,9 @@ func (r Repository) findBranches(
 	return all, nil
 }
 
-// split returns the histories among the objects with one number. There are several only if copies of a cluster have
-// continued the branch at the same time.
+// split returns a Branch for each history among the objects with the given branch number. There is more than one
+// history only if several copies of the cluster wrote to the branch at the same time. The additional histories get a
+// digest as an ID suffix.
 func (f *branchFinder) split(ctx context.Context, number int, unplaced []object) ([]*Branch, error) {
 	var branches []*Branch
 	id := format.BranchID(f.cluster, number)
@@ -92,10 +106,11 @@ func (f *branchFinder) split(ctx context.Context, number int, unplaced []object)
 	return branches, nil
 }
 
-// walkBack fills a branch with the history that ends with the first of its own objects. It returns the ones that
-// belong to another history.
+// walkBack fills b with the history that ends at own[0]. own holds the unassigned objects with b's number, highest
+// revision first. walkBack returns the objects in own that belong to a different history.
 //
-// Across a gap positions cannot be compared. An own object is then taken to be part of the history, and others are not.
+// Positions cannot be compared across a gap in the archive. In that case, objects in own are assumed to be part of the
+// history, and all other objects are assumed not to be.
 func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (rivals []object, err error) {
 	var h history
 	for _, o := range f.candidates(b.Number, own) {
@@ -119,20 +134,20 @@ func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (r
 	return rivals, nil
 }
 
-// candidate is an object that may be part of a branch.
+// candidate is an object that may belong to the branch under construction.
 type candidate struct {
 	object
 	own bool
 }
 
-// candidates returns the own objects of a branch and those that it may have inherited, from the highest revision down.
+// candidates returns the objects in own, plus the objects that the branch may have inherited, highest revision first.
 func (f *branchFinder) candidates(number int, own []object) []candidate {
 	var all []candidate
 	for _, o := range own {
 		all = append(all, candidate{object: o, own: true})
 	}
 
-	// Both are in the same order.
+	// own and f.objects have the same order, so one pass is enough to skip the objects in own.
 	for _, o := range f.objects {
 		switch {
 		case len(own) > 0 && o == own[0]:
@@ -154,7 +169,7 @@ func (b *Branch) add(o object) {
 	}
 }
 
-// compareBackups orders backups as their states have followed each other.
+// compareBackups orders backups by the state that they contain, oldest first.
 func compareBackups(a, b format.Manifest) int {
 	return cmp.Or(
 		cmp.Compare(a.Revision, b.Revision),
@@ -165,11 +180,12 @@ func compareBackups(a, b format.Manifest) int {
 	)
 }
 
-// history is what is known of a history during a walk from its end to its beginning.
+// history holds the known part of a history during the backward walk.
 type history struct {
-	// end is the end of the object that was added last.
+	// end is the end position of the most recently accepted object.
 	end format.Position
-	// open are the deltas that begin at or before that position.
+	// open holds the accepted deltas that start at or before that position, and may therefore contain the end of the
+	// next candidate.
 	open []format.Delta
 }
 
@@ -180,7 +196,8 @@ func (h *history) add(o object) {
 	}
 }
 
-// positionIn returns the position of a history at a revision. Revisions must be requested in descending order.
+// positionIn returns the position of h at the given revision. It downloads a delta if the revision lies inside that
+// delta. known is false if no readable object covers the revision. Callers must request revisions in descending order.
 func (f *branchFinder) positionIn(
 	ctx context.Context, h *history, revision int64,
 ) (_ format.Position, known bool, _ error) {

@@ -8,11 +8,14 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// CheckInvariants returns the first invariant of the package documentation that a result of FindRoute violates.
+// CheckInvariants verifies a result of FindRoute against the invariants in the package documentation, and returns the
+// first violation.
 func (way *Route) CheckInvariants() error {
 	return cmp.Or(way.checkPoint(), way.Branch.checkOneHistory(), way.checkBases())
 }
 
+// checkPoint verifies that the route leads to exactly the requested state. For the newest state, it also verifies that
+// no other branch replaces the route's branch.
 func (way *Route) checkPoint() error {
 	p := way.point
 	b := way.Branch
@@ -34,6 +37,7 @@ func (way *Route) checkPoint() error {
 	return nil
 }
 
+// checkOneHistory verifies that the branch's backups and deltas agree on the digest wherever they meet.
 func (b *Branch) checkOneHistory() error {
 	var ends []format.Position
 	for _, m := range b.Backups {
@@ -61,7 +65,8 @@ func (b *Branch) checkOneHistory() error {
 	return nil
 }
 
-// checkBases walks backwards from the state, so that it shares no code with findBases, which walks forwards.
+// checkBases verifies that the route's bases are exactly the backups from which the deltas lead to the target revision
+// without a gap. It walks backwards from the target, so that it shares no code with findBases, which walks forwards.
 func (way *Route) checkBases() error {
 	earliest := way.Revision
 	for _, s := range slices.Backward(way.Branch.Deltas) {

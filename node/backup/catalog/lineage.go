@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// Lineage is a cluster with all that were restored or recovered from it or in its place, directly or not. Earlier
-// clusters come first.
+// Lineage is a group of related clusters: an original cluster, and all clusters that were directly or indirectly
+// restored from it, recovered from it, or restored in its place. Earlier clusters come first.
 type Lineage []*Catalog
 
-// Lineages groups the catalogs that have a branch.
+// Lineages groups the catalogs by lineage. It skips catalogs without branches.
 func Lineages(all []*Catalog) []Lineage {
 	var lineages []Lineage
 	for _, c := range all {
@@ -33,7 +33,8 @@ func Lineages(all []*Catalog) []Lineage {
 	return lineages
 }
 
-// inferAncestors places the clusters that have no backup, as far as the backups of others name them.
+// inferAncestors fills in the ancestors of each cluster that has no backup, if the backups of a later cluster list
+// them.
 func inferAncestors(all []*Catalog) {
 	for _, c := range all {
 		if c.hasBackups() {
@@ -49,8 +50,9 @@ func inferAncestors(all []*Catalog) {
 	}
 }
 
-// linkLineages puts two catalogs into one lineage if they name a common cluster. A restore in place can join two
-// lineages: that of the abandoned cluster, and that of the restored data.
+// linkLineages sets the lineage field of all catalogs. Two catalogs belong to the same lineage if they refer to a
+// common cluster. An in-place restore can merge two lineages: the abandoned cluster's lineage and the restored data's
+// lineage.
 func linkLineages(all []*Catalog) {
 	namedBy := map[string]*Catalog{}
 	for i, c := range all {
@@ -72,7 +74,7 @@ func renameLineage(all []*Catalog, from, to string) {
 	}
 }
 
-// relatives returns the catalog's cluster, and all clusters that its backups name.
+// relatedClusters returns the catalog's cluster, and all clusters that its backups refer to.
 func (c *Catalog) relatives() []string {
 	ids := append(c.earlierClusters(), c.Cluster)
 	for _, b := range c.Branches {
@@ -83,14 +85,14 @@ func (c *Catalog) relatives() []string {
 	return ids
 }
 
-// earlierClusters returns all clusters that this one has succeeded.
+// earlierClusters returns the IDs of all clusters that preceded this cluster.
 func (c *Catalog) earlierClusters() []string { return union(c.ancestors, c.abandoned, c.predecessors) }
 
 func (c *Catalog) hasBackups() bool {
 	return slices.ContainsFunc(c.Branches, func(b *Branch) bool { return len(b.Backups) > 0 })
 }
 
-// DescribeBranch says whether a branch has the newest state of the lineage.
+// DescribeBranch describes whether b holds the newest state of the lineage.
 func (l Lineage) DescribeBranch(b *Branch) string {
 	all := branchesOf(l)
 	if replacement := replacementOf(b, all); replacement != nil {
@@ -105,17 +107,17 @@ func (l Lineage) DescribeBranch(b *Branch) string {
 	return "the newest"
 }
 
-// isInLineageOf reports whether the catalog belongs to a cluster or of one of its successors. "" is any cluster.
+// isInLineageOf reports whether c belongs to the given cluster or to one of its successors. "" matches any cluster.
 func (c *Catalog) isInLineageOf(cluster string) bool {
 	return cluster == "" || c.Cluster == cluster || slices.Contains(c.earlierClusters(), cluster)
 }
 
-// isAbandoned reports whether a cluster was given up for another one in the repository.
+// isAbandoned reports whether a user replaced the given cluster with another cluster in the repository.
 func isAbandoned(cluster string, all []*Catalog) bool {
 	return slices.ContainsFunc(all, func(c *Catalog) bool { return slices.Contains(c.abandoned, cluster) })
 }
 
-// union returns the sorted IDs of some lists, each ID once.
+// union merges the lists into one sorted list without duplicates.
 func union(lists ...[]string) []string {
 	ids := slices.Concat(lists...)
 	slices.Sort(ids)

@@ -10,11 +10,21 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// disputeWindow is how many seconds before and after a time the marks must be in order for that time to be restored. A
-// clock that was once wrong by a year must not make that whole year unusable.
+// This file converts a time to a revision for a point-in-time restore. Deltas contain marks, which record the revision
+// that was current at the start of each second. Marks depend on the members' clocks, and some seconds have no mark, for
+// example during an election. If the marks do not determine the state exactly, the restore fails instead of guessing:
+//
+//	second    100  101  102  103  104  105  106
+//	revision   10    -   10    -   15   20   18
+//
+// Second 101 has revision 10, because its neighbors agree. Second 103 is rejected, because its neighbors differ.
+// Seconds 105 and 106 are rejected, because they are out of order, so one of them comes from a wrong clock.
+
+// clockCheckWindow is the number of seconds before and after the requested time within which the marks must be in
+// order. It is limited so that a clock that was once wrong by a year does not make that whole year unrestorable.
 const disputeWindow = 60 * 60
 
-// markedState is a mark with its users and roles.
+// markedState is a format.Mark with its decoded users and roles.
 type markedState struct {
 	time     int64
 	revision int64
@@ -22,7 +32,7 @@ type markedState struct {
 	repeated bool
 }
 
-// compare orders two states as they have followed each other, whatever their times are.
+// compare orders two states by their position in the history, regardless of their times.
 func (s markedState) compare(other markedState) int {
 	return cmp.Or(cmp.Compare(s.revision, other.revision), cmp.Compare(s.users.Version(), other.users.Version()))
 }
@@ -31,7 +41,7 @@ func (s markedState) String() string {
 	return fmt.Sprintf("%s (revision %d)", format.Time(format.Second(s.time)), s.revision)
 }
 
-// stateAt returns the state of a branch at a second for which hasTime is true.
+// stateAt returns the state of b at the Unix time at. b.hasTime(at) must be true.
 func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedState, error) {
 	deltas := slices.DeleteFunc(b.OwnDeltas(), func(s format.Delta) bool { return s.Until == 0 })
 
@@ -51,7 +61,7 @@ func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedSta
 	return state, r.checkUndisputed(ctx, deltas, state)
 }
 
-// marks reads the marks of a delta.
+// marks downloads the delta and returns its marks.
 func (r Repository) marks(ctx context.Context, s format.Delta) ([]markedState, error) {
 	h, err := r.ReadHeader(ctx, s)
 	if IsLost(err) {
@@ -76,7 +86,8 @@ func (r Repository) marks(ctx context.Context, s format.Delta) ([]markedState, e
 	return all, nil
 }
 
-// around returns the deltas whose marks span a second, or else the nearest ones on both sides.
+// deltasAround returns the deltas whose marks span the Unix time at. If there are none, it returns the nearest delta on
+// each side.
 func around(deltas []format.Delta, at int64) []format.Delta {
 	var spanning []format.Delta
 	var before, after format.Delta
@@ -97,9 +108,10 @@ func around(deltas []format.Delta, at int64) []format.Delta {
 	return spanning
 }
 
-// nearestState returns the state at a second. A second without a mark has a state only if the marks around it agree.
+// nearestState returns the state at the Unix time at. If that second has no mark, the marks before and after it must
+// have the same state.
 func nearestState(marks []markedState, at int64) (markedState, error) {
-	// Two members may have marked the same second. The earlier state has no later write.
+	// Two members may have marked the same second. Prefer the earlier state, which cannot include a later write.
 	slices.SortFunc(marks, func(a, b markedState) int { return cmp.Or(cmp.Compare(a.time, b.time), a.compare(b)) })
 	next, exact := slices.BinarySearchFunc(marks,
 		at, func(m markedState, at int64) int { return cmp.Compare(m.time, at) })
@@ -122,8 +134,8 @@ func nearestState(marks []markedState, at int64) (markedState, error) {
 	return before, nil
 }
 
-// checkUndisputed returns an error if a later state has an earlier time, or an earlier state a later time. One of the
-// two marks then comes from a wrong clock, and nothing shows which one.
+// checkClocksAgree returns an error if a nearby mark has a later state but an earlier time than state, or vice versa.
+// One of the two marks then comes from a wrong clock, and there is no way to determine which.
 func (r Repository) checkUndisputed(ctx context.Context, deltas []format.Delta, state markedState) error {
 	for _, s := range deltas {
 		if !mayDispute(s, state) {
@@ -143,8 +155,11 @@ func (r Repository) checkUndisputed(ctx context.Context, deltas []format.Delta, 
 	return nil
 }
 
+// contradicts reports whether the two marks cannot both have a correct time.
 func (s markedState) disputedBy(other markedState) bool {
-	if other.time == s.time { // two members differ by a few writes, but one member only after a step of its clock
+	if other.time == s.time {
+		// Two members may differ by a few writes in the same second. That is only a contradiction if a member marked
+		// the second again because its clock was set back.
 		return (s.repeated || other.repeated) && s.compare(other) != 0
 	}
 
@@ -152,7 +167,8 @@ func (s markedState) disputedBy(other markedState) bool {
 	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
 }
 
-// mayDispute reports whether the name of a delta leaves it open that one of its marks disputes a state.
+// mayContradict reports whether the delta could contain a mark that contradicts state. It uses only the delta's name,
+// which avoids downloading most deltas.
 func mayDispute(s format.Delta, state markedState) bool {
 	near := s.From <= state.time+disputeWindow && s.Until >= state.time-disputeWindow
 	laterState := s.End.Revision > state.revision || s.AuthVersion > state.users.Version()

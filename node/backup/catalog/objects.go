@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// ReadManifest reads one manifest. With ErrUntrusted it also returns the name, the data, the ancestors and the signer
-// that the manifest claims. Other errors come from Read.
+// ReadManifest reads and verifies one manifest. If the error wraps format.ErrUntrusted, the result still contains the
+// unverified name, snapshot name, ancestors and signer. For other errors, see Read.
 func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m format.Manifest, err error) {
 	err = r.Read(ctx, format.ManifestPath(cluster, name), func(in io.Reader) error {
 		text, err := io.ReadAll(io.LimitReader(in, format.MaxManifestBytes))
@@ -32,8 +32,9 @@ func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m f
 	return m, err
 }
 
-// PutDelta stores a draft in a branch of a cluster. previous is the delta that it continues, or nil. It returns an
-// error if a recipient is invalid or the store fails. Storing the same delta twice is not an error.
+// PutDelta encodes the draft and uploads it to the given cluster and branch. previous is the delta that the draft
+// continues, or nil. PutDelta returns an error if a recipient is invalid or the object store fails. Uploading the same
+// delta twice is not an error.
 func (r Repository) PutDelta(
 	ctx context.Context, cluster string, branch int, previous *format.Delta, d *format.Draft,
 ) (format.Delta, error) {
@@ -50,8 +51,8 @@ func (r Repository) PutDelta(
 	return s, nil
 }
 
-// CheckDelta reads a delta. lost is the reason if it is missing, damaged or inaccessible. Other errors come from
-// the store.
+// CheckDelta downloads the delta and verifies its checksum. lost is set if the delta is missing, damaged or
+// inaccessible, and err is set if the object store fails in any other way.
 func (r Repository) CheckDelta(ctx context.Context, s format.Delta) (lost, err error) {
 	_, err = r.fetch(ctx, s)
 	if IsLost(err) {
@@ -63,10 +64,12 @@ func (r Repository) CheckDelta(ctx context.Context, s format.Delta) (lost, err e
 	return nil, err
 }
 
-// fetch reads a whole delta, so that nothing of a damaged one is used. Errors come from Read.
+// fetch downloads a whole delta and verifies its checksum, so that no part of a damaged delta is ever used. For errors,
+// see Read.
 func (r Repository) fetch(ctx context.Context, s format.Delta) (fetched format.FetchedDelta, err error) {
 	err = r.Read(ctx, s.Path, func(in io.Reader) error {
-		// A buffer that grows would take twice the memory. The size in the name may be forged.
+		// Preallocate the buffer, because growing it would double the memory usage. Limit the allocation, because the
+		// size in the name may be forged.
 		object := bytes.NewBuffer(make([]byte, 0, min(s.Bytes, readAheadBytes)+bytes.MinRead))
 		_, err := object.ReadFrom(io.LimitReader(in, min(int64(s.Bytes)+1, format.MaxDeltaBytes)))
 		if err != nil {
@@ -78,7 +81,7 @@ func (r Repository) fetch(ctx context.Context, s format.Delta) (fetched format.F
 	return fetched, err
 }
 
-// ReadHeader returns the header of a delta. Errors come from fetch and OpenDelta.
+// ReadHeader downloads the delta and returns its header.
 func (r Repository) ReadHeader(ctx context.Context, s format.Delta) (header format.DeltaHeader, err error) {
 	fetched, err := r.fetch(ctx, s)
 	if err != nil {
@@ -91,7 +94,7 @@ func (r Repository) ReadHeader(ctx context.Context, s format.Delta) (header form
 	return header, err
 }
 
-// OpenDelta passes the content of a delta to visit. The error names the object.
+// OpenDelta decodes the delta and passes its content to visit. Errors include the object's URL.
 func (r Repository) OpenDelta(f format.FetchedDelta, visit format.DeltaVisitor) error {
 	if err := r.Keys.OpenDelta(f, visit); err != nil {
 		return fmt.Errorf("%s: %w", r.URL(f.Path), err)
@@ -99,12 +102,12 @@ func (r Repository) OpenDelta(f format.FetchedDelta, visit format.DeltaVisitor) 
 	return nil
 }
 
-// readAheadBytes bounds the size of the deltas that a replay or a check holds in memory, unless a single one is
-// larger.
+// readAheadBytes limits the total size of the deltas that a replay or a check holds in memory. A single larger delta
+// may exceed the limit.
 const readAheadBytes = 12 << 20
 
-// FetchAll yields deltas in order, each with the error of fetch. It reads ahead, up to parallelReads deltas
-// and readAheadBytes.
+// FetchAll downloads the deltas and yields them in order, each with its download error. It reads ahead by up to
+// parallelReads deltas and readAheadBytes.
 func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Seq2[format.FetchedDelta, error] {
 	type result struct {
 		fetched format.FetchedDelta
@@ -125,6 +128,8 @@ func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Se
 			}()
 		}
 
+		// started is the number of downloads that have been started. held is the size of the deltas that have been
+		// started but not yet consumed.
 		started, held := 0, int64(0)
 		for i, s := range deltas {
 			for ; started < min(i+parallelReads, len(deltas)); started++ {

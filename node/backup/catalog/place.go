@@ -11,17 +11,24 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Head is the newest state of a store, as far as it is needed to place the store among the branches of a repository.
+// This file decides which branch a writer's backups and deltas belong to. A branch is one history of a cluster. The
+// writer continues the newest branch if its own store includes the end of that branch. Otherwise, for example after a
+// rollback, it starts a new branch.
+//
+// The first backup of a branch also records where the other branches of the lineage (the cluster and its related
+// clusters) have ended. A restore uses that record to determine which branch is the newest.
+
+// Head summarizes a store's current state and history, for comparison with the branches in a repository.
 type Head struct {
 	format.Position
-	// AuthVersion is the version of the users and roles, which change without a revision.
+	// AuthVersion is the version of the users and roles, which change without creating a revision.
 	AuthVersion uint64 `json:"authVersion"`
-	// Earlier are the digests at some earlier revisions.
+	// Earlier holds the store's digests at selected earlier revisions.
 	Earlier map[int64]format.Digest `json:"earlier,omitempty"`
 }
 
-// HeadOf returns the head of a view. Earlier has the digests of the revisions that the view's history reaches. Errors
-// come from the store and of ctx.
+// HeadOf returns the head of the view. Head.Earlier contains a digest for each revision in earlier that the view's
+// history still includes. HeadOf returns an error if the store fails or ctx is done.
 func HeadOf(ctx context.Context, view *kv.View, earlier []int64) (Head, error) {
 	users, err := view.Auth()
 	if err != nil {
@@ -48,49 +55,53 @@ func HeadOf(ctx context.Context, view *kv.View, earlier []int64) (Head, error) {
 	return head, nil
 }
 
-// Includes reports whether a position is known to be part of the head's history.
+// Includes reports whether p is known to be part of the store's history.
 func (h Head) Includes(p format.Position) bool {
 	digest, known := h.Earlier[p.Revision]
 	return known && digest == p.Digest
 }
 
-// contradicts reports whether the head is known to have had other writes up to a position.
+// contradicts reports whether the store's history is known to differ from p at p's revision.
 func (h Head) contradicts(p format.Position) bool {
 	digest, known := h.Earlier[p.Revision]
 	return known && digest != p.Digest
 }
 
-// isBehind reports whether a branch has writes, users or roles that are newer than the head's.
+// isBehind reports whether b has writes, users or roles that are newer than the store's.
 func (h Head) isBehind(b *Branch) bool {
 	return h.Revision < b.End.Revision || h.AuthVersion < b.End.AuthVersion
 }
 
-// Placement is the branch to which a store writes.
+// Placement identifies the branch that a store writes to.
 type Placement struct {
 	Number int
 	// Branch is nil if the branch has no objects yet.
 	Branch *Branch
-	// Diverged says that the branch is new because the repository has another history of the cluster.
+	// Diverged is set if the branch is new because the repository contains a different history of the cluster.
 	Diverged bool
 }
 
-// Place returns the branch for a store of the cluster. head must have been read linearizably after the listing, with
-// the digest at NewestEnd.
+// Place returns the branch that the store with the given head must write to. The head must have been read linearizably
+// after the catalog was listed, and must include the digest at NewestEnd.
 //
-// If the store has purged the history back to the end of the newest branch, it continues that branch. That is safe: all
-// its objects begin at later revisions, so a gap separates them from the earlier objects.
+// If the store has already purged its history at the end of the newest branch, the digests cannot be compared, and the
+// store continues that branch. This is safe, because all new objects start at later revisions, so a gap separates them
+// from the earlier objects.
 func (c *Catalog) Place(head Head) Placement {
 	return c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) })
 }
 
-// maxUnverifiedNumber is the highest branch number that a writer takes over from objects that it cannot verify. A
-// forged number must leave room for later branches. But no real cluster may reach the limit: its numbers would begin
-// again at 1, and a catalog has only the branches with the highest numbers, so a restore would return an older state.
+// maxUnverifiedNumber is the highest branch number that a writer adopts from objects whose signatures it cannot verify.
+// The limit ensures that a forged number leaves room for later branches. It must be high enough that no real cluster
+// reaches it. Otherwise the numbering would restart at 1, and because a catalog contains only the highest numbers, a
+// restore would return an older state.
 const maxUnverifiedNumber = 1 << 30
 
-// place continues the newest branch if there is only one, and if it fits.
+// place continues the last branch if it has replaced all other branches and fits accepts it. Otherwise it starts a new
+// branch.
 func (c *Catalog) place(fits func(*Branch) bool) Placement {
-	// After a change of the signing key the numbers go on. Forged objects can influence nothing else here.
+	// After a change of the signing key, continue the numbering of the objects that the old key signed. Forged objects
+	// can influence only the number.
 	if c.unverified != nil {
 		if p := c.unverified.place(fits); p.Number <= maxUnverifiedNumber {
 			return Placement{Number: p.Number, Diverged: p.Diverged}
@@ -108,8 +119,9 @@ func (c *Catalog) place(fits func(*Branch) bool) Placement {
 	return Placement{Number: last.Number + 1, Diverged: true}
 }
 
-// PlaceBackup sets the branch of a backup, and the branches that it replaces. stoppedAt is the time of a stopped
-// member's last write, and zero for a running member. Errors come from the store.
+// PlaceBackup sets the fields of m that identify its branch and the branches that it replaces. stoppedAt is the time of
+// the last write if the backup comes from a stopped member, and zero otherwise. diverged is Placement.Diverged.
+// PlaceBackup returns an error if the object store fails.
 func (r Repository) PlaceBackup(
 	ctx context.Context, c *Catalog, head Head, stoppedAt time.Time, m *format.Manifest,
 ) (diverged bool, err error) {
@@ -120,7 +132,8 @@ func (r Repository) PlaceBackup(
 	}
 	m.Branch = placement.Number
 
-	// --abandoned-clusters lists only the last few IDs, and a backup of a stopped member has none.
+	// Carry over the abandoned clusters from earlier backups. The --abandoned-clusters flag lists only the last few
+	// IDs, and a backup of a stopped member has none.
 	m.Abandoned = union(m.Abandoned, c.abandoned)
 	m.Predecessors = c.predecessors
 
@@ -132,15 +145,16 @@ func (r Repository) PlaceBackup(
 	case len(earlier) > 0:
 		m.Replaces = earlier[len(earlier)-1].Replaces
 	case stopped && placement.Diverged:
-		// Nothing shows that this history is the later history.
+		// The stopped member's history may be the older history, so it must not replace any branch.
 	default:
 		err = r.recordLineage(ctx, c, m)
 	}
 	return placement.Diverged, err
 }
 
-// mayBeIn reports whether the snapshot of a stopped member fits the newest branch. It may just have missed the last
-// writes. If it is ahead, it would become the newest state, so nothing may suggest that its history was abandoned.
+// mayBeIn reports whether a stopped member's snapshot may be added to b, the newest branch. A snapshot that is behind b
+// is accepted, because the member may just have missed the last writes. A snapshot that is ahead of b would become the
+// newest state, so it is accepted only if there is no sign that its history was abandoned.
 func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	if h.Revision < b.End.Revision || h.Includes(b.End.Position) {
 		return true
@@ -148,7 +162,8 @@ func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	return !h.contradicts(b.End.Position) && b.Number == 1 && stoppedAt.After(b.End.Time)
 }
 
-// recordLineage sets Predecessors and Replaces in the first backup of a branch. Errors come from the store.
+// recordLineage sets Predecessors and Replaces in m, the first backup of a branch. It returns an error if the object
+// store fails.
 func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.Manifest) error {
 	lineage, err := r.unverifiedLineage(ctx, own, *m)
 	if err != nil {
@@ -169,8 +184,9 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 	return nil
 }
 
-// endsOfLineage returns the ends of the branches that precede the first backup of a branch: the earlier branches of its
-// cluster, and the branches of the lineage's other clusters, unless they come from this one.
+// endsOfLineage returns the value of Replaces for m, the first backup of a branch. It contains the ends of the
+// cluster's earlier branches, and of all branches of the lineage's other clusters, except for clusters that descend
+// from m's cluster.
 func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[string]format.End {
 	unverified := unverifiedEnds(lineage, m)
 
@@ -181,8 +197,8 @@ func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[stri
 		}
 	}
 
-	// If not all ends fit, the oldest are left out. The backups of their successors have recorded them, whereas only
-	// this backup can record the branch that has ended last. Without that record both would look like the newest.
+	// If there are too many ends, omit the oldest. Later backups have already recorded those, whereas only this backup
+	// can record the branch that ended last. Without that record, both branches would appear to be the newest.
 	newestFirst := slices.SortedFunc(maps.Keys(unverified), func(a, b string) int {
 		return cmp.Or(unverified[b].Time.Compare(unverified[a].Time), cmp.Compare(a, b))
 	})
@@ -191,7 +207,7 @@ func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[stri
 			continue
 		}
 
-		// A forged end in the future would hide that the branch goes on.
+		// Cap the time, because a forged end in the future would hide any further growth of the branch.
 		end := unverified[id]
 		if end.Time.After(m.Started) {
 			end.Time = m.Started
@@ -201,7 +217,7 @@ func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[stri
 	return ends
 }
 
-// unverifiedEnds is endsOfLineage for the objects that other keys may have signed.
+// unverifiedEnds collects the ends for endsOfLineage from catalogs whose signatures were not verified.
 func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End {
 	ends := map[string]format.End{}
 	for _, c := range lineage {
@@ -215,8 +231,8 @@ func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End
 	return ends
 }
 
-// unverifiedLineage lists the lineage that a new backup will be part of, whichever keys have signed its objects. It
-// returns nothing if own is all of it.
+// unverifiedLineage lists the clusters of the lineage that the new backup m will join, without verifying signatures. It
+// returns nil if own already contains the whole lineage.
 func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m format.Manifest) ([]*Catalog, error) {
 	if len(m.EarlierClusters()) == 0 && own.ignored() == 0 {
 		return nil, nil

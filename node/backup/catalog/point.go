@@ -11,21 +11,27 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Point selects the state to restore. The zero value is the newest state of the repository's only lineage of clusters.
+// This file chooses the branch to restore from. A branch is one history of a cluster, and a repository can contain many
+// branches of several clusters. If the user's request matches no branch or several branches, the restore fails with an
+// error that lists the choices. It never guesses.
+
+// Point specifies the state to restore. The zero value selects the newest state, provided that all clusters in the
+// repository are related (see Lineage).
 type Point struct {
-	// Cluster selects the cluster with this ID, and those that were restored or recovered from it or in its place.
+	// Cluster restricts the choice to the cluster with this ID and its successors, which are the clusters that were
+	// restored or recovered from it or in its place.
 	Cluster string
 	// Branch selects exactly one branch by its ID.
 	Branch string
-	// Backup is the name of a backup. Alone it selects the state of that backup. With Time or Revision the replay
-	// begins there.
+	// Backup is the name of a backup. On its own, it selects the state of that backup. With Time or Revision, it
+	// selects the backup that the replay starts from.
 	Backup string
-	// At most one of Time and Revision is set. Time is a whole second.
+	// At most one of Time and Revision may be set. Time must be a whole second.
 	Time     time.Time
 	Revision int64
 }
 
-// check returns an error if the point cannot name a state in any repository.
+// check returns an error if the point is invalid regardless of the repository's contents.
 func (p Point) check() error {
 	both := !p.Time.IsZero() && p.Revision != 0
 	if both || p.Revision < 0 || p.Time.Nanosecond() != 0 {
@@ -34,26 +40,27 @@ func (p Point) check() error {
 	return nil
 }
 
-// isNewest reports whether the point is the end of a branch.
+// isNewest reports whether the point requests the newest state, rather than a specific backup, time or revision.
 func (p Point) isNewest() bool { return p.Backup == "" && p.Time.IsZero() && p.Revision == 0 }
 
-// NoStateError says that no branch has a point, or that several have it. Its text lists the choices.
+// NoStateError means that no branch, or more than one branch, matches a Point. Its message lists the choices.
 type NoStateError struct{ error }
 
 // Unwrap returns the cause.
 func (e NoStateError) Unwrap() error { return e.error }
 
-// idleDelay is how long it may take until the archive of a cluster without writes has a time.
+// idleDelay is the longest time that an idle cluster takes to upload the mark for a given second.
 const idleDelay = 90 * time.Second
 
-// How a person chooses. These errors reach the users of raftsman restore, of the kubectl plugin and of the RaftCluster.
-// All of them can set a branch, but the plugin has no flag for a cluster ID or a file.
+// Instructions for use in error messages. The errors are shown by raftsman restore, by the kubectl plugin and in the
+// RaftCluster status. All three let the user specify a branch, but the plugin has no flag for a cluster ID or a file.
 const (
 	chooseBranch = "set the branch (--branch, or the branch field)"
 	chooseFile   = "omit the public key, and set the file (raftsman restore --file, or the file field) to"
 )
 
-// choose returns the branch that has a point. It returns an error with the choices unless there is exactly one.
+// choose returns the branch that contains p. Unless exactly one branch matches, it returns an error that lists the
+// choices.
 func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	scope, err := r.scope(all, p)
 	if err != nil {
@@ -63,6 +70,7 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 		return r.chooseNewest(all, scope, p)
 	}
 
+	// Find the branches that recorded the point. Prefer the specified cluster to its successors.
 	fitting := slices.DeleteFunc(slices.Clone(scope), func(b *Branch) bool {
 		return !b.fits(p) || b.wasAbandonedAt(p, scope)
 	})
@@ -89,8 +97,8 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	return fitting[0], nil
 }
 
-// mayStillArchive reports whether a later upload can add a time to one of the branches. A time from before their
-// beginning is never added, for example if the earlier objects were deleted.
+// mayStillArchive reports whether a future upload could add the time at to one of the branches. A time before the start
+// of a branch is never added, for example if the earlier objects were deleted.
 func (r Repository) mayStillArchive(branches []*Branch, at time.Time) bool {
 	beganEarlier := func(b *Branch) bool {
 		_, began := b.Beginning()
@@ -99,8 +107,8 @@ func (r Repository) mayStillArchive(branches []*Branch, at time.Time) bool {
 	return r.Now().Sub(at).Abs() < idleDelay && slices.ContainsFunc(branches, beganEarlier)
 }
 
-// wasAbandonedAt reports whether another cluster had taken the branch's place at the time of a point. Members that were
-// cut off may have recorded that time too, but only a point that names their branch means their state.
+// wasAbandonedAt reports whether another cluster had already replaced b's cluster at p.Time. Partitioned members of the
+// old cluster may also have recorded that time, but their state is restored only if the point specifies their branch.
 func (b *Branch) wasAbandonedAt(p Point, scope []*Branch) bool {
 	if p.Time.IsZero() {
 		return false
@@ -114,7 +122,7 @@ func (b *Branch) wasAbandonedAt(p Point, scope []*Branch) bool {
 	})
 }
 
-// whyUnusable returns the reason why no branch has a backup of a name.
+// whyUnusable returns the reason why no branch contains the named backup.
 func whyUnusable(all []*Catalog, name string) error {
 	for _, c := range all {
 		if i := slices.IndexFunc(c.unreadable, func(u unreadableBackup) bool { return u.name == name }); i >= 0 {
@@ -124,7 +132,7 @@ func whyUnusable(all []*Catalog, name string) error {
 	return errors.New("check its name, and whether it was pruned")
 }
 
-// scope returns the branches that a point may mean, at least one.
+// scope returns the branches that match p.Cluster and p.Branch. The result is not empty unless there is an error.
 func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	everything := branchesOf(all)
 	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool { return !c.isInLineageOf(p.Cluster) })
@@ -134,7 +142,7 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 			r.Store, describe(everything))
 	}
 
-	// A time or a revision says nothing about the cluster, even if only one cluster has it.
+	// A time or a revision must not select between unrelated clusters, even if only one of them contains it.
 	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
 	if !namesCluster && len(Lineages(all)) > 1 {
 		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",
@@ -143,7 +151,7 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	return scope, nil
 }
 
-// describeSigner names the key in the form that restore.publicKeys and the file of --public-key accept.
+// describeSigner describes the key that signed m, in the form that restore.publicKeys and the --public-key file accept.
 func describeSigner(m format.Manifest) string {
 	if !m.Signed() {
 		return "is not signed"
@@ -151,7 +159,7 @@ func describeSigner(m format.Manifest) string {
 	return fmt.Sprintf("specifies the public key %.60s", pki.PublicKeyLine(m.Signer))
 }
 
-// chooseNewest returns the branch that has replaced all others in the scope.
+// chooseNewest returns the branch that has replaced all other branches in scope.
 func (r Repository) chooseNewest(all []*Catalog, scope []*Branch, p Point) (*Branch, error) {
 	if p.Branch != "" {
 		return scope[0], nil
@@ -169,8 +177,8 @@ func (r Repository) chooseNewest(all []*Catalog, scope []*Branch, p Point) (*Bra
 	return candidates[0], r.checkSuccessors(all, candidates[0])
 }
 
-// outlived reports whether the branch is of the named cluster, and went on after all other candidates had ended. Those
-// were then copies of that cluster, for instance for a test of a restore.
+// outlived reports whether b belongs to the named cluster, and continued after all other candidates had ended. In that
+// case, the other candidates were temporary copies of the cluster, such as test restores.
 func (b *Branch) outlived(candidates []*Branch, named string) bool {
 	mayBeNewer := func(other *Branch) bool {
 		return other != b && (other.Cluster == named || !other.End.Time.Before(b.End.Time))
@@ -178,15 +186,16 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 	return b.Cluster == named && !slices.ContainsFunc(candidates, mayBeNewer)
 }
 
-// checkSuccessors returns an error if a cluster that cannot be used may continue a branch. The older state must not
-// pass for the newest one.
+// checkSuccessors returns an error if b may have been succeeded by a cluster that has no usable backup. Restoring b
+// would then silently return an older state instead of the newest state.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
 		if b.hasAbandoned(c.Cluster) {
 			continue
 		}
 
-		// A backup from before the branch's end, by both clocks, belongs to a copy.
+		// Case 1: an untrusted backup lists b's cluster as a predecessor. Ignore the backup if it is older than the end
+		// of b according to both the cluster's clock and the object store's clock, because it then belongs to a copy.
 		claims := func(m format.Manifest) bool {
 			isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
 			return slices.Contains(m.EarlierClusters(), b.Cluster) && !isOlder
@@ -197,6 +206,7 @@ func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 				c.Cluster, r.Store, b.Cluster, c.untrusted[i].Name, describeSigner(c.untrusted[i]), chooseBranch, b.ID)
 		}
 
+		// Case 2: another cluster has only deltas, and they are at least as new as b.
 		mayBeLater := func(other *Branch) bool {
 			return !b.Replaces(other) && !other.lastStored().Before(b.lastStored())
 		}
@@ -209,7 +219,8 @@ func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	return nil
 }
 
-// fits reports whether the branch itself may have recorded a point other than the newest one.
+// fits reports whether b may contain the backup, time or revision that p specifies. It must not be called for the
+// newest state.
 func (b *Branch) fits(p Point) bool {
 	isNamed := func(m format.Manifest) bool { return m.Name == p.Backup }
 	switch {
@@ -217,7 +228,7 @@ func (b *Branch) fits(p Point) bool {
 		return false
 	case !p.Time.IsZero():
 		return b.hasTime(p.Time.Unix())
-	case p.Revision != 0 && p.Branch != "": // also one that the branch has inherited
+	case p.Revision != 0 && p.Branch != "": // with an explicit branch, inherited revisions count too
 		return p.Revision <= b.End.Revision
 	case p.Revision != 0:
 		return b.hasRevision(p.Revision)
@@ -225,7 +236,7 @@ func (b *Branch) fits(p Point) bool {
 	return slices.ContainsFunc(b.OwnBackups(), isNamed)
 }
 
-// hasTime reports whether a second is between the branch's earliest mark and its last one.
+// hasTime reports whether the Unix time at is between the branch's earliest mark and its last mark.
 func (b *Branch) hasTime(at int64) bool {
 	began := false
 	last := int64(0)
@@ -238,7 +249,7 @@ func (b *Branch) hasTime(at int64) bool {
 	return began && at <= last
 }
 
-// hasRevision reports whether a revision is between the branch's first own state and its end.
+// hasRevision reports whether revision is within the part of the branch that was not inherited.
 func (b *Branch) hasRevision(revision int64) bool {
 	began := slices.ContainsFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Revision <= revision }) ||
 		slices.ContainsFunc(b.OwnDeltas(), func(s format.Delta) bool { return s.Start.Revision < revision })
@@ -253,7 +264,7 @@ func branchesOf(catalogs []*Catalog) []*Branch {
 	return all
 }
 
-// describe lists the newest of some branches, for an error.
+// describe lists the newest few of the branches for an error message.
 func describe(branches []*Branch) string {
 	newestFirst := slices.Clone(branches)
 	slices.SortStableFunc(newestFirst, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })

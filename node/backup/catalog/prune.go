@@ -12,22 +12,35 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Keep says which backups of a schedule are kept. A field that is 0 is no limit. The newest backup is always kept.
+// This file applies a backup schedule's retention policy. Pruning must never delete an object that a retained state
+// needs, so it builds a complete plan before it deletes anything:
+//
+//  1. Repository.series finds the branches (histories) to prune: the current branch, and the branches that it has
+//     replaced.
+//  2. planPrune decides which backups have expired, and where each branch's archive of deltas must start.
+//  3. keepBridges (prune_bridge.go) keeps expired backups that are needed after a gap in the archive.
+//  4. verifyAnchors (prune_verify.go) verifies the backups that the plan relies on, and keeps substitutes for damaged
+//     backups.
+//  5. pruner.run deletes the expired backups, then the orphaned snapshots, and then the deltas.
+
+// Keep is a schedule's retention policy. A zero field means no limit. The newest backup is always kept.
 type Keep struct {
-	// Count is the greatest number of backups.
+	// Count is the maximum number of backups.
 	Count int
-	// MaxAge is measured from the newest backup, by the clock of the store. So nothing expires while backups fail.
+	// MaxAge is measured from the newest backup, using the object store's clock. As a result, nothing expires while
+	// backups are failing.
 	MaxAge time.Duration
 }
 
-// expires reports whether a backup of an age is beyond the limits, if that many newer ones are kept.
+// expires reports whether a backup of the given age exceeds the limits. newer is the number of newer backups that are
+// kept.
 func (k Keep) expires(newer int, age time.Duration) bool {
 	tooMany := k.Count > 0 && newer >= k.Count
 	tooOld := k.MaxAge > 0 && age > k.MaxAge
 	return tooMany || tooOld
 }
 
-// orphanAge is the age from which data without a manifest cannot belong to a backup in progress.
+// orphanAge is the age after which a snapshot without a manifest cannot belong to a running backup, and is deleted.
 const orphanAge = 7 * 24 * time.Hour
 
 // Pruned is the result of Prune.
@@ -38,14 +51,14 @@ type Pruned struct {
 	Deltas int
 	// Locked is the number of backups that are kept only because of Object Lock.
 	Locked int
-	// Unreadable are the names of the backups that are kept because their manifests cannot be read now. The archives of
+	// Unreadable lists the backups that are kept because their manifests are currently inaccessible. The archives of
 	// their clusters are kept too.
 	Unreadable []string
-	// Damaged are the names of the backups whose snapshots have failed their verification.
+	// Damaged lists the backups whose snapshots failed verification.
 	Damaged []string
 }
 
-// Describe says what was deleted and what was not. r and err are the receiver and the error of Prune.
+// Describe summarizes what was deleted and what was kept. r and err are the receiver and the error of the Prune call.
 func (p Pruned) Describe(r Repository, err error) string {
 	text := fmt.Sprintf("deleted %d older backups and %d deltas of the archive", len(p.Backups), p.Deltas)
 	if p.Locked > 0 {
@@ -65,23 +78,23 @@ func (p Pruned) Describe(r Repository, err error) string {
 	return text
 }
 
-// Prune deletes the backups of newest's schedule that are not to be kept, and what failed backups have left. It also
-// deletes the archive before the oldest backup of any schedule. Manifests go first, so that an interruption leaves no
-// incomplete backup.
+// Prune applies the retention policy keep to the schedule that took the backup newest. It deletes the schedule's
+// expired backups, the leftovers of failed backups, and the deltas that precede the oldest remaining backup of any
+// schedule. It deletes each manifest before its snapshot, so that an interruption never leaves an incomplete backup.
 //
-// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the
-// lineage, once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown
-// that by then, and is not replaced.
+// Branches that newest's branch has replaced are pruned as if they were its older part. This includes earlier clusters
+// of the lineage, but only after the current cluster has two backups of the schedule and the earlier cluster has missed
+// one. By then, an earlier cluster that is still running has uploaded new data, and no longer counts as replaced.
 //
-// It first verifies newest, and the backups on which a deletion relies: see verifyAnchors.
+// Prune is conservative about objects that it cannot read:
+//   - It first verifies newest, and the backups that take over from deleted objects (see verifyAnchors).
+//   - A backup with an unreadable snapshot never displaces a readable backup.
+//   - A backup with an unreadable manifest is kept, because it may be manual or belong to another schedule.
+//   - Nothing is deleted from a cluster that has objects from a later release, because those may depend on any other
+//     object. For newest's own cluster, Prune returns a version.UnsupportedError in that case.
 //
-// A backup whose snapshot cannot be read does not take the place of one that can. Nothing is deleted of a backup whose
-// manifest cannot be read, because it may be of another schedule, or of none. Nothing at all is deleted of a cluster
-// that has objects of a later release, because they may need any other object. For newest's own cluster that is a
-// version.UnsupportedError.
-//
-// Other errors come from the store. The result then says what was deleted. An object that the store refuses to delete
-// does not prevent the deletion of the others.
+// If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
+// of one object, Prune still deletes the other objects.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
 	catalogs, series, err := r.series(ctx, newest)
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
@@ -110,8 +123,8 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 	return p.pruned, cmp.Or(err, p.refused)
 }
 
-// planVerified returns a plan that relies only on verified backups. It returns an error if newest is not usable, or if
-// the store fails.
+// planVerified returns a plan that relies only on verified backups. It returns an error if newest is unusable, or if
+// the object store fails.
 func (r Repository) planVerified(
 	ctx context.Context, catalogs []*Catalog, series []*Branch, newest format.Manifest, keep Keep,
 ) (*prunePlan, error) {
@@ -128,7 +141,7 @@ func (r Repository) planVerified(
 	}
 
 planning:
-	for { // each repetition has one intact backup less
+	for { // terminates, because each retry has flagged one more backup as Suspect
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())
 		for _, c := range catalogs {
 			if err := r.keepBridges(ctx, plan, c); err != nil {
@@ -147,12 +160,12 @@ planning:
 	}
 }
 
-// pruner carries out a plan.
+// pruner executes a prunePlan.
 type pruner struct {
 	Repository
 	plan   *prunePlan
 	pruned Pruned
-	// refused is the error of the first object that the store has refused to delete.
+	// denied is the error for the first deletion that the object store denied.
 	refused error
 }
 
@@ -168,7 +181,7 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 			return err
 		}
 
-		// The revision of an unreadable backup is unknown, so it may need any delta.
+		// The revision of an unreadable backup is unknown, so the backup may need any of the deltas.
 		unreadable := c.returningBackups()
 		p.pruned.Unreadable = append(p.pruned.Unreadable, unreadable...)
 		if len(unreadable) > 0 {
@@ -181,7 +194,8 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 	return nil
 }
 
-// delete deletes an object. It returns no error if the store refuses only that object.
+// delete deletes one object. If the store denies access to the object, delete records that in p.denied and returns no
+// error.
 func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ error) {
 	err := p.Store.Delete(ctx, object)
 	if isInaccessible(err) {
@@ -191,8 +205,8 @@ func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ err
 	return err == nil, err
 }
 
-// series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It
-// returns nothing if the backup is not listed.
+// series returns the catalogs and the branches to prune. The first branch contains newest. It is followed by the
+// branches that it has replaced, newest first. series returns nothing if newest is not listed.
 func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
 	own, err := r.RecentCatalog(ctx, newest.ClusterID)
 	if err != nil {
@@ -205,6 +219,7 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 	}
 	current := own.Branches[i]
 
+	// Include earlier clusters only from the schedule's second backup on, and only if they have evidently stopped.
 	catalogs := []*Catalog{own}
 	hasRunBefore := func(m format.Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
 	if slices.ContainsFunc(current.Backups, hasRunBefore) {
@@ -222,7 +237,8 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 		}
 	}
 
-	// An abandoned cluster is replaced even while it runs, but it is pruned only after a whole period without uploads.
+	// An abandoned cluster counts as replaced even while it is running, but it is only pruned after it has uploaded
+	// nothing for a whole period of the schedule.
 	hasEnded := func(b *Branch) bool {
 		isLater := func(m format.Manifest) bool { return hasRunBefore(m) && m.Stored.After(b.lastStored()) }
 		return current.Replaces(b) && (current.follows(b) || slices.ContainsFunc(current.Backups, isLater))
@@ -232,13 +248,15 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 	return catalogs, slices.Insert(replaced, 0, current), nil
 }
 
-// mayHaveGrown reports whether an unreadable backup may show that the cluster still runs.
+// mayHaveGrown reports whether the cluster has an unreadable object that is newer than its last branch, which could
+// mean that the cluster is still running.
 func (c *Catalog) mayHaveGrown() bool {
 	return len(c.Branches) > 0 && c.unreadableSince(c.Branches[len(c.Branches)-1].lastStored()) != nil
 }
 
-// hasMissed reports whether the cluster has missed a backup of a schedule by now. The last two backups give its period:
-// after backups at 1:00 and 2:00, the next backup counts as missed from 3:30.
+// hasMissedBackup reports whether the cluster's next scheduled backup is overdue at the time now. The period is
+// inferred from the last two backups. For example, after backups at 1:00 and 2:00, the next backup counts as missed
+// from 3:30.
 func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
 	var times []time.Time
 	for _, b := range c.Branches {
@@ -254,11 +272,11 @@ func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
 
 	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
 	period := times[0].Sub(times[1])
-	grace := period / 2 // a backup that only takes longer than the previous backup is not missed
+	grace := period / 2 // allows for a backup that takes longer than the previous backup
 	return now.Sub(times[0]) > period+grace
 }
 
-// replacedClusters returns the other clusters that are abandoned, or have a branch in Replaces.
+// replacedClusters returns the other clusters that appear in m.Abandoned or m.Replaces.
 func replacedClusters(m format.Manifest) []string {
 	var clusters []string
 	for id := range m.Replaces {
@@ -270,33 +288,35 @@ func replacedClusters(m format.Manifest) []string {
 	return union(clusters, m.Abandoned)
 }
 
-// prunePlan says what Prune deletes.
+// prunePlan specifies what Prune deletes.
 type prunePlan struct {
+	// series holds the current branch, followed by the branches that it has replaced, newest first.
 	series     []*Branch
 	schedule   string
 	keep       Keep
 	lockPeriod time.Duration
-	// now is when the newest backup was stored.
+	// now is the time at which the newest backup was stored. All ages are relative to it.
 	now time.Time
 
-	// expired are the backups to delete, the newest first.
+	// expired lists the backups to delete, newest first.
 	expired []format.Manifest
-	// substitutes are the snapshots of the backups that stay in the place of unusable ones, or as bridges.
+	// substitutes holds the snapshot paths of the backups that are kept regardless of the policy, either in place of an
+	// unusable backup or to bridge a gap in the archive.
 	substitutes map[string]bool
-	// counted are the kept backups that count toward Keep.Count.
+	// counted lists the kept backups that count toward Keep.Count.
 	counted []format.Manifest
 	// locked is the number of backups that are kept only because of Object Lock.
 	locked int
-	// oldest has the backup before which the archive of a branch is deleted. ended are the branches whose whole archive
-	// is.
+	// oldest maps each branch to its oldest kept backup. The deltas that precede that backup are deleted. ended
+	// contains the branches whose deltas are all deleted.
 	oldest map[*Branch]format.Manifest
 	ended  map[*Branch]bool
-	// continued has the delta after which the archive of a branch continues.
+	// continued maps each branch to the delta that a writer would continue from, which must be kept.
 	continued map[*Branch]format.Delta
 }
 
-// planPrune decides about the backups that precede newest. They are sorted by revision, because times are wrong after
-// a jump of the clock, or in a copy of the repository.
+// planPrune decides which of the backups before newest have expired. It orders backups by revision, because their times
+// are unreliable after a clock change, or if the repository was copied.
 func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
 	own := series[0].OwnBackups()
 	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
@@ -315,7 +335,8 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	}
 	plan.decide(own[:i])
 
-	// The archive of a branch without scheduled backups lasts as long as a backup at its end would.
+	// A replaced branch may have no scheduled backups. Its archive is kept as long as a backup taken at its end would
+	// be.
 	for _, b := range series[1:] {
 		plan.ended[b] = keep.expires(intactCount(plan.counted), plan.age(b.lastStored()))
 		first := len(plan.expired)
@@ -333,7 +354,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	return plan
 }
 
-// findOldest keeps the archive of each branch from its oldest kept backup on.
+// findOldest updates p.oldest and p.ended, so that each branch keeps its archive from its oldest kept backup on.
 func (p *prunePlan) findOldest() {
 	for _, b := range p.series {
 		if kept := p.kept(b); len(kept) > 0 {
@@ -345,8 +366,8 @@ func (p *prunePlan) findOldest() {
 
 func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
 
-// keepBase makes sure that an archive that stays has a backup, and an intact one if there is any. The expired backups
-// of its branch begin at the index first.
+// keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on, preferably an
+// intact backup. If necessary, it removes one backup from p.expired[first:], which are the expired backups of b.
 func (p *prunePlan) keepBase(b *Branch, first int) {
 	kept := p.kept(b)
 	spared := slices.IndexFunc(p.expired[first:], format.Manifest.Intact)
@@ -359,16 +380,16 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 	}
 }
 
-// decide decides which backups of a branch expire. It must be called for the branches in the order of the series.
+// decide determines which of one branch's backups expire. It must be called for the branches in the order of p.series.
 //
-// Only intact backups push out an intact one. But any backups push out one that is not, or those in cold storage would
-// never expire. With a count of 3, the newest first:
+// Only intact backups can displace an intact backup. However, any backup can displace a backup that is not intact,
+// because backups in cold storage would otherwise never expire. For example, with a count of 3, newest first:
 //
 //	intact  cold  cold  cold     intact  intact  intact
 //	kept    kept  kept  expired  kept    kept    expired
 func (p *prunePlan) decide(backups []format.Manifest) {
-	// Another schedule keeps the archive from its oldest backup on. The archive's own backups there bound the replay,
-	// and continue it after gaps.
+	// Another schedule keeps the archive from its oldest backup on. The leader's automatic backups in that range must
+	// stay, because they limit the replay time, and make the archive usable after gaps.
 	isOfOther := func(m format.Manifest) bool { return m.Scheduled() && m.Schedule != p.schedule }
 	other := slices.IndexFunc(backups, isOfOther)
 
@@ -385,17 +406,17 @@ func (p *prunePlan) decide(backups []format.Manifest) {
 			p.expired = append(p.expired, m)
 		case expired:
 			p.locked++
-		case m.Schedule == format.AnySchedule: // gaps must not push out the scheduled backups
+		case m.Schedule == format.AnySchedule: // not counted, so that it cannot displace scheduled backups
 		default:
 			p.counted = append(p.counted, m)
 		}
 	}
 }
 
-// countNewer returns how many of the backups that were kept so far count against m.
+// countNewer returns how many of the backups that were kept so far count toward the limit for m.
 //
 // The series is sorted by the end of each branch. However, a leader extends its branch until it notices a later branch,
-// so the earlier branch can end last. Its backups are older nevertheless, and must not displace m.
+// so the earlier branch can end last. The earlier branch's backups are still older, and must not displace m.
 func (p *prunePlan) countNewer(m format.Manifest) int {
 	newer := slices.DeleteFunc(slices.Clone(p.counted), func(kept format.Manifest) bool {
 		return kept.ClusterID == m.ClusterID && kept.Branch < m.Branch
@@ -417,7 +438,7 @@ func intactCount(backups []format.Manifest) int {
 	return count
 }
 
-// kept returns a branch's remaining backups of any schedule and its substitutes, the oldest first.
+// kept returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes.
 func (p *prunePlan) kept(b *Branch) []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
 		return (m.Schedule == "" && !p.isSubstitute(m)) || p.isExpired(m)
@@ -430,9 +451,9 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 	})
 }
 
-// needs reports whether a delta of a cluster must stay. Its own branch decides that: what a later branch has
-// inherited is of use only with a backup that the own branch keeps too. A branch outside the series needs all its
-// deltas.
+// needs reports whether the delta must be kept. Only the branch that the delta was written to is considered. A later
+// branch can use an inherited delta only together with a backup that the original branch keeps too. Branches outside
+// the series keep all of their deltas.
 func (p *prunePlan) needs(c *Catalog, s format.Delta) bool {
 	if p.age(s.Stored) < p.lockPeriod {
 		return true
@@ -452,8 +473,8 @@ func (p *prunePlan) needs(c *Catalog, s format.Delta) bool {
 	return !known
 }
 
-// deleteDeltas deletes the deltas of a cluster that the plan does not need, the oldest first. It lists them again,
-// because the catalog has only the recent ones.
+// deleteDeltas deletes the cluster's deltas that the plan does not need, oldest first. It lists the archive again,
+// because the catalog contains only the recent deltas.
 func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 	var unneeded []format.Delta
 	err := p.eachDelta(ctx, c, func(s format.Delta) {
@@ -478,7 +499,8 @@ func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 	return nil
 }
 
-// continuedDelta returns the delta after which the archive continues: the last one that was stored at its end.
+// continuedDelta returns the delta that a writer would continue from. Of the deltas that end at the archive's last
+// position, this is the most recently stored delta.
 func (b *Branch) continuedDelta() (last format.Delta) {
 	for _, s := range b.Deltas {
 		if s.End != last.End || !s.Stored.Before(last.Stored) {
@@ -488,7 +510,8 @@ func (b *Branch) continuedDelta() (last format.Delta) {
 	return last
 }
 
-// deleteBackup deletes a manifest, and only then its snapshot.
+// deleteBackup deletes the backup's manifest, and then its snapshot. The snapshot is kept if the manifest cannot be
+// deleted.
 func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 	p.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
 	if deleted, err := p.delete(ctx, format.ManifestPath(m.ClusterID, m.Name)); !deleted {
@@ -500,7 +523,7 @@ func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 	return err
 }
 
-// deleteOrphans deletes old data that belongs to no backup.
+// deleteOrphans deletes old objects in the data directory that belong to no manifest.
 func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
 	for _, o := range c.orphans {
 		if p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {

@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// Schedule returns the schedule of the cluster's oldest scheduled backup; "" if there is no such backup.
+// Schedule returns the schedule of the cluster's oldest scheduled backup, or "" if there are no scheduled backups.
 func (c *Catalog) Schedule() string {
 	for _, b := range c.Branches {
 		if i := slices.IndexFunc(b.Backups, format.Manifest.Scheduled); i >= 0 {
@@ -22,24 +22,28 @@ func (c *Catalog) Schedule() string {
 	return ""
 }
 
-// ArchiveBackups returns the backups that leaders have taken for the archive of this branch.
+// ArchiveBackups returns the backups that leaders took automatically, as bases for this branch's archive.
 func (b *Branch) ArchiveBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Schedule != format.AnySchedule })
 }
 
-// PruneArchive is Prune for a cluster without a schedule. It deletes those deltas and ArchiveBackups of the newest
-// branch that no state of a period needs. A limit on their number would leave only minutes under heavy writes. The
-// period ends at the newest of these backups, so nothing expires while backups fail. With a period of 8 days:
+// PruneArchive is the equivalent of Prune for a cluster without a backup schedule. It deletes the deltas and automatic
+// backups (ArchiveBackups) of the newest branch that are not needed to restore any state within period. It uses a
+// period rather than a count, because a count would cover only minutes under heavy writes.
+//
+// The period ends at the newest automatic backup, so nothing expires while backups are failing. For example, with a
+// period of 8 days:
 //
 //	age in days  20       15      12       9        5        0
 //	backup       archive  manual  archive  archive  archive  archive
-//	             deleted  kept    deleted  kept     kept     kept    a restore of day 8 begins at day 9
+//	             deleted  kept    deleted  kept     kept     kept    restoring day 8 needs the backup of day 9
 //
-// A manual backup is never that beginning, because its owner may delete it. Nothing is deleted if the cluster has a
-// scheduled backup, because only the schedule knows what it has promised, or while two histories compete.
+// A manual backup is never used as the start of the archive, because its owner may delete it. Nothing is deleted if the
+// cluster has a scheduled backup, because only the schedule knows its retention policy. Nothing is deleted either while
+// it is unclear which branch is the newest.
 //
-// It returns an error, and deletes nothing, if a manifest is inaccessible or an object is of a later release. Other
-// errors come from the store. The result then says what was deleted.
+// PruneArchive returns an error and deletes nothing if a manifest is inaccessible, or if an object was written by a
+// later release. If the object store fails, it returns the error along with the deletions so far.
 func (r Repository) PruneArchive(ctx context.Context, cluster string, period time.Duration) (Pruned, error) {
 	c, err := r.RecentCatalog(ctx, cluster)
 	if err != nil {
@@ -68,8 +72,8 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 	return p.pruned, cmp.Or(err, p.refused)
 }
 
-// planArchivePrune returns the plan of PruneArchive; nil if no usable backup precedes the period. It verifies the
-// backup at which the archive will begin, unless the archive begins there already.
+// planArchivePrune returns the plan for PruneArchive, or nil if no usable backup precedes the period. It verifies the
+// backup that will become the start of the archive, unless the archive already starts there.
 func (r Repository) planArchivePrune(
 	ctx context.Context, c *Catalog, b *Branch, period time.Duration,
 ) (*prunePlan, error) {
@@ -79,7 +83,7 @@ func (r Repository) planArchivePrune(
 	}
 	newest := backups[len(backups)-1]
 
-	// The clock of the store or of a leader may have jumped, so a backup must be old by both.
+	// The object store's clock or a leader's clock may have jumped, so a backup must be old according to both.
 	firstRecent := slices.IndexFunc(backups, func(m format.Manifest) bool {
 		age := min(newest.Stored.Sub(m.Stored), newest.Started.Sub(m.Started))
 		return age <= max(period, r.Store.LockPeriod())
@@ -115,6 +119,7 @@ func (r Repository) planArchivePrune(
 	return nil, nil
 }
 
+// runWithoutSchedule executes the plan from planArchivePrune.
 func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
 	for _, m := range p.plan.expired {
 		if err := p.deleteBackup(ctx, m); err != nil {
@@ -122,12 +127,13 @@ func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
 		}
 	}
 
-	// Credentials that may not delete would cost a request for every delta, in every attempt.
+	// If the credentials do not permit deletion, stop here. Otherwise every attempt would waste a request for each
+	// delta.
 	if p.refused != nil && len(p.pruned.Backups) == 0 {
 		return p.refused
 	}
 
-	// Any other snapshot may be a manual backup that has lost its manifest.
+	// Delete only orphans of automatic backups. Any other snapshot may be a manual backup that has lost its manifest.
 	c.orphans = slices.DeleteFunc(c.orphans, func(o objectstore.Object) bool {
 		return !strings.HasPrefix(o.Name, format.ArchiveBackupPrefix)
 	})

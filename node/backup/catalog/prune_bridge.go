@@ -8,15 +8,18 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A schedule with a long retention keeps the archive from its oldest backup on. After a gap, that archive can be
-// replayed only on a later backup, which may belong to a schedule with a short retention:
+// A schedule with a long retention keeps the archive of deltas from its oldest backup on. If that archive has a gap,
+// the deltas after the gap can only be replayed on a later backup, which may belong to a schedule with a short
+// retention. Pruning keeps such a backup beyond its own schedule's limit, and calls it a bridge. Here, revisions 30 to
+// 49 could not be restored without hourly@30:
 //
 //	weekly@10  [11-20]  gap  hourly@30  [31-40]  hourly@40  [41-50]  hourly@50
 //	kept                     a bridge            deleted             kept
 //
-// A bridge stays until the backups before it expire.
+// A bridge is kept until the backups before it expire.
 
-// keepBridges adds the bridges of a catalog to the plan's substitutes. Errors come from the store.
+// keepBridges finds the bridges in c, and adds them to the plan's substitutes, which are exempt from deletion. It
+// returns an error if the object store fails.
 func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) error {
 	isKept := func(m format.Manifest) bool { return m.Schedule != "" && !p.isExpired(m) }
 	for _, b := range c.Branches {
@@ -29,6 +32,7 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 			return err
 		}
 
+		// In each gapless part of the archive, keep the first intact backup that is not manual.
 		for _, run := range runs {
 			i := slices.IndexFunc(b.Backups[first:], func(m format.Manifest) bool {
 				return m.Schedule != "" && m.Intact() && run.first <= m.Revision && m.Revision <= run.last
@@ -44,8 +48,8 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 // archiveRun is a range of revisions in which the archive has no gap.
 type archiveRun struct{ first, last int64 }
 
-// listRuns returns the runs of a branch's own archive. It lists the deltas again, because the catalog has only the
-// recent ones.
+// listRuns returns the gapless ranges of the deltas that were written to b. It lists the archive again, because the
+// catalog contains only the recent deltas.
 func (r Repository) listRuns(ctx context.Context, c *Catalog, b *Branch) ([]archiveRun, error) {
 	var deltas []archiveRun
 	err := r.eachDelta(ctx, c, func(s format.Delta) {

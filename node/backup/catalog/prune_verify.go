@@ -9,17 +9,19 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A deletion relies on the kept backups beside it, its anchors: they take over the states that the deleted objects
-// could restore. So pruning verifies the anchors, and not all backups. If an anchor is damaged, the nearest usable
-// backup stays as its substitute, with the archive after it:
+// Deleting a backup is only safe if the neighboring backups that are kept are intact, because they take over the states
+// that the deleted objects could restore. These neighbors are called anchors. Pruning verifies only the anchors,
+// because downloading all backups would be too expensive. If an anchor is damaged, pruning keeps the nearest usable
+// backup as a substitute, together with the deltas after it:
 //
 //	backup        A        B        C       D     E
 //	by its age    expired  expired  kept    kept  kept    C is the anchor
-//	C is intact   deleted  deleted  kept    kept  kept    a damaged D does no harm: C and the archive replace it
-//	C is damaged  deleted  kept     kept    kept  kept    the states from C to D need B
+//	C is intact   deleted  deleted  kept    kept  kept    D need not be verified: C and the deltas can replace it
+//	C is damaged  deleted  kept     kept    kept  kept    B is needed to restore the states between C and D
 
-// verifyAnchors verifies the anchors of a plan in a catalog, and adds the substitutes to the plan. outdated says that
-// the plan has counted a backup that is not intact, and must be made again. Errors come from the store.
+// verifyAnchors verifies the plan's anchors in c, and adds any necessary substitutes to the plan. outdated is true if
+// the plan counted a backup as intact that turned out to be unusable, in which case the caller must plan again.
+// verifyAnchors returns an error if the object store fails.
 func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog) (outdated bool, _ error) {
 	for _, b := range c.Branches {
 		if !slices.Contains(p.series, b) {
@@ -39,7 +41,9 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 			if !usable || p.retainsUnreadableBefore(c, anchor) {
 				err = r.keepSubstitute(ctx, p, c, slices.Backward(b.Backups[:i]))
 			}
-			if !usable && err == nil { // there may be no earlier one, and the anchor's schedule keeps the later states
+			if !usable && err == nil {
+				// Keep a later backup too. There may be no earlier backup, and the anchor's schedule retains the later
+				// states.
 				err = r.keepSubstitute(ctx, p, c, slices.All(b.Backups[i+1:]))
 			}
 			if err != nil {
@@ -50,13 +54,13 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 	return false, nil
 }
 
-// anchors returns the indexes of a branch's anchors in its Backups.
+// anchors returns the indexes of the anchors in b.Backups.
 func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
-	previous := -1 // the last kept backup
+	previous := -1 // index of the last kept backup
 	followsDeletion := p.cutsArchive(c)
 	for i, m := range b.Backups {
 		switch {
-		case m.Schedule == "": // its owner may delete it
+		case m.Schedule == "": // a manual backup is never an anchor, because its owner may delete it
 		case p.isExpired(m):
 			if previous >= 0 && c.archiveReachesBackTo(m) {
 				indexes = append(indexes, previous)
@@ -73,8 +77,8 @@ func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
 	return slices.Compact(indexes)
 }
 
-// retainsUnreadableBefore reports whether a backup with an unreadable manifest precedes another backup, and is young
-// enough to be kept. A count needs no such rule, because it leaves that backup out.
+// retainsUnreadableBefore reports whether a backup with an unreadable manifest precedes m, and is within Keep.MaxAge.
+// Such a backup needs a substitute. Keep.Count needs no such rule, because unreadable backups are not counted.
 func (p *prunePlan) retainsUnreadableBefore(c *Catalog, m format.Manifest) bool {
 	isRetained := func(stored time.Time) bool {
 		return p.keep.MaxAge > 0 && stored.Before(m.Stored) && p.age(stored) <= p.keep.MaxAge
@@ -85,11 +89,11 @@ func (p *prunePlan) retainsUnreadableBefore(c *Catalog, m format.Manifest) bool 
 		}
 	}
 
-	// A wrong bit in a signature looks like a forgery. A real forgery only keeps one more backup.
+	// A flipped bit in a signature looks like a forgery. If it really is a forgery, the only cost is one extra backup.
 	return slices.ContainsFunc(c.untrusted, func(u format.Manifest) bool { return isRetained(u.Stored) })
 }
 
-// keepSubstitute keeps the first usable backup of some candidates, if the archive may continue it.
+// keepSubstitute keeps the first of the candidates that is usable, and that is not older than the start of the archive.
 func (r Repository) keepSubstitute(
 	ctx context.Context, p *prunePlan, c *Catalog, candidates iter.Seq2[int, format.Manifest],
 ) error {
@@ -110,7 +114,7 @@ func (r Repository) keepSubstitute(
 	return nil
 }
 
-// substitute keeps a backup, and the archive after it.
+// substitute changes the plan to keep the backup m and the deltas after it.
 func (p *prunePlan) substitute(m format.Manifest) {
 	p.substitutes[m.DataPath()] = true
 	p.expired = slices.DeleteFunc(p.expired, p.isSubstitute)
@@ -119,7 +123,7 @@ func (p *prunePlan) substitute(m format.Manifest) {
 
 func (p *prunePlan) isSubstitute(m format.Manifest) bool { return p.substitutes[m.DataPath()] }
 
-// cutsArchive reports whether the plan deletes the beginning of a branch's archive.
+// cutsArchive reports whether the plan deletes the first delta of any branch.
 func (p *prunePlan) cutsArchive(c *Catalog) bool {
 	for _, first := range c.firstDeltas {
 		if !p.needs(c, first) {
@@ -129,7 +133,7 @@ func (p *prunePlan) cutsArchive(c *Catalog) bool {
 	return false
 }
 
-// archiveReachesBackTo reports whether the cluster has an archive that begins no later than a backup.
+// archiveReachesBackTo reports whether the cluster has a delta that starts at or before m's revision.
 func (c *Catalog) archiveReachesBackTo(m format.Manifest) bool {
 	for _, first := range c.firstDeltas {
 		if first.Start.Revision <= m.Revision {

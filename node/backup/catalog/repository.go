@@ -16,13 +16,15 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// parallelReads is how many objects are read at the same time. Most are small, so their time is the store's latency.
+// parallelReads is the number of objects that are downloaded concurrently. Most objects are small, so the download time
+// is dominated by the object store's latency.
 const parallelReads = 16
 
-// ErrMissing matches the error for an object that the store does not have.
+// ErrMissing is wrapped by the errors for an object that does not exist.
 var ErrMissing = errors.New("the object is missing")
 
-// IsLost reports whether an object cannot be used now. Another request would not help, but another object may.
+// IsLost reports whether err means that one particular object is unusable: it is missing, inaccessible, damaged, or
+// from a later release. Retrying does not help, but the caller may be able to use another object instead.
 func IsLost(err error) bool {
 	cannotBeDecoded := errors.Is(err, format.ErrDamaged) || errors.Is(err, etcdfile.ErrTooNew)
 	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded || version.IsUnsupported(err)
@@ -30,19 +32,19 @@ func IsLost(err error) bool {
 
 func isInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
 
-// Repository is a location with backups and archives.
+// Repository is a backup location, together with the keys for its backups and archives.
 type Repository struct {
 	Store objectstore.Store
 	Keys  format.Keys
-	// Progress receives a line about each step, and the progress of long ones. It may be nil.
+	// Progress receives a message for each step, and progress updates for long steps. It may be nil.
 	Progress *progress.Reporter
-	// Verdicts are the objects that need not be verified again. It may be nil.
+	// Verdicts caches verification results, so that objects are not downloaded again. It may be nil.
 	Verdicts *Verdicts
-	// Clock returns the time of day; nil is time.Now.
+	// Clock returns the wall-clock time. If it is nil, time.Now is used.
 	Clock func() time.Time
 }
 
-// Now returns the time of the repository's clock in UTC.
+// Now returns the current time of r.Clock in UTC.
 func (r Repository) Now() time.Time {
 	if r.Clock == nil {
 		return time.Now().UTC()
@@ -50,26 +52,26 @@ func (r Repository) Now() time.Time {
 	return r.Clock().UTC()
 }
 
-// Location returns where the snapshot of a backup is stored.
+// Location returns the URL of the backup's snapshot.
 func (r Repository) Location(m format.Manifest) string { return r.URL(m.DataPath()) }
 
-// listCommand returns the command that lists the backups of the repository, for messages.
+// listCommand returns the shell command that lists the repository's backups, for use in messages.
 func (r Repository) listCommand() string {
 	return "raftsman backup list --from " + shell.Quote(r.Store.Location())
 }
 
-// URL returns the full name of an object, for messages.
+// URL returns the object's full URL or path, for use in messages.
 func (r Repository) URL(object string) string { return r.Store.String() + "/" + object }
 
-// unverified returns the repository without the keys for signatures. A writer reads the other clusters of its lineage
-// with it, because each cluster may have a key of its own.
+// unverified returns a copy of r that does not verify signatures. A writer uses it to read related clusters, because
+// each cluster may have its own signing key.
 func (r Repository) unverified() Repository {
 	r.Keys.SigningKey = nil
 	r.Keys.PublicKeys = nil
 	return r
 }
 
-// Clusters returns the IDs of the clusters that have a directory.
+// Clusters returns the IDs of the clusters that have a directory in the repository.
 func (r Repository) Clusters(ctx context.Context) ([]string, error) {
 	all, err := r.Store.List(ctx, "")
 	if err != nil {
@@ -87,10 +89,12 @@ func (r Repository) Clusters(ctx context.Context) ([]string, error) {
 
 func isClusterDir(o objectstore.Object) bool { return o.IsDir && format.IsClusterID(o.Name) }
 
-// Read passes an object to use. If it is inaccessible, or use rejects it as damaged, untrusted or too new, and the
-// bucket has kept an earlier version, use gets that one: Object Lock protects versions, but does not prevent new ones.
+// Read opens the object and passes its content to use. If the object is inaccessible, or if use rejects it as damaged,
+// untrusted or too new, Read calls use again with the object's original version, provided that the bucket has kept it.
+// This is necessary because S3 Object Lock protects existing versions, but does not prevent overwriting an object with
+// a new version.
 //
-// The error names the object. It matches ErrMissing if there is none.
+// The error includes the object's URL. It wraps ErrMissing if the object does not exist.
 func (r Repository) Read(ctx context.Context, object string, use func(io.Reader) error) error {
 	err := useObject(ctx, r.Store.Get, object, use)
 	rejected := errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || version.IsUnsupported(err)
@@ -100,7 +104,8 @@ func (r Repository) Read(ctx context.Context, object string, use func(io.Reader)
 		case originalErr == nil:
 			r.Progress.Printf("%s was overwritten: using its original version", r.URL(object))
 			return nil
-		case isInaccessible(err): // it is rarely overwritten, and often one of many
+		case isInaccessible(err):
+			// Print nothing: an inaccessible object has rarely been overwritten, and often many objects are affected.
 		case !IsLost(originalErr) && !errors.Is(originalErr, format.ErrUntrusted):
 			r.Progress.Printf("cannot read an earlier version of %s: %v", r.URL(object), originalErr)
 		}
@@ -109,8 +114,8 @@ func (r Repository) Read(ctx context.Context, object string, use func(io.Reader)
 	return r.WithURL(object, err)
 }
 
-// WithURL adds the URL of an object to an error, unless the error names the object, as those of the store do. It
-// returns nil for nil.
+// WithURL prefixes err with the object's URL, unless the message already contains the object's name, as object store
+// errors do. It returns nil if err is nil.
 func (r Repository) WithURL(object string, err error) error {
 	if err == nil || strings.Contains(err.Error(), object) {
 		return err
@@ -121,7 +126,7 @@ func (r Repository) WithURL(object string, err error) error {
 // getter opens one version of an object.
 type getter func(ctx context.Context, object string) (io.ReadCloser, error)
 
-// useObject opens an object with get, and passes it to use. The error is ErrMissing if there is no such object.
+// useObject opens the object with get, and passes it to use. It returns ErrMissing if the object does not exist.
 func useObject(ctx context.Context, get getter, object string, use func(io.Reader) error) error {
 	in, err := get(ctx, object)
 	if errors.Is(err, objectstore.ErrNotFound) {

@@ -14,34 +14,37 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// Route is the way to a state in a branch: one of some backups, and the archive after it.
+// Route is the plan for a restore: the target state, the branch (history) that contains it, and the backups that the
+// restore can start from. The restore loads one of those backups, and then replays the branch's deltas up to Revision.
 type Route struct {
 	point Point
-	// all is the whole repository.
+	// all holds the catalogs of the whole repository, and catalog is the catalog that contains Branch.
 	all     []*Catalog
 	catalog *Catalog
 	Branch  *Branch
-	// Bases are the backups from which the archive leads to the state, the newest first.
+	// Bases are the backups from which the deltas lead to the target state without a gap, newest first.
 	Bases []format.Manifest
 
+	// Revision is the revision of the target state.
 	Revision int64
-	// Time is the time of the state; zero if it follows from the replay.
+	// Time is the time of the target state, or zero if the replay determines it.
 	Time time.Time
-	// Users are the users and roles of the state; nil if they follow from the replay.
+	// Users are the users and roles of the target state, or nil if the replay determines them.
 	Users *auth.State
-	// AuthVersion is the version that the users and roles must have; 0 is any. AuthBranch is the number of the
-	// branch that has recorded that version.
+	// AuthVersion is the version that the restored users and roles must have, or 0 for any version. AuthBranch is the
+	// number of the branch that recorded that version.
 	AuthVersion uint64
 	AuthBranch  int
 }
 
-// FindRoute finds the way to a point. It returns an error unless the listing shows that exactly that state can be
-// restored. The result then has the branch, if that was found.
+// FindRoute plans a restore to p. It returns an error unless the listing shows that exactly that state can be restored.
+// Even after an error, Route.Branch is set if a branch was chosen.
 func (r Repository) FindRoute(ctx context.Context, p Point) (Route, error) {
 	return r.FindRouteIn(ctx, p, math.MaxInt)
 }
 
-// FindRouteIn is FindRoute with a number of the deltas before the newest backup of each branch.
+// FindRouteIn is like FindRoute, but considers at most earlierDeltas of the deltas that precede each branch's newest
+// backup.
 func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int) (Route, error) {
 	if err := p.check(); err != nil {
 		return Route{}, err
@@ -77,7 +80,7 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int)
 	return way, nil
 }
 
-// findState sets the state that a point names.
+// findState sets the route's target state from p.
 func (r Repository) findState(ctx context.Context, way *Route, p Point) error {
 	switch {
 	case !p.Time.IsZero():
@@ -112,8 +115,8 @@ func (way *Route) setEnd(e format.End, branch int) {
 	way.AuthBranch = branch
 }
 
-// checkUnreadable returns an error if a backup of the lineage that cannot be read may have been stored after the end of
-// the branch. An older state must not pass for the newest one.
+// checkUnreadable returns an error if the lineage has an unreadable backup that may be newer than the end of the
+// route's branch. The restore would otherwise silently return an older state instead of the newest state.
 func (way *Route) checkUnreadable() error {
 	for _, c := range way.all {
 		if err := way.unreadableIn(c); err != nil {
@@ -124,10 +127,10 @@ func (way *Route) checkUnreadable() error {
 	return nil
 }
 
-// unreadableIn returns the error of such a backup in one catalog; nil if there is none.
+// unreadableIn performs the check of checkUnreadable for one catalog, and returns the unreadable object's error.
 func (way *Route) unreadableIn(c *Catalog) error {
 	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == way.catalog.lineage
-	isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // unused reports it
+	isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // Route.Unused reports this case
 	if !mayBeOfLineage || isUnlistedAncestor || way.Branch.hasAbandoned(c.Cluster) {
 		return nil
 	}
@@ -138,16 +141,16 @@ func (way *Route) descendsFrom(cluster string) bool {
 	return slices.Contains(way.catalog.ancestors, cluster)
 }
 
-// findBases finds the backups from which the state can be reached.
+// findBases sets Bases, or returns an error if no backup leads to the target state.
 func (way *Route) findBases(p Point) error {
 	preceded := false
 	for _, m := range slices.Backward(way.Branch.Backups) {
-		// A backup is replaced only if its name has not been asked for.
+		// If the point specifies a backup, never fall back to another backup.
 		if m.Revision > way.Revision || (p.Backup != "" && m.Name != p.Backup) {
 			continue
 		}
 
-		// A suspect backup stays a base, because the bucket may have kept its original version.
+		// A suspect backup remains a base, because the bucket may have kept its original version.
 		preceded = true
 		if _, reached := Chain(way.Branch.Deltas, m.Revision, way.Revision); reached >= way.Revision {
 			way.Bases = append(way.Bases, m)
@@ -168,20 +171,22 @@ func (way *Route) findBases(p Point) error {
 	return way.Refuse(errors.New("the archive has a gap before it"))
 }
 
-// lineage returns all branches of the lineage that the route is in.
+// lineage returns all branches of the route's cluster and its related clusters.
 func (way *Route) lineage() []*Branch {
 	return branchesOf(slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
 		return c.lineage != way.catalog.lineage
 	}))
 }
 
-// Refuse returns the error for a state that cannot be reached.
+// Refuse returns an error that explains that the target state cannot be restored because of cause, and suggests an
+// alternative.
 func (way *Route) Refuse(cause error) error {
 	return fmt.Errorf("revision %d of branch %s cannot be restored: %w; %s",
 		way.Revision, way.Branch.ID, cause, way.advice(way.Revision))
 }
 
-// advice names the newest state up to a revision that can be restored, so that a person loses no more than necessary.
+// advice suggests the newest restorable state at or before the revision upTo, so that the user loses as little data as
+// possible.
 func (way *Route) advice(upTo int64) string {
 	for _, r := range slices.Backward(way.Branch.Ranges()) {
 		if r.First <= upTo {
@@ -193,10 +198,10 @@ func (way *Route) advice(upTo int64) string {
 	return "choose another state: " + describe(way.lineage())
 }
 
-// MarkLost notes that an object cannot be used, so that advice does not rely on it.
+// MarkLost records that the object is unusable, so that Refuse does not suggest a state that depends on it.
 func (way *Route) MarkLost(object string) { way.catalog.setSuspect(map[string]bool{object: true}) }
 
-// KnownRevision returns the greatest revision of any cluster in the repository.
+// KnownRevision returns the highest revision of any cluster in the repository.
 func (way *Route) KnownRevision() (known int64) {
 	for _, b := range branchesOf(way.all) {
 		known = max(known, b.End.Revision)
@@ -204,10 +209,10 @@ func (way *Route) KnownRevision() (known int64) {
 	return known
 }
 
-// ErrUnreachable matches the error of a restore that could not list the repository. A later attempt may succeed.
+// ErrUnreachable is wrapped by the error of a restore that could not list the repository. A retry may succeed.
 var ErrUnreachable = errors.New("cannot list the backups")
 
-// CatalogsFor returns the clusters of the route's lineage that a point may mean.
+// CatalogsFor returns the catalogs in the route's lineage that p could refer to.
 func (way *Route) CatalogsFor(p Point) []*Catalog {
 	if p.Branch != "" {
 		return []*Catalog{way.catalog}
@@ -217,5 +222,5 @@ func (way *Route) CatalogsFor(p Point) []*Catalog {
 	})
 }
 
-// IsPartial reports whether the listing has left out deltas, through which older backups may lead to the state.
+// IsPartial reports whether the listing omitted old deltas. If so, a full listing may find additional, older bases.
 func (way *Route) IsPartial() bool { return way.catalog.partial }

@@ -14,23 +14,23 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// unreadableBackup is a backup whose manifest is inaccessible, damaged, or of a later release. Only its name and its
-// time are known, so each reader assumes the worst that these allow:
+// unreadableBackup is a backup whose manifest is inaccessible, damaged, or written by a later release. Only its name
+// and its modification time are known, so each operation assumes the worst case:
 //
-//	a restore of the newest state  refuses if the backup may be newer, and otherwise does without it
-//	a writer                       does without it, and takes another backup if the archive needs one
-//	pruning                        keeps it, and the archive that it may need, and does not count it
+//	restore of the newest state  fails if the backup may be newer, and ignores it otherwise
+//	writer                       ignores the backup, and takes another backup if the archive needs one
+//	pruning                      keeps the backup and any deltas that it may need, but does not count it
 type unreadableBackup struct {
 	name string
-	// stored is a time, by the clock of the store, at which the cluster had reached the backup's state.
+	// stored is a time by which the cluster had reached the backup's state, according to the object store's clock.
 	stored time.Time
-	// hasData says that a snapshot is named after it.
+	// hasData is set if the data directory contains a snapshot with the backup's name.
 	hasData bool
 	err     error
 }
 
-// addData notes a snapshot that is named after the backup. Its time replaces the time of the manifest, which changes
-// when the manifest is overwritten or moved to another storage class.
+// addData records a snapshot that belongs to the backup. The snapshot's time is preferred to the manifest's time, which
+// changes when the manifest is overwritten or moved to another storage class.
 func (u *unreadableBackup) addData(o objectstore.Object) {
 	if !u.hasData || o.Modified.After(u.stored) {
 		u.stored = o.Modified
@@ -38,12 +38,14 @@ func (u *unreadableBackup) addData(o objectstore.Object) {
 	u.hasData = true
 }
 
-// isJunk reports whether there is only a manifest. A later release may keep its snapshot elsewhere.
+// isStrayManifest reports whether the manifest has no snapshot, so that it can be ignored. A manifest from a later
+// release is never stray, because that release may store its snapshot elsewhere.
 func (u unreadableBackup) isJunk() bool {
 	return !u.hasData && !version.IsUnsupported(u.err)
 }
 
-// returningBackups returns the names of the unreadable backups that can be restored once a person has acted.
+// inaccessibleBackups returns the names of the unreadable backups that will become restorable once the user restores
+// access to them, for example by retrieving them from cold storage.
 func (c *Catalog) returningBackups() (names []string) {
 	for _, u := range c.unreadable {
 		if !u.isJunk() && isInaccessible(u.err) {
@@ -53,8 +55,8 @@ func (c *Catalog) returningBackups() (names []string) {
 	return names
 }
 
-// unreadableSince returns the error of an unreadable backup, or of a later release's delta, that may have a state of
-// a time or later; nil if there is none. The time is by the clock of the store.
+// unreadableSince returns the error for an unreadable backup, or for a delta from a later release, that was stored at
+// or after since according to the object store's clock. It also returns an error if the cluster could not be listed.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
 		if !u.isJunk() && !u.stored.Before(since) {
@@ -67,7 +69,7 @@ func (c *Catalog) unreadableSince(since time.Time) error {
 	return c.unlisted
 }
 
-// laterRelease returns the error of a backup or a delta that only a later release can read; nil if there is none.
+// laterReleaseError returns an error if the cluster has a backup or a delta that only a later release can read.
 func (c *Catalog) laterRelease() error {
 	for _, u := range c.unreadable {
 		if version.IsUnsupported(u.err) {
@@ -77,7 +79,8 @@ func (c *Catalog) laterRelease() error {
 	return c.laterDeltas
 }
 
-// withLaterRelease adds to the error for a point that was not found that a later release may find it, if that is so.
+// withLaterRelease takes the error for a point that was not found. If the repository has objects from a later release,
+// it adds that those objects were not searched.
 func withLaterRelease(err error, all []*Catalog) error {
 	for _, c := range all {
 		if later := c.laterRelease(); later != nil && !version.IsUnsupported(err) {
@@ -87,8 +90,8 @@ func withLaterRelease(err error, all []*Catalog) error {
 	return err
 }
 
-// probeSnapshot reads the first byte of a backup's snapshot. That finds cold storage and lost permissions, but no
-// damage: see Verdicts. Errors come from Read.
+// probeSnapshot reads the first byte of the backup's snapshot. This detects cold storage and missing permissions, but
+// not corruption, which requires verifyBackup. For errors, see Read.
 func (r Repository) probeSnapshot(ctx context.Context, m format.Manifest) error {
 	return r.Read(ctx, m.DataPath(), func(in io.Reader) error {
 		_, err := io.Copy(io.Discard, io.LimitReader(in, 1))
@@ -96,8 +99,8 @@ func (r Repository) probeSnapshot(ctx context.Context, m format.Manifest) error 
 	})
 }
 
-// probeSnapshots finds those backups of a catalog whose snapshots cannot be read, although they are listed. They are no
-// longer intact afterwards. Errors come from the store.
+// probeSnapshots flags the backups in c as Suspect whose snapshots are listed but cannot be opened. It returns an error
+// if the object store fails.
 func (r Repository) probeSnapshots(ctx context.Context, c *Catalog) error {
 	var backups []format.Manifest
 	for _, b := range c.Branches {
@@ -128,8 +131,8 @@ func (r Repository) probeSnapshots(ctx context.Context, c *Catalog) error {
 	return nil
 }
 
-// ProbeNewest finds the newest backup of the newest branch whose snapshot can be read. The later backups
-// are no longer intact afterwards. Errors come from the store.
+// ProbeNewest probes the backups of the newest branch, newest first, until it finds a snapshot that can be opened. It
+// flags the backups that fail as Suspect, and returns an error if the object store fails.
 func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 	if len(c.Branches) == 0 {
 		return nil
@@ -144,7 +147,7 @@ func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 	return nil
 }
 
-// intactBackups returns the backups of the branch itself with which nothing is known to be wrong.
+// intactBackups returns the backups that were taken in this branch and have no known damage.
 func (b *Branch) intactBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Suspect })
 }

@@ -8,10 +8,15 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Unused describes the data of the lineage that is or may be newer than the restored state, which has a time and a
-// version of its users and roles.
+// A restore can succeed even though the location contains newer data, for example in another branch (history), in a
+// related cluster, or in objects that cannot be read. This file produces the warnings about such data, so that the user
+// notices if the restore has returned less than it could have.
+
+// Unused returns a warning for each piece of data that the restore does not use, and that is or may be newer than the
+// restored state. restored and authVersion are the time of that state and the version of its users and roles.
 func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	notes := way.alternativesToSalvage()
+	// Report later states of the same branch.
 	end := way.Branch.End
 	switch {
 	case end.Revision > way.Revision:
@@ -22,8 +27,10 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 			fmt.Sprintf("branch %s has newer users and roles, as of %s", way.Branch.ID, format.Time(end.Time)))
 	}
 
-	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch. The time alone
-	// does not show that: the last writes of a delta follow its last mark, and a backup may begin between the two.
+	// Report a backup that is newer but has a lower revision. This happens if a writer cannot read the newest backup,
+	// misses a rollback, and continues the branch. The backup's start time alone is no evidence, because a delta's last
+	// writes follow its last mark, and a backup may start between the two. The backup must also have been stored after
+	// all deltas.
 	deltas := way.Branch.OwnDeltas()
 	isLater := func(m format.Manifest) bool {
 		storedLater := func(s format.Delta) bool { return s.Stored.After(m.Stored) }
@@ -36,23 +43,26 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 			m.Name, format.Time(m.Started), m.Revision))
 	}
 
+	// Report the other branches of this cluster and its related clusters.
 	for _, b := range way.lineage() {
 		if note := way.describeOther(b); note != "" && !way.isGivenUp(b, restored) {
 			notes = append(notes, note)
 		}
 	}
 
+	// Report unusable objects, and unrelated clusters that may be successors.
 	for _, c := range way.all {
 		if c.lineage == way.catalog.lineage {
 			notes = append(notes, c.unusable(restored)...)
 			continue
 		}
-		if len(c.Branches) == 0 { // it may be the cluster that was meant, however old it is
+		if len(c.Branches) == 0 { // the user may have meant this cluster, no matter how old it is
 			notes = append(notes, c.unusable(time.Time{})...)
 			continue
 		}
 
-		// A snapshot file does not name its cluster.
+		// A cluster that was imported from a snapshot file has no recorded ancestor, because the file contains no
+		// cluster ID.
 		if revision, began := c.Branches[0].Beginning(); revision >= way.Revision && began.After(end.Time) {
 			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this cluster",
 				c.Cluster, format.Time(began)))
@@ -61,10 +71,12 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	return notes
 }
 
-// alternativesToSalvage describes the branches that may be a better choice than a salvaged backup: those of the damaged
-// cluster and its successors that reach a higher revision, or all of them if the salvaged state may never have existed.
-// They are in another lineage, so nothing else reports them. A person must know about them before a restore in place,
-// because they expire like any other replaced branch afterwards.
+// alternativesToSalvage describes the branches that may be a better choice than a backup that was salvaged from a
+// damaged member. These are the branches of the damaged cluster and its successors that reach a higher revision, or all
+// of them if the salvaged state may never have existed.
+//
+// Those branches are in a different lineage, so no other check reports them. The user must learn about them before an
+// in-place restore, because afterwards they expire like any other replaced branch.
 func (way *Route) alternativesToSalvage() (notes []string) {
 	salvage := way.Branch.Salvage()
 	if salvage == nil {
@@ -82,8 +94,9 @@ func (way *Route) alternativesToSalvage() (notes []string) {
 	return notes
 }
 
-// isGivenUp reports whether a person has already decided to do without a branch of another cluster. Every restore in
-// place leaves such a branch. It matters again only if it got writes afterwards, and is newer than the restored state.
+// wasDiscarded reports whether b belongs to another cluster whose data the user has already chosen to discard. Every
+// in-place restore leaves such a branch behind. It only deserves a warning if it received writes afterwards, and is
+// newer than the restored state.
 func (way *Route) isGivenUp(b *Branch, restored time.Time) bool {
 	if b.Cluster == way.Branch.Cluster {
 		return false
@@ -101,13 +114,15 @@ func (way *Route) isGivenUp(b *Branch, restored time.Time) bool {
 	})
 }
 
-// describeOther describes a branch of the lineage; "" if it is the route's, or if the route's continues all its writes.
+// describeOther returns a warning about b, which is a branch of the route's lineage. It returns "" if b is the route's
+// own branch, or if the route's branch includes all of b's writes.
 //
-// A successor continues the end of a branch, or an earlier state, or a later state that only a survivor had:
+// A successor cluster may have started from the end of b, from an earlier state, or from a later state that only a
+// surviving member had. For example, if cluster B succeeds cluster A:
 //
-//	branch A-1 ends at  B began from  the restore of B reports
-//	100                 100 or 105    nothing
-//	100                 10            A-1
+//	branch A-1 ends at  B started from  a restore of B warns about
+//	100                 100 or 105      nothing
+//	100                 10              A-1
 func (way *Route) describeOther(b *Branch) string {
 	if b == way.Branch {
 		return ""
@@ -117,6 +132,8 @@ func (way *Route) describeOther(b *Branch) string {
 		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
 	}
 
+	// Manifests record only the revision that the successor started from, and not the branch. Assume that it was b only
+	// if no other branch of the same cluster could be meant.
 	successor, inherited := way.successorOf(b.Cluster)
 	siblings := slices.DeleteFunc(way.lineage(), func(other *Branch) bool {
 		return other.Cluster != b.Cluster || other == b
@@ -136,8 +153,8 @@ func (way *Route) describeOther(b *Branch) string {
 		b.ID, end, successor, inherited)
 }
 
-// successorOf returns the next cluster after one of the route's ancestors, and its Manifest.Inherited. That is 0 if the
-// successor has no usable backup.
+// successorOf returns the cluster that directly followed the given ancestor of the route's cluster, and the revision
+// that it started from (Manifest.Inherited). The revision is 0 if the successor has no usable backup.
 func (way *Route) successorOf(ancestor string) (successor string, inherited int64) {
 	lineage := slices.Concat([]string{way.catalog.Cluster}, way.catalog.ancestors)
 	successor = lineage[slices.Index(way.catalog.ancestors, ancestor)]
@@ -150,7 +167,7 @@ func (way *Route) successorOf(ancestor string) (successor string, inherited int6
 	return successor, 0
 }
 
-// unusable describes the objects that may have a state after a time, but cannot be read or trusted.
+// describeUnusable describes the objects that cannot be read or trusted, and that may hold a state later than after.
 func (c *Catalog) unusable(after time.Time) []string {
 	var notes []string
 	if c.ignored() > 0 {
@@ -162,7 +179,7 @@ func (c *Catalog) unusable(after time.Time) []string {
 		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.unlisted))
 	}
 
-	after = after.Truncate(time.Second) // the clock of the store may have whole seconds
+	after = after.Truncate(time.Second) // the object store's times may be whole seconds
 	for _, u := range c.unreadable {
 		if !u.stored.Before(after) {
 			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.name, c.Cluster, u.err))

@@ -13,27 +13,28 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Verdicts remembers the snapshots and deltas that a process has verified, so that it downloads each only once. To
-// verify an object is to read all of it and to compare its checksum, as a restore does. The checksum covers the stored
-// bytes, so that needs no private key.
+// Verdicts caches the results of verifying snapshots and deltas, so that a process downloads each object only once.
+// Verifying an object means downloading all of it and comparing its checksum, as a restore does. The checksum covers
+// the encrypted bytes, so no private key is needed.
 //
-// A verdict holds until a listing shows that the object was written again. The zero value is empty, and a nil
-// *Verdicts remembers nothing. It is safe for concurrent use.
+// A cached result is valid until a listing shows that the object was overwritten. The zero value is an empty cache, and
+// a nil *Verdicts caches nothing. It is safe for concurrent use.
 type Verdicts struct {
 	mu       sync.Mutex
 	byObject map[objectKey]verdict
 }
 
-// objectKey is the hash of a path, which takes a fraction of the path's memory.
+// objectKey is the hash of an object's path. It takes much less memory than the path.
 type objectKey [sha256.Size]byte
 
 func keyOf(path string) objectKey { return sha256.Sum256([]byte(path)) }
 
+// verdict is the result of verifying one object.
 type verdict struct {
-	// lost says why the object cannot be used; nil if it is intact.
+	// lost is the reason why the object is unusable, or nil if the object is intact.
 	lost error
-	// stored is the object's time in the listing. If its writer has verified it before any listing, listed is false and
-	// stored is the time of that verification.
+	// stored is the object's modification time in the listing. If the writer verified the object before it appeared in
+	// a listing, listed is false, and stored is the time of the verification.
 	stored time.Time
 	listed bool
 }
@@ -51,7 +52,8 @@ func (v *Verdicts) record(path string, result verdict) {
 	v.byObject[keyOf(path)] = result
 }
 
-// find returns the verdict on an object that is listed with a time.
+// find returns the cached result for the object at path. stored is the modification time from the current listing, and
+// found is false if the object has changed since it was verified.
 func (v *Verdicts) find(path string, stored time.Time) (_ verdict, found bool) {
 	if v == nil {
 		return verdict{}, false
@@ -63,11 +65,12 @@ func (v *Verdicts) find(path string, stored time.Time) (_ verdict, found bool) {
 	if result.listed {
 		return result, stored.Equal(result.stored)
 	}
-	return result, found && !stored.After(result.stored) // if the store's clock is ahead, it is read once more
+	// If the object store's clock is ahead of ours, the only cost is one extra download.
+	return result, found && !stored.After(result.stored)
 }
 
-// Apply makes a catalog do without the objects that have failed their verification. It forgets the objects that the
-// catalog lacks, which bounds the memory.
+// Apply flags the objects in c that failed verification as Suspect. It also evicts the results for objects that are not
+// in c, which bounds the size of the cache.
 func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 	listed := map[objectKey]bool{}
 	lost := map[string]bool{}
@@ -95,8 +98,8 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 	})
 }
 
-// verify verifies a listed object, unless there is a verdict on it. lost is the reason if it is missing, damaged or
-// inaccessible. Other errors come from the store, and are no verdict.
+// verify verifies a listed object, unless the result is cached. lost is set if the object is missing, damaged or
+// inaccessible. err is set for other object store failures, which are not cached.
 func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err error) {
 	if result, found := r.Verdicts.find(o.path, o.stored); found {
 		return result.lost, nil
@@ -110,8 +113,8 @@ func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err erro
 	return err, nil
 }
 
-// verifyBackup reports whether a restore can load a backup of a catalog. Otherwise the backup is no longer intact in
-// that catalog. Errors come from the store.
+// verifyBackup reports whether a restore could load the backup m. If not, it flags the backup as Suspect in c. It
+// returns an error if the object store fails.
 func (r Repository) verifyBackup(ctx context.Context, c *Catalog, m format.Manifest) (usable bool, _ error) {
 	lost, err := r.verify(ctx, r.snapshotObject(m))
 	if lost == nil {
@@ -125,9 +128,9 @@ func (r Repository) verifyBackup(ctx context.Context, c *Catalog, m format.Manif
 	return false, nil
 }
 
-// VerifyNewest verifies what a restore of a branch's end needs: the newest intact backup that the repository's
-// recipients can read, and the deltas after it. It holds one delta in memory. lost describes the first object that
-// cannot be used. Other errors come from the store.
+// VerifyNewest verifies the objects that are needed to restore the end of b: the newest intact backup that the
+// repository's recipients can decrypt, and the deltas after it. It holds one delta in memory at a time. lost describes
+// the first unusable object that it finds, and err is set for other object store failures.
 func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err error) {
 	bases := slices.DeleteFunc(b.intactBackups(), func(m format.Manifest) bool {
 		return !m.ReadableBy(r.Keys.Recipients)
@@ -140,7 +143,7 @@ func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err erro
 		return lost, err
 	}
 
-	// The last gap decides whether a new backup is needed.
+	// Verify the newest deltas first, because the last gap determines whether a new backup is needed.
 	for _, s := range slices.Backward(b.Deltas) {
 		if s.Suspect || s.Precedes(base) {
 			continue
@@ -155,8 +158,8 @@ func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err erro
 	return nil, nil
 }
 
-// CheckReadBack verifies a new snapshot. It returns an error if the store refuses to return it or returns other bytes,
-// or if ctx ends. Such a backup must not count as taken.
+// CheckReadBack downloads and verifies a snapshot that was just uploaded. It returns an error if the object store
+// denies access or returns different bytes, or if ctx is done. The backup must then be treated as failed.
 func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error {
 	meter := r.Progress.Bytes("reading back", m.Bytes)
 	defer meter.Done()
@@ -168,5 +171,6 @@ func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error 
 	case isInaccessible(err), errors.Is(err, format.ErrDamaged), ctx.Err() != nil:
 		return fmt.Errorf("the new snapshot cannot be read back: %w", err)
 	}
-	return nil // other errors can pass, and without a verdict the leader and pruning read the snapshot again
+	// Other errors may be transient. No result is cached, so the leader and pruning will verify the snapshot later.
+	return nil
 }
