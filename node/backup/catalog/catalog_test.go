@@ -5,8 +5,11 @@ import (
 	"testing"
 )
 
-// TestCatalogOfAWriter: it has a bounded number of the deltas before the newest backup, all later ones, and the same
-// end.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions.
+
+// A partial catalog keeps a limited number of the deltas before the newest backup, and all later deltas. It has the
+// same end as the full catalog.
 func TestCatalogOfAWriter(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 3, day)
@@ -15,6 +18,7 @@ func TestCatalogOfAWriter(t *testing.T) {
 		f.delta(revision, revision, at(revision, revision))
 	}
 
+	// Keep 4 earlier deltas (revisions 21 to 24). The deltas 25 to 30 do not precede the backup.
 	c, err := f.Repository.catalog(t.Context(), testCluster, 4)
 	must(t, err)
 	b := c.Branches[0]
@@ -26,7 +30,7 @@ func TestCatalogOfAWriter(t *testing.T) {
 	}
 }
 
-// TestReplay: it begins at the newest intact backup, and counts the same revisions of two leaders once.
+// The replay starts at the newest intact backup. Revisions that two leaders both uploaded are counted once.
 func TestReplay(t *testing.T) {
 	f := newFixture(t)
 	f.delta(2, 10)

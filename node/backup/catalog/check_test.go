@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// archived returns a repository with one backup and three deltas that continue each other.
+// newArchiveFixture returns a repository with a backup at revision 5, and three consecutive deltas that end at the
+// revisions 11, 21 and 31.
 func archived(t *testing.T) (fixture, format.Manifest, []format.Delta) {
 	f := newFixture(t)
 	m := f.add("base", "daily", 5, day)
@@ -27,6 +28,7 @@ func archived(t *testing.T) (fixture, format.Manifest, []format.Delta) {
 	return f, m, deltas
 }
 
+// check runs Check, and returns its findings and the first branch.
 func (f fixture) check(readBytes int64) (Findings, *Branch) {
 	all, err := f.Catalogs(f.t.Context())
 	must(f.t, err)
@@ -42,7 +44,8 @@ func (f fixture) flipLastBit(object string) {
 	f.put(object, content, 0)
 }
 
-// TestCheck: every kind of object is found missing or damaged, and no longer counts as restorable.
+// Check reports each kind of object if it is missing or damaged. States that depend on the object no longer count as
+// restorable.
 func TestCheck(t *testing.T) {
 	remove := func(f fixture, object string) { must(t, os.Remove(f.file(object))) }
 	truncate := func(f fixture, object string) { must(t, os.Truncate(f.file(object), 3)) }
@@ -94,7 +97,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// versionedStore has kept the original versions of its objects in another store.
+// versionedStore simulates a versioned bucket, by serving the original versions of objects from a second store.
 type versionedStore struct {
 	objectstore.Store
 	originals objectstore.Store
@@ -104,7 +107,7 @@ func (s versionedStore) GetOriginal(ctx context.Context, name string) (io.ReadCl
 	return s.originals.Get(ctx, name)
 }
 
-// TestJunkOverVersionedObjects: every kind of object is read from its original version.
+// If a manifest, a snapshot or a delta is overwritten with junk, its original version is used.
 func TestJunkOverVersionedObjects(t *testing.T) {
 	f, m, deltas := archived(t)
 	originals := newFixture(t)
@@ -121,7 +124,7 @@ func TestJunkOverVersionedObjects(t *testing.T) {
 	}
 }
 
-// TestCheckAfterPrune: pruned deltas are not missing.
+// Deltas that were pruned are not reported as missing.
 func TestCheckAfterPrune(t *testing.T) {
 	f, _, _ := archived(t)
 	pruned, err := f.Prune(t.Context(), f.add("next", "daily", 25, 0), Keep{Count: 1})

@@ -8,6 +8,14 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
+// wantConflict checks which other cluster makes a default restore of f's cluster ambiguous. "" means none.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions. A cluster is "abandoned" if a user replaced
+// it with another cluster in an in-place restore.
+//
+// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
+// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
+
 func (f fixture) wantConflict(want string) {
 	f.t.Helper()
 	if got, err := f.FindConflict(f.t.Context(), f.catalog()); got != want || err != nil {
@@ -15,7 +23,8 @@ func (f fixture) wantConflict(want string) {
 	}
 }
 
-// TestAbandonedClusterGoesOn: its later writes are reported, and are restored only on request.
+// An abandoned cluster keeps uploading. Its later writes are only restored if the request specifies its branch, and a
+// default restore warns about them.
 func TestAbandonedClusterGoesOn(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "", 10, 2*day)
@@ -44,7 +53,8 @@ func TestAbandonedClusterGoesOn(t *testing.T) {
 	wantText(t, strings.Join(way.Unused(way.Time, way.AuthVersion), "; "), "c1-1 has another history")
 }
 
-// TestUnusedDataOfAbandonedClusters: after two restores in place, only the live cluster's data is reported.
+// After two in-place restores, restoring an old backup warns only about the newer data of the live cluster, and not
+// about the abandoned clusters.
 func TestUnusedDataOfAbandonedClusters(t *testing.T) {
 	first := newFixture(t)
 	first.add("a", "", 10, 3*day)
@@ -62,7 +72,7 @@ func TestUnusedDataOfAbandonedClusters(t *testing.T) {
 	}
 }
 
-// TestLineageOutlastsItsLink: the only cluster that has named the first one as abandoned is deleted.
+// The first and the third cluster remain related after the second cluster, which linked them, has been deleted.
 func TestLineageOutlastsItsLink(t *testing.T) {
 	first := newFixture(t)
 	first.add("a", "", 10, 3*day)
@@ -76,7 +86,8 @@ func TestLineageOutlastsItsLink(t *testing.T) {
 	last.wantConflict("")
 }
 
-// TestConflictWithAnotherKey: after a disaster, a restore may have no key that tells the clusters apart.
+// A cluster with a different signing key still counts as a conflict, because a restore after a disaster may run without
+// any key.
 func TestConflictWithAnotherKey(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "", 10, day)
@@ -87,7 +98,8 @@ func TestConflictWithAnotherKey(t *testing.T) {
 	empty.wantConflict(testCluster)
 }
 
-// TestPruneAnAbandonedCluster: it expires although it has uploaded late, but not while it may still run.
+// An abandoned cluster's backups expire even though it uploaded after it was replaced. However, they are kept until it
+// has been silent for a whole period of the schedule.
 func TestPruneAnAbandonedCluster(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 9*day)
@@ -102,8 +114,8 @@ func TestPruneAnAbandonedCluster(t *testing.T) {
 	old.wantBackups("")
 }
 
-// TestAlternativesToASalvagedBackup: the damaged cluster's branch, which ends at revision 12, is reported only if it
-// may have more.
+// The restore of a salvaged backup warns about the damaged cluster's branch, which ends at revision 12, only if that
+// branch may contain more data.
 func TestAlternativesToASalvagedBackup(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -132,7 +144,7 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 	}
 }
 
-// TestSalvagedBackupReplacesNothing: neither it nor a cluster that is restored from it displaces the damaged cluster.
+// Neither a salvaged backup nor a cluster that is restored from it replaces the damaged cluster, or prunes its backups.
 func TestSalvagedBackupReplacesNothing(t *testing.T) {
 	damaged := newFixture(t)
 	damaged.add("a", "own", 10, 9*day)

@@ -8,6 +8,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
+// Delete removes a backup by name, even if it is damaged. It rejects unknown and ambiguous names, and never deletes the
+// last intact backup.
 func TestDelete(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, 3*day)
@@ -35,7 +37,7 @@ func TestDelete(t *testing.T) {
 	}
 }
 
-// TestSuggestedCommandIsComplete: the command keeps the parameters of the location, and quotes them for the shell.
+// The command that errors suggest includes the location's query parameters, and quotes them for the shell.
 func TestSuggestedCommandIsComplete(t *testing.T) {
 	const location = "s3://backups/shop?endpoint=http://127.0.0.1:9000&pathStyle=true"
 	store, err := objectstore.Open(location)

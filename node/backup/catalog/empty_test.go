@@ -16,7 +16,13 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// at returns the repository at a path relative to the fixture's.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions.
+//
+// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
+// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
+
+// inDir returns a fixture for the directory dir, relative to f's location.
 func (f fixture) at(dir string) fixture {
 	store, err := objectstore.Open(f.file(dir))
 	must(f.t, err)
@@ -24,7 +30,8 @@ func (f fixture) at(dir string) fixture {
 	return f
 }
 
-// wantNotEmpty checks that a restore says where the data is, and that it does not begin empty instead.
+// wantNotEmpty checks that a restore fails with an error that contains want, which points to the data. If the location
+// has no clusters, CheckEmpty must fail in the same way, so that no empty cluster is started.
 func (f fixture) wantNotEmpty(want string) {
 	f.t.Helper()
 	_, err := f.FindRoute(f.t.Context(), Point{})
@@ -44,7 +51,7 @@ func (f fixture) wantNotEmpty(want string) {
 	}
 }
 
-// inAzure is a store that describes itself with the URL of a container.
+// inAzure is a store that reports the URL of an Azure container as its location.
 type inAzure struct{ objectstore.Store }
 
 func (inAzure) String() string { return "azblob://backups/shop" }
@@ -56,7 +63,8 @@ func TestSuggestedLocationKeepsItsScheme(t *testing.T) {
 	f.wantNotEmpty("azblob://backups/shop/db has cluster")
 }
 
-// TestLocationIsALevelOff: the backups are just above or below. A neighbor's backups do not matter.
+// If the backups are just above or below the specified location, the error points to them. Backups in a sibling
+// directory are ignored.
 func TestLocationIsALevelOff(t *testing.T) {
 	top := newFixture(t)
 	f := top.at("prod/shop/db")
@@ -76,6 +84,7 @@ func TestLocationIsALevelOff(t *testing.T) {
 	}
 }
 
+// If a location has snapshots but no manifests, the error explains how to restore a snapshot as a file.
 func TestSnapshotsWithoutManifests(t *testing.T) {
 	f := newFixture(t)
 	f.add("z", "", 10, 2*day)
@@ -87,6 +96,7 @@ func TestSnapshotsWithoutManifests(t *testing.T) {
 	f.delta(21, 30)
 	f.wantNotEmpty(remedy)
 
+	// The same applies to a directory with etcd's snapshot files, but not to unrelated files.
 	ofEtcd := newFixture(t).at("backups")
 	ofEtcd.put("README.txt", nil, 0)
 	_, err := ofEtcd.CheckEmpty(t.Context())
@@ -95,7 +105,8 @@ func TestSnapshotsWithoutManifests(t *testing.T) {
 	ofEtcd.wantNotEmpty("such as daily/etcd.db.gz")
 }
 
-// markerStore has one deleted object, or fails to look for it.
+// markerStore simulates a versioned bucket with one object behind a delete marker. If err is set, the search for
+// deleted objects fails.
 type markerStore struct {
 	objectstore.Store
 	deleted string
@@ -130,7 +141,8 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 	}
 }
 
-// TestRefusalNamesAUsableKey: the key in the message has the form of the custom resources, and works as a file.
+// If no backup is trusted, the error shows the signer's public key in the form that the custom resources use. The same
+// text also works as a key file.
 func TestRefusalNamesAUsableKey(t *testing.T) {
 	f := newFixture(t)
 	_, f.Keys.SigningKey = newSigningKey(t)
@@ -146,12 +158,13 @@ func TestRefusalNamesAUsableKey(t *testing.T) {
 	f.wantRoutes(map[Point]string{{}: "a+0=10"})
 }
 
-// TestUnusedDataOfEarlierClusters: only the branch whose end the restored cluster continues is not reported.
+// A restore warns about an earlier cluster's branch, unless the restored cluster includes all of that branch's writes.
+// The branch ends at revision 30, and the test varies the revision that the next cluster started from.
 func TestUnusedDataOfEarlierClusters(t *testing.T) {
 	for inherited, want := range map[int64]string{
 		10: "c1-1 has writes up to revision 30",
 		30: "",
-		35: "", // a survivor had writes that were not archived
+		35: "", // a surviving member had writes that were not archived
 		0:  "c1-1 may have writes",
 	} {
 		first := newFixture(t)
@@ -170,7 +183,7 @@ func TestUnusedDataOfEarlierClusters(t *testing.T) {
 		}
 	}
 
-	// Two restores of the same cluster: the second one lacks the writes of the first.
+	// If the same cluster is restored twice, the second restored cluster lacks the writes of the first.
 	first := newFixture(t)
 	first.add("a", "", 10, 3*day)
 	first.inherited = 10

@@ -32,13 +32,17 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// fixture is a repository in a directory, whose objects have chosen ages. Its snapshots cannot be restored. It writes
-// one branch of a cluster; the methods that return a fixture return a writer of another one.
+// fixture writes synthetic backups and deltas to a repository in a temporary directory. The objects get whatever age
+// the test specifies. The snapshots are placeholders that cannot be restored.
+//
+// A fixture acts as the writer of one branch (history) of one cluster. Methods such as rolledBackTo and restoredAs
+// return a new fixture that writes another branch or cluster to the same repository.
 type fixture struct {
 	Repository
 	t   testing.TB
 	now time.Time
 
+	// These fields are copied into each manifest.
 	version      version.Version
 	cluster      string
 	branch       int
@@ -48,7 +52,8 @@ type fixture struct {
 	predecessors []string
 	replaces     map[string]format.End
 	salvage      *format.Salvage
-	// divergedAt is the last revision that the history has in common with the first branch; 0 is all.
+	// divergedAt is the revision after which this history writes different values than the first branch. 0 means that
+	// it never diverges.
 	divergedAt int64
 }
 
@@ -65,19 +70,20 @@ func newFixture(t testing.TB) fixture {
 	}
 }
 
-// copiedAt returns the writer of a copy that continues the same branch with other writes.
+// copiedAt simulates a second running copy of the cluster, which writes different data to the same branch after the
+// given revision.
 func (f fixture) copiedAt(revision int64) fixture {
 	f.divergedAt = revision
 	return f
 }
 
-// rolledBackTo returns the writer of the next branch.
+// rolledBackTo simulates a rollback to the given revision, which starts the next branch.
 func (f fixture) rolledBackTo(revision int64) fixture {
 	f.branch++
 	return f.copiedAt(revision).replacing()
 }
 
-// restoredAs returns the writer of a cluster that continues this one.
+// restoredAs simulates restoring f's cluster into a new cluster with the given ID.
 func (f fixture) restoredAs(cluster string) fixture {
 	f.ancestors = append([]string{f.cluster}, f.ancestors...)
 	f.abandoned = nil
@@ -86,7 +92,8 @@ func (f fixture) restoredAs(cluster string) fixture {
 	return f.replacing()
 }
 
-// abandonedFor returns the writer of a cluster that was restored in place of this one, from a snapshot file.
+// abandonedFor simulates an in-place restore from a snapshot file. The new cluster replaces f's cluster, but does not
+// descend from it.
 func (f fixture) abandonedFor(cluster string) fixture {
 	f.abandoned = append([]string{f.cluster}, f.abandoned...)
 	f.ancestors = nil
@@ -95,12 +102,13 @@ func (f fixture) abandonedFor(cluster string) fixture {
 	return f.replacing()
 }
 
-// unrelated returns the writer of another cluster.
+// unrelated returns the writer of an independent cluster with the given ID.
 func (f fixture) unrelated(cluster string) fixture {
 	f.cluster = cluster
 	return f
 }
 
+// withReplacedBranches records the current ends of the related branches, as the first backup of a new branch would.
 func (f fixture) replacing() fixture {
 	m := format.Manifest{
 		ClusterID: f.cluster,
@@ -143,7 +151,7 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 	return sum
 }
 
-// draft returns a delta with the revisions first to last.
+// draft returns a draft with the revisions first to last, and the given marks.
 func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
 	d := format.NewDraft(f.version, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
@@ -156,25 +164,27 @@ func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
 	return d
 }
 
-// delta stores a delta with the revisions first to last.
+// addDelta stores a delta with the revisions first to last, and the given marks.
 func (f fixture) delta(first, last int64, marks ...format.Mark) format.Delta {
 	s, err := f.PutDelta(f.t.Context(), f.cluster, f.branch, nil, f.draft(first, last, marks...))
 	must(f.t, err)
 	return s
 }
 
-// at returns a mark.
+// markAt returns a mark that maps the Unix time second to revision.
 func at(second, revision int64) format.Mark { return format.Mark{Time: second, Revision: revision} }
 
 func (f fixture) file(object string) string { return filepath.Join(f.Store.String(), object) }
 
+// put stores an object, and sets its modification time to age before f.now.
 func (f fixture) put(object string, content []byte, age time.Duration) {
 	must(f.t, os.MkdirAll(filepath.Dir(f.file(object)), 0o700))
 	must(f.t, os.WriteFile(f.file(object), content, 0o600))
 	must(f.t, os.Chtimes(f.file(object), f.now, f.now.Add(-age)))
 }
 
-// add stores a backup of an age. By the writer's clock, it was taken at the second of its revision.
+// addBackup stores a backup whose objects have the given age. For simplicity, the start time in the manifest is the
+// Unix time that equals the revision. An empty schedule means a manual backup.
 func (f fixture) add(name, schedule string, revision int64, age time.Duration) format.Manifest {
 	const data = "snapshot"
 	m := format.Manifest{
@@ -204,7 +214,8 @@ func (f fixture) add(name, schedule string, revision int64, age time.Duration) f
 	return m
 }
 
-// names returns the names in a directory of the cluster, up to their first dash or dot.
+// names lists one of the cluster's directories. It returns the names, cut at the first dash or dot, separated by
+// spaces.
 func (f fixture) names(dir string) string {
 	objects, err := f.Store.List(f.t.Context(), path.Join(f.cluster, dir))
 	must(f.t, err)

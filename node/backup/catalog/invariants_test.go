@@ -5,7 +5,10 @@ import (
 	"testing"
 )
 
-// documented returns the location of the example in the package documentation.
+// newDocExample builds the example from the package documentation. A@10 is a backup, and [11-20] is a delta:
+//
+//	branch 1:  A@10  [11-20]  [21-30]  gap  B@40  [41-50]
+//	branch 2:                 [21-25]  C@25  [26-28]
 func documented(t *testing.T) fixture {
 	f := newFixture(t)
 	f.add("A", "", 10, 3*day)
@@ -21,6 +24,8 @@ func documented(t *testing.T) fixture {
 	return f
 }
 
+// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
+// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
 func TestDocumentedChoices(t *testing.T) {
 	documented(t).wantRoutes(map[Point]string{
 		{}:             "c1-2: C+1=28",
@@ -32,7 +37,7 @@ func TestDocumentedChoices(t *testing.T) {
 	})
 }
 
-// TestViolatedInvariants spoils the route to the newest state in one way at a time.
+// Each case corrupts the route to the newest state in one way, and CheckInvariants must report the violation.
 func TestViolatedInvariants(t *testing.T) {
 	f := documented(t)
 	for want, spoil := range map[string]func(*Route){

@@ -7,19 +7,26 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A cluster version that this program does not support, and the remedy in its error.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions.
+//
+// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
+// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
+
+// laterVersion is a cluster version that this program does not support, and runLater is the advice in the resulting
+// error.
 const (
 	laterVersion = 0x09_01
 	runLater     = "run Raftsman 9.1"
 )
 
-// upgraded returns the writer of the same branch after an upgrade to a later release was finalized.
+// upgraded returns a writer for the same branch that uses the format of a later release.
 func (f fixture) upgraded() fixture {
 	f.version = laterVersion
 	return f
 }
 
-// TestDeltasOfALaterRelease: the states before them can be restored, but do not pass for the newest one.
+// States before the deltas of a later release can be restored, but are not mistaken for the newest state.
 func TestDeltasOfALaterRelease(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, day)
@@ -40,7 +47,8 @@ func TestDeltasOfALaterRelease(t *testing.T) {
 	}
 }
 
-// TestPruneBesideALaterRelease: its objects may need any older one, and data under any name.
+// Pruning deletes nothing from a cluster that has objects from a later release, because those objects may depend on any
+// older object, and may store data under any name.
 func TestPruneBesideALaterRelease(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "own", 10, 30*day)
@@ -50,7 +58,7 @@ func TestPruneBesideALaterRelease(t *testing.T) {
 	_, err := f.Prune(t.Context(), f.add("c", "own", 30, 10*day), Keep{Count: 1})
 	wantText(t, err, runLater)
 
-	// A cluster that has gone back to this release by a restore is pruned and restored as usual.
+	// A cluster that has returned to this release through a restore is pruned and restored as usual.
 	next := f.restoredAs(otherCluster)
 	next.now = f.now.Add(100 * day)
 	next.add("x", "own", 100, day)

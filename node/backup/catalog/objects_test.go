@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// countingStore counts the objects that are requested, all of which are empty.
+// countingStore counts Get requests, and returns an empty object for each.
 type countingStore struct {
 	objectstore.Store
 	requests *atomic.Int64
@@ -24,7 +24,8 @@ func (s countingStore) Get(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(strings.NewReader("")), nil
 }
 
-// TestReadAheadIsBounded: a replay holds many small deltas in memory, but only a few large ones.
+// FetchAll reads ahead by many small deltas, but only by a few large deltas. The table maps the delta size to the
+// expected number of deltas in memory.
 func TestReadAheadIsBounded(t *testing.T) {
 	store := newFixture(t).Store
 	for size, want := range map[uint32]int{1 << 10: parallelReads, 4 << 20: 3, 16 << 20: 1} {
@@ -48,7 +49,7 @@ func TestReadAheadIsBounded(t *testing.T) {
 	}
 }
 
-// stalledStore counts the objects that are requested, and never returns one.
+// stalledStore counts Get requests, and blocks each request until its context is done.
 type stalledStore countingStore
 
 func (s stalledStore) Get(ctx context.Context, _ string) (io.ReadCloser, error) {
@@ -57,7 +58,8 @@ func (s stalledStore) Get(ctx context.Context, _ string) (io.ReadCloser, error) 
 	return nil, ctx.Err()
 }
 
-// TestCheckHoldsFewLargeDeltas: a check needs no more memory than a replay.
+// Check has the same memory limit as a replay. The table maps the delta size to the expected number of concurrent
+// downloads.
 func TestCheckHoldsFewLargeDeltas(t *testing.T) {
 	store := newFixture(t).Store
 	for size, want := range map[uint32]int64{1 << 10: parallelReads, 4 << 20: 3, 16 << 20: 1} {
@@ -66,7 +68,7 @@ func TestCheckHoldsFewLargeDeltas(t *testing.T) {
 			r := Repository{Store: stalledStore{store, &requests}}
 			delta := r.deltaObject(format.Delta{Path: "delta", Bytes: size})
 
-			// The reads end with the test.
+			// The downloads are canceled when the test ends.
 			go func() { _, _ = r.readAll(t.Context(), slices.Repeat([]checkedObject{delta}, parallelReads+2), 0) }()
 
 			synctest.Wait()

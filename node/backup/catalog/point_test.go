@@ -11,8 +11,12 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// wantRoutes checks for each point that its route or its error contains a text. A route is written as
-// "BRANCH: BACKUP+SEGMENTS=REVISION", without the zeros of the cluster ID.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions. markAt(second, revision) records which
+// revision was current at a Unix time.
+
+// wantRoutes calls FindRoute for each point, and checks that the route or the error contains the given text. For
+// example, the route "c1-2: a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
 func (f fixture) wantRoutes(want map[Point]string) {
 	f.t.Helper()
 	for p, text := range want {
@@ -31,7 +35,7 @@ func (f fixture) wantRoutes(want map[Point]string) {
 	}
 }
 
-// TestRoute uses an archive with an overlap, seconds without a mark, and a gap.
+// The archive in this test has overlapping deltas, seconds without a mark, and a gap after revision 30.
 func TestRoute(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, 2*day)
@@ -67,10 +71,10 @@ func TestRoute(t *testing.T) {
 	})
 }
 
-// TestRouteToARecentTime checks that the error recommends waiting only for a time that an upload can still add.
+// The error recommends waiting only if a future upload can still add the requested time.
 func TestRouteToARecentTime(t *testing.T) {
 	f := newFixture(t)
-	f.add("base", "", 100, time.Minute) // it has started in second 100
+	f.add("base", "", 100, time.Minute) // started at second 100
 	f.delta(101, 120, at(101, 110), at(102, 120))
 	f.Clock = func() time.Time { return format.Second(130) }
 
@@ -80,7 +84,7 @@ func TestRouteToARecentTime(t *testing.T) {
 	})
 }
 
-// TestRouteAfterARollback: the newest state is in the later branch, although the abandoned one has higher revisions.
+// After a rollback, the newest state is in the later branch, even though the earlier branch has higher revisions.
 func TestRouteAfterARollback(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 5, 3*day)
@@ -107,11 +111,13 @@ func TestRouteAfterARollback(t *testing.T) {
 	next.add("own", "", 19, day)
 	f.wantRoutes(map[Point]string{{}: "c1-2: own+1=20"})
 
+	// If the earlier branch grows again, neither branch is clearly the newest.
 	f.delta(31, 31)
 	f.wantRoutes(map[Point]string{{}: "none began after all others had ended"})
 }
 
-// TestRouteBetweenCopies: two copies have continued one branch. Neither is the newest, and no route mixes them.
+// Two copies of a cluster have written different data to the same branch. Neither history is the newest, and no route
+// mixes them.
 func TestRouteBetweenCopies(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 5, day)
@@ -136,7 +142,7 @@ func TestRouteBetweenCopies(t *testing.T) {
 	})
 }
 
-// TestRouteBesideAnotherCluster: a time or a revision that only one cluster has does not select that cluster.
+// A time or a revision does not select between unrelated clusters, even if only one of them contains it.
 func TestRouteBesideAnotherCluster(t *testing.T) {
 	f := newFixture(t)
 	f.add("dead", "", 5, day)
@@ -156,8 +162,7 @@ func TestRouteBesideAnotherCluster(t *testing.T) {
 	})
 }
 
-// TestRouteBesideAnUnusableCluster: a recovered cluster has an archive, but no backup yet. Its predecessor is not the
-// newest state.
+// A recovered cluster has deltas, but no backup yet. Its predecessor must not be mistaken for the newest state.
 func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, day)
@@ -173,7 +178,7 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	}
 }
 
-// TestRouteFollowsTheLineage: the ID of the first cluster means the newest state after any number of restores.
+// The ID of the original cluster selects the newest state of its successors, after any number of restores.
 func TestRouteFollowsTheLineage(t *testing.T) {
 	first := newFixture(t)
 	first.add("a", "", 10, 3*day)
@@ -202,14 +207,14 @@ func TestRouteFollowsTheLineage(t *testing.T) {
 	}
 }
 
-// TestRouteBesideACopy: a cluster that was restored while the original went on does not replace it, even if the
-// original was idle.
+// A restored copy does not replace an original cluster that keeps running, even if the original is idle.
 func TestRouteBesideACopy(t *testing.T) {
 	original := newFixture(t)
 	original.add("a", "", 10, 3*day)
 	staging := original.restoredAs(otherCluster)
 	staging.add("b", "", 100, 2*day)
 
+	// An idle cluster uploads deltas that have marks but no revisions.
 	original.delta(11, 10, at(50, 10))
 	original.wantRoutes(map[Point]string{
 		{}:                      "set the branch",
@@ -227,7 +232,7 @@ func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
 	return public, private
 }
 
-// TestRouteToASuccessorWithAnotherKey: the old cluster does not pass for the newest one because only its key is known.
+// If only the old cluster's public key is known, the old cluster is not mistaken for the newest cluster.
 func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 	firstPublic, firstKey := newSigningKey(t)
 	nextPublic, nextKey := newSigningKey(t)
@@ -253,7 +258,7 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: went-on+0=200"})
 }
 
-// TestRouteBesideAForgedEnd: an unsigned delta in the future does not hide that the original has gone on.
+// An unsigned delta with a time in the future does not hide that the original cluster has kept running.
 func TestRouteBesideAForgedEnd(t *testing.T) {
 	forger := newFixture(t)
 	forger.now = format.Second(50)
@@ -268,8 +273,7 @@ func TestRouteBesideAForgedEnd(t *testing.T) {
 	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: b+0=60"})
 }
 
-// TestRouteBesideJunk: what looks like a damaged backup stops the restore of the newest state only until a branch is
-// named.
+// Junk that looks like a damaged backup blocks the default restore, but not a restore that specifies the branch.
 func TestRouteBesideJunk(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, day)
@@ -282,7 +286,8 @@ func TestRouteBesideJunk(t *testing.T) {
 	})
 }
 
-// TestUnusedData: later users, and a cluster that may have been imported from this one, are reported.
+// A restore warns about newer users and roles, and about a cluster that may have been imported from the restored
+// cluster.
 func TestUnusedData(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, day)
@@ -296,7 +301,8 @@ func TestUnusedData(t *testing.T) {
 	}
 }
 
-// TestRouteToARepeatedSecond: a member has marked one second twice, and only the second mark has the last write.
+// A member whose clock was set back has marked second 140 twice, with different revisions. That second cannot be
+// restored.
 func TestRouteToARepeatedSecond(t *testing.T) {
 	f := newFixture(t)
 	f.add("base", "", 2, day)
@@ -308,7 +314,7 @@ func TestRouteToARepeatedSecond(t *testing.T) {
 	f.wantRoutes(map[Point]string{{Time: format.Second(140)}: "clock was wrong"})
 }
 
-// TestRouteWithAWrongClock: seconds about which two clocks disagree are refused. The others stay usable.
+// Seconds about which two clocks disagree are rejected, but all other seconds remain restorable.
 func TestRouteWithAWrongClock(t *testing.T) {
 	const year = 365 * 24 * 60 * 60
 	for name, test := range map[string]struct {
@@ -326,7 +332,7 @@ func TestRouteWithAWrongClock(t *testing.T) {
 		"behind": {
 			wrong: 90,
 			want: map[Point]string{
-				{Time: format.Second(90)}:  "=5", // the earlier of two states has no later write
+				{Time: format.Second(90)}:  "=5", // of two marks for the same second, the earlier state is used
 				{Time: format.Second(91)}:  "clock was wrong",
 				{Time: format.Second(140)}: "=20",
 			},

@@ -8,8 +8,9 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// newUnscheduled returns an archive with the backups a to e at the revisions 10 to 50, of which b is manual. They are a
-// day apart by the clock of the store, and ten seconds by the writer's clock.
+// newUnscheduled returns a repository with the backups a to e at the revisions 10 to 50, and the deltas between them. b
+// is a manual backup, and the others are the leader's automatic backups. The backups are a day apart according to the
+// object store's clock, but only ten seconds apart according to the writer's clock.
 func newUnscheduled(t *testing.T) fixture {
 	f := newFixture(t)
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
@@ -26,6 +27,8 @@ func newUnscheduled(t *testing.T) fixture {
 	return f
 }
 
+// Each case changes the repository from newUnscheduled in one way, and checks which backups and deltas PruneArchive
+// keeps.
 func TestPruneArchive(t *testing.T) {
 	t.Parallel()
 	const all = "a b c d e"
@@ -37,7 +40,7 @@ func TestPruneArchive(t *testing.T) {
 		period time.Duration
 		change func(*fixture)
 		want   string
-		// from is the revision after which the archive remains.
+		// from is the start revision of the first remaining delta.
 		from  int64
 		fails bool
 	}{
@@ -111,7 +114,7 @@ func TestPruneArchive(t *testing.T) {
 	}
 }
 
-// TestPruneArchiveOrphans: only the leaders' own snapshots without a manifest are deleted.
+// PruneArchive deletes a snapshot without a manifest only if it comes from an automatic backup.
 func TestPruneArchiveOrphans(t *testing.T) {
 	f := newUnscheduled(t)
 	for _, name := range []string{format.ArchiveBackupPrefix + "1-x.db.zst", "manual-x.db.zst"} {

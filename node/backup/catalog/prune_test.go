@@ -13,10 +13,18 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
+// lockedStore simulates a bucket with an Object Lock period of just over two days.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions. The schedule under test is named "own".
+//
+// prune(newest, count) applies a retention count to the schedule of the backup newest. wantBackups checks the names of
+// the remaining backups, and wantDeltas checks the last revision of each remaining delta.
+
 type lockedStore struct{ objectstore.Store }
 
 func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }
 
+// Each case stores four backups, a to d, and then prunes the schedule of d.
 func TestPrune(t *testing.T) {
 	daily := [4]time.Duration{3 * day, 2 * day, day, 0}
 	for name, test := range map[string]struct {
@@ -91,7 +99,8 @@ func TestPrune(t *testing.T) {
 	}
 }
 
-// TestPruneKeepsALaterState: a slow backup finishes after one with a higher revision, on which the archive may depend.
+// A slow backup can finish after a backup with a higher revision. The higher revision is kept, because the archive may
+// depend on it.
 func TestPruneKeepsALaterState(t *testing.T) {
 	f := newFixture(t)
 	f.add("later", format.AnySchedule, 20, time.Minute)
@@ -100,6 +109,8 @@ func TestPruneKeepsALaterState(t *testing.T) {
 	}
 }
 
+// Pruning deletes old leftovers of failed uploads, and the deltas before the oldest backup of any schedule. It keeps
+// recent uploads, and snapshots whose manifests are damaged.
 func TestPruneOrphansAndDeltas(t *testing.T) {
 	f := newFixture(t)
 	f.add("expired", "own", 5, 20*day)
@@ -119,7 +130,7 @@ func TestPruneOrphansAndDeltas(t *testing.T) {
 	}
 
 	f.prune(f.add("other2", "other", 60, 0), 1)
-	f.wantDeltas(41) // the archive continues after its last delta
+	f.wantDeltas(41) // the last delta is kept, because the writer continues from it
 }
 
 func (f fixture) prune(newest format.Manifest, count int) {
@@ -127,7 +138,7 @@ func (f fixture) prune(newest format.Manifest, count int) {
 	must(f.t, err)
 }
 
-// wantDeltas checks the last revisions of the cluster's deltas.
+// wantDeltas checks the last revision of each of the cluster's deltas.
 func (f fixture) wantDeltas(want ...int64) {
 	f.t.Helper()
 	deltas, err := f.listDeltas(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
@@ -144,7 +155,8 @@ func (f fixture) wantBackups(want string) {
 	}
 }
 
-// TestPruneAnIdleCluster: deltas that have only the marks from before the oldest backup are deleted too.
+// An idle cluster uploads deltas that contain only marks. They are deleted if their marks precede the oldest backup,
+// which starts at second 50.
 func TestPruneAnIdleCluster(t *testing.T) {
 	f := newFixture(t)
 	for _, second := range []int64{30, 40, 50, 60} {
@@ -155,7 +167,7 @@ func TestPruneAnIdleCluster(t *testing.T) {
 	f.wantDeltas(50, 50)
 }
 
-// TestPruneKeepsWhatTheLeaderContinues: its last delta may have no mark, and so seem older than others.
+// The delta that the leader continues from is kept. It may have no marks, which makes it sort before older deltas.
 func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 	f := newFixture(t)
 	earlier := f.delta(2, 10, at(5, 10))
@@ -168,7 +180,7 @@ func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 	}
 }
 
-// TestPruneCountsOnlyIntactBackups: a backup whose snapshot is gone does not push out a good one.
+// A backup whose snapshot is missing does not displace an intact backup.
 func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "own", 10, 2*day)
@@ -178,8 +190,8 @@ func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f.wantBackups("a b c")
 }
 
-// TestPruneAnAbandonedBranch: its backups are older than the new branch's backups, whatever their revisions are. What
-// the new branch has inherited stays as long as that needs it.
+// After a rollback, the old branch's backups count as older than the new branch's backups, regardless of their
+// revisions. Inherited objects are kept for as long as the new branch needs them.
 func TestPruneAnAbandonedBranch(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "other", 5, 5*day)
@@ -221,7 +233,7 @@ func TestPruneKeepsANewerBackupOfABranchThatEndedEarlier(t *testing.T) {
 	first.wantBackups("d e")
 }
 
-// TestPruneEarlierClusters: the backups and the archive of a replaced cluster expire with the same schedule.
+// The backups and deltas of a replaced cluster expire under the new cluster's schedule.
 func TestPruneEarlierClusters(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 5*day)
@@ -235,7 +247,7 @@ func TestPruneEarlierClusters(t *testing.T) {
 	next := old.restoredAs(otherCluster)
 	_, next.Keys.SigningKey = newSigningKey(t)
 	next.prune(next.add("c", "own", 100, 3*day), 1)
-	old.wantBackups("a b manual") // the old cluster may still run
+	old.wantBackups("a b manual") // the old cluster may still be running
 
 	next.prune(next.add("d", "own", 110, 2*day), 3)
 	old.wantBackups("b manual")
@@ -247,7 +259,7 @@ func TestPruneEarlierClusters(t *testing.T) {
 	unrelated.wantBackups("x")
 }
 
-// TestPruneByAgeKeepsAnArchiveUsable: an earlier cluster keeps its last backup for as long as its archive stays.
+// An earlier cluster keeps its last backup for as long as its deltas are kept.
 func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 9*day)
@@ -260,12 +272,13 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	must(t, err)
 	old.wantBackups("b")
 
-	// Even without that backup the old cluster is a part of the lineage.
+	// Even without that backup, the old cluster remains part of the lineage.
 	must(t, os.Remove(old.file(format.ManifestPath(testCluster, "b"))))
 	old.wantRoutes(map[Point]string{{}: "c2-1: d+0=110"})
 }
 
-// TestPruneBetweenTwoBackupsOfTheOriginal: a copy whose schedule runs more often waits until the original is overdue.
+// A restored copy with a more frequent schedule does not prune the original cluster until the original has missed a
+// backup.
 func TestPruneBetweenTwoBackupsOfTheOriginal(t *testing.T) {
 	original := newFixture(t)
 	original.add("a", "own", 10, day+3*time.Hour)
@@ -277,7 +290,7 @@ func TestPruneBetweenTwoBackupsOfTheOriginal(t *testing.T) {
 	original.wantBackups("a b")
 }
 
-// TestPruneBesideTheOriginal: a restored copy deletes nothing of a cluster that has gone on.
+// A restored copy deletes nothing from an original cluster that has taken another backup since the restore.
 func TestPruneBesideTheOriginal(t *testing.T) {
 	original := newFixture(t)
 	original.add("a", "own", 10, 3*day)
@@ -290,7 +303,7 @@ func TestPruneBesideTheOriginal(t *testing.T) {
 	original.wantBackups("a b")
 }
 
-// TestPruneBesideAnOriginalWithoutSchedule: the same if only its archive has gone on.
+// A restored copy deletes nothing from an original cluster that has uploaded another delta since the restore.
 func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
 	original := newFixture(t)
 	original.add("a", "own", 10, 9*day)
@@ -304,7 +317,7 @@ func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
 	original.wantDeltas(30)
 }
 
-// TestPruneKeepsABridge: the first backup after a gap stays as long as another schedule keeps the archive there.
+// The first backup after a gap is kept for as long as another schedule keeps the deltas that follow it.
 func TestPruneKeepsABridge(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "other", 10, 5*day)
@@ -324,7 +337,8 @@ func TestPruneKeepsABridge(t *testing.T) {
 	f.wantBackups("f g")
 }
 
-// TestPruneMoreBranchesThanACatalogHas: pruning uncovers old branches that the newest backup could not record.
+// With more than maxBranches branches, pruning uncovers old branches whose ends the newest backup could not record.
+// They must not be mistaken for the newest branch.
 func TestPruneMoreBranchesThanACatalogHas(t *testing.T) {
 	f := newFixture(t)
 	for i := range int64(maxBranches + 3) {

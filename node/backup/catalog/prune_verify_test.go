@@ -16,12 +16,13 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// damageSnapshot changes one bit in the last byte of a backup's snapshot.
+// damageSnapshot flips one bit in the named backup's snapshot, without changing its size.
 func (f fixture) damageSnapshot(name string) {
 	f.put(path.Join(f.cluster, format.DataDir, name+"-x.db.zst"), []byte("snapshou"), 0)
 }
 
-// newScheduled returns an archive with daily backups a to e at the revisions 10 to 50. a has the given schedule.
+// newScheduled returns a repository with the daily backups a to e at the revisions 10 to 50, and the deltas between
+// them. Backup a belongs to the given schedule, and the others belong to the schedule "own".
 func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manifest) {
 	f = newFixture(t)
 	for i, name := range strings.Split("abcde", "") {
@@ -33,6 +34,7 @@ func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manif
 	return f, newest
 }
 
+// If a backup that the policy keeps is damaged, pruning keeps the nearest intact backup in its place.
 func TestPruneBesideDamagedSnapshots(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -40,7 +42,7 @@ func TestPruneBesideDamagedSnapshots(t *testing.T) {
 		keep        Keep
 		damaged     string
 		want        string
-		// from is the revision after which the archive remains.
+		// from is the start revision of the first remaining delta.
 		from int64
 	}{
 		{"own", Keep{Count: 2}, "d", "c d e", 30},
@@ -64,7 +66,7 @@ func TestPruneBesideDamagedSnapshots(t *testing.T) {
 	}
 }
 
-// watchedStore notes the snapshots that are read to their end, and then returns the error end.
+// watchedStore records which snapshots are read completely. At the end of each snapshot, it returns the error in end.
 type watchedStore struct {
 	objectstore.Store
 	end  error
@@ -91,7 +93,8 @@ func (s *watchedStore) Get(ctx context.Context, name string) (io.ReadCloser, err
 	}{io.MultiReader(object, note, iotest.ErrReader(s.end)), object}, nil
 }
 
-// TestPruneDownloads: pruning deletes nothing after a broken download, and downloads only what a deletion relies on.
+// Pruning deletes nothing if a download fails. It downloads only the backup that becomes the start of the archive, and
+// does so only once.
 func TestPruneDownloads(t *testing.T) {
 	scheduled, newest := newScheduled(t, "own")
 	scheduled.Verdicts = &Verdicts{}
@@ -122,7 +125,7 @@ func TestPruneDownloads(t *testing.T) {
 	}
 }
 
-// TestDeleteBesideADamagedSnapshot: the last intact backup stays, and damaged ones can be deleted.
+// Delete protects the last intact backup, but deletes a damaged backup.
 func TestDeleteBesideADamagedSnapshot(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, 2*day)

@@ -16,9 +16,16 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
+// addDelta(first, last, marks...) stores a delta with a range of revisions. wantBackups checks the names of the
+// remaining backups.
+//
+// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
+// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
+
 var errCold = fmt.Errorf("in cold storage: %w", objectstore.ErrInaccessible)
 
-// refusingStore fails some kinds of requests for the names with a prefix.
+// faultyStore fails Get, List or Delete with the corresponding error for all names that start with prefix.
 type refusingStore struct {
 	objectstore.Store
 	prefix                  string
@@ -46,7 +53,7 @@ func (s refusingStore) Delete(ctx context.Context, name string) error {
 	return s.Store.Delete(ctx, name)
 }
 
-// without returns the same repository with some objects in cold storage.
+// withColdObjects returns a fixture in which the given objects are listed but cannot be read, as in cold storage.
 func (f fixture) without(objects ...string) fixture {
 	for _, object := range objects {
 		f.Store = refusingStore{Store: f.Store, prefix: object, getErr: errCold}
@@ -54,7 +61,7 @@ func (f fixture) without(objects ...string) fixture {
 	return f
 }
 
-// unused returns what the restore of a point reports as not used.
+// unusedWarnings returns the warnings about newer data that a restore to p would print.
 func (f fixture) unused(p Point) string {
 	f.t.Helper()
 	way, err := f.FindRoute(f.t.Context(), p)
@@ -62,6 +69,7 @@ func (f fixture) unused(p Point) string {
 	return strings.Join(way.Unused(f.now, way.Branch.End.AuthVersion), "; ")
 }
 
+// wantContains checks that the printed form of got contains want.
 func wantText(t *testing.T, got any, want string) {
 	t.Helper()
 	if !strings.Contains(fmt.Sprint(got), want) {
@@ -69,7 +77,8 @@ func wantText(t *testing.T, got any, want string) {
 	}
 }
 
-// TestUnreadableManifest: an old one blocks nothing, and the newest one only the restore of the newest state.
+// An old unreadable manifest blocks no restore of another backup. If the newest manifest is unreadable, the default
+// restore fails, but older states can still be requested explicitly.
 func TestUnreadableManifest(t *testing.T) {
 	for cause, harm := range map[string]func(f fixture, manifest string) fixture{
 		"in cold storage": func(f fixture, manifest string) fixture { return f.without(manifest) },
@@ -107,7 +116,8 @@ func TestUnreadableManifest(t *testing.T) {
 	}
 }
 
-// TestFailingStore: an error that can pass is no verdict on an object. Nothing is restored or deleted.
+// A transient object store error does not make an object count as unusable. The operation fails without restoring or
+// deleting anything.
 func TestFailingStore(t *testing.T) {
 	f := newFixture(t)
 	old := f.add("a", "own", 10, 2*day)
@@ -129,7 +139,7 @@ func TestFailingStore(t *testing.T) {
 	}
 }
 
-// TestUnlistedCluster: a directory that cannot be listed matters only if its cluster may be the newest one.
+// A cluster directory that cannot be listed blocks the default restore only if that cluster may be the newest.
 func TestUnlistedCluster(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 3*day)
@@ -146,7 +156,7 @@ func TestUnlistedCluster(t *testing.T) {
 	old.wantRoutes(map[Point]string{{}: "may be the newest one", {Branch: testCluster + "-1"}: "a+0=10"})
 }
 
-// TestNewerDataOfAnUnknownKind: what cannot be placed is reported.
+// A restore warns about newer objects that it cannot interpret, but not about temporary files.
 func TestNewerDataOfAnUnknownKind(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 30, day)
@@ -158,7 +168,8 @@ func TestNewerDataOfAnUnknownKind(t *testing.T) {
 	f.put(path.Join(testCluster, format.ArchiveDir, "version4.delta"), nil, 0)
 	wantText(t, f.unused(Point{}), "unknown format")
 
-	// This backup was taken after a rollback, while the other one could not be read.
+	// Backup b was taken after a rollback, at a time when backup a could not be read. It is newer, but has a lower
+	// revision.
 	later := f.add("b", "", 20, 0)
 	later.Started = format.Second(40)
 	text, err := f.Keys.EncodeManifest(later)
@@ -167,7 +178,7 @@ func TestNewerDataOfAnUnknownKind(t *testing.T) {
 	wantText(t, f.unused(Point{}), "backup b was taken at")
 }
 
-// TestUnreadableSnapshot: it is listed with the right size, but does not count as a backup.
+// A snapshot in cold storage is listed with the right size, but does not count as a usable backup.
 func TestUnreadableSnapshot(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "", 10, 2*day)
@@ -188,7 +199,8 @@ func TestUnreadableSnapshot(t *testing.T) {
 	wantText(t, err, "no other intact backup")
 }
 
-// TestPruneBesideUnreadableSnapshots: they push out no readable backup, but do expire.
+// Backups with unreadable snapshots never displace a readable backup, but they do expire. The table maps the backups in
+// cold storage to the backups that remain.
 func TestPruneBesideUnreadableSnapshots(t *testing.T) {
 	for cold, want := range map[string]string{
 		"":    "c d e",
@@ -213,7 +225,7 @@ func TestPruneBesideUnreadableSnapshots(t *testing.T) {
 	}
 }
 
-// TestPruneBesideAnUnreadableManifest: the other backups expire, and the archive does once the manifest can be read.
+// While a manifest is unreadable, other backups still expire, but the deltas are kept until the manifest can be read.
 func TestPruneBesideAnUnreadableManifest(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "own", 5, 30*day)
@@ -233,7 +245,8 @@ func TestPruneBesideAnUnreadableManifest(t *testing.T) {
 	f.wantDeltas(30)
 }
 
-// TestPruneBesideAnUnreadableOriginal: only a backup that the copy cannot read shows that the original still runs.
+// A restored copy does not prune the original cluster if the only sign that the original still runs is an unreadable
+// backup.
 func TestPruneBesideAnUnreadableOriginal(t *testing.T) {
 	original := newFixture(t)
 	original.add("a", "own", 10, 3*day)
@@ -245,7 +258,7 @@ func TestPruneBesideAnUnreadableOriginal(t *testing.T) {
 	original.wantBackups("a b")
 }
 
-// TestPruneKeepsAReadableBase: the backup that stays with the archive of an earlier cluster is one that can be read.
+// The backup that is kept as the base for an earlier cluster's deltas must be readable.
 func TestPruneKeepsAReadableBase(t *testing.T) {
 	old := newFixture(t)
 	old.add("a", "own", 10, 9*day)
@@ -259,7 +272,7 @@ func TestPruneKeepsAReadableBase(t *testing.T) {
 	old.wantBackups("a")
 }
 
-// TestPruneGoesOnAfterARefusal: a manifest that cannot be deleted keeps its snapshot, and nothing else.
+// If a manifest cannot be deleted, its snapshot is kept too, but other backups are still pruned.
 func TestPruneGoesOnAfterARefusal(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "own", 10, 2*day)
@@ -273,8 +286,9 @@ func TestPruneGoesOnAfterARefusal(t *testing.T) {
 	must(t, err)
 }
 
-// TestBackupWithALowerRevision: it shows a rollback only if it has followed the deltas. The last writes of a delta
-// are later than its last mark, so a backup between the two has a later time and a lower revision without any fault.
+// A backup with a later time but a lower revision indicates a rollback only if it was stored after the deltas. A
+// delta's last writes are later than its last mark, so a backup that starts between the two looks the same without any
+// rollback.
 func TestBackupWithALowerRevision(t *testing.T) {
 	for _, test := range []struct {
 		name     string
