@@ -22,11 +22,17 @@ func TestCatalogOfAWriter(t *testing.T) {
 	c, err := f.Repository.catalog(t.Context(), testCluster, 4)
 	must(t, err)
 	b := c.Branches[0]
-	if len(b.Deltas) != 10 || b.Deltas[0].End.Revision != 21 || !b.End.Equal(f.catalog().Branches[0].End) {
-		t.Errorf("%d deltas, of %v", len(b.Deltas), b)
+	if got := len(b.Deltas); got != 10 {
+		t.Fatalf("the catalog has %d deltas, want 10", got)
 	}
-	if count := b.Replay().Deltas; count != 6 {
-		t.Errorf("%d deltas follow the backup", count)
+	if got := b.Deltas[0].End.Revision; got != 21 {
+		t.Errorf("the first delta ends at revision %d, want 21", got)
+	}
+	if want := f.catalog().Branches[0].End; !b.End.Equal(want) {
+		t.Errorf("End = %+v, want %+v", b.End, want)
+	}
+	if got := b.Replay().Deltas; got != 6 {
+		t.Errorf("Replay().Deltas = %d, want 6", got)
 	}
 }
 
@@ -40,8 +46,11 @@ func TestReplay(t *testing.T) {
 	must(t, os.Remove(f.file(f.add("lost", "", 20, 0).DataPath())))
 	f.delta(21, 30)
 
-	want := int64(f.draft(11, 30).EventBytes())
-	if got := f.catalog().Branches[0].Replay(); got.Base.Name != "intact" || got.Bytes != want {
-		t.Errorf("%d bytes follow backup %s, want %d", got.Bytes, got.Base.Name, want)
+	got := f.catalog().Branches[0].Replay()
+	if got.Base.Name != "intact" {
+		t.Errorf("Base.Name = %q, want %q", got.Base.Name, "intact")
+	}
+	if want := int64(f.draft(11, 30).EventBytes()); got.Bytes != want {
+		t.Errorf("Bytes = %d, want %d", got.Bytes, want)
 	}
 }

@@ -54,8 +54,8 @@ func TestCheck(t *testing.T) {
 		harm      func(fixture, string)
 		object    string
 		readBytes int64
-		want      string
-		lastState int64
+		want      string // part of the reported problem
+		lastState int64  // the last revision that remains restorable, or 0
 	}{
 		"missing snapshot":   {harm: remove, object: "snapshot", want: "is missing"},
 		"truncated snapshot": {harm: truncate, object: "snapshot", want: "is damaged"},
@@ -74,9 +74,12 @@ func TestCheck(t *testing.T) {
 		},
 	} {
 		f, m, deltas := archived(t)
-		if findings, _ := f.check(ReadEverything); len(findings.Problems)+len(findings.Warnings) > 0 ||
-			findings.Read != 4 {
-			t.Fatalf("without a fault: %+v", findings)
+		findings, _ := f.check(ReadEverything)
+		if len(findings.Problems)+len(findings.Warnings) > 0 {
+			t.Fatalf("before the damage: findings = %+v, want no problems or warnings", findings)
+		}
+		if findings.Read != 4 {
+			t.Fatalf("before the damage: Read = %d, want 4", findings.Read)
 		}
 
 		test.harm(f, map[string]string{
@@ -91,8 +94,11 @@ func TestCheck(t *testing.T) {
 		for _, r := range branch.Ranges() {
 			lastState = r.Last
 		}
-		if !strings.Contains(strings.Join(findings.Problems, "; "), test.want) || lastState != test.lastState {
-			t.Errorf("%s: %+v, restorable up to revision %d", name, findings, lastState)
+		if problems := strings.Join(findings.Problems, "; "); !strings.Contains(problems, test.want) {
+			t.Errorf("%s: Problems = %q, want them to contain %q", name, problems, test.want)
+		}
+		if lastState != test.lastState {
+			t.Errorf("%s: last restorable revision = %d, want %d", name, lastState, test.lastState)
 		}
 	}
 }
@@ -119,8 +125,11 @@ func TestJunkOverVersionedObjects(t *testing.T) {
 	}
 
 	findings, branch := f.check(0)
-	if ranges := branch.Ranges(); len(findings.Problems) > 0 || len(ranges) != 1 || ranges[0].Last != 31 {
-		t.Errorf("%+v, with %v", findings, branch)
+	if len(findings.Problems) > 0 {
+		t.Errorf("Problems = %q, want none", findings.Problems)
+	}
+	if ranges := branch.Ranges(); len(ranges) != 1 || ranges[0].Last != 31 {
+		t.Errorf("Ranges = %v, want one range up to revision 31", ranges)
 	}
 }
 
@@ -130,7 +139,10 @@ func TestCheckAfterPrune(t *testing.T) {
 	pruned, err := f.Prune(t.Context(), f.add("next", "daily", 25, 0), Keep{Count: 1})
 	must(t, err)
 
-	if findings, _ := f.check(ReadEverything); pruned.Deltas != 2 || len(findings.Problems) > 0 {
-		t.Errorf("pruned %+v and found %+v, want 2 deltas and no problem", pruned, findings)
+	if pruned.Deltas != 2 {
+		t.Errorf("Prune deleted %d deltas, want 2", pruned.Deltas)
+	}
+	if findings, _ := f.check(ReadEverything); len(findings.Problems) > 0 {
+		t.Errorf("Problems = %q, want none", findings.Problems)
 	}
 }

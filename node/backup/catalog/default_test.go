@@ -19,7 +19,7 @@ import (
 func (f fixture) wantConflict(want string) {
 	f.t.Helper()
 	if got, err := f.FindConflict(f.t.Context(), f.catalog()); got != want || err != nil {
-		f.t.Errorf("cluster %s conflicts with %q, want %q: %v", f.cluster, got, want, err)
+		f.t.Errorf("FindConflict for cluster %s = %q, %v, want %q", f.cluster, got, err, want)
 	}
 }
 
@@ -62,12 +62,14 @@ func TestUnusedDataOfAbandonedClusters(t *testing.T) {
 	second.add("b", "", 100, 2*day)
 	second.abandonedFor(thirdCluster).add("c", "", 200, day)
 
-	for backup, want := range map[string]int{"a": 1, "b": 1, "c": 0} {
+	for backup, wantWarnings := range map[string]int{"a": 1, "b": 1, "c": 0} {
 		way, err := first.FindRoute(t.Context(), Point{Backup: backup})
 		must(t, err)
 		unused := way.Unused(way.Time, way.AuthVersion)
-		if len(unused) != want || (want > 0 && !strings.Contains(unused[0], thirdCluster)) {
-			t.Errorf("the restore of backup %s does not use: %q", backup, unused)
+		if len(unused) != wantWarnings {
+			t.Errorf("restore of backup %s: Unused = %q, want %d warnings", backup, unused, wantWarnings)
+		} else if wantWarnings > 0 {
+			wantText(t, unused[0], thirdCluster)
 		}
 	}
 }
@@ -121,7 +123,7 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 		name     string
 		salvage  format.Salvage
 		revision int64
-		want     int
+		want     int // number of warnings
 	}{
 		{"behind the archive", format.Salvage{Cluster: testCluster}, 11, 1},
 		{"up to date", format.Salvage{Cluster: testCluster}, 12, 0},
@@ -139,7 +141,7 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 		way, err := damaged.FindRoute(t.Context(), Point{Backup: "s"})
 		must(t, err)
 		if unused := way.Unused(way.Time, way.AuthVersion); len(unused) != c.want {
-			t.Errorf("%s: got the notes %q, want %d", c.name, unused, c.want)
+			t.Errorf("%s: Unused = %q, want %d warnings", c.name, unused, c.want)
 		}
 	}
 }

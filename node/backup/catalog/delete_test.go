@@ -26,14 +26,20 @@ func TestDelete(t *testing.T) {
 		{name: "a-b", wantError: "no other intact backup"},
 	} {
 		_, err := f.Delete(t.Context(), step.cluster, step.name)
-		if (err == nil) != (step.wantError == "") || (err != nil && !strings.Contains(err.Error(), step.wantError)) {
-			t.Errorf("delete %+v: got the error %v, want %q", step, err, step.wantError)
+		switch {
+		case step.wantError == "" && err != nil:
+			t.Errorf("Delete(%q, %q): error = %v, want nil", step.cluster, step.name, err)
+		case step.wantError != "" && (err == nil || !strings.Contains(err.Error(), step.wantError)):
+			t.Errorf("Delete(%q, %q): error = %v, want %q", step.cluster, step.name, err, step.wantError)
 		}
 	}
 
 	findings, b := f.check(ReadEverything)
-	if len(findings.Problems)+len(findings.Warnings) > 0 || len(b.Backups) != 1 {
-		t.Errorf("%+v, with the backups %v", findings, b.Backups)
+	if len(findings.Problems)+len(findings.Warnings) > 0 {
+		t.Errorf("findings after the deletions = %+v, want no problems or warnings", findings)
+	}
+	if len(b.Backups) != 1 {
+		t.Errorf("%d backups remain, want 1", len(b.Backups))
 	}
 }
 
@@ -47,6 +53,6 @@ func TestSuggestedCommandIsComplete(t *testing.T) {
 
 	got := Repository{Store: store}.listCommand()
 	if want := "raftsman backup list --from '" + location + "'"; got != want {
-		t.Errorf("the command is %q, want %q", got, want)
+		t.Errorf("listCommand() = %q, want %q", got, want)
 	}
 }

@@ -46,7 +46,7 @@ func (f fixture) wantNotEmpty(want string) {
 
 	for _, err := range errs {
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "check the location") {
-			f.t.Errorf("%s: %v\nwant %s", f.Store, err, want)
+			f.t.Errorf("location %s: error = %v, want a specific hint that contains %q", f.Store, err, want)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 
 	f.Store = markerStore{Store: empty, err: syscall.ECONNRESET}
 	if _, err := f.CheckEmpty(t.Context()); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("a failed search gives %v", err)
+		t.Errorf("CheckEmpty after a failed search: error = %v, want ErrUnreachable", err)
 	}
 }
 
@@ -178,8 +178,12 @@ func TestUnusedDataOfEarlierClusters(t *testing.T) {
 		last.inherited = 100
 		last.add("c", "", 200, day)
 
-		if got := last.unused(Point{}); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("from revision %d: %q, want %q", inherited, got, want)
+		got := last.unused(Point{})
+		if want == "" && got != "" {
+			t.Errorf("started from revision %d: warnings = %q, want none", inherited, got)
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("started from revision %d: warnings = %q, want %q", inherited, got, want)
 		}
 	}
 

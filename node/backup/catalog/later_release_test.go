@@ -43,7 +43,7 @@ func TestDeltasOfALaterRelease(t *testing.T) {
 	findings, _ := f.check(0)
 	wantText(t, findings.Warnings, runLater)
 	if len(findings.Problems) > 0 {
-		t.Errorf("reported as damage: %v", findings.Problems)
+		t.Errorf("Problems = %q, want only a warning", findings.Problems)
 	}
 }
 

@@ -30,7 +30,7 @@ func (f fixture) wantRoutes(want map[Point]string) {
 				strings.TrimLeft(way.Branch.ID, "0"), base.Name, len(deltas), way.Revision)
 		}
 		if !strings.Contains(got, text) {
-			f.t.Errorf("%+v: %s\nwant %s", p, got, text)
+			f.t.Errorf("FindRoute(%+v) = %q, want it to contain %q", p, got, text)
 		}
 	}
 }
@@ -45,9 +45,8 @@ func TestRoute(t *testing.T) {
 	f.delta(41, 60, at(110, 45), at(111, 55))
 
 	summary := f.catalog().Branches[0].String()
-	if !strings.Contains(summary, "revisions 10 to 30 (") || !strings.Contains(summary, "revisions 50 to 60 (") {
-		t.Errorf("the summary hides the gap: %s", summary)
-	}
+	wantText(t, summary, "revisions 10 to 30 (")
+	wantText(t, summary, "revisions 50 to 60 (")
 
 	f.wantRoutes(map[Point]string{
 		{}:                                       "new+1=60",
@@ -131,7 +130,7 @@ func TestRouteBetweenCopies(t *testing.T) {
 
 	branches := f.catalog().Branches
 	if len(branches) != 2 {
-		t.Fatalf("branches: %v", branches)
+		t.Fatalf("Branches = %v, want 2 branches", branches)
 	}
 	f.wantRoutes(map[Point]string{
 		{}:                       "set the branch",
@@ -173,8 +172,12 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 		{Cluster: testCluster}: "has a newer archive",
 	})
 	way, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})
-	if err != nil || way.Revision != 10 || way.KnownRevision() != 1005 {
-		t.Errorf("revision %d, known %d: %v", way.Revision, way.KnownRevision(), err)
+	must(t, err)
+	if way.Revision != 10 {
+		t.Errorf("Revision = %d, want 10", way.Revision)
+	}
+	if got := way.KnownRevision(); got != 1005 {
+		t.Errorf("KnownRevision() = %d, want 1005", got)
 	}
 }
 
@@ -202,9 +205,8 @@ func TestRouteFollowsTheLineage(t *testing.T) {
 	way, err := first.FindRoute(t.Context(), Point{Revision: 11})
 	must(t, err)
 	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
-	if !strings.Contains(unused, "c1-1 continues up to revision 12") || !strings.Contains(unused, "c3-1 has another") {
-		t.Errorf("not used: %s", unused)
-	}
+	wantText(t, unused, "c1-1 continues up to revision 12")
+	wantText(t, unused, "c3-1 has another")
 }
 
 // A restored copy does not replace an original cluster that keeps running, even if the original is idle.
@@ -296,9 +298,8 @@ func TestUnusedData(t *testing.T) {
 	way, err := f.FindRoute(t.Context(), Point{Cluster: testCluster})
 	must(t, err)
 	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
-	if !strings.Contains(unused, "newer users and roles") || !strings.Contains(unused, otherCluster+" began") {
-		t.Errorf("not used: %s", unused)
-	}
+	wantText(t, unused, "newer users and roles")
+	wantText(t, unused, otherCluster+" began")
 }
 
 // A member whose clock was set back has marked second 140 twice, with different revisions. That second cannot be

@@ -39,7 +39,7 @@ func TestPruneArchive(t *testing.T) {
 	for name, test := range map[string]struct {
 		period time.Duration
 		change func(*fixture)
-		want   string
+		want   string // the remaining backups
 		// from is the start revision of the first remaining delta.
 		from  int64
 		fails bool
@@ -104,7 +104,7 @@ func TestPruneArchive(t *testing.T) {
 			}
 
 			if _, err := f.PruneArchive(t.Context(), testCluster, test.period); (err != nil) != test.fails {
-				t.Errorf("the error is %v", err)
+				t.Errorf("PruneArchive: error = %v, want an error: %t", err, test.fails)
 			}
 			f.wantBackups(test.want)
 			if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
@@ -122,7 +122,8 @@ func TestPruneArchiveOrphans(t *testing.T) {
 	}
 
 	_, err := f.PruneArchive(t.Context(), testCluster, time.Second)
-	if got := f.names(format.DataDir); err != nil || got != "b d e manual" {
-		t.Errorf("data %q: %v", got, err)
+	must(t, err)
+	if got, want := f.names(format.DataDir), "b d e manual"; got != want {
+		t.Errorf("remaining snapshots = %q, want %q", got, want)
 	}
 }

@@ -32,7 +32,7 @@ func TestPrune(t *testing.T) {
 		ages      [4]time.Duration
 		keep      Keep
 		locked    bool
-		want      string
+		want      string // the remaining backups
 	}{
 		"no limit": {ages: daily, want: "a b c d"},
 		"count":    {ages: daily, keep: Keep{Count: 2}, want: "c d"},
@@ -82,7 +82,12 @@ func TestPrune(t *testing.T) {
 		f := newFixture(t)
 		var newest format.Manifest
 		for i, schedule := range test.schedules {
-			schedule = map[string]string{"": "own", "other": "other", format.AnySchedule: format.AnySchedule}[schedule]
+			switch schedule {
+			case "":
+				schedule = "own"
+			case "manual":
+				schedule = ""
+			}
 			newest = f.add(string(rune('a'+i)), schedule, int64(10+i), test.ages[i])
 		}
 
@@ -90,11 +95,20 @@ func TestPrune(t *testing.T) {
 			f.Store = lockedStore{f.Store}
 		}
 
-		p, err := f.Prune(t.Context(), newest, test.keep)
-		if err != nil || f.names(format.ManifestDir) != test.want || f.names(format.DataDir) != test.want ||
-			len(p.Backups)+len(strings.Fields(test.want)) != 4 || p.Locked > 0 != test.locked {
-			t.Errorf("%s: manifests %q, data %q, want %q: %+v, %v",
-				name, f.names(format.ManifestDir), f.names(format.DataDir), test.want, p, err)
+		pruned, err := f.Prune(t.Context(), newest, test.keep)
+		if err != nil {
+			t.Errorf("%s: Prune: %v", name, err)
+		}
+		for _, dir := range []string{format.ManifestDir, format.DataDir} {
+			if got := f.names(dir); got != test.want {
+				t.Errorf("%s: directory %s contains %q, want %q", name, dir, got, test.want)
+			}
+		}
+		if want := 4 - len(strings.Fields(test.want)); len(pruned.Backups) != want {
+			t.Errorf("%s: Pruned.Backups = %q, want %d names", name, pruned.Backups, want)
+		}
+		if (pruned.Locked > 0) != test.locked {
+			t.Errorf("%s: Pruned.Locked = %d, want locked backups: %t", name, pruned.Locked, test.locked)
 		}
 	}
 }
@@ -125,8 +139,8 @@ func TestPruneOrphansAndDeltas(t *testing.T) {
 
 	f.prune(f.add("own", "own", 50, 0), 1)
 	f.wantDeltas(31, 41)
-	if got := f.names(format.DataDir); got != "damaged other own running" {
-		t.Errorf("data %q", got)
+	if got, want := f.names(format.DataDir), "damaged other own running"; got != want {
+		t.Errorf("remaining snapshots = %q, want %q", got, want)
 	}
 
 	f.prune(f.add("other2", "other", 60, 0), 1)
@@ -142,9 +156,14 @@ func (f fixture) prune(newest format.Manifest, count int) {
 func (f fixture) wantDeltas(want ...int64) {
 	f.t.Helper()
 	deltas, err := f.listDeltas(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
-	endsAt := func(s format.Delta, last int64) bool { return s.End.Revision == last }
-	if err != nil || !slices.EqualFunc(deltas, want, endsAt) {
-		f.t.Errorf("deltas %q, want those that end at %v: %v", f.names(format.ArchiveDir), want, err)
+	must(f.t, err)
+
+	var got []int64
+	for _, s := range deltas {
+		got = append(got, s.End.Revision)
+	}
+	if !slices.Equal(got, want) {
+		f.t.Errorf("the deltas end at the revisions %v, want %v", got, want)
 	}
 }
 
@@ -176,7 +195,7 @@ func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 
 	f.prune(f.add("a", "own", 20, 0), 1)
 	if lost, err := f.CheckDelta(t.Context(), last); lost != nil || err != nil {
-		t.Errorf("the last delta is gone: %v, %v", lost, err)
+		t.Errorf("CheckDelta of the last delta = %v, %v, want no errors", lost, err)
 	}
 }
 

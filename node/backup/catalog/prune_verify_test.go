@@ -40,8 +40,8 @@ func TestPruneBesideDamagedSnapshots(t *testing.T) {
 	for _, test := range []struct {
 		scheduleOfA string
 		keep        Keep
-		damaged     string
-		want        string
+		damaged     string // one letter for each damaged backup
+		want        string // the remaining backups
 		// from is the start revision of the first remaining delta.
 		from int64
 	}{
@@ -61,7 +61,7 @@ func TestPruneBesideDamagedSnapshots(t *testing.T) {
 		wantText(t, pruned.Describe(f.Repository, err), "damaged")
 		f.wantBackups(test.want)
 		if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
-			t.Errorf("%+v: the archive begins after revision %d", test, from)
+			t.Errorf("%+v: the archive starts after revision %d, want %d", test, from, test.from)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func TestPruneDownloads(t *testing.T) {
 		store := &watchedStore{Store: f.Store, end: syscall.ECONNRESET}
 		f.Store = store
 		if _, err := prune(); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("after a broken download: %v", err)
+			t.Errorf("pruning with a failing download: error = %v, want ECONNRESET", err)
 		}
 		f.wantBackups("a b c d e")
 
@@ -119,8 +119,8 @@ func TestPruneDownloads(t *testing.T) {
 			_, err := prune()
 			must(t, err)
 		}
-		if !slices.Equal(store.read, []string{"c"}) {
-			t.Errorf("pruning has downloaded %q", store.read)
+		if want := []string{"c"}; !slices.Equal(store.read, want) {
+			t.Errorf("pruning downloaded %q, want %q", store.read, want)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func (f fixture) unused(p Point) string {
 func wantText(t *testing.T, got any, want string) {
 	t.Helper()
 	if !strings.Contains(fmt.Sprint(got), want) {
-		t.Errorf("got %v\nwant %q", got, want)
+		t.Errorf("got %q, want it to contain %q", fmt.Sprint(got), want)
 	}
 }
 
@@ -128,14 +128,14 @@ func TestFailingStore(t *testing.T) {
 		failing := f
 		failing.Store = refusingStore{Store: f.Store, prefix: object, getErr: syscall.ECONNRESET}
 		if _, err := failing.Prune(t.Context(), newest, Keep{Count: 1}); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("pruning without %s: %v", object, err)
+			t.Errorf("Prune while %s fails: error = %v, want ECONNRESET", object, err)
 		}
 		f.wantBackups("a b c")
 	}
 
 	f.Store = refusingStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "c"), getErr: syscall.ECONNRESET}
 	if _, err := f.FindRoute(t.Context(), Point{}); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("the restore is not tried again after %v", err)
+		t.Errorf("FindRoute: error = %v, want ErrUnreachable, so that the restore is retried", err)
 	}
 }
 
@@ -162,7 +162,7 @@ func TestNewerDataOfAnUnknownKind(t *testing.T) {
 	f.add("a", "", 30, day)
 	f.put(path.Join(testCluster, format.ArchiveDir, "upload.delta.tmp1"), nil, 0)
 	if unused := f.unused(Point{}); unused != "" {
-		t.Errorf("a temporary file is reported: %s", unused)
+		t.Errorf("warnings with a temporary file = %q, want none", unused)
 	}
 
 	f.put(path.Join(testCluster, format.ArchiveDir, "version4.delta"), nil, 0)
@@ -187,7 +187,7 @@ func TestUnreadableSnapshot(t *testing.T) {
 	findings, branch := f.check(0)
 	wantText(t, findings.Problems, "in cold storage")
 	if ranges := branch.Ranges(); len(ranges) != 1 || ranges[0].Last != 10 {
-		t.Errorf("restorable: %v", ranges)
+		t.Errorf("Ranges = %v, want one range up to revision 10", ranges)
 	}
 
 	_, err := f.Delete(t.Context(), "", "a")
@@ -219,7 +219,7 @@ func TestPruneBesideUnreadableSnapshots(t *testing.T) {
 		}
 
 		if _, err := f.Prune(t.Context(), newest, Keep{Count: 3}); (err != nil) != (cold == "e") {
-			t.Errorf("with %q in cold storage: %v", cold, err)
+			t.Errorf("Prune with %q in cold storage: error = %v, want an error only for the newest backup", cold, err)
 		}
 		f.wantBackups(want)
 	}
@@ -304,7 +304,7 @@ func TestBackupWithALowerRevision(t *testing.T) {
 		f.add("second", "", 15, test.age)
 
 		if notes := f.unused(Point{}); strings.Contains(notes, "for example after a rollback") != test.rollback {
-			t.Errorf("%s: the notes are %q", test.name, notes)
+			t.Errorf("%s: warnings = %q, want a rollback warning: %t", test.name, notes, test.rollback)
 		}
 	}
 }
