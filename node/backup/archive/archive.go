@@ -1,22 +1,25 @@
-// Package archive copies the changes of a cluster to a backup repository every few seconds, so that it can be restored
-// to any second or revision. Package backup defines the format.
+// Package archive uploads a cluster's changes to a backup location every few seconds, which enables point-in-time
+// recovery to any second or revision. Each upload is a delta, which holds the changes in a range of revisions. A
+// restore loads a backup, called the base, and replays the later deltas. Package format defines the stored objects.
 //
-// Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
-// uploads. It reads the events from the store's history, and holds one delta in memory. A leader that stops or steps
-// down uploads once more, because it may have no successor. So does any other member that stops (stop.go).
+// Every member records a mark at the start of each second. A mark is the current time together with the revision from a
+// linearizable read. Only the leader uploads. It reads the events from the store's history, and holds one delta in
+// memory at a time. A leader that stops or steps down uploads once more, because it may have no successor. Any other
+// member that stops does the same (stop.go).
 //
-// A new leader lists the repository, and continues after the last delta that is part of its own history. It begins a
-// new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
-// lost objects, and verifies each object that the newest state needs once. Whenever its deltas do not lead back to
-// an intact backup, it takes one.
+// A new leader lists the location, and continues after the last delta that is part of its own history. If the location
+// contains a different history of the cluster, for example after a rollback, the leader starts a new branch (see
+// package catalog). It repeats the listing periodically to detect lost objects, and verifies each object that the
+// newest state needs once.
 //
-// The leader also takes a backup when the archive has outgrown the newest backup, which bounds the time of a restore.
-// Unless the cluster has scheduled backups, it deletes the old part of the archive. Policy has the numbers.
+// The leader takes a backup whenever its deltas do not connect to an intact backup. It also takes a backup when the
+// deltas have outgrown the newest backup, which bounds the restore time. Unless the cluster has scheduled backups, the
+// leader deletes the old part of the archive. Policy defines the thresholds.
 //
-// Writes never wait for the archive. If the location fails, or is slower than the writes, the status and the log say
-// so. Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a
-// gap, and begins again from a new backup. So it does at a revision that is too large for a delta
-// (maxCompressedBytes).
+// Client writes never wait for the archive. If the location fails or cannot keep up, the status and the log report the
+// problem. Every member retains compacted history until it is archived, up to a size limit. If that limit is exceeded,
+// or if a revision is too large for a delta (maxCompressedBytes), the archive gets a gap and continues from a new
+// backup.
 package archive
 
 import (
@@ -38,58 +41,59 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Config configures the archive of a member.
+// Config configures a member's Archiver.
 type Config struct {
-	// Location names the repository, see package objectstore; "" disables the archive.
+	// Location is the backup location (see package objectstore). "" disables the archive.
 	Location string
 	// Recipients are the public keys to which deltas and backups are encrypted.
 	Recipients []string
-	// SigningKeyFile has the private key with which they are signed; "" signs nothing.
+	// SigningKeyFile is the path of the private key that signs deltas and backups. "" disables signing.
 	SigningKeyFile string
-	// Interval is the time between two uploads, unless the history is compacted meanwhile.
+	// Interval is the time between uploads. A compaction triggers an earlier upload.
 	Interval time.Duration
-	// Policy is DefaultPolicy if it is zero.
+	// Policy defaults to DefaultPolicy if it is zero.
 	Policy Policy
 }
 
-// Member is what the archiver needs of its member.
+// Member provides the Archiver's access to the member that it runs in.
 type Member struct {
 	// Name and Program are recorded in backups.
 	Name, Program string
-	// Store must have been opened with kv.Options.RetainHistory. Purge makes it purge what it no longer retains.
+	// Store must have been opened with kv.Options.RetainHistory. Purge asks the store to purge the compacted history
+	// that is no longer retained.
 	Store *kv.Store
 	Purge func()
-	// RetainBytes returns how much compacted history the disk can keep now.
+	// RetainBytes returns how much compacted history the disk currently has room for.
 	RetainBytes func() int64
-	// Reserve reserves the memory for a backup. It returns how much of it may be used for sorting.
+	// Reserve reserves the memory for a backup, and returns how much of it may be used for sorting.
 	Reserve func(context.Context) (sortBytes int, release func(), err error)
 	// Scratch is the disk space for sorting. It may be nil.
 	Scratch *extsort.Scratch
 
-	// Barrier returns once the store has everything that was committed before the call.
+	// Barrier waits until the store has applied everything that was committed before the call.
 	Barrier func(context.Context) error
-	// LeaderTerm returns the term in which the member leads, or 0.
+	// LeaderTerm returns the current term if the member is the leader, and 0 otherwise.
 	LeaderTerm func() uint64
-	// HasLeader reports whether the member leads, or follows a leader.
+	// HasLeader reports whether the member is the leader or follows a leader.
 	HasLeader func() bool
-	// Failed reports whether the member stops because of an error. Its store may be damaged then.
+	// Failed reports whether the member is stopping because of an error, in which case its store may be damaged.
 	Failed func() bool
 	// Cluster returns the cluster ID.
 	Cluster func() string
-	// Abandoned becomes format.Manifest.Abandoned.
+	// Abandoned is copied to format.Manifest.Abandoned.
 	Abandoned []string
 
-	// Clock returns the time of day, which may jump. Intervals do not depend on it.
+	// Clock returns the wall-clock time, which may jump. It is not used to measure intervals.
 	Clock func() time.Time
-	// OpenLocation is objectstore.Open.
+	// OpenLocation is objectstore.Open, except in tests.
 	OpenLocation func(location string) (objectstore.Store, error)
 	Log          logr.Logger
 }
 
-// leadershipInterval is the time between two checks whether the member has become the leader.
+// leadershipInterval is how often Run checks whether the member has become the leader.
 const leadershipInterval = 200 * time.Millisecond
 
-// Archiver is the archive of one member.
+// Archiver runs the archive on one member.
 type Archiver struct {
 	cfg       Config
 	member    Member
@@ -97,26 +101,26 @@ type Archiver struct {
 	retention retention
 	boundary  boundary
 	verdicts  catalog.Verdicts
-	// end is the last result of readEnd since the member has lost its leader.
+	// end is the latest result of readEnd since the member lost its leader.
 	end atomic.Pointer[admin.ArchiveEnd]
 
 	mu struct {
 		sync.Mutex
-		term   uint64 // in which the report was made
+		term   uint64 // the term in which report was published
 		report archiveState
-		// pruneProblem is the error of the last pruning.
+		// pruneProblem is the error message from the last pruning attempt, or "".
 		pruneProblem string
 	}
 }
 
-// archiveState is the state of the archive.
+// archiveState is the archive status that the leader reports.
 type archiveState struct {
 	admin.Archive
-	// untilRecorded is Until with a reading of the monotonic clock, if this process has recorded it.
+	// untilRecorded is the moment of Until on the monotonic clock. It is zero unless this process recorded that mark.
 	untilRecorded time.Time
 }
 
-// New returns the archiver of a member; nil if the archive is disabled.
+// New returns an Archiver for the member, or nil if the archive is disabled.
 func New(cfg Config, m Member) *Archiver {
 	if cfg.Location == "" {
 		return nil
@@ -131,7 +135,8 @@ func New(cfg Config, m Member) *Archiver {
 	}
 }
 
-// Run records marks, and uploads while the member leads. It returns when ctx ends. It does nothing on a nil Archiver.
+// Run records marks, and uploads deltas while the member is the leader. It returns after ctx is done and the last
+// changes have been uploaded. It does nothing if a is nil.
 func (a *Archiver) Run(ctx context.Context) {
 	if a == nil {
 		return
@@ -160,10 +165,11 @@ func (a *Archiver) Run(ctx context.Context) {
 		a.member.Log.Error(err, "cannot confirm that the last changes are archived; "+
 			"the next leader will archive any that are missing")
 	}
-	background.Wait() // not deferred: a panic would wait here until ctx ends
+	background.Wait() // not deferred, because a panic would then block here until ctx is done
 }
 
-// lead uploads until the member's leadership in a term or ctx has ended, and then once more.
+// lead uploads deltas until the member's leadership in term ends or ctx is done, and then uploads once more. It returns
+// the uploader, so that uploadAtStop can continue from its position.
 func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
 	u := &uploader{Archiver: a, term: term}
 	for ctx.Err() == nil && u.leads() {
@@ -188,7 +194,8 @@ func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
 	return u
 }
 
-// openRepository opens the repository. It reads the CA and the signing key again, so that new ones take effect.
+// openRepository opens the backup location. It reloads the CA and the signing key each time, so that rotated files take
+// effect.
 func (a *Archiver) openRepository() (catalog.Repository, error) {
 	store, err := a.member.OpenLocation(a.cfg.Location)
 	if err != nil {
@@ -200,7 +207,7 @@ func (a *Archiver) openRepository() (catalog.Repository, error) {
 	return r, err
 }
 
-// publish makes a report the result of Status, and logs the beginning and the end of a problem.
+// publish stores the state that Status returns, and logs when a problem starts or ends.
 func (a *Archiver) publish(term uint64, r archiveState) {
 	a.mu.Lock()
 	before := a.mu.report
@@ -216,7 +223,7 @@ func (a *Archiver) publish(term uint64, r archiveState) {
 	}
 }
 
-// Status returns the state of the archive. It is nil unless the member leads and has tried to upload.
+// Status returns the archive status. It returns nil unless the member is the leader and has attempted an upload.
 func (a *Archiver) Status() *admin.Archive {
 	if a == nil {
 		return nil

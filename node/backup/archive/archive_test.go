@@ -36,40 +36,42 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The tests in this file run an Archiver on a store without Raft, and on the simulated clock of package synctest. That
-// clock starts at a whole second.
+// These tests run an Archiver on a store without Raft, using the simulated clock of package synctest, which starts at a
+// whole second. The archiver uploads deltas, which contain the events of a range of revisions, and marks, which record
+// the revision at each second.
 
 const (
 	clusterID      = "00000000000000c1"
 	uploadInterval = 2 * time.Second
 )
 
-// soloMember is what an Archiver needs of a member. The test decides when it leads, and what its barrier does.
+// soloMember is a fake member with a real store and a real Archiver. The test controls when the member is the leader,
+// and injects faults into its read barrier, clock and backup location.
 type soloMember struct {
 	t          *testing.T
 	store      *kv.Store
 	repository nodetest.Repository
 	archiver   *archive.Archiver
 
-	// applying makes the test and the archiver take turns as the store's applier.
+	// applying serializes writes to the store by the test and by the archiver.
 	applying sync.Mutex
 
-	term        atomic.Uint64 // 0 while it follows
+	term        atomic.Uint64 // 0 while the member is a follower
 	retainBytes atomic.Int64
 	clockOffset atomic.Int64 // a time.Duration
-	// unreachable makes requests to the location fail, and noMemory backups.
+	// unreachable makes requests to the location fail, and noMemory makes backups fail.
 	unreachable, noMemory atomic.Bool
-	// hangs makes uploads wait until their context ends.
+	// hangs makes uploads block until their context is done.
 	hangs atomic.Bool
 	// uploadTime is how long an upload takes, as a time.Duration.
 	uploadTime atomic.Int64
-	// logged has all lines of the log as its keys.
+	// logged contains each log line as a key.
 	logged sync.Map
-	// onBarrier replaces the barrier, which otherwise succeeds at once.
+	// onBarrier replaces the read barrier, which otherwise succeeds immediately.
 	onBarrier atomic.Pointer[func() error]
 }
 
-// startSolo starts the archiver of a follower with an empty store.
+// startSolo starts a follower with an empty store.
 func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
 	return startSoloWithInterval(t, repository, uploadInterval)
 }
@@ -152,7 +154,7 @@ func (m *soloMember) openLocation(string) (objectstore.Store, error) {
 	}, nil
 }
 
-// failingStore can neither be listed nor written while failing is set.
+// failingStore wraps an object store with switches that make requests fail, hang or take longer.
 type failingStore struct {
 	objectstore.Store
 	failing, hanging *atomic.Bool
@@ -190,7 +192,7 @@ func (m *soloMember) purge() {
 	}
 }
 
-// compact compacts at the current revision.
+// compact compacts the store at its current revision, and purges the history that the archiver has released.
 func (m *soloMember) compact() {
 	m.apply(command.Command{Compact: &command.Compaction{Revision: m.store.Revision()}})
 	m.purge()
@@ -219,7 +221,7 @@ func (m *soloMember) apply(c command.Command) {
 	}
 }
 
-// put writes the keys in one transaction, which takes one revision.
+// put writes the keys in one transaction, which creates one revision.
 func (m *soloMember) put(value string, keys ...string) {
 	var txn command.Txn
 	for _, key := range keys {
@@ -228,21 +230,21 @@ func (m *soloMember) put(value string, keys ...string) {
 	m.apply(command.Command{Txn: txn})
 }
 
-// advance moves the simulated clock, and waits until the archiver has done all that was due.
+// advance moves the simulated clock forward by d, and waits until the archiver is idle.
 func advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// storedDelta is the content of a delta.
+// storedDelta is a decoded delta.
 type storedDelta struct {
 	format.Delta
 	marks []format.Mark
-	// revisions has the revision of each event.
+	// revisions holds the revision of each event.
 	revisions []int64
 }
 
-// deltas reads the archive by the format in the documentation of package format.
+// deltas decodes all archived deltas. It follows the documentation of package format instead of using its decoder.
 func (m *soloMember) deltas() []storedDelta {
 	m.t.Helper()
 	c, err := m.repository.Catalog(m.t.Context(), clusterID)
@@ -285,7 +287,7 @@ func readDelta(t *testing.T, s format.Delta, path string) storedDelta {
 	return stored
 }
 
-// wantEvents checks the revisions of all archived events, in their order.
+// wantEvents checks the revisions of all archived events, in order.
 func (m *soloMember) wantEvents(want ...int64) {
 	m.t.Helper()
 	var got []int64
@@ -297,7 +299,7 @@ func (m *soloMember) wantEvents(want ...int64) {
 	}
 }
 
-// marks returns the archived revisions by the number of seconds after start.
+// marks returns the archived marks, as a map from the number of seconds after start to the revision.
 func (m *soloMember) marks(start time.Time) map[int64]int64 {
 	m.t.Helper()
 	revisions := map[int64]int64{}
@@ -309,8 +311,7 @@ func (m *soloMember) marks(start time.Time) map[int64]int64 {
 	return revisions
 }
 
-// TestDeltasEndBetweenTransactions: a backlog is split into deltas. None ends within a transaction, and none has a
-// mark of a later revision.
+// A large backlog is split into several deltas. No delta ends within a transaction, or has a mark for a later revision.
 func TestDeltasEndBetweenTransactions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -345,8 +346,8 @@ func TestDeltasEndBetweenTransactions(t *testing.T) {
 	})
 }
 
-// TestMarksFollowABarrier: a mark has the writes that the member applies only during the barrier. A second gets no mark
-// if the barrier fails, or takes so long that later writes could be included.
+// A mark includes the writes that the member applies during the read barrier. A second gets no mark if the barrier
+// fails, or if it takes so long that later writes could be included.
 func TestMarksFollowABarrier(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -355,6 +356,7 @@ func TestMarksFollowABarrier(t *testing.T) {
 		m.term.Store(1)
 		advance(time.Second / 2)
 
+		// These are the barriers for the seconds 1 to 5.
 		barriers := []func() error{
 			func() error { return nil },
 			func() error {
@@ -382,8 +384,8 @@ func TestMarksFollowABarrier(t *testing.T) {
 	})
 }
 
-// TestChangeOfLeader: a follower uploads nothing. A leader that steps down uploads its last changes. The next leader
-// continues after them, and adds the marks that it has recorded as a follower.
+// Followers upload nothing. A leader that steps down uploads its last changes. The next leader continues from there,
+// and also uploads the marks that it recorded as a follower.
 func TestChangeOfLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -401,6 +403,7 @@ func TestChangeOfLeader(t *testing.T) {
 			t.Fatalf("followers have uploaded %v", files)
 		}
 
+		// The first member becomes the leader, and steps down right after a write.
 		first.term.Store(1)
 		advance(time.Second)
 		put()
@@ -411,6 +414,7 @@ func TestChangeOfLeader(t *testing.T) {
 		advance(2 * uploadInterval)
 		first.wantEvents(2)
 
+		// Without a leader, revision 3 is not uploaded until the second member is elected.
 		put()
 		advance(2 * uploadInterval)
 		first.wantEvents(2)
@@ -429,7 +433,7 @@ func TestChangeOfLeader(t *testing.T) {
 	})
 }
 
-// TestIdleCluster: without writes the leader uploads one delta a minute. It has the marks of all those seconds.
+// Without writes, the leader uploads one delta per minute, which contains the marks for that minute.
 func TestIdleCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -450,8 +454,9 @@ func TestIdleCluster(t *testing.T) {
 	})
 }
 
-// writeEachSecond writes for some seconds, with a clock that is wrong between two of them. It begins in the middle of a
-// second, so the true state of second n has revision n+1.
+// writeEachSecond writes once per second for the given number of seconds. From second wrongFrom until wrongUntil, the
+// member's clock is off by step. It must be called in the middle of a second, so that the correct revision for second n
+// is n+1.
 func (m *soloMember) writeEachSecond(seconds, wrongFrom, wrongUntil int, step time.Duration) {
 	for second := range seconds {
 		m.clockOffset.Store(0)
@@ -463,7 +468,8 @@ func (m *soloMember) writeEachSecond(seconds, wrongFrom, wrongUntil int, step ti
 	}
 }
 
-// TestWrongClock: a restore to a time is exact or refused. After a moment ahead, only that moment is refused.
+// Even with a wrong clock, a point-in-time restore either returns the exact state or fails. From second exactFrom on,
+// it must succeed.
 func TestWrongClock(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -495,7 +501,7 @@ func TestWrongClock(t *testing.T) {
 	}
 }
 
-// restoredRevision restores a time into a store in memory.
+// restoredRevision restores the state at the given time into an in-memory store, and returns its revision.
 func (m *soloMember) restoredRevision(at time.Time) (int64, error) {
 	into := nodetest.NewMemoryLoader(m.t)
 	done, err := restore.Into(m.t.Context(), m.repository.Repository, into,
@@ -503,7 +509,7 @@ func (m *soloMember) restoredRevision(at time.Time) (int64, error) {
 	return done.Revision, err
 }
 
-// TestClockIsCorrected: a step that stays is believed after a minute at the latest.
+// A permanent jump of the clock is accepted after at most a minute.
 func TestClockIsCorrected(t *testing.T) {
 	t.Parallel()
 	for _, step := range []time.Duration{time.Hour, -time.Hour} {
@@ -522,7 +528,7 @@ func TestClockIsCorrected(t *testing.T) {
 	}
 }
 
-// TestLocationHangs: the status shows a request that neither ends nor fails.
+// The status reports a request that neither completes nor fails.
 func TestLocationHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -539,7 +545,7 @@ func TestLocationHangs(t *testing.T) {
 	})
 }
 
-// TestCompactionKeepsTheArchiveWhole: leader and follower keep compacted history until it is archived, and no longer.
+// The leader and the followers retain compacted history until it is archived, and then purge it.
 func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -562,6 +568,7 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 			t.Errorf("the leader has purged up to revision %d, the follower up to %d", leader, follower)
 		}
 
+		// The leader cannot upload the next writes, so the follower must retain them until it takes over.
 		first.unreachable.Store(true)
 		writeAndCompact()
 		advance(time.Minute)
@@ -576,8 +583,8 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 	})
 }
 
-// TestGap: beyond its bound the history is purged. The status shows what can really be restored, until the leader has
-// taken a new backup.
+// If the retained history exceeds its limit, it is purged and the archive has a gap. The status then shows what can
+// actually be restored, until the leader has taken a new backup.
 func TestGap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -585,6 +592,7 @@ func TestGap(t *testing.T) {
 		m.term.Store(1)
 		advance(3 * uploadInterval)
 
+		// Exceed the limit of 1 MiB while the location is unreachable.
 		m.unreachable.Store(true)
 		for range 5 {
 			m.put(strings.Repeat("v", 300<<10), "k")
@@ -595,6 +603,7 @@ func TestGap(t *testing.T) {
 			t.Errorf("purged up to revision %d, with the status %+v", m.retainedAfter(), status)
 		}
 
+		// The location returns, but backups fail.
 		m.unreachable.Store(false)
 		m.noMemory.Store(true)
 		advance(3 * uploadInterval)
@@ -604,6 +613,7 @@ func TestGap(t *testing.T) {
 			t.Errorf("without a new backup the status is %+v", status)
 		}
 
+		// A new backup makes the archive healthy again.
 		m.noMemory.Store(false)
 		advance(time.Minute)
 		if status := m.archiver.Status(); status.NeedsBackup || status.Problem != "" || status.RPOSeconds > 4 {
@@ -612,8 +622,8 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// putAndDelete puts keys of 1 KiB with the given number of random bytes, and a few seconds later deletes them at once.
-// It returns the revision before the deletion.
+// putAndDelete writes the given number of 1 KiB keys, each with randomBytes incompressible bytes. A few seconds later,
+// it deletes all of them in one request. It returns the revision before the deletion.
 func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 	random := rand.NewChaCha8([32]byte{})
 	for i := 0; i < keys; {
@@ -636,7 +646,7 @@ func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 	return int64(before)
 }
 
-// TestLostObjects: the leader notices the loss of its backup or of an earlier delta, and takes a new backup.
+// If the manifest, the snapshot or an earlier delta disappears, the leader notices and takes a new backup.
 func TestLostObjects(t *testing.T) {
 	t.Parallel()
 	for dir, index := range map[string]int{"backups": 0, "data": 0, "archive": 2} {
@@ -660,7 +670,7 @@ func TestLostObjects(t *testing.T) {
 	}
 }
 
-// TestLastUploadAfterALoss: a leader that steps down uploads its last changes even if the delta before them is gone.
+// A leader that steps down uploads its last changes even if the preceding delta has disappeared.
 func TestLastUploadAfterALoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -676,7 +686,7 @@ func TestLastUploadAfterALoss(t *testing.T) {
 	})
 }
 
-// TestRollbackOfUsers: a rollback that loses only a change of users or roles begins a new branch too.
+// A rollback starts a new branch even if it loses only a change to the users or roles.
 func TestRollbackOfUsers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -700,8 +710,8 @@ func TestRollbackOfUsers(t *testing.T) {
 	})
 }
 
-// TestRunningCopy: two clusters with one ID do not replace each other's branches forever. The one that remains becomes
-// the newest.
+// Two running clusters with the same ID do not keep starting new branches. After the copy stops, the original starts
+// one more branch, which becomes the newest.
 func TestRunningCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -728,7 +738,8 @@ func TestRunningCopy(t *testing.T) {
 	})
 }
 
-// TestPanicLeavesRun: a panic does not wait for the archiver's other goroutines, which run until the member stops.
+// A panic in Run propagates immediately. It does not wait for the archiver's other goroutines, which run until the
+// member stops.
 func TestPanicLeavesRun(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -752,7 +763,7 @@ func TestPanicLeavesRun(t *testing.T) {
 	})
 }
 
-// TestDisabledArchive: a member calls the methods of its Archiver whether or not it has a location.
+// The methods of a nil Archiver are safe to call, because a member calls them even if it has no backup location.
 func TestDisabledArchive(t *testing.T) {
 	t.Parallel()
 	archiver := archive.New(archive.Config{}, archive.Member{})

@@ -9,13 +9,17 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// The writer of these tests puts 1 MiB in a second, and compacts after every write. The member retains 24 MiB.
+// These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
+// term makes the member the leader, and advance moves the clock forward.
+
+// The load in these tests writes 1 MiB per second, and compacts after every write. The member retains up to 24 MiB of
+// compacted history that has not been archived.
 const (
 	loadValueBytes  = 1 << 20
 	loadRetainBytes = 24 << 20
 )
 
-// startLoaded starts a leader whose uploads take some time, and whose archive has its first backup.
+// startLoaded starts a leader, waits for its first backup, and then makes each upload take uploadTime.
 func startLoaded(t *testing.T, interval, uploadTime time.Duration) *soloMember {
 	m := startSoloWithInterval(t, nodetest.NewRepository(t), interval)
 	m.retainBytes.Store(loadRetainBytes)
@@ -25,7 +29,8 @@ func startLoaded(t *testing.T, interval, uploadTime time.Duration) *soloMember {
 	return m
 }
 
-// writeFor runs the writer. It checks that the history exceeds its bound only by the writes between two checks.
+// writeFor runs the load for the duration d. It checks that the retained history exceeds its limit by no more than the
+// writes that arrive before the archiver measures it.
 func (m *soloMember) writeFor(d time.Duration) {
 	const uncheckedWrites = 11
 
@@ -41,8 +46,8 @@ func (m *soloMember) writeFor(d time.Duration) {
 	}
 }
 
-// TestArchiveFallsBehind: the location takes half of the writes. The archive says so before it has a gap, and then
-// begins again from a new backup, while the writes continue.
+// The location can only absorb half of the write rate. The archive reports that before it gets a gap, and then restarts
+// from a new backup while the writes continue.
 func TestArchiveFallsBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -53,6 +58,7 @@ func TestArchiveFallsBehind(t *testing.T) {
 			t.Errorf("with a backlog the status is %+v", status)
 		}
 
+		// The backlog exceeds the retention limit.
 		m.writeFor(45 * time.Second)
 		status = m.archiver.Status()
 		if !strings.Contains(status.Notice, "gap") || !m.hasLogged("has a gap") {
@@ -62,6 +68,7 @@ func TestArchiveFallsBehind(t *testing.T) {
 			t.Errorf("the backups are %v", backups)
 		}
 
+		// After the writes stop, the archive catches up.
 		advance(3 * time.Minute)
 		status = m.archiver.Status()
 		restored, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
@@ -71,7 +78,7 @@ func TestArchiveFallsBehind(t *testing.T) {
 	})
 }
 
-// TestHarmlessBacklog: an archive that catches up reports no problem, and gets no gap.
+// A temporary backlog causes neither a reported problem nor a gap.
 func TestHarmlessBacklog(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -12,41 +12,47 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// The pause after an attempt to take a backup doubles, within these bounds, until the archive has one.
+// Deltas can only be restored on top of a backup, which is called the base. This file takes base backups on the leader,
+// in the background. A backup is needed if the deltas do not connect to any backup, if replaying them would take too
+// long, or if pruning needs a newer starting point.
+
+// The pause between backup attempts doubles within these limits, until the archive has the backup that it needs.
 const (
 	minBackupPause = 5 * time.Second
 	maxBackupPause = 5 * time.Minute
 )
 
-// base is the state of the backup on which the archive is replayed.
+// baseState tracks the archive's base backup, and the attempts to take a new one.
 type base struct {
-	// missing says that the deltas which the uploader writes do not lead back to a backup.
+	// missing is set if the uploader's deltas do not connect to any backup.
 	missing bool
-	// replay leads from the newest backup to the cursor, unless that backup is missing. Each listing computes it
-	// again, so it includes the deltas of earlier leaders, and begins again at a scheduled or manual backup.
+	// replay measures the deltas between the newest backup and the upload position. It is only valid if missing is
+	// false. Each listing recomputes it, so it includes the deltas of earlier leaders, and restarts at a scheduled or
+	// manual backup.
 	replay catalog.Replay
 	// neededToPrune is the result of Policy.needsBackupToPrune.
 	neededToPrune bool
-	// problem is the error of the last attempt.
+	// problem is the error from the last backup attempt.
 	problem error
 
-	// result receives the outcome of the running attempt, and cancel ends it. Both are nil while none runs.
+	// result receives the outcome of the running attempt, and cancel aborts the attempt. Both are nil if no attempt is
+	// running.
 	result chan backupResult
 	cancel context.CancelFunc
-	// meanwhile are the deltas that were uploaded during the running attempt.
+	// meanwhile holds the deltas that were uploaded during the running attempt.
 	meanwhile []format.Delta
 
 	pause       time.Duration
 	nextAttempt time.Time
 }
 
-// backupResult is the outcome of an attempt.
+// backupResult is the outcome of a backup attempt.
 type backupResult struct {
 	manifest format.Manifest
 	err      error
 }
 
-// addDelta counts a delta that the uploader has stored.
+// addDelta accounts for a delta that the uploader has stored.
 func (b *base) addDelta(s format.Delta) {
 	b.replay.Add(s)
 	if b.result != nil {
@@ -64,7 +70,7 @@ func (u *uploader) wantsBackup() bool {
 	return u.base.missing || u.base.neededToPrune || u.cfg.Policy.isTooLong(u.base.replay)
 }
 
-// await waits for the running attempt. It cancels the attempt when ctx ends.
+// await waits for the running attempt, if any. It cancels the attempt when ctx is done.
 func (b *base) await(ctx context.Context) {
 	if b.result == nil {
 		return
@@ -74,24 +80,24 @@ func (b *base) await(ctx context.Context) {
 	<-b.result
 }
 
-// startBackupIfDue begins to take a backup beside the uploads, if the archive needs one. The branch must have a
-// delta, so that the backup is placed in it.
+// startBackupIfDue starts a backup in the background if the archive needs one. The uploader's branch must already have
+// a delta, so that the backup is assigned to that branch.
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
-	// With a rival the backup would begin a branch of its own.
+	// If a copy of this cluster is archiving to the same location, a backup would start a new branch.
 	if !u.wantsBackup() || b.result != nil || time.Now().Before(b.nextAttempt) || u.rivals.problem != nil {
 		return
 	}
 
 	u.member.Log.Info("taking a base backup for the archive", "branch", u.status.Branch)
-	ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx)) // finish decides when it ends
+	ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx)) // finish cancels it, after a grace period
 	result := make(chan backupResult, 1)
 	b.result = result
 	repository := u.repository
 	go func() { result <- u.takeBackup(ctx, repository) }()
 }
 
-// pollBackup handles the end of the running attempt, if it has ended.
+// pollBackup handles the result of the running attempt if it has finished. It does not block.
 func (u *uploader) pollBackup() {
 	select {
 	case result := <-u.base.result:
@@ -100,7 +106,7 @@ func (u *uploader) pollBackup() {
 	}
 }
 
-// backupEnded handles the result of an attempt.
+// backupEnded updates the state with the result of a backup attempt.
 func (u *uploader) backupEnded(result backupResult) {
 	b := &u.base
 	meanwhile := b.meanwhile
@@ -109,7 +115,8 @@ func (u *uploader) backupEnded(result backupResult) {
 	b.result = nil
 	b.meanwhile = nil
 
-	// Under heavy writes this happens every few minutes. A listing of such an archive would hold up the uploads.
+	// If the backup only shortens the replay, update the state without listing the location. Under heavy writes this
+	// happens every few minutes, and listing such a large archive would delay the uploads.
 	shortensReplay := result.err == nil && !b.missing && result.manifest.Branch == u.branch
 	if shortensReplay {
 		b.replay = catalog.Replay{Base: result.manifest}
@@ -126,7 +133,7 @@ func (u *uploader) backupEnded(result backupResult) {
 	if result.err != nil {
 		b.problem = fmt.Errorf("take a base backup for the archive: %w", result.err)
 	}
-	u.relist() // only a listing shows whether a backup closes a gap
+	u.relist() // only a listing shows whether the deltas now connect to a backup
 }
 
 // takeBackup backs up the member's own store.
@@ -138,7 +145,7 @@ func (a *Archiver) takeBackup(ctx context.Context, repository catalog.Repository
 	}
 	defer release()
 
-	// Two leaders may take one in the same second.
+	// Add a random suffix, because two leaders may start a backup in the same second.
 	random := strings.ToLower(rand.Text()[:4])
 	name := format.ArchiveBackupPrefix + m.Clock().UTC().Format("20060102150405") + "-" + random
 	created, err := backup.Create(ctx, repository, backup.Request{

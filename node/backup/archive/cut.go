@@ -10,31 +10,38 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// deltaBytes is the size of events after which a delta ends with the current revision.
+// This file builds ("cuts") the next delta, which is the archive object with the changes since the last upload. A delta
+// normally ends at the store's current revision. It ends earlier if it is full, at the revision of a backup, or before
+// a revision that is too large to archive.
+
+// deltaBytes is the target size of a delta's events. Once it is reached, the delta ends after the current revision.
 const deltaBytes = 4 << 20
 
-// maxCompressedBytes bounds the compressed events of a delta, which is in memory twice during its upload. Only the
-// deletion of about a million keys or more reaches it. The archive then has a gap at that revision, and continues from
-// a new backup.
+// maxCompressedBytes limits the compressed size of a delta, which is held in memory twice during the upload. Only a
+// request that deletes about a million keys or more reaches the limit. The archive then has a gap at that revision, and
+// continues from a new backup.
 const maxCompressedBytes = 16 << 20
 
 // errTooLarge means that a revision does not fit in a delta.
 var errTooLarge = errors.New("a revision deletes too many keys for the archive")
 
-// delta is the next delta.
+// pendingDelta is a delta that has not been uploaded yet.
 type delta struct {
 	*format.Draft
+	// marks are the (time, revision) pairs that were added to the draft.
 	marks []mark
-	// more says that the store has events after its end.
+	// more is set if the store has events after the end of the delta.
 	more bool
-	// beforeGap says that the next revision is too large.
+	// beforeGap is set if the next revision is too large to archive.
 	beforeGap bool
-	// backupUsers are the users and roles of the backup at which it ends early; nil if it does not.
+	// backupUsers is set if the delta ends early at the revision of a backup. It holds the users and roles in that
+	// backup.
 	backupUsers *auth.State
 }
 
-// boundary is the state of the member's last backup. A delta ends there, because a listing must download each delta
-// within which a backup lies. With a backup after every 256 MiB, a restore to a time would read 1/64 of the archive.
+// boundary records the revision of the member's last backup, so that a delta can end exactly there. This makes listings
+// cheaper, because a listing must download every delta that has a backup's revision in its middle. With a backup after
+// every 256 MiB, a point-in-time restore would otherwise download 1/64 of the archive.
 type boundary struct {
 	store *kv.Store
 
@@ -43,7 +50,8 @@ type boundary struct {
 	users    *auth.State
 }
 
-// View opens the view of a backup. It holds the lock, so that a cut with a later view finds the boundary.
+// View opens the store view for a backup, and records its revision. It holds the lock meanwhile, so that any cut that
+// uses a later view sees the new boundary.
 func (b *boundary) View() *kv.View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,7 +64,8 @@ func (b *boundary) View() *kv.View {
 	return view
 }
 
-// deltaEnd returns the last revision of a delta that follows a revision, and its backupUsers.
+// deltaEnd returns the revision at which the delta that follows the revision after must end. If that is the backup's
+// revision, it also returns the backup's users and roles.
 func (b *boundary) deltaEnd(after kv.Revision, view *kv.View) (kv.Revision, *auth.State) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -67,20 +76,21 @@ func (b *boundary) deltaEnd(after kv.Revision, view *kv.View) (kv.Revision, *aut
 	return view.Revision(), nil
 }
 
-// cut collects the next delta. The view is closed before the upload, which may take long. The error matches
-// kv.ErrCompacted if the store has purged the events that come next, and errTooLarge if they do not fit in a delta.
+// cut builds the next delta. It closes the store view before it returns, because the upload may take a long time. The
+// error wraps kv.ErrCompacted if the store has purged the next events, and errTooLarge if they do not fit in a delta.
 func (u *uploader) cut() (*delta, error) {
 	if u.revision+1 == u.tooLarge {
 		return nil, fmt.Errorf("revision %d: %w", u.tooLarge, errTooLarge)
 	}
 
-	marks := u.marks.from(u.nextMark) // before the view, so that it has their revisions
+	marks := u.marks.from(u.nextMark) // read before opening the view, so that the view includes their revisions
 	view := u.member.Store.View()
 	defer view.Close()
 
 	until, backupUsers := u.boundary.deltaEnd(u.revision, view)
 	s, err := u.collect(view, until)
-	if errors.Is(err, errTooLarge) { // the states before a large deletion are those that a user may want back
+	if errors.Is(err, errTooLarge) {
+		// Archive everything before the large deletion, because that is the state that a user is likely to want back.
 		tooLarge, _ := s.End()
 		s, err = u.collect(view, tooLarge-1)
 		s.beforeGap = true
@@ -101,20 +111,21 @@ func (u *uploader) cut() (*delta, error) {
 	return s, s.addMarks(view, marks)
 }
 
-// collect returns a delta with the next events, up to a revision at most. It also returns the delta with an error.
+// collect returns a delta with the next events, up to the revision until at most. After an error, it returns the
+// incomplete delta as well.
 func (u *uploader) collect(view *kv.View, until kv.Revision) (*delta, error) {
 	s := &delta{Draft: format.NewDraft(view.Version(), u.revision, u.historySum, u.member.Clock())}
 	return s, s.addEvents(view, until)
 }
 
-// addEvents adds the next events up to a revision at most, and the TTLs of their leases.
+// addEvents adds the next events, up to the revision until at most, and the TTLs of their leases.
 func (s *delta) addEvents(view *kv.View, until kv.Revision) error {
 	leases := map[int64]bool{}
 	var addErr error
 
 	after, _ := s.End()
 	err := view.RetainedEvents(after, func(e kv.Event) bool {
-		// A delta ends only between two revisions, so that it never has a part of a transaction.
+		// End the delta only between two revisions, so that it never contains part of a transaction.
 		last, _ := s.End()
 		full := s.EventBytes() >= deltaBytes && e.KV.ModRevision > last
 		if full || e.KV.ModRevision > until {
@@ -143,8 +154,8 @@ func (s *delta) addEvents(view *kv.View, until kv.Revision) error {
 	})
 }
 
-// addMarks adds the marks that belong to the delta, and the users and roles at its end. Those are the ones of the
-// first later mark, or else the view's.
+// addMarks adds the marks up to the delta's last revision. It then sets the users and roles at the end of the delta,
+// which it takes from the first later mark, or from the view if there is no later mark.
 func (s *delta) addMarks(view *kv.View, marks []mark) error {
 	last, _ := s.End()
 	for _, m := range marks {
@@ -165,13 +176,13 @@ func (s *delta) addMarks(view *kv.View, marks []mark) error {
 	return s.endWith(users)
 }
 
-// endWith sets the users and roles at the end. Those of a backup take precedence over later users and roles, which the
-// cluster may never have had at that revision.
+// endWith sets the users and roles at the end of the delta. If the delta ends at a backup, the backup's users and roles
+// take precedence over later, because the cluster may never have had later at that revision.
 func (s *delta) endWith(later *auth.State) error {
 	switch {
 	case s.backupUsers == nil:
 		return s.SetAuth(later)
-	case s.backupUsers.Version() < s.AuthVersion(): // a mark has followed the backup at the same revision
+	case s.backupUsers.Version() < s.AuthVersion(): // a mark at the same revision is newer than the backup
 		return nil
 	}
 	return s.SetAuth(s.backupUsers)

@@ -8,24 +8,26 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// A member without a leader may become the survivor of a recovery, which discards all later writes. The last leader may
-// have archived such writes, and may still be doing so beyond a partition. So the member reads the end of the archive,
-// and the operator compares it with the member's revision.
+// After a quorum loss, the operator may recover the cluster from one surviving member, which discards all writes that
+// this member lacks. The last leader may have archived such writes, and may still be archiving on the other side of a
+// partition. A member without a leader therefore reads the end of the archive, so that the operator can compare it with
+// the member's revision.
 
 const (
-	// leaderlessInterval is the time between two checks for a leader. An ordinary election is so much shorter that it
-	// rarely causes a listing.
+	// leaderlessInterval is how often the member checks whether it has a leader. A normal election is much shorter, so
+	// it rarely triggers a listing.
 	leaderlessInterval = 500 * time.Millisecond
-	// minReadEndPause is the least time between two listings.
+	// minReadEndPause is the minimum pause between two listings.
 	minReadEndPause = time.Second
-	// readEndTimeout bounds one listing, so that a location that hangs is reported.
+	// readEndTimeout is the time limit for one listing, so that an unresponsive location is reported.
 	readEndTimeout = time.Minute
-	// readEndPauseFactor lengthens that pause by a multiple of the listing's duration. The listing of a long archive
-	// takes many requests, and a quorum may be lost for days.
+	// readEndPauseFactor extends the pause by this multiple of the last listing's duration. Listing a long archive
+	// takes many requests, and a quorum loss may last for days.
 	readEndPauseFactor = 4
 )
 
-// End returns the end of the archive. It is nil unless the member has no leader, and has tried to read the archive.
+// End returns the end of the archive. It returns nil if the member has a leader, or has not tried to read the archive
+// yet.
 func (a *Archiver) End() *admin.ArchiveEnd {
 	if a == nil || a.member.HasLeader() {
 		return nil
@@ -33,7 +35,7 @@ func (a *Archiver) End() *admin.ArchiveEnd {
 	return a.end.Load()
 }
 
-// readEndWhileLeaderless keeps the result of End up to date until ctx ends.
+// readEndWhileLeaderless keeps the result of End up to date until ctx is done.
 func (a *Archiver) readEndWhileLeaderless(ctx context.Context) {
 	var nextRead time.Time
 	for wait.Sleep(ctx, leaderlessInterval) == nil {
@@ -49,7 +51,7 @@ func (a *Archiver) readEndWhileLeaderless(ctx context.Context) {
 	}
 }
 
-// readEnd lists the archive of the member's cluster.
+// readEnd lists the cluster's archive, and returns the end of its newest branch.
 func (a *Archiver) readEnd(ctx context.Context) *admin.ArchiveEnd {
 	ctx, cancel := context.WithTimeout(ctx, readEndTimeout)
 	defer cancel()

@@ -13,15 +13,20 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The pause between two listings is long enough that listing takes a small part of the time, within these bounds.
+// The leader lists the backup location after its election, after a failed upload, and periodically. From the listing,
+// it determines three things: the branch (history of the cluster) to write to, the position at which the next delta
+// starts (the cursor), and whether the deltas still connect to a backup.
+
+// The pause between two listings is pausePerListing times the duration of the last listing, within these limits. This
+// keeps listing to a small fraction of the time.
 const (
 	pausePerListing = 200
 	minListingPause = time.Minute
 	maxListingPause = 6 * time.Hour
 )
 
-// list opens and lists the repository. It finds the branch to write, the position from which to continue, and whether a
-// backup is needed.
+// list reopens and lists the repository, updates the uploader's branch, cursor and base backup, and schedules the next
+// listing.
 func (u *uploader) list(ctx context.Context) (err error) {
 	began := time.Now()
 	repository, err := u.openRepository()
@@ -43,7 +48,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 		c.Distrust(s)
 	}
 
-	// After the barrier the store has every revision that an earlier leader can have uploaded.
+	// After the barrier, the store has every revision that an earlier leader could have uploaded.
 	if err := u.member.Barrier(ctx); err != nil {
 		return fmt.Errorf("confirm the leadership: %w", err)
 	}
@@ -54,7 +59,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 
 	pause := min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
 	if u.rivals.problem != nil {
-		// The newest state cannot be chosen until the copy is known to have stopped, so that must not wait long.
+		// A restore cannot choose the newest state until we notice that the copy has stopped, so check again soon.
 		pause = min(pause, rivalTimeout)
 	}
 	if !checked {
@@ -65,12 +70,14 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkDefaultRestore finds out whether a restore with default settings would choose the uploader's branch. It returns
-// false if it cannot tell. That is no error, because another cluster's directory must not stop the uploads.
+// checkDefaultRestore reports in the status whether a restore with default settings would choose the uploader's branch.
+// It returns false if it cannot determine that. This is not an error, because a problem with another cluster's
+// directory must not stop the uploads.
 func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) (checked bool) {
 	before := u.status.RestoreProblem
 	u.status.RestoreProblem = ""
-	if u.base.missing || u.rivals.problem != nil { // the status says so, and another listing follows
+	if u.base.missing || u.rivals.problem != nil {
+		// The status already reports these problems, and another listing will follow.
 		return true
 	}
 
@@ -92,7 +99,8 @@ func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) 
 	return err == nil
 }
 
-// resume places the store in the catalog, and moves the cursor to the end of what the catalog has of its history.
+// resume chooses the branch to write to, and moves the cursor to the last archived position that is part of the store's
+// history.
 func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	view := u.member.Store.View()
 	defer view.Close()
@@ -105,7 +113,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 
 	u.rivals.problem = nil
 	if own := u.ownBranch(c); placement.Diverged && own != nil && u.rivals.stillWrite(c, own) {
-		// If both copies began new branches, each would replace the other forever.
+		// A copy of this cluster is still writing, so stay in our branch. If both copies started new branches, they
+		// would replace each other forever.
 		placement = catalog.Placement{Number: own.Number, Branch: own}
 	}
 
@@ -124,7 +133,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	return nil
 }
 
-// ownBranch returns the branch to which this uploader has written; nil if it has not, or if its last delta is gone.
+// ownBranch returns the branch that contains the uploader's last delta. It returns nil if there is no last delta, or if
+// that delta is no longer listed.
 func (u *uploader) ownBranch(c *catalog.Catalog) *catalog.Branch {
 	if u.previous == nil {
 		return nil
@@ -137,9 +147,10 @@ func (u *uploader) ownBranch(c *catalog.Catalog) *catalog.Branch {
 	return nil
 }
 
-// enter continues in a branch at a cursor.
+// switchTo makes the uploader continue in the given branch at the cursor next.
 func (u *uploader) enter(placement catalog.Placement, next cursor) {
 	b := placement.Branch
+	// runStart is the earliest revision from which deltas lead to the cursor without a gap.
 	runStart := int64(next.revision)
 	if b != nil {
 		runStart = u.repository.RunStart(b, runStart)
@@ -166,7 +177,8 @@ func (u *uploader) enter(placement catalog.Placement, next cursor) {
 	u.checkBase(b, runStart)
 }
 
-// checkBase finds out whether the deltas from a revision on continue a backup. b is nil for a new branch.
+// checkBase determines whether b has a backup at or after runStart, on which the uploader's deltas can be replayed. It
+// updates the status accordingly. b is nil for a new branch.
 func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	wasMissing := u.base.missing
 	u.base.missing = b == nil || !u.repository.HasBackupSince(b, runStart)
@@ -182,7 +194,8 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 		return
 	}
 
-	// Without a backup, only an earlier state can be restored.
+	// Recompute the latest restorable time from the listing. While the backup is missing, only earlier states can be
+	// restored.
 	u.status.Until = time.Time{}
 	u.status.untilRecorded = time.Time{}
 	u.status.RestorableTime = time.Time{}
@@ -202,21 +215,22 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	}
 }
 
-// notice logs an error that the uploader deals with by itself, and puts it into the status.
+// notice logs a problem that the uploader recovers from by itself, and adds it to the status.
 func (u *uploader) notice(message, details string) {
 	u.member.Log.Error(errors.New(details), message, "branch", u.status.Branch)
 	u.status.Notice = details
 }
 
-// firstNewMark returns the number of the first mark that the archive lacks at a cursor, and that a run from a revision
-// on can restore.
+// firstNewMark returns the number of the first mark (a time and its revision) to upload when continuing at c. It skips
+// marks that are already archived, and marks before the revision runStart, which could not be restored.
 func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 	marked := int64(0)
 	if c.previous != nil {
 		marked = c.previous.Until
 	}
 
-	// A later revision at an earlier time is new too. It shows a restore that one of the clocks was wrong.
+	// A mark with a later revision is new even if its time is earlier. It lets a restore detect that one of the clocks
+	// was wrong.
 	number := 0
 	for _, m := range u.marks.from(0) {
 		if m.revision > c.revision || (m.revision >= runStart && m.time > marked) {
@@ -227,9 +241,9 @@ func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 	return number
 }
 
-// findCursor returns the newest end of a delta in some branches that is part of a view's retained history. Without
-// one it returns the newest such backup, or else the view's own position. It ignores positions before the revision
-// oldest.
+// findCursor returns the position from which to continue the archive. It prefers the newest delta in branches whose end
+// is part of the view's retained history, then the newest such backup, and finally the view's current position. It
+// ignores positions before the revision oldest.
 func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, oldest kv.Revision) (cursor, error) {
 	var deltas, backups []candidate
 	for _, b := range branches {
@@ -245,7 +259,7 @@ func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, 
 		}
 	}
 
-	// The last delta nearly always fits, and trying it alone reads little history.
+	// Try the last delta on its own first, because it nearly always matches, and checking it reads little history.
 	for _, candidates := range [][]candidate{deltas[max(len(deltas)-1, 0):], deltas, backups} {
 		found, ok, err := newestInHistory(ctx, view, candidates)
 		if err != nil || ok {
@@ -261,8 +275,8 @@ type candidate struct {
 	delta    *format.Delta
 }
 
-// newestInHistory returns the cursor at the newest candidate that is part of a view's retained history. Of equal ones
-// it takes the last.
+// newestInHistory returns a cursor at the newest candidate that is part of the view's retained history. If several
+// candidates have that position, it chooses the last.
 func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate) (newest cursor, ok bool, _ error) {
 	revisions := make([]kv.Revision, len(candidates))
 	for i, c := range candidates {
@@ -283,19 +297,21 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 	return newest, ok, nil
 }
 
-// rivalTimeout is how long other branches must not grow before their writer counts as stopped. An idle one writes a
-// delta every idleInterval.
+// duplicateWriterTimeout is how long the other branches must remain unchanged before their writer counts as stopped.
+// Even an idle writer uploads a delta every idleInterval.
 const rivalTimeout = 3 * idleInterval
 
-// rivals watches the branches of a copy of the cluster, which has the same ID and writes to the same location.
+// duplicateWriters detects a running copy of this cluster, which has the same ID and archives to the same location.
 type rivals struct {
+	// ends holds the ends of the other branches, and changed is the time at which they were last seen to change.
 	ends    []format.End
 	changed time.Time
-	// problem is set while they grow.
+	// problem is set while the other branches are growing.
 	problem error
 }
 
-// stillWrite reports whether a branch other than own has grown recently, or may have.
+// stillActive reports whether a branch other than own has grown recently, or has not been observed for long enough to
+// rule that out. If so, it sets problem.
 func (r *rivals) stillWrite(c *catalog.Catalog, own *catalog.Branch) bool {
 	var ends []format.End
 	for _, b := range c.Branches {

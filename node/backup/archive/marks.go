@@ -12,21 +12,25 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// maxMarks is how many marks a member keeps: enough for six hours.
+// A mark records which revision was current at the start of a second, so that a restore can convert a time to a
+// revision. Every member records marks and keeps them in memory, because any member may become the leader and have to
+// upload them. This file records the marks, and protects them against jumps of the wall clock.
+
+// maxMarks is the number of marks that a member keeps, which covers six hours.
 const maxMarks = 6 * 60 * 60
 
-// maxEarlierAuthBytes bounds the memory of the earlier users and roles that only marks refer to. Each change copies the
-// list of users, so adding 1,500 users at one per second would otherwise hold 90 MB for six hours.
+// maxEarlierAuthBytes limits the memory for old versions of the users and roles that only marks still refer to. Each
+// change copies the user list, so adding 1,500 users at one per second would otherwise hold 90 MB for six hours.
 const maxEarlierAuthBytes = 4 << 20
 
-// mark is a format.Mark in memory.
+// mark is the in-memory form of a format.Mark.
 type mark struct {
-	// number counts the marks of this process. Unlike their times, numbers never go back.
+	// number is a sequence number within this process. Unlike time, it never decreases.
 	number int
 	time   int64
-	// recorded is the same moment by the monotonic clock.
+	// recorded is the same moment on the monotonic clock.
 	recorded time.Time
-	// repeated says that this process has marked the second, or a later second, before.
+	// repeated is set if this process has already marked this second or a later second.
 	repeated bool
 	revision kv.Revision
 	auth     *auth.State
@@ -39,11 +43,12 @@ type markLog struct {
 	next  int
 	// latest is the latest time of any mark.
 	latest int64
-	// earlierAuthBytes is the memory of the marks' users and roles, except those of the newest mark.
+	// earlierAuthBytes is the memory used by the marks' users and roles, excluding the newest version.
 	earlierAuthBytes int
 }
 
-// add numbers and appends a mark. It drops the oldest marks if there are too many, or if they hold too much memory.
+// add assigns the next number to m and appends it. It drops the oldest marks if there are too many, or if they use too
+// much memory.
 func (l *markLog) add(m mark) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +68,7 @@ func (l *markLog) add(m mark) {
 	}
 }
 
-// dropOldest drops the oldest of at least two marks.
+// dropOldest drops the oldest mark. The log must contain at least two marks.
 func (l *markLog) dropOldest() {
 	users := l.marks[0].auth
 	l.marks = l.marks[1:]
@@ -71,12 +76,13 @@ func (l *markLog) dropOldest() {
 		return
 	}
 
-	// The array still refers to the dropped users. It cannot be cleared, because the uploader may be reading it.
+	// The backing array still refers to the dropped users. Copy it instead of clearing the element, because the
+	// uploader may be reading it.
 	l.marks = slices.Clone(l.marks)
 	l.earlierAuthBytes -= users.MemoryBytes()
 }
 
-// from returns the marks from a number on. They are never modified.
+// from returns the marks starting at the given number. The returned elements are never modified.
 func (l *markLog) from(number int) []mark {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,31 +91,34 @@ func (l *markLog) from(number int) []mark {
 	return l.marks[len(l.marks)-count:]
 }
 
-// doubtTime is how long the time of day must keep a step ahead before it is believed.
+// clockSettleTime is how long a forward jump of the wall clock must persist before it is accepted.
 const doubtTime = time.Minute
 
-// clockWatch compares the time of day with the monotonic clock. A clock that is ahead for a moment would otherwise mark
-// seconds with a state that is too old. A step back is believed at once: the clock may have been wrong from the start,
-// and only the marks after the step show a restore that.
+// clockWatch detects jumps of the wall clock by comparing it with the monotonic clock.
+//
+// A forward jump is only accepted after clockSettleTime, because a clock that is briefly ahead would mark future
+// seconds with a state that is too old. A backward jump is accepted immediately: the clock may have been wrong from the
+// start, and a restore can only detect that from the marks after the jump.
 type clockWatch struct {
 	clock func() time.Time
-	// believed is the last reading that was believed, and beforeStep the last one before a step back.
+	// accepted is the last accepted reading, and beforeStep is the last reading before a backward jump.
 	believed, beforeStep reading
 }
 
-// reading is one moment by both clocks.
+// reading is one moment, as seen by the wall clock and by the monotonic clock.
 type reading struct{ day, monotonic time.Time }
 
-// stepSince returns how far the time of day has jumped since another reading.
+// stepSince returns how far the wall clock has jumped since the earlier reading.
 func (r reading) stepSince(earlier reading) time.Duration {
 	return r.day.Sub(earlier.day) - r.monotonic.Sub(earlier.monotonic)
 }
 
-// steady reports whether the time of day can be believed.
+// steady reads the clocks, and reports whether the wall clock can be trusted.
 func (w *clockWatch) steady() bool {
 	now := reading{day: w.clock().Round(0), monotonic: time.Now()}
 	step := now.stepSince(w.believed)
 	isRecent := func(r reading) bool { return now.monotonic.Sub(r.monotonic) < doubtTime }
+	// A forward jump that undoes a recent backward jump needs no waiting.
 	hasReturned := isRecent(w.beforeStep) && now.stepSince(w.beforeStep).Abs() <= format.MarkTolerance
 
 	switch {
@@ -123,7 +132,7 @@ func (w *clockWatch) steady() bool {
 	return true
 }
 
-// recordMarks records a mark at the beginning of every second, until ctx ends.
+// recordMarks records a mark at the start of every second until ctx is done.
 func (a *Archiver) recordMarks(ctx context.Context) {
 	clock := clockWatch{clock: a.member.Clock}
 	for {
@@ -138,7 +147,8 @@ func (a *Archiver) recordMarks(ctx context.Context) {
 	}
 }
 
-// recordMark records the state at a second that has just begun, unless reading it takes too long.
+// recordMark records the state at the given second, which has just started. It records nothing if the linearizable read
+// fails or takes too long.
 func (a *Archiver) recordMark(ctx context.Context, second time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, format.MarkTolerance)
 	defer cancel()

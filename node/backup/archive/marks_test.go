@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
+// These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
+// term makes the member the leader, and advance moves the clock forward.
+
 func liveHeapBytes() int64 {
 	var stats runtime.MemStats
 	runtime.GC()
@@ -19,8 +22,9 @@ func liveHeapBytes() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// TestMarksHoldFewEarlierUsers: an administrator adds one user in each second, so each mark has its own list of users.
-// A follower must not keep all of these lists, but it must keep the recent marks in case it becomes the leader.
+// Each second, a member records a mark with the current revision and users. If an administrator adds one user per
+// second, every mark has its own user list. A follower must not keep all of these lists, but it must keep the recent
+// marks in case it becomes the leader.
 func TestMarksHoldFewEarlierUsers(t *testing.T) {
 	const (
 		users          = 1000

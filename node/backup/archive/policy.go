@@ -11,16 +11,17 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// Policy says when the leader takes backups, and how long it keeps them.
+// Policy determines when the leader takes automatic backups, and how long it keeps them. A restore must replay all
+// deltas (archived changes) since the last backup, so new backups bound the restore time.
 type Policy struct {
-	// A backup is due when the events after the newest backup exceed both ReplayFactor times its size and
-	// MinReplayBytes. All sizes are without compression.
+	// A backup is due when the size of the events since the newest backup exceeds both MinReplayBytes and ReplayFactor
+	// times the backup's size. All sizes are uncompressed.
 	ReplayFactor   int64
 	MinReplayBytes int64
-	// A backup is also due when more than MaxReplayDeltas deltas follow the newest backup. That bounds the requests
-	// of a restore and the memory of a listing.
+	// A backup is also due when more than MaxReplayDeltas deltas follow the newest backup. This bounds the number of
+	// requests in a restore, and the memory for a listing.
 	MaxReplayDeltas int
-	// KeepFor is how long a state stays restorable if the cluster has no scheduled backups.
+	// KeepFor is how long a state remains restorable if the cluster has no scheduled backups.
 	KeepFor       time.Duration
 	PruneInterval time.Duration
 }
@@ -28,25 +29,26 @@ type Policy struct {
 // DefaultPolicy returns the policy that docs/concepts/backups.md describes.
 func DefaultPolicy() Policy {
 	return Policy{
-		// The backups of a store that does not grow add at most half to the size of the archive.
+		// If the store does not grow, the backups add at most 50% to the size of the archive.
 		ReplayFactor: 2,
-		// Otherwise a small, busy store would be backed up every few seconds.
+		// Without a minimum, a small but busy store would be backed up every few seconds.
 		MinReplayBytes: 256 << 20,
-		// With the default interval, a cluster with a daily backup stays below this.
+		// With the default upload interval, a cluster with a daily backup stays below this limit.
 		MaxReplayDeltas: 20_000,
-		// A week is promised. The further day lets a restore of its first second finish.
+		// The documentation promises a week. The extra day lets a restore of the oldest second finish.
 		KeepFor:       (7 + 1) * 24 * time.Hour,
 		PruneInterval: time.Hour,
 	}
 }
 
-// isTooLong reports whether a replay makes a backup due.
+// isTooLong reports whether the replay is long enough that a backup is due.
 func (p Policy) isTooLong(r catalog.Replay) bool {
 	return r.Deltas > p.MaxReplayDeltas || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
 }
 
-// needsBackupToPrune reports whether the leaders have taken no backup of a branch for KeepFor, because it has few
-// writes or frequent manual backups. Its archive can be pruned only up to such a backup. b must have some backup.
+// needsBackupToPrune reports whether b has had no automatic backup for KeepFor, which happens if it has few writes or
+// frequent manual backups. A new automatic backup is then needed, because the archive can only be pruned up to such a
+// backup. b must have at least one backup of its own.
 func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
 	last := b.OwnBackups()[0]
 	if own := b.ArchiveBackups(); len(own) > 0 {
@@ -55,15 +57,15 @@ func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
 	return now.Sub(last.Finished) > p.KeepFor
 }
 
-// pruneVerdicts are the verdicts of pruning. The uploader's verdict on a backup is a week old when a deletion relies on
-// it, so pruning verifies the backup again. It keeps its verdicts only so that a damaged backup, or credentials that
-// may not delete, do not cost a download in every attempt.
+// pruneVerdicts caches the results of verifying backups during pruning. Pruning does not share the uploader's cache,
+// whose result for a backup is a week old by the time a deletion relies on that backup. This cache only prevents a
+// download in every attempt if a backup is damaged, or if the credentials do not permit deletion.
 type pruneVerdicts struct {
 	verdicts *catalog.Verdicts
 	expiry   time.Time
 }
 
-// pruneVerdictLifetime is the age of the oldest verdict on which a deletion may rely.
+// pruneVerdictLifetime is the maximum age of a verification result that a deletion may rely on.
 const pruneVerdictLifetime = 24 * time.Hour
 
 func (v *pruneVerdicts) current() *catalog.Verdicts {
@@ -74,8 +76,8 @@ func (v *pruneVerdicts) current() *catalog.Verdicts {
 	return v.verdicts
 }
 
-// pruneRegularly prunes whenever the member leads, until ctx ends. It runs beside the uploads and the backups, so that
-// neither waits for thousands of deletions, or fails with them.
+// pruneRegularly prunes the archive periodically while the member is the leader, until ctx is done. It runs in its own
+// goroutine, so that uploads and backups neither wait for thousands of deletions nor fail with them.
 func (a *Archiver) pruneRegularly(ctx context.Context) {
 	var verdicts pruneVerdicts
 	for wait.Sleep(ctx, a.cfg.Policy.PruneInterval) == nil {
@@ -103,7 +105,7 @@ func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) e
 	repository.Verdicts = verdicts.current()
 	pruned, err := repository.PruneArchive(ctx, a.member.Cluster(), a.cfg.Policy.KeepFor)
 	interrupted := err != nil && !errors.Is(err, objectstore.ErrInaccessible)
-	if interrupted { // the failure of the location may have harmed its objects
+	if interrupted { // the failure may have damaged objects, so verify them again
 		*verdicts = pruneVerdicts{}
 	}
 

@@ -24,7 +24,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// smallPolicy makes a backup due after 10 KiB, whatever the size of the store.
+// These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
+// term makes the member the leader, and advance moves the clock forward.
+//
+// The "replay" is the amount of archived changes that a restore must apply on top of the newest backup.
+
+// smallPolicy makes a backup due after 10 KiB of writes, regardless of the store's size.
 func smallPolicy() archive.Policy {
 	return archive.Policy{
 		MinReplayBytes:  10 << 10,
@@ -34,7 +39,7 @@ func smallPolicy() archive.Policy {
 	}
 }
 
-// startLeader starts a leader with a policy, and waits for its first backup.
+// startLeader starts a leader with the given policy, and waits for its first backup.
 func startLeader(t *testing.T, repository nodetest.Repository, policy archive.Policy) *soloMember {
 	m := startSoloWith(t, repository, archive.Config{Interval: uploadInterval, Policy: policy})
 	m.retainBytes.Store(1 << 30)
@@ -54,13 +59,13 @@ func (m *soloMember) backUp(name, schedule string) {
 	m.repository.MustCreate(backup.Request{Name: name, Schedule: schedule, Source: source})
 }
 
-// archiveKiB writes a value, and waits for its upload.
+// archiveKiB writes a value of the given size in KiB, and waits for its upload.
 func (m *soloMember) archiveKiB(size int) {
 	m.put(strings.Repeat("v", size<<10), "k")
 	advance(uploadInterval)
 }
 
-// wantReplay checks the number of backups, and the whole KiB that the leader reports as the replay.
+// wantReplay checks the number of backups, and the replay size that the leader reports, rounded down to whole KiB.
 func (m *soloMember) wantReplay(backups int, kib int64) {
 	m.t.Helper()
 	got := *m.archiver.Status().ReplayBytes
@@ -69,7 +74,7 @@ func (m *soloMember) wantReplay(backups int, kib int64) {
 	}
 }
 
-// countingLoader counts the keys and values that a restore replays.
+// countingLoader counts the bytes of the keys and values that a restore replays.
 type countingLoader struct {
 	restore.Loader
 	bytes int64
@@ -80,7 +85,7 @@ func (l *countingLoader) Replay(event kv.KeyValue) error {
 	return l.Loader.Replay(event)
 }
 
-// replayedBytes restores a revision.
+// replayedBytes restores the given revision, and returns the number of bytes that were replayed.
 func (m *soloMember) replayedBytes(revision int64) int64 {
 	into := &countingLoader{Loader: nodetest.NewMemoryLoader(m.t)}
 	req := restore.Request{Point: catalog.Point{Revision: revision}}
@@ -88,8 +93,9 @@ func (m *soloMember) replayedBytes(revision int64) int64 {
 	return into.bytes
 }
 
-// TestReplayIsBounded: after 10 and 100 times the store's size in writes, a restore replays at most twice its backup,
-// and the writes of one interval. The values compress to almost nothing, and no leader uploads as much as the bound.
+// After the store has been overwritten 10 and 100 times, a restore replays at most twice the size of its backup, plus
+// the writes of one interval. The bound must hold even though the values compress to almost nothing, and the leader
+// changes before any single leader has uploaded that much.
 func TestReplayIsBounded(t *testing.T) {
 	t.Parallel()
 	policy := archive.DefaultPolicy()
@@ -134,7 +140,7 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 	}
 }
 
-// TestOtherBackupsShortenTheReplay: the count begins again at a scheduled backup.
+// A scheduled backup resets the replay size, which postpones the next automatic backup.
 func TestOtherBackupsShortenTheReplay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -155,8 +161,8 @@ func TestOtherBackupsShortenTheReplay(t *testing.T) {
 	})
 }
 
-// TestReplayWhileBackupsFail: the replay is unknown without a listing or a backup. If a later backup fails, the status
-// says so, and the archive goes on.
+// The replay size is unknown until the leader has listed the location and has a backup. If a later backup fails, the
+// status reports that, and archiving continues.
 func TestReplayWhileBackupsFail(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -203,7 +209,7 @@ func (s slowSnapshots) Put(ctx context.Context, name string, content io.Reader, 
 	return s.Store.Put(ctx, name, content, maxBytes)
 }
 
-// TestWritesDuringABackup: they count for the next backup. A delta ends with exactly the state of each backup.
+// Writes during a backup count toward the next backup. A delta ends at exactly the state that the backup contains.
 func TestWritesDuringABackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -233,7 +239,8 @@ func TestWritesDuringABackup(t *testing.T) {
 	})
 }
 
-// appendOnly refuses deletions until they are allowed. Its manifests have the times of the simulated clock.
+// appendOnly is an object store that denies deletions until mayDelete is set. It stamps manifests and deltas with the
+// simulated time.
 type appendOnly struct {
 	objectstore.Store
 	mayDelete atomic.Bool
@@ -253,8 +260,8 @@ func (s *appendOnly) Delete(ctx context.Context, name string) error {
 	return s.Store.Delete(ctx, name)
 }
 
-// TestLeaderPrunes: it does so although manual backups keep the replay short. Credentials that may not delete are
-// reported, and do not make the archive fail.
+// The leader prunes the archive even if manual backups keep the replay short. If the credentials do not permit
+// deletion, the status reports that, but archiving continues.
 func TestLeaderPrunes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -289,8 +296,8 @@ func TestLeaderPrunes(t *testing.T) {
 	})
 }
 
-// TestManySmallDeltas: their number makes a backup due, although they are too small for that. Each leader continues
-// the count of the previous one.
+// A large number of deltas makes a backup due even if their total size does not. Each new leader continues the previous
+// leader's count.
 func TestManySmallDeltas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		policy := archive.DefaultPolicy()
@@ -302,7 +309,7 @@ func TestManySmallDeltas(t *testing.T) {
 			m.put("v", "k")
 			advance(2 * uploadInterval)
 
-			// One more delta makes the backup due, and the next one may be uploaded before it has begun.
+			// One more delta makes the backup due, and another may be uploaded before the backup starts.
 			if got, want := m.branch().Replay().Deltas, policy.MaxReplayDeltas+2; got > want {
 				t.Fatalf("after %d writes a restore replays %d deltas, want at most %d", write+1, got, want)
 			}

@@ -12,26 +12,27 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// boundInterval is the time between two checks of the retained history's size. A compaction is measured only at the
-// second check after it. By then it is usually known to be archived, and need not be read.
+// boundInterval is how often the size of the retained history is checked. Compacted history is only measured at the
+// second check after the compaction. By then it has usually been archived, and does not have to be read.
 const boundInterval = 5 * time.Second
 
-// retention keeps the store from purging compacted history that is not archived yet. Followers do that too, because
-// each of them may be the next leader.
+// retention prevents the store from purging compacted history that has not been archived yet, up to a size limit.
+// Followers retain history too, because any of them may become the next leader.
 type retention struct {
 	member Member
-	// uploadWanted has a value if the uploader must not wait for its interval.
+	// uploadWanted signals the uploader to upload immediately instead of waiting for its interval.
 	uploadWanted chan struct{}
 
 	mu sync.Mutex
-	// archived is the newest revision that is known to be archived, and abandoned the one up to which the history was
-	// given up.
+	// archived is the newest revision that is known to be archived. abandoned is the revision up to which the history
+	// was released without being archived, because it exceeded the limit.
 	archived, abandoned kv.Revision
 }
 
-// setArchived releases the history up to a revision.
+// setArchived allows the store to purge the history up to the given revision.
 func (r *retention) setArchived(revision kv.Revision) { r.update(func() { r.archived = revision }) }
 
+// update runs change under the lock, passes the new limit to the store, and triggers a purge if one is needed.
 func (r *retention) update(change func()) {
 	r.mu.Lock()
 	change()
@@ -50,22 +51,24 @@ func (r *retention) released() kv.Revision {
 	return max(r.archived, r.abandoned)
 }
 
-// holdsHistory reports whether the store could purge more.
+// holdsHistory reports whether the store is keeping compacted history only for the archive.
 func (r *retention) holdsHistory() bool { return r.member.Store.Compacted()-1 > r.released() }
 
-// span is a part of the retained history.
+// span is a measured part of the retained history, which starts after the previous span and ends at last.
 type span struct {
 	last  kv.Revision
 	bytes int64
 }
 
-// enforceBound gives up the retained history whenever it exceeds the bound, until ctx ends. Keeping only a part would
-// not prevent the gap.
+// enforceBound releases all retained history whenever it exceeds Member.RetainBytes, until ctx is done. Keeping a part
+// of the history would be useless, because the archive would have a gap anyway.
 func (r *retention) enforceBound(ctx context.Context) {
 	var measured []span
 	for {
 		purgeable := r.member.Store.Compacted() - 1
-		if r.holdsHistory() { // the writes of a long interval may exceed the bound, however fast the location is
+		if r.holdsHistory() {
+			// Upload early. With a long interval, the history could exceed the limit no matter how fast the location
+			// is.
 			select {
 			case r.uploadWanted <- struct{}{}:
 			default:
@@ -81,6 +84,7 @@ func (r *retention) enforceBound(ctx context.Context) {
 			continue
 		}
 
+		// Measure only the history that was compacted since the last check, and add it to the earlier spans.
 		bound := r.member.RetainBytes()
 		room := bound
 		after := released
@@ -103,15 +107,16 @@ func (r *retention) enforceBound(ctx context.Context) {
 	}
 }
 
-// eventOverhead is about how many bytes an event takes besides its key and value.
+// eventOverhead is the approximate size of an event, excluding its key and value.
 const eventOverhead = 32
 
-// measure returns the size of the retained events between two revisions. It stops counting beyond a limit.
+// measure returns the size of the retained events in the revision range (after, last]. It stops counting once the size
+// exceeds limit.
 func (r *retention) measure(ctx context.Context, after, last kv.Revision, limit int64) (bytes int64) {
 	view := r.member.Store.View()
 	defer view.Close()
 
-	// The store reports its own failures, and then the member stops.
+	// Errors can be ignored here, because the store reports its own failures, which stop the member.
 	oldest, _ := view.RetainedAfter()
 	_ = view.RetainedEvents(max(after, oldest), func(e kv.Event) bool {
 		if e.KV.ModRevision > last {
@@ -123,7 +128,8 @@ func (r *retention) measure(ctx context.Context, after, last kv.Revision, limit 
 	return bytes
 }
 
-// lookUpArchived finds out on a follower how far the leader has archived. It returns when to do that again.
+// lookUpArchived runs on a follower. It lists the location to find out how far the leader has archived, and releases
+// the history up to that revision. It returns the time for the next lookup.
 func (a *Archiver) lookUpArchived(ctx context.Context) (next time.Time) {
 	began := time.Now()
 	if archived, found := a.newestArchived(ctx); found {
@@ -134,8 +140,8 @@ func (a *Archiver) lookUpArchived(ctx context.Context) (next time.Time) {
 	return time.Now().Add(max(a.cfg.Interval, pausePerListing*time.Since(began)))
 }
 
-// newestArchived returns the end of the archive if that is part of the store's history. The leader reports why the
-// repository cannot be read.
+// newestArchived returns the last archived revision, provided that it is part of the store's history. It ignores
+// errors, because the leader reports problems with the location.
 func (a *Archiver) newestArchived(ctx context.Context) (_ kv.Revision, found bool) {
 	repository, err := a.openRepository()
 	if err != nil {

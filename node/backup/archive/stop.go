@@ -8,21 +8,24 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// When all members stop at once, no leader is sure to see the last writes. The old leader hands over while clients
-// still write, its successor may stop before it has listed the location, and a follower may acknowledge a write that
-// the leader never applies. However, each acknowledged write is in the store of the member that has acknowledged it.
-// So every member that stops uploads what the archive lacks of its own store.
+// If all members stop at the same time, there may be no leader that sees the last writes. The old leader transfers its
+// leadership while clients are still writing, the new leader may stop before it has listed the backup location, and a
+// follower may acknowledge a write that the leader never applies.
+//
+// However, every acknowledged write is in the store of the member that acknowledged it. Each member therefore uploads
+// any changes from its own store that the archive lacks when it stops.
 
 const (
-	// handoverTime is how long a member still counts as a leader after its term, because its stop may have ended it.
+	// handoverTime is how long after its term a former leader may continue from its last upload position. The shutdown
+	// itself may have ended the term.
 	handoverTime = 15 * time.Second
-	// stopTimeout bounds the upload at a stop. It is about what the default drain timeout and finishTimeout leave of a
-	// Pod's default grace period.
+	// stopTimeout is the time limit for the upload at shutdown. It is roughly a Pod's default grace period, minus the
+	// default drain timeout and finishTimeout.
 	stopTimeout = 15 * time.Second
 )
 
-// uploadAtStop uploads the store's last changes after ctx has ended. last is the uploader of the member's last term, or
-// nil.
+// uploadAtStop uploads the store's last changes after ctx is done. last is the uploader from the member's last term as
+// leader, or nil.
 func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
 	if !a.member.Store.OpenToClients() || a.member.Failed() {
 		return nil
@@ -42,8 +45,10 @@ func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
 	return u.uploadRest(ctx)
 }
 
-// seekEnd enters the newest branch at its end, if the store provably continues it with further changes. It never begins
-// a branch: without a barrier, a store that only lags cannot be told from one that was rolled back.
+// seekEnd positions the uploader at the end of the archive's newest branch (history), if the store provably includes
+// that end and has further changes. Otherwise it leaves u.branch at 0, so that nothing is uploaded. It never starts a
+// new branch, because without a read barrier, a lagging store cannot be distinguished from a store that was rolled
+// back.
 func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if u.repository, err = u.openRepository(); err != nil {
 		return err

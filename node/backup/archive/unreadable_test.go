@@ -15,7 +15,10 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// coldStore refuses to return the existing objects whose names contain a text.
+// These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
+// term makes the member the leader, and advance moves the clock forward.
+
+// coldStore denies reads of existing objects whose names contain text, as if they were in cold storage.
 type coldStore struct {
 	objectstore.Store
 	text *atomic.Pointer[string]
@@ -30,7 +33,8 @@ func (s coldStore) Get(ctx context.Context, name string) (io.ReadCloser, error) 
 	return object, err
 }
 
-// startWithColdStore starts a leader that has archived some writes.
+// startWithColdStore starts a leader and archives some writes. Store a string in cold to make the matching objects
+// unreadable.
 func startWithColdStore(t *testing.T) (_ *soloMember, cold *atomic.Pointer[string]) {
 	cold = new(atomic.Pointer[string])
 	repository := nodetest.NewRepository(t)
@@ -49,7 +53,7 @@ func (m *soloMember) writeSlowlyFor(d time.Duration) {
 	}
 }
 
-// TestUnreadableObjects: the leader does without its only backup or its last delta, and all writes can be restored.
+// If the only backup or the last delta becomes unreadable, the leader recovers, and all writes can be restored.
 func TestUnreadableObjects(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{"backups", "data", "archive"} {
@@ -70,7 +74,8 @@ func TestUnreadableObjects(t *testing.T) {
 	}
 }
 
-// TestLocationReturnsNothing: the leader reports that, piles up no backups, and recovers by itself.
+// If the location accepts writes but denies reads, the leader reports the problem, does not accumulate backups, and
+// recovers once reads work again.
 func TestLocationReturnsNothing(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{clusterID, "/data/", "/archive/"} {

@@ -14,61 +14,66 @@ import (
 )
 
 const (
-	// idleInterval is the time between two deltas that have only marks.
+	// idleInterval is the time between uploads if there are no writes. Such deltas contain only marks.
 	idleInterval = time.Minute
-	// stallTime is how long a step, or catching up with the writes, may take before the archive counts as failing.
+	// stallTime is how long one step, or catching up with the writes, may take before the status reports a problem.
 	stallTime = 30 * time.Second
-	// finishTimeout bounds the last upload of a term, which delays the stop of a member.
+	// finishTimeout is the time limit for the last upload of a term, which delays the member's shutdown.
 	finishTimeout = 3 * time.Second
 )
 
-// uploader uploads deltas during one term of leadership.
+// uploader uploads the store's changes during one term as leader. Each upload is a delta, which contains the events
+// since the previous delta, and the marks (the revision at each second) that were recorded meanwhile.
+//
+// Before each upload, the uploader reads the previous delta back to detect data loss in the location. After any
+// failure, it lists the location again to find out where to continue (list.go).
 type uploader struct {
 	*Archiver
 	term uint64
-	// ended is when the uploader has begun to finish.
+	// ended is the time at which finish was called.
 	ended time.Time
 
 	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
 	nextListing time.Time
-	// distrusted are deltas that this uploader has found damaged.
+	// distrusted holds the deltas that this uploader found to be missing or damaged.
 	distrusted []format.Delta
-	// readsBack says that the last check of a delta has failed, so that the next one is checked at once.
+	// readsBack is set after a delta could not be read back. New deltas are then verified immediately after their
+	// upload, until one succeeds.
 	readsBack    bool
 	rivals       rivals
 	verification verification
 
-	// branch is the number of the branch that it writes; 0 before the first listing.
+	// branch is the number of the branch (history) that the uploader writes to, or 0 before the first listing.
 	branch int
 	cursor
 	base base
-	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after it.
+	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after that revision.
 	tooLarge kv.Revision
 
 	status archiveState
 }
 
-// cursor is where the next delta begins.
+// cursor is the position at which the next delta starts.
 type cursor struct {
 	revision   kv.Revision
 	historySum uint64
-	// previous is the delta that ends there; nil if the next one begins a run.
+	// previous is the delta that ends at this position, or nil if the next delta does not continue an earlier delta.
 	previous *format.Delta
-	// nextMark is the number of the first mark that is not uploaded.
+	// nextMark is the number of the first mark that has not been uploaded.
 	nextMark int
-	// uploaded is when this uploader has stored previous; zero if another one has.
+	// uploaded is the time at which this uploader stored previous, or zero if another uploader stored it.
 	uploaded time.Time
 }
 
-// leads reports whether the member still leads in the uploader's term.
+// leads reports whether the member is still the leader in the uploader's term.
 func (u *uploader) leads() bool { return u.member.LeaderTerm() == u.term }
 
-// iterate uploads all changes so far, and reports the state of the archive.
+// iterate uploads all pending changes, and publishes the archive status.
 func (u *uploader) iterate(ctx context.Context) {
 	err := u.catchUp(ctx)
 	hasGap := errors.Is(err, kv.ErrCompacted) || errors.Is(err, errTooLarge) || errors.Is(err, errLostDelta)
-	if hasGap { // the listing shows how to go on
+	if hasGap { // list the location to find out where to continue
 		u.relist()
 		err = u.catchUp(ctx)
 	}
@@ -78,9 +83,10 @@ func (u *uploader) iterate(ctx context.Context) {
 	u.reportStatus(err)
 }
 
+// relist makes the next step list the location again.
 func (u *uploader) relist() { u.nextListing = time.Time{} }
 
-// reportStatus publishes the state of the archive. uploadErr is the error of the last upload.
+// reportStatus publishes the archive status. uploadErr is the error from the last upload.
 func (u *uploader) reportStatus(uploadErr error) {
 	u.status.NeedsBackup = u.base.missing
 	u.status.ReplayBytes = nil
@@ -95,7 +101,7 @@ func (u *uploader) reportStatus(uploadErr error) {
 	u.publish(u.term, u.status)
 }
 
-// errBehind is the problem of an archive whose uploads succeed, but have not caught up within stallTime.
+// errBehind is reported if uploads succeed, but have not caught up with the writes within stallTime.
 var errBehind = errors.New("the archive has fallen behind the writes: " +
 	"if it does not catch up, check the bandwidth to its location and the leader's CPU")
 
@@ -117,9 +123,10 @@ func (u *uploader) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// step uploads one delta. Under constant writes an iteration may never end, so each step also does what else is due.
+// step uploads one delta. Under constant writes, catchUp may never return, so each step also handles listings,
+// verification and backups.
 func (u *uploader) step(ctx context.Context) (more bool, err error) {
-	// A location that hangs returns an error only after minutes.
+	// A request to an unresponsive location only fails after minutes, so report the stall from a timer.
 	stalled := u.status
 	stalled.Problem = fmt.Sprintf("a request to the archive's location has not finished for %v: "+
 		"check that it is reachable, and that its server runs", stallTime)
@@ -140,8 +147,8 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	return more, err
 }
 
-// finish uploads the rest of the store's changes, and waits briefly for a running backup, even if ctx has ended. The
-// changes are committed, so this needs no leadership. The next leader may upload the same revisions.
+// finish uploads the remaining changes, and waits briefly for a running backup, even if ctx is done. It does not
+// require leadership, because the changes are committed. The next leader may upload the same revisions again.
 func (u *uploader) finish(ctx context.Context) error {
 	u.ended = time.Now()
 
@@ -153,11 +160,14 @@ func (u *uploader) finish(ctx context.Context) error {
 	return err
 }
 
+// uploadRest uploads all remaining changes and marks. It does nothing if no branch has been chosen.
 func (u *uploader) uploadRest(ctx context.Context) error {
-	u.uploaded = time.Time{} // the last marks are due too
+	u.uploaded = time.Time{} // forces the upload of the remaining marks
 	for u.branch != 0 {
 		more, err := u.uploadNext(ctx)
-		if errors.Is(err, errLostDelta) { // a gap makes a restore refuse, but a missing end would go unnoticed
+		if errors.Is(err, errLostDelta) {
+			// Upload anyway. A restore detects a gap and fails, but it would not notice that the last changes are
+			// missing.
 			u.previous = nil
 			more, err = u.uploadNext(ctx)
 		}
@@ -168,7 +178,7 @@ func (u *uploader) uploadRest(ctx context.Context) error {
 	return nil
 }
 
-// uploadNext uploads one delta, if there is a reason to. more is true if it could not take all events.
+// uploadNext builds the next delta, and uploads it if it is due. more is true if further events remain.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	s, err := u.cut()
 	if err != nil {
@@ -190,7 +200,8 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	u.status.Revision = int64(u.revision)
 	u.retention.setArchived(u.revision)
 
-	// The marks count even if they wait for the next delta: the archive has their state.
+	// Advance the status even if the marks have not been uploaded yet, because the archive already contains their
+	// state.
 	if n := len(s.marks); n > 0 && !u.base.missing {
 		u.status.Until = time.Unix(s.marks[n-1].time, 0).UTC()
 		u.status.untilRecorded = s.marks[n-1].recorded
@@ -198,7 +209,7 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	return s.more, nil
 }
 
-// due reports whether a delta must be uploaded now.
+// due reports whether the delta must be uploaded now.
 func (u *uploader) due(s *delta) bool {
 	if u.previous == nil {
 		return true
@@ -210,8 +221,9 @@ func (u *uploader) due(s *delta) bool {
 	return hasChanges || marksAreDue || u.lastMarkedRevision(s) > u.status.RestorableRevision
 }
 
-// lastMarkedRevision returns the revision of a delta's last mark; 0 if it has none that follows the backup. The first
-// mark after a write is uploaded at once, so that the latest restorable time of an idle cluster includes every write.
+// lastMarkedRevision returns the revision of the delta's last mark, or 0 if the delta has no mark at or after the base
+// backup. due uses it to upload the first mark after a write immediately, so that the latest restorable time of an idle
+// cluster covers every write.
 func (u *uploader) lastMarkedRevision(s *delta) int64 {
 	n := len(s.marks)
 	if n == 0 || u.base.missing || int64(s.marks[n-1].revision) < u.base.replay.Base.Revision {
@@ -220,13 +232,13 @@ func (u *uploader) lastMarkedRevision(s *delta) int64 {
 	return int64(s.marks[n-1].revision)
 }
 
-// upload stores a delta, and moves the cursor to its end.
+// upload stores the delta, and advances the cursor to its end.
 func (u *uploader) upload(ctx context.Context, s *delta) error {
 	if err := u.checkDelta(ctx, u.previous); err != nil {
 		return err
 	}
 	stored, err := u.repository.PutDelta(ctx, u.member.Cluster(), u.branch, u.previous, s.Draft)
-	if err == nil && u.readsBack { // a location that returns nothing new must not pass for a healthy one
+	if err == nil && u.readsBack { // A location that accepts writes but cannot return them must not appear healthy.
 		err = u.checkDelta(ctx, &stored)
 		u.readsBack = err != nil
 	}
@@ -248,14 +260,15 @@ func (u *uploader) upload(ctx context.Context, s *delta) error {
 	return nil
 }
 
-// errLostDelta matches the error of checkDelta.
+// errLostDelta is wrapped by the error that checkDelta returns for an unusable delta.
 var errLostDelta = errors.New("check that the location is intact, and that no other program changes it")
 
-// maxDistrusted bounds the number of damaged deltas that an uploader remembers.
+// maxDistrusted limits the number of damaged deltas that an uploader remembers.
 const maxDistrusted = 100
 
-// checkDelta reads a delta back, unless it is nil. It may be damaged, inaccessible, or gone, as when a volume is
-// unmounted or a bucket is emptied. The next upload would then succeed, and leave a gap.
+// checkDelta reads an uploaded delta back, and does nothing for nil. The delta may be damaged, inaccessible or missing,
+// for example because a volume was unmounted or the bucket was emptied. Without this check, the next upload would
+// succeed and silently leave a gap.
 func (u *uploader) checkDelta(ctx context.Context, s *format.Delta) error {
 	if s == nil {
 		return nil

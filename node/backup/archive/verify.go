@@ -9,21 +9,26 @@ import (
 	"raftsman.dev/node/backup/catalog"
 )
 
-// verification reads those objects that a restore of the newest state needs, and that this member has not verified yet.
-// A large backup takes many minutes, so it runs beside the uploads. Meanwhile the objects count as intact, because
-// their writers have read them back. Otherwise each election would make the archive unhealthy.
+// verification downloads and checks the backup and the deltas that a restore of the newest state needs, unless this
+// member has already verified them. A large backup takes many minutes, so this runs concurrently with the uploads.
+//
+// Until it finishes, the objects are assumed to be intact, because their writers read them back after uploading.
+// Otherwise, every election would make the archive unhealthy.
 type verification struct {
-	// result receives the outcome of the running verification, and cancel ends it. Both are nil while none runs.
+	// result receives the outcome of the running verification, and cancel aborts it. Both are nil if no verification is
+	// running.
 	result chan verificationResult
 	cancel context.CancelFunc
-	// problem says why the last verification could not finish. The next listing begins another one.
+	// problem is the error that prevented the last verification from finishing. The next listing starts another
+	// verification.
 	problem error
 }
 
-// verificationResult is the result of VerifyNewest.
+// verificationResult holds the results of Repository.VerifyNewest.
 type verificationResult struct{ lost, err error }
 
-// start begins to verify a branch, unless a verification runs. b is nil for a new branch.
+// start starts verifying b in the background, unless a verification is already running. b is nil for a new branch,
+// which has nothing to verify.
 func (v *verification) start(ctx context.Context, repository catalog.Repository, b *catalog.Branch) {
 	if b == nil || v.result != nil {
 		return
@@ -38,7 +43,7 @@ func (v *verification) start(ctx context.Context, repository catalog.Repository,
 	}()
 }
 
-// stop ends the running verification, and waits for it.
+// stop cancels the running verification, if any, and waits for it to finish.
 func (v *verification) stop() {
 	if v.result != nil {
 		v.cancel()
@@ -46,7 +51,7 @@ func (v *verification) stop() {
 	}
 }
 
-// pollVerification handles the end of the running verification, if it has ended.
+// pollVerification handles the result of the running verification if it has finished. It does not block.
 func (u *uploader) pollVerification() {
 	var result verificationResult
 	select {
@@ -57,7 +62,7 @@ func (u *uploader) pollVerification() {
 	u.verification.cancel()
 	u.verification = verification{problem: result.err}
 
-	// The pause between two listings may be hours, and the archive is unhealthy until then.
+	// Retry a failed verification soon. The next listing may be hours away, and the archive is unhealthy until then.
 	if retry := time.Now().Add(minListingPause); result.err != nil && retry.Before(u.nextListing) {
 		u.nextListing = retry
 	}
@@ -65,9 +70,9 @@ func (u *uploader) pollVerification() {
 	if result.lost == nil {
 		return
 	}
-	if !errors.Is(result.lost, catalog.ErrMissing) { // it may have been pruned after the listing
+	if !errors.Is(result.lost, catalog.ErrMissing) { // a missing object may just have been pruned
 		u.notice("an object of the archive has failed its verification",
 			fmt.Sprintf("the archive continues without an object: %v; check the backup storage", result.lost))
 	}
-	u.relist() // the listing shows whether an older backup is enough
+	u.relist() // the listing shows whether an older backup can be used instead
 }

@@ -17,11 +17,14 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// untilVerified is enough for a listing, the verification after it, and a new backup.
+// These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
+// term makes the member the leader, and advance moves the clock forward.
+
+// untilVerified is long enough for a listing, the following verification, and a new backup.
 const untilVerified = time.Minute + 5*uploadInterval
 
-// TestDamagedObjects: a wrong bit in the only backup or in an old delta makes the archive unhealthy until the leader
-// has taken another backup.
+// A flipped bit in the only backup or in an old delta makes the archive unhealthy until the leader has taken another
+// backup.
 func TestDamagedObjects(t *testing.T) {
 	t.Parallel()
 	for dir, index := range map[string]int{"data": 0, "archive": 2} {
@@ -53,14 +56,16 @@ func TestDamagedObjects(t *testing.T) {
 	}
 }
 
-// touch advances the time of a file, which does not follow the simulated clock.
+// touch advances the file's modification time, so that the archiver verifies it again. File times do not follow the
+// simulated clock.
 func touch(t *testing.T, file string) {
 	info, err := os.Stat(file)
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, os.Chtimes(file, time.Time{}, info.ModTime().Add(time.Second)))
 }
 
-// downloadStore counts the downloads of snapshots that go beyond the first byte, and disturbs them there.
+// downloadStore counts the snapshot downloads that go beyond the first byte, which excludes mere probes. It can make
+// the rest of the download slow, fail, or return junk.
 type downloadStore struct {
 	objectstore.Store
 	downloads             atomic.Int64
@@ -80,7 +85,7 @@ func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, er
 	count := readerFunc(func([]byte) (int, error) {
 		s.downloads.Add(1)
 		if s.slow.Load() {
-			_ = wait.Sleep(ctx, time.Hour) // the end of the test interrupts it
+			_ = wait.Sleep(ctx, time.Hour) // interrupted when the test ends
 		}
 		return 0, io.EOF
 	})
@@ -98,8 +103,7 @@ func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, er
 	}{io.MultiReader(io.LimitReader(object, 1), count, rest), object}, nil
 }
 
-// TestVerification: a backup counts only if it is read back. It is not read at every listing. A failed download is no
-// verdict, and a slow download holds up no upload.
+// This test follows the verification of a backup through damaged, failed and slow downloads.
 func TestVerification(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -117,12 +121,14 @@ func TestVerification(t *testing.T) {
 			}
 		}
 
+		// A backup only counts if it can be read back.
 		store.damages.Store(true)
 		m.term.Store(1)
 		requireState("cannot be read back", 0)
 		store.damages.Store(false)
 		requireState("", 1)
 
+		// A verified backup is not downloaded again, even in a new term.
 		store.downloads.Store(0)
 		m.term.Store(2)
 		requireState("", 1)
@@ -130,12 +136,14 @@ func TestVerification(t *testing.T) {
 			t.Errorf("a verified backup was downloaded %d more times", n)
 		}
 
+		// A failed download is reported and retried, but does not cause a new backup.
 		store.breaks.Store(true)
 		touch(t, repository.Files("data")[0])
 		requireState("unreachable", 1)
 		store.breaks.Store(false)
 		requireState("", 1)
 
+		// A slow download does not delay the uploads.
 		store.slow.Store(true)
 		touch(t, repository.Files("data")[0])
 		requireState("", 1)

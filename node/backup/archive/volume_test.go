@@ -15,8 +15,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestFallbackInALongArchive: a restore first lists only the deltas shortly before the newest backup. If that backup
-// is damaged, it lists the older deltas too, and begins at an older backup.
+// These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
+// term makes the member the leader, and advance moves the clock forward.
+
+// A restore first lists only the deltas that shortly precede the newest backup. If that backup is damaged, it lists the
+// older deltas too, and starts from an older backup.
 func TestFallbackInALongArchive(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -39,7 +42,7 @@ func TestFallbackInALongArchive(t *testing.T) {
 	})
 }
 
-// TestLargeRevision: a revision that is compressed in several frames is archived whole.
+// A revision that is large enough to be compressed in several zstd frames is archived completely.
 func TestLargeRevision(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,8 +59,8 @@ func TestLargeRevision(t *testing.T) {
 	})
 }
 
-// TestTooLargeRevision: the archive keeps the last second before a revision that does not fit in a delta, and
-// continues from a new backup.
+// If a revision does not fit in a delta, the last second before it remains restorable, and the archive continues from a
+// new backup.
 func TestTooLargeRevision(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
