@@ -311,6 +311,44 @@ func (m *soloMember) marks(start time.Time) map[int64]int64 {
 	return revisions
 }
 
+// wantHealthy checks that the archive status reports no problem and no missing backup.
+func (m *soloMember) wantHealthy(when string) {
+	m.t.Helper()
+	status := m.archiver.Status()
+	if status.Problem != "" {
+		m.t.Errorf("%s: Problem = %q, want none", when, status.Problem)
+	}
+	if status.NeedsBackup {
+		m.t.Errorf("%s: NeedsBackup = true, want false", when)
+	}
+}
+
+// wantLogged checks that some log line contains text.
+func (m *soloMember) wantLogged(text string) {
+	m.t.Helper()
+	if !m.hasLogged(text) {
+		m.t.Errorf("no log line contains %q", text)
+	}
+}
+
+// wantNewestRestorable checks that a default restore returns the store's current revision.
+func (m *soloMember) wantNewestRestorable(when string) {
+	m.t.Helper()
+	into := nodetest.NewMemoryLoader(m.t)
+	done, err := restore.Into(m.t.Context(), m.repository.Repository, into, restore.Request{Scratch: m.t.TempDir()})
+	if want := int64(m.store.Revision()); err != nil || done.Revision != want {
+		m.t.Errorf("%s: restore = revision %d, %v, want revision %d", when, done.Revision, err, want)
+	}
+}
+
+// wantContains checks that got, which is the value of the named status field, contains want.
+func wantContains(t *testing.T, field, got, want string) {
+	t.Helper()
+	if !strings.Contains(got, want) {
+		t.Errorf("%s = %q, want it to contain %q", field, got, want)
+	}
+}
+
 // A large backlog is split into several deltas. No delta ends within a transaction, or has a mark for a later revision.
 func TestDeltasEndBetweenTransactions(t *testing.T) {
 	t.Parallel()
@@ -331,17 +369,18 @@ func TestDeltasEndBetweenTransactions(t *testing.T) {
 		withEvents := 0
 		for _, s := range m.deltas() {
 			if int64(len(s.revisions)) != (s.End.Revision-s.Start.Revision)*int64(len(keys)) {
-				t.Errorf("the delta up to %d has events of the revisions %v", s.End.Revision, s.revisions)
+				t.Errorf("delta up to %d: event revisions = %v, want %d events for each revision",
+					s.End.Revision, s.revisions, len(keys))
 			}
 			if slices.ContainsFunc(s.marks, func(mark format.Mark) bool { return mark.Revision > s.End.Revision }) {
-				t.Errorf("the delta up to %d has the marks %+v", s.End.Revision, s.marks)
+				t.Errorf("delta up to %d: marks = %+v, want none with a later revision", s.End.Revision, s.marks)
 			}
 			if len(s.revisions) > 0 {
 				withEvents++
 			}
 		}
 		if withEvents < 2 {
-			t.Errorf("the backlog is in %d deltas", withEvents)
+			t.Errorf("the backlog is in %d deltas, want at least 2", withEvents)
 		}
 	})
 }
@@ -400,7 +439,7 @@ func TestChangeOfLeader(t *testing.T) {
 
 		advance(2*uploadInterval + time.Second/2)
 		if files := repository.Files("archive"); len(files) > 0 {
-			t.Fatalf("followers have uploaded %v", files)
+			t.Fatalf("followers uploaded %v, want no uploads", files)
 		}
 
 		// The first member becomes the leader, and steps down right after a write.
@@ -409,7 +448,7 @@ func TestChangeOfLeader(t *testing.T) {
 		put()
 		first.term.Store(0)
 		if status := first.archiver.Status(); status != nil {
-			t.Errorf("a former leader reports %+v", status)
+			t.Errorf("former leader: Status() = %+v, want nil", status)
 		}
 		advance(2 * uploadInterval)
 		first.wantEvents(2)
@@ -423,12 +462,12 @@ func TestChangeOfLeader(t *testing.T) {
 		advance(uploadInterval)
 		second.wantEvents(2, 3)
 		if status := second.archiver.Status(); status == nil || status.Revision != 3 {
-			t.Errorf("the new leader reports %+v", status)
+			t.Errorf("new leader: Status() = %+v, want revision 3", status)
 		}
 
 		marks := second.marks(start)
 		if marks[9] != 2 || marks[10] != 3 {
-			t.Errorf("the revisions by second are %v, but revision 3 was written between 9 and 10", marks)
+			t.Errorf("revisions by second = %v, want revision 2 at second 9 and revision 3 at second 10", marks)
 		}
 	})
 }
@@ -443,13 +482,13 @@ func TestIdleCluster(t *testing.T) {
 		advance(2*time.Minute + 30*time.Second)
 
 		if deltas := m.deltas(); len(deltas) != 4 {
-			t.Errorf("%d deltas, want the first one, one with the first mark, and one for each minute", len(deltas))
+			t.Errorf("got %d deltas, want 4: the initial delta, the first mark, and one per minute", len(deltas))
 		}
 		if marks := m.marks(start); len(marks) != 122 {
-			t.Errorf("%d seconds of one interval and two minutes have a mark", len(marks))
+			t.Errorf("got %d marks, want 122: one upload interval and two minutes", len(marks))
 		}
 		if latest := m.archiver.Status().RestorableTime.Sub(start); latest != 122*time.Second {
-			t.Errorf("the latest restorable time is %v after the start, want that of the last uploaded mark", latest)
+			t.Errorf("RestorableTime = %v after the start, want 122 s, which is the last uploaded mark", latest)
 		}
 	})
 }
@@ -494,7 +533,8 @@ func TestWrongClock(t *testing.T) {
 			for second := int64(2); second < 78; second += 3 {
 				revision, err := m.restoredRevision(start.Add(time.Duration(second) * time.Second))
 				if (err == nil || second >= test.exactFrom) && revision != second+1 {
-					t.Errorf("%s: second %d has revision %d: %v", name, second, revision, err)
+					t.Errorf("%s: restore to second %d = revision %d, %v, want revision %d",
+						name, second, revision, err, second+1)
 				}
 			}
 		})
@@ -522,7 +562,7 @@ func TestClockIsCorrected(t *testing.T) {
 
 			status := m.archiver.Status()
 			if age := time.Now().Add(step).Sub(status.Until); age < 0 || age > 2*uploadInterval {
-				t.Errorf("after a step of %v the status is %+v", step, status)
+				t.Errorf("after a jump of %v: Until is %v old, want 0 to %v", step, age, 2*uploadInterval)
 			}
 		})
 	}
@@ -539,9 +579,7 @@ func TestLocationHangs(t *testing.T) {
 		m.hangs.Store(true)
 		m.put("v", "k")
 		advance(40 * time.Second)
-		if status := m.archiver.Status(); !strings.Contains(status.Problem, "has not finished") {
-			t.Errorf("the status is %+v", status)
-		}
+		wantContains(t, "Problem", m.archiver.Status().Problem, "has not finished")
 	})
 }
 
@@ -565,7 +603,7 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 		writeAndCompact()
 		advance(3 * uploadInterval)
 		if leader, follower := first.retainedAfter(), second.retainedAfter(); leader != 2 || follower != 2 {
-			t.Errorf("the leader has purged up to revision %d, the follower up to %d", leader, follower)
+			t.Errorf("purged up to revision %d on the leader and %d on the follower, want 2 on both", leader, follower)
 		}
 
 		// The leader cannot upload the next writes, so the follower must retain them until it takes over.
@@ -578,7 +616,7 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 
 		second.wantEvents(2, 3, 4, 5)
 		if backups := repository.Files("backups"); len(backups) != 1 {
-			t.Errorf("the backups are %v", backups)
+			t.Errorf("backups = %v, want only the initial backup", backups)
 		}
 	})
 }
@@ -599,25 +637,37 @@ func TestGap(t *testing.T) {
 			m.compact()
 			advance(time.Minute)
 		}
-		if status := m.archiver.Status(); m.retainedAfter() < 4 || status.RPOSeconds < 300 || status.Problem == "" {
-			t.Errorf("purged up to revision %d, with the status %+v", m.retainedAfter(), status)
+		if got := m.retainedAfter(); got < 4 {
+			t.Errorf("purged up to revision %d, want at least 4", got)
+		}
+		status := m.archiver.Status()
+		if status.RPOSeconds < 300 {
+			t.Errorf("while unreachable: RPOSeconds = %v, want at least 300", status.RPOSeconds)
+		}
+		if status.Problem == "" {
+			t.Error("while unreachable: Problem is empty, want the upload error")
 		}
 
 		// The location returns, but backups fail.
 		m.unreachable.Store(false)
 		m.noMemory.Store(true)
 		advance(3 * uploadInterval)
-		status := m.archiver.Status()
-		if !status.NeedsBackup || status.RPOSeconds < 300 || !strings.Contains(status.Notice, "gap") ||
-			!strings.Contains(status.Problem, "take a base backup") {
-			t.Errorf("without a new backup the status is %+v", status)
+		status = m.archiver.Status()
+		if !status.NeedsBackup {
+			t.Error("while backups fail: NeedsBackup = false, want true")
 		}
+		if status.RPOSeconds < 300 {
+			t.Errorf("while backups fail: RPOSeconds = %v, want at least 300", status.RPOSeconds)
+		}
+		wantContains(t, "Notice", status.Notice, "gap")
+		wantContains(t, "Problem", status.Problem, "take a base backup")
 
 		// A new backup makes the archive healthy again.
 		m.noMemory.Store(false)
 		advance(time.Minute)
-		if status := m.archiver.Status(); status.NeedsBackup || status.Problem != "" || status.RPOSeconds > 4 {
-			t.Errorf("with a new backup the status is %+v", status)
+		m.wantHealthy("after a new backup")
+		if got := m.archiver.Status().RPOSeconds; got > 4 {
+			t.Errorf("after a new backup: RPOSeconds = %v, want at most 4", got)
 		}
 	})
 }
@@ -664,7 +714,8 @@ func TestLostObjects(t *testing.T) {
 			nodetest.NoError(t, err)
 			ranges := c.Branches[0].Ranges()
 			if len(ranges) == 0 || ranges[len(ranges)-1].Last != int64(m.store.Revision()) {
-				t.Errorf("after a loss in %s: %v", dir, c.Branches)
+				t.Errorf("after a loss in %s: restorable ranges = %v, want them to end at revision %d",
+					dir, ranges, m.store.Revision())
 			}
 		})
 	}
@@ -703,9 +754,10 @@ func TestRollbackOfUsers(t *testing.T) {
 		advance(uploadInterval)
 
 		into := nodetest.NewMemoryLoader(t)
-		done, err := restore.Into(t.Context(), repository.Repository, into, restore.Request{})
-		if roles := into.Store.Auth().Roles(); err != nil || len(roles) > 0 {
-			t.Errorf("%+v has the roles %v: %v", done, roles, err)
+		_, err := restore.Into(t.Context(), repository.Repository, into, restore.Request{})
+		nodetest.NoError(t, err)
+		if roles := into.Store.Auth().Roles(); len(roles) > 0 {
+			t.Errorf("restored roles = %v, want none", roles)
 		}
 	})
 }
@@ -725,15 +777,19 @@ func TestRunningCopy(t *testing.T) {
 		copied.put("copied", "k")
 		advance(20 * time.Minute)
 
-		status := original.archiver.Status()
-		if backups := repository.Files("backups"); len(backups) != 2 || !strings.Contains(status.Problem, "a copy of") {
-			t.Errorf("the status is %+v, with the backups %v", status, backups)
+		wantContains(t, "Problem", original.archiver.Status().Problem, "a copy of")
+		if backups := repository.Files("backups"); len(backups) != 2 {
+			t.Errorf("backups = %v, want one for each copy", backups)
 		}
 
 		copied.term.Store(0)
 		advance(6 * time.Minute)
-		if status := original.archiver.Status(); status.Problem != "" || status.Branch != clusterID+"-3" {
-			t.Errorf("without the copy the status is %+v", status)
+		status := original.archiver.Status()
+		if status.Problem != "" {
+			t.Errorf("after the copy stopped: Problem = %q, want none", status.Problem)
+		}
+		if want := clusterID + "-3"; status.Branch != want {
+			t.Errorf("after the copy stopped: Branch = %s, want %s", status.Branch, want)
 		}
 	})
 }
@@ -756,7 +812,7 @@ func TestPanicLeavesRun(t *testing.T) {
 		defer cancel()
 		defer func() {
 			if recover() == nil || ctx.Err() != nil {
-				t.Error("the panic has not left Run at once")
+				t.Error("Run did not panic before its context timed out")
 			}
 		}()
 		broken.Run(ctx)
@@ -771,9 +827,9 @@ func TestDisabledArchive(t *testing.T) {
 	ctx := nodetest.Context(t)
 	archiver.Run(ctx)
 	if ctx.Err() != nil {
-		t.Error("Run has not returned at once")
+		t.Error("Run blocked until its context timed out, want it to return immediately")
 	}
 	if status := archiver.Status(); status != nil {
-		t.Errorf("the status is %+v", status)
+		t.Errorf("Status() = %+v, want nil", status)
 	}
 }

@@ -40,8 +40,9 @@ func (m *soloMember) writeFor(d time.Duration) {
 		m.compact()
 		advance(time.Second)
 
-		if held := m.store.Revision() - m.retainedAfter(); held > loadRetainBytes/loadValueBytes+uncheckedWrites {
-			m.t.Fatalf("the store holds the history of %d writes", held)
+		const limit = loadRetainBytes/loadValueBytes + uncheckedWrites
+		if held := m.store.Revision() - m.retainedAfter(); held > limit {
+			m.t.Fatalf("the store retains the history of %d writes, want at most %d", held, limit)
 		}
 	}
 }
@@ -54,26 +55,26 @@ func TestArchiveFallsBehind(t *testing.T) {
 		m := startLoaded(t, uploadInterval, 8*time.Second)
 		m.writeFor(45 * time.Second)
 		status := m.archiver.Status()
-		if !strings.Contains(status.Problem, "fallen behind") || !m.hasLogged("fallen behind") || status.Notice != "" {
-			t.Errorf("with a backlog the status is %+v", status)
+		wantContains(t, "Problem", status.Problem, "fallen behind")
+		m.wantLogged("fallen behind")
+		if status.Notice != "" {
+			t.Errorf("before the gap: Notice = %q, want none", status.Notice)
 		}
 
 		// The backlog exceeds the retention limit.
 		m.writeFor(45 * time.Second)
-		status = m.archiver.Status()
-		if !strings.Contains(status.Notice, "gap") || !m.hasLogged("has a gap") {
-			t.Errorf("beyond the bound the status is %+v", status)
-		}
+		wantContains(t, "Notice", m.archiver.Status().Notice, "gap")
+		m.wantLogged("has a gap")
 		if backups := m.repository.Files("backups"); len(backups) != 2 {
-			t.Errorf("the backups are %v", backups)
+			t.Errorf("backups = %v, want the initial backup and one after the gap", backups)
 		}
 
 		// After the writes stop, the archive catches up.
 		advance(3 * time.Minute)
-		status = m.archiver.Status()
+		m.wantHealthy("after the writes stopped")
 		restored, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
-		if err != nil || restored != int64(m.store.Revision()) || status.Problem != "" || status.NeedsBackup {
-			t.Errorf("restored revision %d of %d: %v, with the status %+v", restored, m.store.Revision(), err, status)
+		if want := int64(m.store.Revision()); err != nil || restored != want {
+			t.Errorf("restore = revision %d, %v, want revision %d", restored, err, want)
 		}
 	})
 }
@@ -96,8 +97,14 @@ func TestHarmlessBacklog(t *testing.T) {
 			advance(time.Minute)
 
 			status := m.archiver.Status()
-			if status.Notice != "" || status.Revision != int64(m.store.Revision()) || m.hasLogged("fallen behind") {
-				t.Errorf("%s: at revision %d the status is %+v", name, m.store.Revision(), status)
+			if status.Notice != "" {
+				t.Errorf("%s: Notice = %q, want none", name, status.Notice)
+			}
+			if want := int64(m.store.Revision()); status.Revision != want {
+				t.Errorf("%s: archived revision = %d, want %d", name, status.Revision, want)
+			}
+			if m.hasLogged("fallen behind") {
+				t.Errorf("%s: the log reports that the archive has fallen behind, want no such line", name)
 			}
 		})
 	}

@@ -68,9 +68,11 @@ func (m *soloMember) archiveKiB(size int) {
 // wantReplay checks the number of backups, and the replay size that the leader reports, rounded down to whole KiB.
 func (m *soloMember) wantReplay(backups int, kib int64) {
 	m.t.Helper()
-	got := *m.archiver.Status().ReplayBytes
-	if n := len(m.repository.Files("backups")); n != backups || got>>10 != kib {
-		m.t.Errorf("%d backups and a replay of %d bytes, want %d and %d KiB", n, got, backups, kib)
+	if got := len(m.repository.Files("backups")); got != backups {
+		m.t.Errorf("got %d backups, want %d", got, backups)
+	}
+	if got := *m.archiver.Status().ReplayBytes; got>>10 != kib {
+		m.t.Errorf("ReplayBytes = %d, want %d KiB", got, kib)
 	}
 }
 
@@ -128,14 +130,20 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 		t.Logf("after %d times: %d backups, limit %d, replayed %d (reported %d), before the last backup %d",
 			times, len(b.Backups), limit, newest, reported, longest)
 
-		if newest > limit || longest > limit+storeBytes {
-			t.Error("a restore has replayed more than the bound")
+		if newest > limit {
+			t.Errorf("restoring the newest state replayed %d bytes, want at most %d", newest, limit)
+		}
+		if longest > limit+storeBytes {
+			t.Errorf("restoring the state before a backup replayed %d bytes, want at most %d",
+				longest, limit+storeBytes)
 		}
 		if reported < newest || reported > newest+newest/100 {
-			t.Error("the status differs from the restore")
+			t.Errorf("ReplayBytes = %d, want %d or up to 1%% more", reported, newest)
 		}
-		if int64(len(b.Backups)) > 2+times*storeBytes/limit { // the first backup is of an empty store
-			t.Error("backups were taken before they were due")
+
+		maxBackups := 2 + times*storeBytes/limit // the first backup is of an empty store
+		if int64(len(b.Backups)) > maxBackups {
+			t.Errorf("got %d backups, want at most %d", len(b.Backups), maxBackups)
 		}
 	}
 }
@@ -153,7 +161,7 @@ func TestOtherBackupsShortenTheReplay(t *testing.T) {
 		m.archiveKiB(9)
 		m.wantReplay(2, 9)
 		if status := m.archiver.Status(); status.Schedule != "daily" {
-			t.Errorf("the status is %+v", status)
+			t.Errorf("Schedule = %q, want %q", status.Schedule, "daily")
 		}
 
 		m.archiveKiB(2)
@@ -173,7 +181,7 @@ func TestReplayWhileBackupsFail(t *testing.T) {
 			fault.Store(true)
 			advance(uploadInterval)
 			if bytes := m.archiver.Status().ReplayBytes; bytes != nil {
-				t.Errorf("without a backup the replay has %d bytes", *bytes)
+				t.Errorf("without a backup: ReplayBytes = %d, want nil", *bytes)
 			}
 			fault.Store(false)
 		}
@@ -183,15 +191,17 @@ func TestReplayWhileBackupsFail(t *testing.T) {
 		m.archiveKiB(11)
 		m.archiveKiB(11)
 		m.wantReplay(1, 22)
-		if status := m.archiver.Status(); status.NeedsBackup || !strings.Contains(status.Problem, "no memory") {
-			t.Errorf("the status is %+v", status)
+		status := m.archiver.Status()
+		wantContains(t, "Problem", status.Problem, "no memory")
+		if status.NeedsBackup {
+			t.Error("NeedsBackup = true, want false, because the first backup is still usable")
 		}
 
 		m.noMemory.Store(false)
 		advance(10 * time.Second)
 		m.wantReplay(2, 0)
 		if status := m.archiver.Status(); status.Problem != "" {
-			t.Errorf("after a backup the status is %+v", status)
+			t.Errorf("after a successful backup: Problem = %q, want none", status.Problem)
 		}
 	})
 }
@@ -226,8 +236,11 @@ func TestWritesDuringABackup(t *testing.T) {
 
 		b := m.branch()
 		replay := b.Replay()
-		if got := *m.archiver.Status().ReplayBytes; len(b.Backups) != 2 || got == 0 || got != replay.Bytes {
-			t.Errorf("with %d backups the leader reports %d bytes, want %d", len(b.Backups), got, replay.Bytes)
+		if len(b.Backups) != 2 {
+			t.Errorf("got %d backups, want 2", len(b.Backups))
+		}
+		if got := *m.archiver.Status().ReplayBytes; got == 0 || got != replay.Bytes {
+			t.Errorf("ReplayBytes = %d, want %d, which must not be 0", got, replay.Bytes)
 		}
 
 		endsAtBase := func(s format.Delta) bool {
@@ -278,20 +291,37 @@ func TestLeaderPrunes(t *testing.T) {
 			m.backUp(fmt.Sprint("manual", i), "")
 			advance(time.Minute)
 		}
-		if status := m.archiver.Status(); status.PruneProblem == "" || status.Problem != "" {
-			t.Errorf("without the right to delete the status is %+v", status)
+		status := m.archiver.Status()
+		if status.PruneProblem == "" {
+			t.Error("while deletions are denied: PruneProblem is empty, want the error")
+		}
+		if status.Problem != "" {
+			t.Errorf("while deletions are denied: Problem = %q, want none", status.Problem)
 		}
 
 		store.mayDelete.Store(true)
 		advance(policy.PruneInterval)
 		b := m.branch()
-		own := b.ArchiveBackups()
-		if own[0].Revision == 1 || b.Deltas[0].Start.Revision == 1 || len(b.Backups)-len(own) != manual {
-			t.Errorf("after pruning %v, with the backups %v", b, repository.Files("backups"))
+		automatic := b.ArchiveBackups()
+		if automatic[0].Revision == 1 {
+			t.Error("the first automatic backup still exists, want it to be pruned")
 		}
-		if status := m.archiver.Status(); status.PruneProblem != "" || status.Notice != "" {
-			t.Errorf("after pruning the status is %+v", status)
+		if b.Deltas[0].Start.Revision == 1 {
+			t.Error("the first delta still exists, want it to be pruned")
 		}
+		if got := len(b.Backups) - len(automatic); got != manual {
+			t.Errorf("%d manual backups remain, want %d", got, manual)
+		}
+
+		status = m.archiver.Status()
+		if status.PruneProblem != "" {
+			t.Errorf("after pruning: PruneProblem = %q, want none", status.PruneProblem)
+		}
+		if status.Notice != "" {
+			t.Errorf("after pruning: Notice = %q, want none", status.Notice)
+		}
+
+		// The oldest state within the retention period must still be restorable.
 		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(-policy.KeepFor).Truncate(time.Second)))
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -64,11 +63,9 @@ func TestUnreadableObjects(t *testing.T) {
 			m.writeSlowlyFor(2 * uploadInterval)
 			advance(time.Minute + 2*uploadInterval)
 
-			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
-				restore.Request{Scratch: t.TempDir()})
-			status := m.archiver.Status()
-			if err != nil || done.Revision != int64(m.store.Revision()) || status.Problem != "" {
-				t.Errorf("with an unreadable object in %s: %+v, %v; the leader reports %+v", dir, done, err, status)
+			m.wantNewestRestorable("with an unreadable object in " + dir)
+			if problem := m.archiver.Status().Problem; problem != "" {
+				t.Errorf("with an unreadable object in %s: Problem = %q, want none", dir, problem)
 			}
 		})
 	}
@@ -85,16 +82,14 @@ func TestLocationReturnsNothing(t *testing.T) {
 			advance(time.Minute)
 			m.writeSlowlyFor(10 * uploadInterval)
 
-			problem := m.archiver.Status().Problem
-			if backups := m.repository.Files("data"); !strings.Contains(problem, "not accessible") || len(backups) > 2 {
-				t.Errorf("without %s the problem is %q, and there are %d backups", dir, problem, len(backups))
+			wantContains(t, "Problem without "+dir, m.archiver.Status().Problem, "not accessible")
+			if snapshots := m.repository.Files("data"); len(snapshots) > 2 {
+				t.Errorf("without %s: got %d snapshots, want at most 2", dir, len(snapshots))
 			}
 
 			cold.Store(nil)
 			advance(time.Minute + 2*uploadInterval)
-			if status := m.archiver.Status(); status.Problem != "" || status.NeedsBackup {
-				t.Errorf("after %s has returned: %+v", dir, status)
-			}
+			m.wantHealthy("after " + dir + " became readable")
 		})
 	}
 }

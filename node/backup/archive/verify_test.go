@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/wait"
 )
@@ -41,16 +40,16 @@ func TestDamagedObjects(t *testing.T) {
 			touch(t, file)
 
 			advance(untilVerified)
-			if status := m.archiver.Status(); !status.NeedsBackup || !m.hasLogged("is damaged") {
-				t.Errorf("with a wrong bit in %s the leader reports %+v", dir, status)
+			if !m.archiver.Status().NeedsBackup {
+				t.Errorf("with a flipped bit in %s: NeedsBackup = false, want true", dir)
 			}
+			m.wantLogged("is damaged")
 
 			m.noMemory.Store(false)
 			advance(2 * untilVerified)
-			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
-				restore.Request{Scratch: t.TempDir()})
-			if err != nil || done.Revision != int64(m.store.Revision()) || m.archiver.Status().NeedsBackup {
-				t.Errorf("after a wrong bit in %s: %+v, %v", dir, done, err)
+			m.wantNewestRestorable("after a flipped bit in " + dir)
+			if m.archiver.Status().NeedsBackup {
+				t.Errorf("after a flipped bit in %s and a new backup: NeedsBackup = true, want false", dir)
 			}
 		})
 	}
@@ -116,8 +115,11 @@ func TestVerification(t *testing.T) {
 			advance(2 * untilVerified)
 			got := m.archiver.Status().Problem
 			files := repository.Files("data")
-			if !strings.Contains(got, problem) || (got == "") != (problem == "") || len(files) != backups {
-				t.Fatalf("the problem is %q with %d backups, want %q with %d", got, len(files), problem, backups)
+			if !strings.Contains(got, problem) || (got == "") != (problem == "") {
+				t.Fatalf("Problem = %q, want %q", got, problem)
+			}
+			if len(files) != backups {
+				t.Fatalf("got %d backups, want %d", len(files), backups)
 			}
 		}
 
@@ -133,7 +135,7 @@ func TestVerification(t *testing.T) {
 		m.term.Store(2)
 		requireState("", 1)
 		if n := store.downloads.Load(); n != 0 {
-			t.Errorf("a verified backup was downloaded %d more times", n)
+			t.Errorf("a verified backup was downloaded %d more times, want 0", n)
 		}
 
 		// A failed download is reported and retried, but does not cause a new backup.
@@ -148,8 +150,8 @@ func TestVerification(t *testing.T) {
 		touch(t, repository.Files("data")[0])
 		requireState("", 1)
 		m.writeSlowlyFor(2 * uploadInterval)
-		if status := m.archiver.Status(); status.Revision != int64(m.store.Revision()) {
-			t.Errorf("during a slow download: %+v", status)
+		if got, want := m.archiver.Status().Revision, int64(m.store.Revision()); got != want {
+			t.Errorf("during a slow download: archived revision = %d, want %d", got, want)
 		}
 	})
 }

@@ -3,7 +3,6 @@
 package archive_test
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
-	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -33,11 +31,7 @@ func TestFallbackInALongArchive(t *testing.T) {
 		m.writeSlowlyFor(2 * uploadInterval)
 
 		nodetest.WhileDamaged(t, m.repository.Location(newest), func(bool) {
-			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
-				restore.Request{Scratch: t.TempDir()})
-			if err != nil || done.Revision != int64(m.store.Revision()) {
-				t.Errorf("restored %+v (error %v), want revision %d", done, err, m.store.Revision())
-			}
+			m.wantNewestRestorable("with a damaged newest backup")
 		})
 	})
 }
@@ -53,8 +47,11 @@ func TestLargeRevision(t *testing.T) {
 		before := m.putAndDelete(6000, 8)
 		advance(2 * time.Minute)
 		got, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
-		if status := m.archiver.Status(); err != nil || got != before+1 || status.Notice != "" {
-			t.Errorf("restored revision %d, want %d: %v, with the status %+v", got, before+1, err, status)
+		if err != nil || got != before+1 {
+			t.Errorf("restore = revision %d, %v, want revision %d", got, err, before+1)
+		}
+		if notice := m.archiver.Status().Notice; notice != "" {
+			t.Errorf("Notice = %q, want none", notice)
 		}
 	})
 }
@@ -74,10 +71,8 @@ func TestTooLargeRevision(t *testing.T) {
 		m.put("v", "later")
 		advance(2 * time.Minute)
 
-		status := m.archiver.Status()
-		if status.NeedsBackup || status.Problem != "" || !strings.Contains(status.Notice, "gap") {
-			t.Errorf("the status is %+v", status)
-		}
+		m.wantHealthy("after the large deletion")
+		wantContains(t, "Notice", m.archiver.Status().Notice, "gap")
 		for at, want := range map[time.Time]int64{
 			deleted.Add(-time.Second):         before,
 			time.Now().Add(-90 * time.Second): before + 2,
