@@ -19,8 +19,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestManyRollbacks: a cluster has three times as many branches as a catalog holds, and none was pruned. Each further
-// backup becomes the newest state, also the first one with another signing key.
+// A cluster starts a new branch (history) in the backup location after each rollback, and gets a new ID after each
+// restore. These tests exceed the limits on how many branches and earlier clusters can be recorded, and check that a
+// default restore still returns the latest backup.
+
+// The cluster has three times as many branches as a catalog can hold. Each further backup must become the newest state,
+// including the first backup with a new signing key.
 func TestManyRollbacks(t *testing.T) {
 	t.Parallel()
 	const oldBranches = 3 * 256
@@ -44,7 +48,8 @@ func TestManyRollbacks(t *testing.T) {
 	requireNewest(t, reader, m, state)
 }
 
-// TestManyRestores: a lineage has more clusters than a manifest can record. The next backup becomes the newest state.
+// There are more earlier clusters than Manifest.Replaces can record. The next backup must still become the newest
+// state.
 func TestManyRestores(t *testing.T) {
 	t.Parallel()
 	const oldBranches = format.MaxReplaced + 8
@@ -56,7 +61,7 @@ func TestManyRestores(t *testing.T) {
 	requireNewest(t, r.Repository, m, state)
 }
 
-// TestManyAncestors: a cluster was restored more often than a manifest has room for its ancestors.
+// A cluster that has been restored more often than Manifest.Ancestors can record is still backed up and restored.
 func TestManyAncestors(t *testing.T) {
 	t.Parallel()
 	const restores = 15_000
@@ -80,7 +85,8 @@ func TestManyAncestors(t *testing.T) {
 	requireNewest(t, r.Repository, m, nodetest.DescribeStore(t, loader.Store))
 }
 
-// backUpBranch backs up a store whose only write names the branch, and returns the manifest and the store's state.
+// backUpBranch backs up a new store that contains a single write with the branch number. cluster maps a branch number
+// to its cluster ID. backUpBranch returns the manifest and a description of the store's state.
 func backUpBranch(
 	t *testing.T, r nodetest.Repository, branch int, cluster func(branch int) uint64,
 ) (format.Manifest, string) {
@@ -106,8 +112,9 @@ func backUpBranch(
 	return r.MustCreate(backup.Request{Name: name, Source: source}), nodetest.DescribeStore(t, store)
 }
 
-// addBranches fills a repository with successive branches. All but the first have a copy of the first backup: real
-// backups would take minutes, because each reads all earlier manifests. A copy records only the branch before it.
+// addBranches fills the repository with count successive branches. Only the first branch gets a real backup. The others
+// get modified copies, because real backups would take minutes: each one reads all earlier manifests. Each copy records
+// only the preceding branch as replaced.
 func addBranches(t *testing.T, r nodetest.Repository, count int, cluster func(branch int) uint64) {
 	first, _ := backUpBranch(t, r, 1, cluster)
 	data, err := os.ReadFile(filepath.Join(r.Dir, first.DataPath()))
@@ -124,7 +131,8 @@ func addBranches(t *testing.T, r nodetest.Repository, count int, cluster func(br
 		m.ClusterID = fmt.Sprintf("%016x", cluster(branch))
 		m.Name = fmt.Sprint("branch-", branch)
 		m.Data = r.Keys.NewDataName(m.Name)
-		m.Position = format.PositionAt(kv.Revision(first.Revision), uint64(branch)) // each branch has another write
+		// A different digest for each branch.
+		m.Position = format.PositionAt(kv.Revision(first.Revision), uint64(branch))
 		m.Started = previous.Started.Add(time.Nanosecond)
 		m.Replaces = map[string]format.End{previous.BranchID(): previous.BranchEnd()}
 		if m.ClusterID == previous.ClusterID {
@@ -141,7 +149,8 @@ func addBranches(t *testing.T, r nodetest.Repository, count int, cluster func(br
 	}
 }
 
-// requireNewest checks that a default restore returns the state of a backup, and that the list agrees.
+// requireNewest checks that a default restore returns the state want, and that the listing describes m's branch as the
+// newest.
 func requireNewest(t *testing.T, r catalog.Repository, m format.Manifest, want string) {
 	t.Helper()
 	into := nodetest.NewMemoryLoader(t)

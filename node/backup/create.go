@@ -20,35 +20,37 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Request describes a new backup.
+// Request describes the backup to take.
 type Request struct {
 	Source Source
 	// Name, RequestID, Schedule and Program are copied to the manifest.
 	Name, RequestID, Schedule, Program string
-	// Salvage is copied to the manifest too. It must be set if the source is a salvaged store.
+	// Salvage is also copied to the manifest. It must be set if the source was salvaged from a damaged member.
 	Salvage *format.Salvage
-	// VerifyIn is a directory in which the backup is restored and compared before its manifest is written; "" skips
-	// that.
+	// VerifyIn is a directory for a test restore, which runs before the manifest is written. "" skips the test restore.
 	VerifyIn string
 }
 
 // Created is the result of Create.
 type Created struct {
 	format.Manifest
-	// Diverged says that the backup has begun a branch, because the repository has another history of its cluster.
+	// Diverged is set if the backup started a new branch, because the repository contains a different history of the
+	// cluster, for example after a rollback.
 	Diverged bool
 }
 
-// cleanupTimeout bounds the deletion of a failed backup's data. The store may be the cause of the failure, and may
-// hang.
+// cleanupTimeout is the time limit for deleting a failed backup's snapshot. The object store may have caused the
+// failure, and may not respond.
 const cleanupTimeout = 10 * time.Second
 
-// Create takes a backup. It holds two parts of the upload in memory, and writes no temporary file unless it verifies.
-// If an earlier attempt with the same RequestID has succeeded, it returns that manifest.
+// Create takes a backup. It streams a snapshot from the source to the repository, reads the snapshot back, and finally
+// writes the manifest, which makes the backup visible. It holds two upload parts in memory, and writes no temporary
+// files unless VerifyIn is set. If an earlier attempt with the same RequestID succeeded, Create returns that attempt's
+// manifest.
 //
-// It returns an error if the name or a recipient is invalid, if another backup has the name, if the source sends no
-// complete snapshot, if the verification fails, or if the store fails or does not return the same snapshot. It returns
-// a version.UnsupportedError if the cluster has the version of a later release.
+// It returns an error if the name or a recipient is invalid, the name is already in use, the snapshot is incomplete,
+// verification fails, or the object store fails or returns different data. If the cluster's version belongs to a later
+// release, the error is a version.UnsupportedError.
 func Create(ctx context.Context, in catalog.Repository, req Request) (Created, error) {
 	r := creator{in}
 	if !format.IsBackupName(req.Name) {
@@ -86,10 +88,10 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 	return Created{Manifest: m, Diverged: diverged}, err
 }
 
-// creator has the steps of Create.
+// creator implements the steps of Create.
 type creator struct{ catalog.Repository }
 
-// newManifest returns the fields of a manifest that are known before the upload.
+// newManifest returns a manifest with the fields that are known before the upload.
 func (r creator) newManifest(req Request, cluster, member string) format.Manifest {
 	return format.Manifest{
 		ClusterID:  cluster,
@@ -105,14 +107,15 @@ func (r creator) newManifest(req Request, cluster, member string) format.Manifes
 	}
 }
 
-// discard deletes the data of a failed backup, even if ctx has ended.
+// discard deletes the snapshot of a failed backup, even if ctx is done.
 func (r creator) discard(ctx context.Context, m format.Manifest) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	_ = r.Store.Delete(ctx, m.DataPath()) // otherwise Prune deletes it
+	_ = r.Store.Delete(ctx, m.DataPath()) // if this fails, Prune deletes it later
 }
 
-// earlierAttempt returns the stored manifest of the same request. The error matches ErrMissing if the name is unused.
+// earlierAttempt returns the manifest that an earlier attempt of the same request has stored. It returns an error if
+// another backup uses the name, and an error that wraps catalog.ErrMissing if the name is unused.
 func (r creator) earlierAttempt(ctx context.Context, m format.Manifest) (format.Manifest, error) {
 	earlier, err := r.ReadManifest(ctx, m.ClusterID, m.Name)
 	switch {
@@ -127,9 +130,10 @@ func (r creator) earlierAttempt(ctx context.Context, m format.Manifest) (format.
 	return earlier, nil
 }
 
-// upload stores the snapshot, and completes the manifest. diverged becomes Created.Diverged.
+// upload uploads the snapshot, and fills in the remaining fields of m. For diverged, see Created.Diverged.
 func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) (diverged bool, err error) {
-	// The listing comes first, so that the snapshot has every write in it unless the cluster was rolled back.
+	// List before taking the snapshot. The snapshot then includes every listed write, unless the cluster was rolled
+	// back.
 	c, err := r.RecentCatalog(ctx, m.ClusterID)
 	if err != nil {
 		return false, err
@@ -161,7 +165,7 @@ func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) 
 	return diverged, r.putData(ctx, snapshot, m)
 }
 
-// describeIn sets the fields that a snapshot determines.
+// describeIn copies the snapshot's metadata to m.
 func (s *Snapshot) describeIn(m *format.Manifest) {
 	m.Version = s.Version
 	m.Position = s.Position
@@ -177,7 +181,7 @@ func (s *Snapshot) describeIn(m *format.Manifest) {
 	}
 }
 
-// putData encodes a snapshot while it arrives, and stores it. It sets the size and the checksum in the manifest.
+// putData compresses, encrypts and uploads the snapshot as it arrives. It sets the size and the checksum in m.
 func (r creator) putData(ctx context.Context, snapshot *Snapshot, m *format.Manifest) error {
 	meter := r.Progress.Bytes("backing up", m.SnapshotBytes)
 	defer meter.Done()
@@ -189,12 +193,12 @@ func (r creator) putData(ctx context.Context, snapshot *Snapshot, m *format.Mani
 		return err
 	}
 
-	// One goroutine receives, compresses and encrypts the snapshot, while this one hashes and uploads the result.
+	// One goroutine receives, compresses and encrypts the snapshot, while this goroutine hashes and uploads the result.
 	encoded := pipeline.Start(func(out io.Writer) error { return r.Keys.Encode(out, receive) })
 	stored := &digestReader{in: encoded, hash: sha256.New()}
 	putErr := r.Store.Put(ctx, m.DataPath(), stored, m.SnapshotBytes)
 
-	// After an error the encoder may still be waiting for the member.
+	// Close the snapshot first, because after an error the encoder may still be waiting for data from the member.
 	snapshot.Close()
 	encoded.Close()
 	if putErr != nil {
@@ -206,7 +210,7 @@ func (r creator) putData(ctx context.Context, snapshot *Snapshot, m *format.Mani
 	return nil
 }
 
-// publish writes the manifest. If that fails, the data stays, because the manifest may have been written.
+// publish writes the manifest. After an error it keeps the snapshot, because the write may have succeeded anyway.
 func (r creator) publish(ctx context.Context, m format.Manifest) (format.Manifest, error) {
 	m.Finished = r.Now()
 	text, err := r.Keys.EncodeManifest(m)
@@ -219,11 +223,11 @@ func (r creator) publish(ctx context.Context, m format.Manifest) (format.Manifes
 		return m, err
 	}
 
-	// The stored manifest is this one if the request was repeated. Otherwise a concurrent backup has taken the name.
+	// The name exists. Either this request was retried, or a concurrent backup has taken the name.
 	earlier, err := r.earlierAttempt(ctx, m)
 	nameTaken := earlier.Data != "" && earlier.Data != m.Data
 	if nameTaken {
-		_ = r.Store.Delete(ctx, m.DataPath()) // otherwise Prune deletes it
+		_ = r.Store.Delete(ctx, m.DataPath()) // if this fails, Prune deletes it later
 	}
 	return earlier, err
 }

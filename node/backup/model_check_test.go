@@ -16,16 +16,22 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+//
+// It runs restores, and compares their results with the states that the model has recorded.
+
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// requireFault fails the test unless a fault explains a failure.
+// requireFault reports a failure that is only acceptable after an injected fault. It fails the test if no fault has
+// been injected yet.
 func (w *world) requireFault(format string, args ...any) {
 	if !w.faults.happened {
 		w.t.Fatalf("without a fault "+format, args...)
 	}
 }
 
-// forget removes pruned backups from the model, and checks that the others are those which the schedule keeps.
+// recordPruned removes the pruned backups from the model, and checks that exactly the expired backups were pruned.
 func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Keep) {
 	inSchedule := func(m format.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
 	want := slices.DeleteFunc(slices.Clone(w.backups), func(m format.Manifest) bool { return !inSchedule(m) })
@@ -44,11 +50,11 @@ func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Kee
 	})
 }
 
-// restore restores a point, and checks the result against the model.
+// restore restores p, and checks the result against the model. The restore may only fail after an injected fault.
 func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	into := w.newLoader()
 	from := w.repository(w.readerKeys)
-	if way, err := from.FindRoute(w.t.Context(), p); err == nil { // a refusal is judged below
+	if way, err := from.FindRoute(w.t.Context(), p); err == nil { // errors are checked below
 		nodetest.NoError(w.t, way.CheckInvariants())
 	}
 
@@ -72,7 +78,7 @@ func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	return into.Store, done, nil
 }
 
-// judge returns what is wrong with a restored state, or "".
+// findRestoreError describes what is wrong with the restored state got, or returns "" if it is correct.
 func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 	cluster, _, _ := strings.Cut(done.Branch, "-")
 	switch {
@@ -102,9 +108,10 @@ func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 	return problem
 }
 
-// judgeIn is judge for a history that has had the restored keys.
+// compareWithHistory checks the roles and the time of a restored state against h, a history that contains the restored
+// keys. It returns "" if they are correct.
 func (w *world) judgeIn(h *history, p catalog.Point, reported time.Time, got *state) string {
-	// Roles have no revision. A restore to a revision gets them from that moment, or from a little later.
+	// Role changes do not create revisions, so a restore to a revision may return the roles from a little later.
 	fits := func(s *state) bool { return got.hasKeysOf(s) && slices.Equal(got.roles, s.roles) }
 	if p.Revision != 0 {
 		fits = func(s *state) bool { return s.revision >= got.revision && slices.Equal(got.roles, s.roles) }
@@ -131,8 +138,8 @@ func (s *state) hasKeysOf(other *state) bool {
 	return s.revision == other.revision && maps.Equal(s.keys, other.keys)
 }
 
-// hasLeasesOfKeys reports whether all leases of keys exist, and whether all leases have their TTL. One that has ended
-// before it was archived gets a minute.
+// hasValidLeases reports whether every lease that a key refers to exists, and every lease has its original TTL. A lease
+// that ended before it was archived gets a TTL of 60 seconds instead.
 func (s *state) hasLeasesOfKeys() bool {
 	for id, ttl := range s.leases {
 		if ttl != ttlOf(id) && ttl != 60 {
@@ -147,7 +154,8 @@ func (s *state) hasLeasesOfKeys() bool {
 	return true
 }
 
-// checkRandomRestore restores any point after a fault, and otherwise one that must be restorable.
+// checkRandomRestore restores a random point. Before the first fault, it chooses a point that must be restorable.
+// Afterwards, it chooses any point.
 func (w *world) checkRandomRestore() {
 	p := catalog.Point{Cluster: pick(w, []string{w.firstCluster, w.cluster.cluster})}
 	if w.faults.happened {
@@ -158,7 +166,7 @@ func (w *world) checkRandomRestore() {
 		p.Cluster = ""
 	}
 
-	// The last write is archived by now, and with it all earlier marks.
+	// Wait until the last write is archived, along with the timestamps of all earlier seconds.
 	w.settle()
 	last := w.cluster.last()
 	oldest := w.oldestRestorable()
@@ -183,7 +191,7 @@ func (w *world) checkRandomRestore() {
 	w.restore(p)
 }
 
-// oldestRestorable returns the state from which the archive has not been pruned.
+// oldestRestorable returns the time and revision of the oldest state that pruning must have kept.
 func (w *world) oldestRestorable() *state {
 	if i := slices.IndexFunc(w.backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
 		return &state{since: w.backups[i].Finished, revision: w.backups[i].Revision}
@@ -191,7 +199,7 @@ func (w *world) oldestRestorable() *state {
 	return w.oldestPromised()
 }
 
-// anyPoint adds a random part of any history to a point.
+// anyPoint randomly adds a branch, revision, time or backup from any history to p.
 func (w *world) anyPoint(p catalog.Point) catalog.Point {
 	h := pick(w, w.genuine)
 	if w.chance(3) && (w.neighbor == nil || h != w.neighbor.history) {
@@ -211,7 +219,7 @@ func (w *world) anyPoint(p catalog.Point) catalog.Point {
 	return p
 }
 
-// restoresLastState reports whether a point is restored to the cluster's current state.
+// restoresLastState reports whether restoring p returns the cluster's current state.
 func (w *world) restoresLastState(p catalog.Point) bool {
 	store, done, err := w.restore(p)
 	if err != nil {
@@ -225,15 +233,15 @@ func (w *world) restoresLastState(p catalog.Point) bool {
 	return got.hasKeysOf(last) && slices.Equal(got.roles, last.roles)
 }
 
-// healthyStatus returns the leader's status. healthy says that it reports no problem, and that there is none that it
-// cannot know yet.
+// healthyStatus returns the leader's archive status. healthy is true if the leader reports no problem, and there is
+// also no injected problem that the leader may not have noticed yet.
 func (w *world) healthyStatus() (status *admin.Archive, healthy bool) {
 	status = w.cluster.leading().archiver.Status()
 	reportsHealthy := status != nil && status.Problem == "" && !status.NeedsBackup
 	return status, reportsHealthy && !w.faults.harmed && w.bucket.works()
 }
 
-// checkStatus checks that what a healthy leader reports can be restored.
+// checkStatus checks that the revision that a healthy leader reports as archived can be restored.
 func (w *world) checkStatus() {
 	status, healthy := w.healthyStatus()
 	if !healthy {
@@ -254,12 +262,13 @@ func (w *world) checkRecovery() {
 	w.bucket.change(func() { w.bucket.nextPut = putFault{} })
 	pause(time.Until(w.bucket.unreachableUntil))
 
-	// The leader does not read old objects again. Their damage lasts until the next backup of a schedule.
+	// The leader does not verify old objects again, so a flipped bit is only repaired by another backup.
 	if w.faults.flipped {
 		w.takeBackup()
 	}
 
-	// The longest wait is for the branch of a stopped copy to be idle, and then for the pause between two backups.
+	// In the worst case, the leader waits for a stopped copy's branch to stop growing, and then for its backup retry
+	// delay.
 	const rounds = 12
 	for range rounds {
 		w.write(w.cluster)

@@ -23,8 +23,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// modelCluster is a running cluster of real stores and archivers. A list of commands stands for Raft: the leader
-// applies each at once, and followers when they pass a barrier.
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+
+// modelCluster is a running cluster with real stores and archivers, but without Raft. A shared slice serves as the log.
+// The leader applies each entry immediately, and followers catch up when they call their read barrier.
 type modelCluster struct {
 	*history
 	world   *world
@@ -32,11 +35,11 @@ type modelCluster struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	killed  atomic.Bool
-	// abandoned is the flag --abandoned-clusters of the members.
+	// abandoned is the value of the members' --abandoned-clusters flag.
 	abandoned []string
 
 	mu sync.Mutex
-	// log has the entries after the index at which the members have started.
+	// log holds the entries that were committed since the members started.
 	log    []kv.Entry
 	leader int // -1 during an election
 	term   uint64
@@ -46,11 +49,11 @@ type modelMember struct {
 	cluster  *modelCluster
 	store    *kv.Store
 	archiver *archive.Archiver
-	// clockError is how far its time of day is wrong, as a time.Duration.
+	// clockError is the offset of the member's wall clock from the true time, as a time.Duration.
 	clockError atomic.Int64
 }
 
-// volume is the saved state of a cluster.
+// volume is a saved copy of a store and its history, from which a cluster can be started.
 type volume struct {
 	history history
 	chunks  [][]byte
@@ -62,7 +65,7 @@ func newStore(t testing.TB) *kv.Store {
 	return store
 }
 
-// saveVolume copies a store.
+// saveVolume copies the store and its history.
 func (w *world) saveVolume(store *kv.Store, h history) volume {
 	view := store.View()
 	defer view.Close()
@@ -87,7 +90,7 @@ func (w *world) emptyVolume() volume {
 	return w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}})
 }
 
-// start starts a cluster on copies of a volume.
+// start starts a cluster with the given number of members, each on a copy of v.
 func (w *world) start(v volume, members int, signingKeyFile string) *modelCluster {
 	c := &modelCluster{
 		history:   &history{cluster: v.history.cluster, states: slices.Clone(v.history.states)},
@@ -107,7 +110,7 @@ func (w *world) start(v volume, members int, signingKeyFile string) *modelCluste
 		SigningKeyFile: signingKeyFile,
 		Interval:       archiveInterval,
 	}
-	if signingKeyFile == w.signingKeyFile { // a forger that deletes is the fault "lost object"
+	if signingKeyFile == w.signingKeyFile { // a forger gets the default policy; lost objects are a separate fault
 		cfg.Policy = w.policy
 	}
 	for i, m := range c.members {
@@ -131,6 +134,7 @@ func (w *world) loadVolume(v volume) *kv.Store {
 	return store
 }
 
+// forArchiver returns the archiver's interface to the member with the given index.
 func (m *modelMember) forArchiver(index int) archive.Member {
 	c, w := m.cluster, m.cluster.world
 	location := connection{bucket: w.bucket, latency: w.newLatency(), killed: &c.killed}
@@ -165,7 +169,7 @@ func (c *modelCluster) termOf(member int) uint64 {
 	return c.term
 }
 
-// elect makes a member the leader, or none with -1.
+// elect starts a new term with the given leader. -1 means no leader.
 func (c *modelCluster) elect(member int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,7 +187,7 @@ func (m *modelMember) barrier(context.Context) error {
 	return m.applyLocked()
 }
 
-// applyLocked applies the rest of the log.
+// applyLocked applies the log entries that the member has not applied yet.
 func (m *modelMember) applyLocked() error {
 	applied := m.store.Applied().Index
 	first := slices.IndexFunc(m.cluster.log, func(e kv.Entry) bool { return e.Index > applied })
@@ -207,14 +211,14 @@ func (m *modelMember) purge() {
 	}
 }
 
-// leading returns the leader, which has applied the whole log.
+// leading returns the leader, after making it apply the whole log.
 func (c *modelCluster) leading() *modelMember {
 	m := c.members[c.leader]
 	nodetest.NoError(c.world.t, m.barrier(c.world.t.Context()))
 	return m
 }
 
-// commit applies a command on the leader and to the model.
+// commit applies the command to the leader's store and to the model.
 func (c *modelCluster) commit(cmd command.Command) {
 	leader := c.leading()
 	index := leader.store.Applied().Index + 1
@@ -233,7 +237,7 @@ func (c *modelCluster) commit(cmd command.Command) {
 
 func (c *modelCluster) save() volume { return c.world.saveVolume(c.leading().store, *c.history) }
 
-// shutDown stops the members. If they are killed, they upload nothing more.
+// shutDown stops the members. If kill is set, they cannot upload their last changes.
 func (c *modelCluster) shutDown(kill bool) {
 	c.killed.Store(kill)
 	c.stop()
@@ -241,7 +245,7 @@ func (c *modelCluster) shutDown(kill bool) {
 	c.killed.Store(true)
 }
 
-// source returns a member as the source of a backup.
+// source returns a backup.Source for the member.
 func (m *modelMember) source() backup.Source {
 	return backup.StoreSource{
 		Store:     m.store,

@@ -14,8 +14,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// checkPruningBesideDamage damages objects so that no listing shows it, and lets a schedule or the leader prune.
-// Whatever else has happened to the bucket, that must take away no state within the retention.
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+
+// checkPruningWithDamage damages objects in ways that a listing does not reveal, and then lets a schedule or the leader
+// prune. Regardless of earlier faults, pruning must not make any state within the retention period unrestorable.
 func (w *world) checkPruningBesideDamage() {
 	w.logf("objects are damaged before pruning")
 	if len(w.schedules) > 1 {
@@ -25,6 +28,7 @@ func (w *world) checkPruningBesideDamage() {
 	}
 }
 
+// checkSchedulePruningWithDamage takes five backups, damages some of them, and prunes the schedule "often".
 func (w *world) checkScheduleBesideDamage() {
 	var backups []format.Manifest
 	for _, schedule := range []string{pick(w, w.schedules), "often", pick(w, w.schedules), "often", "often"} {
@@ -40,13 +44,13 @@ func (w *world) checkScheduleBesideDamage() {
 		backups = append(backups, created.Manifest)
 	}
 
-	// Both limits keep the last two backups.
+	// Both retention policies keep the last two backups.
 	oldest, newest := backups[len(backups)-2], backups[len(backups)-1]
 	keep := pick(w, []catalog.Keep{{Count: 2}, {MaxAge: newest.Finished.Sub(oldest.Started) + time.Second}})
 	retained := []format.Manifest{oldest, newest}
 
 	for _, m := range backups {
-		if w.chance(2) && m.Name != newest.Name { // without the newest backup nothing is pruned
+		if w.chance(2) && m.Name != newest.Name { // if the newest backup is damaged, nothing is pruned at all
 			w.flipBit(m.DataPath())
 		}
 	}
@@ -55,7 +59,8 @@ func (w *world) checkScheduleBesideDamage() {
 		w.flipBit(format.ManifestPath(oldest.ClusterID, oldest.Name))
 	case w.chance(4):
 		w.damageObject()
-	case !w.faults.happened: // the other schedule's states rely on deltas whose damage a listing shows
+	case !w.faults.happened:
+		// The other schedule's states must survive too, but only if the listing reveals all lost deltas.
 		if i := slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Schedule == "seldom" }); i >= 0 {
 			retained = backups[i:]
 			w.loseDeltaAfter(backups[i])
@@ -70,7 +75,8 @@ func (w *world) checkScheduleBesideDamage() {
 	}
 }
 
-// checkLeaderBesideDamage damages the leader's newest backup, which then becomes the last backup before the period.
+// checkLeaderPruningWithDamage damages the leader's newest automatic backup, and waits until that backup is the last
+// one before the retention period.
 func (w *world) checkLeaderBesideDamage() {
 	c, err := w.repository(w.readerKeys).Catalog(w.t.Context(), w.cluster.cluster)
 	nodetest.NoError(w.t, err)
@@ -90,7 +96,8 @@ func (w *world) checkLeaderBesideDamage() {
 	w.requireNotPruned(promised, deletedBefore)
 }
 
-// loseDeltaAfter may leave a gap in the archive after a backup. A later backup then bridges it.
+// loseDeltaAfter randomly deletes the delta that follows the backup m. Pruning must then keep a later backup to bridge
+// the gap.
 func (w *world) loseDeltaAfter(m format.Manifest) {
 	next, _ := catalog.Chain(w.listBranch().Deltas, m.Revision, m.Revision+1)
 	if len(next) > 0 && w.chance(2) {
@@ -99,7 +106,7 @@ func (w *world) loseDeltaAfter(m format.Manifest) {
 	}
 }
 
-// flipBit damages an object, and leaves its size and its time.
+// flipBit damages the named object without changing its size or modification time.
 func (w *world) flipBit(name string) {
 	w.logf("a bit flips in %s", name)
 	where := w.rand.Float64()
@@ -111,8 +118,8 @@ func (w *world) flipBit(name string) {
 	})
 }
 
-// requireNotPruned fails the test if a point can be restored only with the objects that were deleted after a number of
-// deletions.
+// requireNotPruned fails the test if pruning has made p unrestorable. To exclude other causes, it repeats a failed
+// restore on a copy of the bucket in which all deletions after the first deletedBefore are undone.
 func (w *world) requireNotPruned(p catalog.Point, deletedBefore int) {
 	restoreFrom := func(b *bucket) error {
 		from := catalog.Repository{Store: connection{bucket: b, killed: new(atomic.Bool)}, Keys: w.readerKeys}
@@ -137,7 +144,7 @@ func (w *world) requireNotPruned(p catalog.Point, deletedBefore int) {
 	}
 }
 
-// deletions returns the number of deleted objects.
+// deletions returns the number of objects that have been deleted so far.
 func (b *bucket) deletions() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

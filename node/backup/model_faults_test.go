@@ -8,16 +8,24 @@ import (
 	"raftsman.dev/node/backup/catalog"
 )
 
-// faults are the kinds of faults that a world may have, and what has happened so far.
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+//
+// It defines the faults that a world can inject.
+
+// faults holds the kinds of faults that are enabled in a world, and records their effects so far.
 type faults struct {
 	enabled []fault
 
+	// happened is set once any fault has been injected.
 	happened bool
-	// harmed says that the bucket has changed behind the leader's back, or that another writer has the cluster's ID.
+	// harmed is set if the bucket has changed without the leader's knowledge, or if another writer uses the cluster's
+	// ID.
 	harmed bool
-	// flipped says that an object is damaged, but has its size.
+	// flipped is set if an object is damaged in a way that a listing does not reveal.
 	flipped bool
-	// wrongTimes are the periods in which a member may have believed a wrong clock, by both clocks.
+	// wrongTimes are the periods in which a member may have trusted a wrong clock. Each period covers both the true and
+	// the wrong times.
 	wrongTimes []period
 }
 
@@ -50,7 +58,7 @@ func allFaults() []fault {
 	}
 }
 
-// enable chooses the kinds of a world: none, a few, or all.
+// enable randomly enables no, a few, or all kinds of faults.
 func (f *faults) enable(w *world) {
 	all := allFaults()
 	w.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -69,7 +77,7 @@ func (f *faults) inject(w *world) {
 	chosen.inject(w)
 }
 
-// restartOn stops or kills all members, and starts them on a volume.
+// restartOn stops or kills all members, and restarts the cluster from v.
 func (w *world) restartOn(v volume) {
 	_, healthy := w.healthyStatus()
 	kill := w.chance(2)
@@ -85,7 +93,7 @@ func (w *world) restartOn(v volume) {
 
 func (w *world) restart() { w.restartOn(w.cluster.save()) }
 
-// rollBack may also return to a volume of an abandoned history.
+// rollBack restarts the cluster from a saved volume, which may belong to a history that was itself rolled back.
 func (w *world) rollBack() {
 	if len(w.saved) > 0 {
 		w.restartOn(pick(w, w.saved))
@@ -103,14 +111,14 @@ func (w *world) outage() {
 	w.bucket.change(func() { w.bucket.unreachableUntil = end })
 }
 
-// fillDisk leaves no room for compacted history, which an outage then needs.
+// fillDisk leaves no room to retain compacted history, and then starts a bucket outage that would require it.
 func (w *world) fillDisk() {
 	w.retainBytes.Store(0)
 	w.outage()
 }
 
-// stepClock makes the clock of a member wrong while the cluster writes: for a few seconds, or so long that the member
-// believes it.
+// stepClock makes a member's clock wrong while the cluster writes. It lasts either a few seconds, or long enough for
+// the member to accept the wrong time.
 func (w *world) stepClock() {
 	c := w.cluster
 	member := pick(w, c.members)
@@ -120,7 +128,7 @@ func (w *world) stepClock() {
 		duration += time.Minute
 	}
 
-	// A member believes a step back, and one that lasts. A backup believes every step.
+	// The archiver accepts backward jumps and lasting forward jumps. A backup records whatever the clock says.
 	pause(time.Second)
 	_, healthy := w.healthyStatus()
 	mayBackUp := !healthy || w.hasTightPolicy()
@@ -144,19 +152,19 @@ func (f *faults) timeMayBeWrong(t time.Time) bool {
 	return slices.ContainsFunc(f.wrongTimes, func(p period) bool { return !t.Before(p.from) && !t.After(p.until) })
 }
 
-// repeatWrite makes the next write seem to fail, so that its content is written again.
+// repeatWrite makes the next upload succeed but report an error, so that the writer uploads the same content again.
 func (w *world) repeatWrite() {
 	w.bucket.change(func() { w.bucket.nextPut = putFault{fails: true} })
 }
 
-// startForger starts a copy of the cluster without the signing key. Its states are not genuine.
+// startForger starts a copy of the cluster that lacks the signing key. A restore must never return its states.
 func (w *world) startForger() {
 	if w.signingKeyFile != "" && len(w.others) < 2 {
 		w.others = append(w.others, w.start(w.cluster.save(), 1, pick(w, []string{"", w.keys.forgersKey})))
 	}
 }
 
-// startCopy starts a second cluster with the same ID, on the current volume or an earlier one.
+// startCopy starts a second cluster with the same ID, from the current state or a saved state.
 func (w *world) startCopy() {
 	if len(w.others) < 2 {
 		c := w.start(pick(w, append(w.saved, w.cluster.save())), 1, w.signingKeyFile)
@@ -165,7 +173,7 @@ func (w *world) startCopy() {
 	}
 }
 
-// harmObject applies a fault to one of the newest objects, or to any.
+// harmObject applies fault to a random object, with a bias toward the three newest objects.
 func (w *world) harmObject(fault func(*storedObject)) {
 	choose := func(count int) int { return count - 1 - w.rand.IntN(min(count, pick(w, []int{3, count}))) }
 	w.logf("on %.70s", w.bucket.harm(choose, fault))
@@ -180,7 +188,7 @@ func (w *world) delayObject() {
 	w.bucket.change(func() { w.bucket.nextPut = late })
 }
 
-// returnObject puts a pruned object back.
+// returnObject makes a pruned object reappear.
 func (w *world) returnObject() {
 	w.bucket.change(func() {
 		if len(w.bucket.deleted) > 0 {
@@ -207,7 +215,7 @@ func (w *world) damageObject() {
 	})
 }
 
-// overwriteObject puts junk over an object whose original version the bucket keeps.
+// overwriteObject overwrites an object with junk. The bucket keeps the original version.
 func (w *world) overwriteObject() {
 	w.harmObject(func(o *storedObject) {
 		if o.original == nil {

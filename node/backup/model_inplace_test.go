@@ -11,8 +11,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// restoreInPlace replaces the cluster as the operator does. Its members stop gracefully, or they are cut off, and
-// upload once more after the new cluster has taken its first backup.
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+
+// restoreInPlace replaces the cluster with a restored cluster, as the operator does. The old members either stop
+// gracefully, or are partitioned and upload once more after the new cluster has taken its first backup.
 func (w *world) restoreInPlace() {
 	w.stopOthers()
 	w.settle()
@@ -36,7 +39,7 @@ func (w *world) restoreInPlace() {
 
 	if !cutOff && w.chance(4) {
 		w.logf("the restore is canceled")
-		w.faults.happened = true // as after a restart, the seconds of the outage have no marks
+		w.faults.happened = true // the seconds of the downtime cannot be restored, as after a restart
 		w.abandoned = append(w.abandoned, w.newClusterID())
 		w.runCluster(last)
 		w.settle()
@@ -51,6 +54,7 @@ func (w *world) restoreInPlace() {
 	}
 	w.checkDefaultRestore()
 
+	// The old cluster's branch must remain restorable, so that the user can undo the restore.
 	if healthy && !cutOff {
 		_, done, err := w.restore(catalog.Point{Branch: status.Branch})
 		if err != nil || done.Revision != old.last().revision {
@@ -59,8 +63,8 @@ func (w *world) restoreInPlace() {
 	}
 }
 
-// replaceCluster starts a cluster on the old cluster's own backups, or on foreign data. It may replace that cluster too
-// before its first backup is complete.
+// replaceCluster starts a new cluster from the old cluster's backups, or from unrelated data. Sometimes it replaces the
+// new cluster again before its first backup is complete.
 func (w *world) replaceCluster() {
 	store, done, err := w.restore(catalog.Point{Cluster: w.cluster.cluster})
 	if err != nil || w.chance(2) {
@@ -78,10 +82,10 @@ func (w *world) replaceCluster() {
 	}
 
 	w.settle()
-	w.settle() // the first backup lists all earlier clusters
+	w.settle() // the first backup takes longer, because it lists all earlier clusters
 }
 
-// restoreForeign restores a backup of an unrelated cluster in another bucket, or its snapshot file.
+// restoreForeign restores an unrelated cluster from another bucket, either from its backup or from its snapshot file.
 func (w *world) restoreForeign() (*kv.Store, restore.Result) {
 	elsewhere := &bucket{objects: map[string]*storedObject{}}
 	from := catalog.Repository{Store: connection{bucket: elsewhere, killed: new(atomic.Bool)}}
@@ -99,10 +103,11 @@ func (w *world) restoreForeign() (*kv.Store, restore.Result) {
 	return into.Store, done
 }
 
-// checkDefaultRestore checks that a restore without a cluster or a branch returns the live cluster, unless the leader
-// reports otherwise. Only an unrelated cluster, as after bootstrap.empty, or a fault excuses such a report.
+// checkDefaultRestore checks that a restore with default settings returns the live cluster, unless the leader warns
+// that it will not. Such a warning is only acceptable after a fault, or if an unrelated cluster shares the bucket, as
+// after bootstrap.empty.
 func (w *world) checkDefaultRestore() {
-	w.cluster.elect(w.cluster.leader) // a new term lists the location again
+	w.cluster.elect(w.cluster.leader) // a new term makes the leader list the location again
 	w.settle()
 	status, healthy := w.healthyStatus()
 	if !healthy {
@@ -120,6 +125,7 @@ func (w *world) checkDefaultRestore() {
 		w.t.Fatalf("the leader reports %+v, but a default restore returns %+v: %v", status, done, err)
 	}
 
+	// Without faults, the latest restorable time of an idle cluster must cover every write.
 	if w.faults.happened {
 		return
 	}

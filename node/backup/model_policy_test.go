@@ -14,14 +14,21 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// With a tight policy, a restore may begin for any state of the last promisedPeriod, and may take restoreTime.
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+//
+// It checks the leader's automatic backups and pruning. Some worlds use a "tight" archive.Policy, whose limits are so
+// low that both happen every few seconds.
+
+// With the tight policy, every state of the last promisedPeriod must be restorable, and a restore may take up to
+// restoreTime.
 const (
 	promisedPeriod = 15 * time.Second
 	restoreTime    = 5 * time.Second
 )
 
-// choosePolicy makes the leaders of every third seed take a backup after about five writes, and prune within seconds.
-// Two thirds of those have no schedules, which would take over the pruning.
+// choosePolicy gives every third seed the tight policy, with a backup after about five writes. Two thirds of those
+// seeds have no backup schedules, because a schedule would take over the pruning.
 func (w *world) choosePolicy(seed uint64) {
 	w.schedules = []string{"", "often", "often", "seldom"}
 	if seed%3 != 1 {
@@ -44,7 +51,7 @@ func (w *world) choosePolicy(seed uint64) {
 
 func (w *world) hasTightPolicy() bool { return w.policy != archive.Policy{} }
 
-// oldestPromised returns the oldest state that the leader must keep without a schedule.
+// oldestPromised returns the oldest state that the leader must keep if there is no schedule.
 func (w *world) oldestPromised() *state {
 	first := w.cluster.states[0]
 	since := time.Now().Add(-promisedPeriod)
@@ -54,7 +61,8 @@ func (w *world) oldestPromised() *state {
 	return &state{since: since, revision: w.cluster.during(since, since)[0].revision}
 }
 
-// checkPolicy checks a world without faults, once its leader has had the time to take a backup and to prune.
+// checkPolicy waits for the leader to back up and prune, and then checks that it has followed the policy. It only
+// applies to worlds with the tight policy and without faults.
 func (w *world) checkPolicy() {
 	if !w.hasTightPolicy() || w.faults.happened {
 		return
@@ -83,10 +91,10 @@ func (w *world) checkPolicy() {
 	}
 }
 
-// shortestReplayBytes returns the size of the events on the shortest path from a branch's newest backup to its end.
+// shortestReplayBytes returns the size of the events on the shortest path of deltas from b's newest backup to its end.
 //
 // After a leader change, both leaders may upload the same revisions. A restore may read both copies, but the new leader
-// learns of the other copy only from its next listing. The policy therefore bounds only the shortest path.
+// only learns about the other copy from its next listing. The policy therefore bounds only the shortest path.
 func shortestReplayBytes(b *catalog.Branch) int64 {
 	bytesUpTo := map[int64]int64{b.Replay().Base.Revision: 0}
 	for _, s := range b.Deltas {
@@ -109,14 +117,15 @@ func shortestReplayBytes(b *catalog.Branch) int64 {
 	return bytes
 }
 
-// listBranch returns the only branch of a cluster without faults.
+// listBranch returns the cluster's first branch, which is its only branch if there were no faults.
 func (w *world) listBranch() *catalog.Branch {
 	c, err := w.repository(w.readerKeys).Catalog(w.t.Context(), w.cluster.cluster)
 	nodetest.NoError(w.t, err)
 	return c.Branches[0]
 }
 
-// checkLeadersDeletions checks that a stopped world without schedules has deleted no manual backup, even after faults.
+// checkLeadersDeletions checks that the leaders have deleted only automatic backups, even after faults. It only applies
+// to worlds without schedules, and must run after all clusters have stopped.
 func (w *world) checkLeadersDeletions() {
 	if len(w.schedules) > 1 {
 		return

@@ -11,24 +11,29 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// state is the model of a store. It shares no code with package kv. A state is never changed once it is in a history.
+// This file contains the reference model for TestModel (model_test.go). The test records every state that a cluster
+// passes through, and compares each restored store with those states.
+
+// state is the expected content of a store. It shares no logic with package kv. A state is immutable once it has been
+// added to a history.
 type state struct {
-	// since is the true time at which the cluster got the state.
+	// since is the true time at which the cluster reached this state.
 	since    time.Time
 	revision int64
 	keys     map[string]version
 	leases   map[int64]int64 // TTL by ID
 	roles    []string
-	// nonRenewable are the IDs of the leases that the cluster has begun with. No put can use them.
+	// nonRenewable lists the IDs of the leases that the cluster was restored with. Puts cannot use these leases.
 	nonRenewable []int64
 }
 
+// version is the current version of a key, with its create revision, mod revision, version number and lease ID.
 type version struct {
 	value                      string
 	create, mod, number, lease int64
 }
 
-// next returns a copy that begins now.
+// next returns a copy of s that starts at the current time.
 func (s *state) next() *state {
 	return &state{
 		since:        time.Now(),
@@ -40,7 +45,7 @@ func (s *state) next() *state {
 	}
 }
 
-// apply changes the state as a command does.
+// apply applies the command to s.
 func (s *state) apply(c command.Command) {
 	before := maps.Clone(s.keys)
 	switch {
@@ -75,7 +80,7 @@ func (s *state) apply(c command.Command) {
 	}
 }
 
-// readState returns the state of a store, without its revision.
+// readState reads the store's content into a state. It does not set the revision.
 func readState(store *kv.Store) (*state, error) {
 	view := store.View()
 	defer view.Close()
@@ -115,7 +120,8 @@ func (s *state) String() string {
 	return fmt.Sprintf("revision %d: %s, leases %v, roles %v", s.revision, strings.Join(keys, " "), s.leases, s.roles)
 }
 
-// history is all states of one run of a cluster, including those from before a rollback that it has kept.
+// history is the sequence of states of one cluster run. After a rollback, it includes the states up to the rollback
+// point.
 type history struct {
 	cluster string
 	states  []*state
@@ -123,7 +129,7 @@ type history struct {
 
 func (h *history) last() *state { return h.states[len(h.states)-1] }
 
-// during returns the states that the cluster has had between two times.
+// during returns the states that were current at any time between from and until.
 func (h *history) during(from, until time.Time) []*state {
 	var found []*state
 	for i, s := range h.states {

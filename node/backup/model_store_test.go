@@ -16,35 +16,37 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// bucket is the location of a model: objects in memory, with versions and with faults.
+// bucket is the in-memory object store that TestModel (model_test.go) uses. It keeps the original versions of
+// overwritten objects, and supports fault injection.
 type bucket struct {
 	mu      sync.Mutex
 	objects map[string]*storedObject
-	// deleted are the objects that were deleted through the store, in that order.
+	// deleted lists the objects that were removed by Delete, in order.
 	deleted []*storedObject
 	written int
 
-	// unreachableUntil is the end of an outage.
+	// unreachableUntil is the end of the current outage.
 	unreachableUntil time.Time
-	// nextPut is the fault of the next write.
+	// nextPut is the fault to inject into the next write.
 	nextPut putFault
 }
 
 type storedObject struct {
 	name    string
 	content []byte
-	// original is the content before it was overwritten; nil if it was not.
+	// original is the content before the object was overwritten, or nil if it was never overwritten.
 	original []byte
-	// inaccessible says that it is listed, but cannot be read.
+	// inaccessible is set if the object is listed, but cannot be read.
 	inaccessible bool
-	// number counts the writes. Names contain random parts, so a seed chooses objects by their numbers.
+	// number is the sequence number of the write. Faults choose objects by number, because names contain random parts
+	// that the seed does not determine.
 	number   int
 	modified time.Time
-	// visible is when it appears.
+	// visible is the time from which reads and listings return the object.
 	visible time.Time
 }
 
-// putFault makes a write appear late, or be reported as failed although it has succeeded.
+// putFault delays the visibility of a write, or makes a successful write report an error.
 type putFault struct {
 	delay time.Duration
 	fails bool
@@ -52,7 +54,7 @@ type putFault struct {
 
 var errUnreachable = errors.New("the bucket is unreachable")
 
-// change runs f with the lock.
+// change runs f while holding the lock.
 func (b *bucket) change(f func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,7 +68,7 @@ func (b *bucket) works() bool {
 	return time.Now().After(b.unreachableUntil) && b.nextPut == putFault{}
 }
 
-// harm applies a fault to one object, which choose picks by its index in the order of writing.
+// harm applies fault to one object, and returns its name. choose returns the object's index in write order.
 func (b *bucket) harm(choose func(count int) int, fault func(*storedObject)) (name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -80,7 +82,7 @@ func (b *bucket) harm(choose func(count int) int, fault func(*storedObject)) (na
 	return o.name
 }
 
-// connection is the objectstore.Store of one process.
+// connection is one process's connection to the bucket. It implements objectstore.Store.
 type connection struct {
 	*bucket
 	latency time.Duration
@@ -88,7 +90,7 @@ type connection struct {
 	killed *atomic.Bool
 }
 
-// request waits for the latency, and then runs f with the lock.
+// request waits for the latency, and then runs f while holding the lock.
 func (c connection) request(ctx context.Context, f func() error) error {
 	if err := wait.Sleep(ctx, c.latency); err != nil {
 		return err

@@ -32,23 +32,24 @@ var (
 
 const archiveInterval = 2 * time.Second
 
-// TestModel runs the archive, backups, pruning and restores of random clusters on a simulated clock, against a model.
+// TestModel is a randomized test of archiving, backups, pruning and restores. For each seed, it runs clusters on a
+// simulated clock, injects faults, and compares every restore with a model. It checks these properties:
 //
-//   - Every restore has exactly a state that its cluster once had, at the revision and the time that it reports, or it
-//     is refused.
+//   - Every restore either fails, or returns exactly a state that the cluster had at the reported revision and time.
 //   - No restored lease can be renewed.
-//   - Before the first fault none is refused. A quarter of the seeds have no faults.
-//   - While the leader reports a healthy archive and no object was harmed, its revision can be restored, and after
-//     a clean stop every write.
-//   - After the faults have ended, new writes become restorable without a person.
-//   - Half of the seeds have small volumes. What ran on one is restored onto an equal one.
-//   - In a third of the seeds the leaders take frequent backups, and prune them. The promised period stays restorable.
-//   - Pruning beside damaged objects takes away no state within the retention.
-//   - Two fifths of the seeds have restores in place. While the leader reports no problem, a restore with default
-//     settings returns the live cluster. The replaced branch can still be restored.
+//   - No restore fails before the first fault. A quarter of the seeds have no faults.
+//   - While the leader reports a healthy archive and no object has been tampered with, the reported revision can be
+//     restored. After a clean stop, every write can be restored.
+//   - After the faults end, new writes become restorable without manual intervention.
+//   - A cluster can be restored onto a volume of the size that it ran on. Half of the seeds use small volumes.
+//   - The retention period remains restorable while the leader takes and prunes frequent backups, which it does in a
+//     third of the seeds.
+//   - Even if objects are damaged, pruning never removes a state within the retention period.
+//   - After an in-place restore, a default restore returns the live cluster unless the leader reports a problem, and
+//     the replaced branch remains restorable. Two fifths of the seeds include in-place restores.
 //
-// A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that
-// wake at the same instant.
+// A seed determines the steps and their timing. It does not determine the random parts of object names, or the order of
+// goroutines that wake at the same instant.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	keys := newModelKeys(t)
@@ -69,19 +70,19 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// earlierFailures are the seeds that have once found a fault.
+// earlierFailures lists the seeds that have found a bug in the past.
 var earlierFailures = []uint64{
-	37,   // pruning by age beside a manifest with a wrong bit in its signature
-	333,  // an abandoned cluster uploads marks around a time of its successor
-	3435, // slow listings, and so long pauses between them, when a copy of the cluster stops
-	3786, // a copy of the cluster reaches the same version of the users with another role
+	37,   // pruning by age while a manifest's signature has a flipped bit
+	333,  // an abandoned cluster uploads marks for times that its successor also covers
+	3435, // slow listings cause long pauses between listings while a copy of the cluster stops
+	3786, // a copy of the cluster reaches the same auth version with a different role
 	5651, // the same after a rollback
 
 	67914716,  // a leader extends its branch after scheduled backups have started two later branches
 	189238786, // two leaders upload the same revisions after the newest backup
 }
 
-// seedsToRun returns the seeds that the flags ask for, and those that have once found a fault.
+// seedsToRun returns the seeds that the flags select, plus earlierFailures.
 func seedsToRun() []uint64 {
 	if *modelSeed != 0 {
 		return []uint64{*modelSeed}
@@ -101,7 +102,7 @@ func seedsToRun() []uint64 {
 
 type modelTotals struct{ exact, refused, prunedByLeaders atomic.Int64 }
 
-// modelKeys are the files of the keys that all seeds share.
+// modelKeys holds the keys and key files that all seeds share.
 type modelKeys struct {
 	encryption          format.Keys
 	signing, forgersKey string
@@ -114,7 +115,7 @@ func newModelKeys(t *testing.T) modelKeys {
 	return keys
 }
 
-// world is one run of the model.
+// world is the state of one seed's run: the bucket, the simulated clusters, and the expected results.
 type world struct {
 	t      *testing.T
 	rand   *rand.Rand
@@ -123,30 +124,30 @@ type world struct {
 
 	bucket      *bucket
 	retainBytes atomic.Int64
-	// volumeBytes is the size of every volume; 0 is unlimited.
+	// volumeBytes is the size of every volume, or 0 for no limit.
 	volumeBytes int64
 	policy      archive.Policy
-	// schedules are those from which a backup picks its own; "" is a manual backup.
+	// schedules lists the schedules that a backup randomly picks from. "" means a manual backup.
 	schedules []string
-	// signingKeyFile is "" if the world does not sign.
+	// signingKeyFile is "" if backups are not signed.
 	signingKeyFile         string
 	writerKeys, readerKeys format.Keys
 
-	// cluster is the one that is backed up, and firstCluster the ID with which its lineage has begun.
+	// cluster is the cluster under test. firstCluster is its original ID, before any restores.
 	cluster      *modelCluster
 	firstCluster string
-	// others write to the same bucket for a while: copies of the cluster, and forgers. neighbor is an unrelated
-	// cluster.
+	// others are copies of the cluster and forgers, which write to the same bucket for a while. neighbor is an
+	// unrelated cluster in the same bucket.
 	others   []*modelCluster
 	neighbor *modelCluster
 	started  []*modelCluster
-	// genuine are all histories that a restore may return.
+	// genuine lists all histories that a restore may legitimately return.
 	genuine []*history
 	saved   []volume
-	// backups are the cluster's backups that have not been pruned.
+	// backups lists the cluster's manual and scheduled backups that have not been pruned.
 	backups []format.Manifest
 	counter int64
-	// restoresInPlace enables that step. abandoned is status.abandonedClusterIDs of the RaftCluster.
+	// restoresInPlace enables in-place restores. abandoned corresponds to the RaftCluster's status.abandonedClusterIDs.
 	restoresInPlace bool
 	abandoned       []string
 
@@ -158,7 +159,8 @@ type world struct {
 }
 
 func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *world {
-	// The simulated clock begins in 2000, and the revisions of restored clusters need a later one.
+	// The simulated clock starts in 2000, but a restore derives the new revision from the clock, and requires a later
+	// date.
 	pause(27 * 366 * 24 * time.Hour)
 
 	w := &world{
@@ -186,7 +188,7 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 	return w
 }
 
-// chance returns true once in n calls.
+// chance returns true with probability 1/n.
 func (w *world) chance(n int) bool { return w.rand.IntN(n) == 0 }
 
 func (w *world) between(low, high time.Duration) time.Duration {
@@ -204,7 +206,7 @@ func (w *world) newClusterID() string { return fmt.Sprintf("%016x", w.rand.Uint6
 
 func (w *world) newLatency() time.Duration { return w.between(time.Millisecond, 60*time.Millisecond) }
 
-// pause moves the simulated clock, and waits until all other goroutines have done what was due.
+// pause advances the simulated clock by d, and waits until all other goroutines are idle.
 func pause(d time.Duration) {
 	if d > 0 {
 		<-time.After(d)
@@ -218,6 +220,7 @@ func (w *world) logf(format string, args ...any) {
 	w.log = append(w.log, time.Now().UTC().Format("04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
+// run performs 40 to 80 random steps, and then the final checks.
 func (w *world) run() {
 	defer w.finish()
 
@@ -243,7 +246,7 @@ func (w *world) run() {
 	w.checkPruningBesideDamage()
 }
 
-// finish stops all clusters, and prints the steps after a failure.
+// finish stops all clusters. It prints the steps if the test has failed.
 func (w *world) finish() {
 	for _, c := range w.started {
 		c.shutDown(true)
@@ -255,15 +258,16 @@ func (w *world) finish() {
 	}
 }
 
-// runCluster starts the cluster that is backed up.
+// runCluster starts the cluster under test from v, with one to three members.
 func (w *world) runCluster(v volume) {
 	w.cluster = w.start(v, 1+w.rand.IntN(3), w.signingKeyFile)
 	w.genuine = append(w.genuine, w.cluster.history)
 }
 
-// settle waits as long as a healthy archive needs for all writes so far, and for a backup.
+// settle waits long enough for a healthy archive to upload all pending writes, and to take a backup.
 func (w *world) settle() { pause(2*archiveInterval + 2*time.Second) }
 
+// step performs one random action.
 func (w *world) step() {
 	dice := w.rand.IntN(100)
 	switch {
@@ -301,7 +305,8 @@ func (w *world) step() {
 	}
 }
 
-// write commits a random command. There are few values, so that two histories often have equal writes.
+// write commits a random command. It uses few distinct keys and values, so that different histories often contain
+// identical writes.
 func (w *world) write(c *modelCluster) {
 	leases := sortedKeys(c.last().leases)
 	var cmd command.Command
@@ -341,7 +346,7 @@ func (w *world) write(c *modelCluster) {
 
 func ttlOf(lease int64) int64 { return 100 + lease }
 
-// compact compacts at the current revision.
+// compact compacts the store at its current revision.
 func (w *world) compact() {
 	if store := w.cluster.leading().store; store.Compacted() < store.Revision() {
 		w.cluster.commit(command.Command{Compact: &command.Compaction{Revision: store.Revision()}})
@@ -349,7 +354,7 @@ func (w *world) compact() {
 	}
 }
 
-// repository returns the repository of a command that runs beside the cluster.
+// repository returns a new connection to the bucket, as a separate backup or restore command would open it.
 func (w *world) repository(keys format.Keys) catalog.Repository {
 	return catalog.Repository{
 		Store: connection{bucket: w.bucket, latency: w.newLatency(), killed: new(atomic.Bool)},
@@ -357,7 +362,7 @@ func (w *world) repository(keys format.Keys) catalog.Repository {
 	}
 }
 
-// takeBackup takes a backup by hand, or for a schedule that then prunes.
+// takeBackup takes a manual or scheduled backup, and then prunes the schedule.
 func (w *world) takeBackup() {
 	r := w.repository(w.writerKeys)
 	created, err := backup.Create(w.t.Context(), r, backup.Request{
@@ -385,7 +390,7 @@ func (w *world) takeBackup() {
 	w.forget(pruned.Backups, created.Manifest, keep)
 }
 
-// disaster destroys the cluster, and continues with a restore of the lineage's newest state.
+// disaster destroys the cluster, and continues with a new cluster that is restored from the newest state in the bucket.
 func (w *world) disaster() {
 	w.logf("disaster")
 	w.stopOthers()
@@ -404,7 +409,7 @@ func (w *world) disaster() {
 	w.settle()
 }
 
-// runRestored continues with a new cluster on a restored store.
+// runRestored starts a new cluster under test from a restored store. Its revision must exceed all earlier revisions.
 func (w *world) runRestored(store *kv.Store, done restore.Result) {
 	first, err := readState(store)
 	nodetest.NoError(w.t, err)

@@ -9,12 +9,15 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// hideObject makes an object inaccessible, as cold storage or the loss of a KMS key does. If nothing else is wrong, it
-// checks what one such object may cost:
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+
+// hideObject makes an object inaccessible, as cold storage or a lost KMS key would. If this is the only current
+// problem, it checks that the consequences are limited:
 //
-//   - A restore of the newest state returns that state or is refused.
-//   - The next backup succeeds, and with it the newest state can be restored.
-//   - Pruning keeps what a backup with an unreadable manifest may need.
+//   - A default restore either returns the newest state or fails.
+//   - The next backup succeeds, and makes the newest state restorable.
+//   - Pruning keeps everything that a backup with an unreadable manifest may need.
 func (w *world) hideObject() {
 	w.settle()
 	newest := catalog.Point{Cluster: w.cluster.cluster}
@@ -23,13 +26,13 @@ func (w *world) hideObject() {
 
 	hidden, deletedBefore := "", 0
 	w.faults.harmed = true
-	w.faults.flipped = true // the listing does not show it
+	w.faults.flipped = true // a listing does not reveal the problem
 	w.harmObject(func(o *storedObject) {
 		o.inaccessible = true
 		hidden = o.name
 		deletedBefore = len(w.bucket.deleted)
 	})
-	if w.hasTightPolicy() { // a leader that has read the object before may still be pruning
+	if w.hasTightPolicy() { // a leader that read the object earlier may still be pruning
 		w.settle()
 		w.bucket.change(func() {
 			deletedBefore = len(w.bucket.deleted)
@@ -62,7 +65,7 @@ func (w *world) hideObject() {
 	})
 }
 
-// mayNeed reports whether an object is a manifest whose backup may need another object.
+// mayNeed reports whether manifest is the path of a manifest whose backup may depend on object.
 func mayNeed(manifest, object string) bool {
 	name, isManifest := strings.CutSuffix(path.Base(manifest), ".json")
 	cluster := path.Dir(path.Dir(manifest))
@@ -70,7 +73,8 @@ func mayNeed(manifest, object string) bool {
 	return isManifest && (isOwn || path.Dir(object) == path.Join(cluster, "archive"))
 }
 
-// revealObjects makes all objects readable again, after others were written without knowing them.
+// revealObjects makes all objects readable again. Other objects may have been written in the meantime by writers that
+// could not read them.
 func (w *world) revealObjects() {
 	w.bucket.change(func() {
 		for _, o := range w.bucket.objects {

@@ -11,22 +11,27 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The volumes of the model count the rows of a store (kv.Store.UsedBytes). TestRestoreOntoAnEqualVolume has real ones.
+// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
+// bucket. A world is one run with one seed.
+//
+// It checks that a restore fits on a volume of the size that the cluster ran on. The simulated volumes count the size
+// of the store's rows (kv.Store.UsedBytes). TestRestoreOntoAnEqualVolume checks the same with real volumes.
 
 const (
-	// bulkyValueBytes is the size of the values on a small volume. With it, a cluster writes its volume several times.
+	// bulkyValueBytes is the value size in worlds with small volumes. It is large enough that a cluster's total writes
+	// are several times its volume size.
 	bulkyValueBytes = 1 << 10
-	// A small volume holds this many values. A cluster has five keys, and a write puts three at most.
+	// A small volume holds this many values. A cluster has five keys, and each write puts at most three.
 	minVolumeValues, maxVolumeValues = 16, 28
-	// reserveBytes is the part of a volume that a member's data may not use. A member may have purged the values that
-	// the first write of a delta replaces, so a restore holds three values more, and a few small rows.
+	// reserveBytes is the part of a volume that a member's data must leave free. A restore can need three more values
+	// and a few small rows, because the member may already have purged the values that a delta's first write replaces.
 	reserveBytes = 5 * bulkyValueBytes
 
-	// noRoom is a directory for temporary files in which none can be created.
+	// noRoom is a scratch directory in which no file can be created. It proves that a restore needs no temporary files.
 	noRoom = os.DevNull
 )
 
-// volumeBytesOf returns the size of the volumes of a seed; 0 is unlimited.
+// volumeBytesOf returns the volume size for the seed, or 0 for no limit.
 func volumeBytesOf(seed uint64) int64 {
 	if seed%2 == 1 {
 		return 0
@@ -34,8 +39,9 @@ func volumeBytesOf(seed uint64) int64 {
 	return int64(minVolumeValues+seed/2%(maxVolumeValues-minVolumeValues+1)) * bulkyValueBytes
 }
 
-// fitIntoVolume enlarges the values of a command if volumes are small, and reports whether the cluster accepts it. A
-// cluster that lacks room compacts first, as its user would. That frees nothing that is not archived.
+// fitIntoVolume enlarges the command's values if volumes are small, and reports whether the command fits. If the
+// cluster is low on space, it is compacted first, as a user would do. Compaction does not free history that has not
+// been archived.
 func (w *world) fitIntoVolume(c *modelCluster, cmd *command.Command) bool {
 	if w.volumeBytes == 0 {
 		return true
@@ -64,7 +70,7 @@ func (w *world) fitIntoVolume(c *modelCluster, cmd *command.Command) bool {
 	return fits()
 }
 
-// bulky returns the large value that begins with a letter. It cannot be compressed.
+// bulky returns a large, incompressible value that starts with letter.
 func bulky(letter byte) []byte {
 	value := make([]byte, bulkyValueBytes)
 	_, _ = rand.NewChaCha8([32]byte{letter}).Read(value) // it never fails
@@ -72,13 +78,13 @@ func bulky(letter byte) []byte {
 	return value
 }
 
-// String leaves out all of the value but its letter.
+// String prints only the first letter of the value.
 func (v version) String() string {
 	return fmt.Sprintf("{%.1s %d %d %d %d}", v.value, v.create, v.mod, v.number, v.lease)
 }
 
-// newLoader returns an empty store on a volume of the world's size. The test fails if the store ever exceeds that, also
-// after a fault.
+// newLoader returns an empty store to restore into. The test fails if the store ever exceeds the world's volume size,
+// even after a fault.
 func (w *world) newLoader() *nodetest.MemoryLoader {
 	into := nodetest.NewMemoryLoader(w.t)
 	into.OnChange = func(c kv.Changes) {

@@ -25,25 +25,27 @@ import (
 
 // Source is a member that can be backed up.
 type Source interface {
-	// Identify returns the ID of the member's cluster, and the member's name for messages.
+	// Identify selects the member to back up, and returns its cluster ID and a name for use in messages.
 	Identify(ctx context.Context) (cluster, member string, err error)
-	// Open begins a snapshot of the identified member. Its description has the digests at some earlier revisions. The
-	// snapshot fails when ctx ends.
+	// Open starts a snapshot of the member that Identify selected. The snapshot's Description includes the history
+	// digests at the revisions in earlier, which are used to detect a rollback. Reading the snapshot fails once ctx is
+	// done.
 	Open(ctx context.Context, earlier []int64) (*Snapshot, error)
 }
 
-// Snapshot is a snapshot file that is being read. It must be closed.
+// Snapshot is an open stream of a snapshot file. It must be closed.
 type Snapshot struct {
 	io.ReadCloser
 	Description
 	// Bytes is the size of the file.
 	Bytes int64
-	// StoppedAt is the time of the last write if the member is stopped. It may then lack writes of its cluster.
-	// Otherwise the snapshot has all writes that were acknowledged before it was opened.
+	// StoppedAt is only set for a stopped member, and is the time of its last write. Such a snapshot may lack some of
+	// the cluster's writes. Any other snapshot includes all writes that were acknowledged before it was opened.
 	StoppedAt time.Time
 }
 
-// Description is what a manifest records about a snapshot. A member sends it in the header of the gRPC stream.
+// Description is the snapshot metadata that goes into the backup manifest. See format.Manifest for the fields. A member
+// sends it in the header of the gRPC stream.
 type Description struct {
 	catalog.Head
 	Version   version.Version `json:"clusterVersion"`
@@ -55,16 +57,18 @@ type Description struct {
 	Bounds    etcdfile.Bounds `json:"bounds"`
 }
 
-// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request
-// limits the member's rate. A request with MetadataRevisions, which has one number in each value, receives
-// MetadataDescription in its header, as JSON.
+// These gRPC metadata keys are Raftsman's extensions to the Maintenance.Snapshot method:
+//   - MetadataBytesPerSecond in a request limits the rate at which the member sends.
+//   - MetadataRevisions in a request asks for a Description with the digests at these revisions, one in each value.
+//   - MetadataDescription in the response header contains that Description as JSON.
 const (
 	MetadataBytesPerSecond = "raftsman-bytes-per-second"
 	MetadataRevisions      = "raftsman-revisions"
 	MetadataDescription    = "raftsman-description"
 )
 
-// Describe describes the export of a view of a cluster. Errors come from HeadOf.
+// Describe returns the Description for an export of the view. earlier is passed to catalog.HeadOf. Describe returns an
+// error if the store fails or ctx is done.
 func Describe(
 	ctx context.Context, cluster string, view *kv.View, export *etcdfile.Export, earlier []int64,
 ) (Description, error) {
@@ -81,23 +85,25 @@ func Describe(
 	d.Bounds = export.Bounds()
 	d.Inherited = int64(origin.Inherited)
 	for _, number := range origin.Ancestors[:min(len(origin.Ancestors), format.MaxAncestors)] {
-		if id := fmt.Sprintf("%016x", number); id != cluster { // an interrupted recovery may have added it
+		if id := fmt.Sprintf("%016x", number); id != cluster {
+			// An interrupted recovery may have added the cluster itself.
 			d.Ancestors = append(d.Ancestors, id)
 		}
 	}
 	return d, nil
 }
 
-// ClusterSource is a running cluster, of which it uses a follower if one answers.
+// ClusterSource backs up a running cluster over gRPC. It uses a follower if one responds.
 type ClusterSource struct {
 	etcdclient.Config
-	// BytesPerSecond limits the rate of the snapshot before compression, at the member. 0 is no limit.
+	// BytesPerSecond limits the rate at which the member sends the uncompressed snapshot. 0 means no limit.
 	BytesPerSecond int64
 
 	endpoint string
 }
 
-// Identify implements Source. It prefers the follower that has applied most. Any member sends a linearizable snapshot.
+// Identify implements Source. It prefers the follower with the highest applied index. The choice does not affect
+// consistency, because every member sends a linearizable snapshot.
 func (s *ClusterSource) Identify(ctx context.Context) (cluster, member string, err error) {
 	members, err := s.Members(ctx)
 	if err != nil {
@@ -114,7 +120,7 @@ func (s *ClusterSource) Identify(ctx context.Context) (cluster, member string, e
 	return fmt.Sprintf("%016x", best.Status.GetHeader().GetClusterId()), best.Endpoint, nil
 }
 
-// suitability ranks a member as the source of a backup. A follower ranks highest, because the leader has more work.
+// suitability ranks a member as a backup source. Followers rank highest, because the leader has more work.
 func suitability(m etcdclient.Member) int {
 	switch {
 	case m.Err != nil:
@@ -146,7 +152,7 @@ func (s *ClusterSource) Open(ctx context.Context, earlier []int64) (*Snapshot, e
 	}
 
 	snapshot := &Snapshot{ReadCloser: readCloser{Reader: stream, close: client.Close}, Bytes: stream.Bytes()}
-	header, _ := stream.Header() // it precedes the first message, which has arrived
+	header, _ := stream.Header() // cannot fail, because the first message has already arrived
 	texts := header.Get(MetadataDescription)
 	if len(texts) != 1 || json.Unmarshal([]byte(texts[0]), &snapshot.Description) != nil {
 		client.Close()
@@ -156,19 +162,19 @@ func (s *ClusterSource) Open(ctx context.Context, earlier []int64) (*Snapshot, e
 	return snapshot, nil
 }
 
-// StoreSource is a store in this process.
+// StoreSource backs up a store in this process.
 type StoreSource struct {
-	// Store opens the view that is backed up.
+	// Store opens the view to back up.
 	Store interface{ View() *kv.View }
-	// Cluster is the ID of its cluster, and Member its name for messages.
+	// Cluster is the cluster ID, and Member is the member's name for use in messages.
 	Cluster, Member string
-	// Abandoned becomes format.Manifest.Abandoned.
+	// Abandoned is copied to format.Manifest.Abandoned.
 	Abandoned []string
-	// SortBytes is the memory for sorting the keys, and Scratch the disk space; see extsort.Resources.
+	// SortBytes and Scratch are the memory and the disk space for sorting the keys. See extsort.Resources.
 	SortBytes int
 	Scratch   *extsort.Scratch
-	// Barrier returns once the store has everything that was committed before the call. A stopped member has none, and
-	// sets StoppedAt instead.
+	// Barrier waits until the store has applied everything that was committed before the call. For a stopped member,
+	// leave it nil and set StoppedAt instead.
 	Barrier   func(context.Context) error
 	StoppedAt time.Time
 }
