@@ -80,7 +80,7 @@ func TestManyAncestors(t *testing.T) {
 	source := backup.StoreSource{Store: loader.Store, Cluster: fmt.Sprintf("%016x", restores+1), SortBytes: 1 << 20}
 	m := r.MustCreate(backup.Request{Name: "b", Source: source})
 	if want := fmt.Sprintf("%016x", restores); m.Ancestors[0] != want {
-		t.Errorf("the nearest ancestor is %s, want %s", m.Ancestors[0], want)
+		t.Errorf("Ancestors[0] = %s, want %s", m.Ancestors[0], want)
 	}
 	requireNewest(t, r.Repository, m, nodetest.DescribeStore(t, loader.Store))
 }
@@ -166,7 +166,10 @@ func requireNewest(t *testing.T, r catalog.Repository, m format.Manifest, want s
 	lineage := catalog.Lineages(all)[0]
 	branches := all[len(all)-1].Branches
 	last := branches[len(branches)-1]
-	if got := lineage.DescribeBranch(last); last.ID != m.BranchID() || got != "the newest" {
-		t.Errorf("the list ends with %s as %q, want %s as the newest", last.ID, got, m.BranchID())
+	if last.ID != m.BranchID() {
+		t.Errorf("last branch = %s, want %s", last.ID, m.BranchID())
+	}
+	if got, want := lineage.DescribeBranch(last), "the newest"; got != want {
+		t.Errorf("DescribeBranch(%s) = %q, want %q", last.ID, got, want)
 	}
 }

@@ -27,7 +27,7 @@ func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps
 // been injected yet.
 func (w *world) requireFault(format string, args ...any) {
 	if !w.faults.happened {
-		w.t.Fatalf("without a fault "+format, args...)
+		w.t.Fatalf("no fault was injected, but "+format, args...)
 	}
 }
 
@@ -41,10 +41,10 @@ func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Kee
 		isPruned := slices.Contains(pruned, m.Name)
 		isExpired := slices.ContainsFunc(want, func(other format.Manifest) bool { return other.Name == m.Name })
 		if isPruned && (!inSchedule(m) || m.Name == newest.Name) {
-			w.t.Fatalf("backup %s was pruned", m.Name)
+			w.t.Fatalf("backup %s was pruned, but it is the newest backup or belongs to another schedule", m.Name)
 		}
 		if isPruned != isExpired {
-			w.requireFault("backup %s was pruned: %v", m.Name, isPruned)
+			w.requireFault("backup %s: pruned = %t, want %t", m.Name, isPruned, isExpired)
 		}
 		return isPruned
 	})
@@ -60,9 +60,9 @@ func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 
 	done, err := restore.Into(w.t.Context(), from, into, restore.Request{Point: p, Scratch: noRoom})
 	if err != nil {
-		w.logf("restore of %+v is refused: %v", p, err)
+		w.logf("the restore of %+v failed: %v", p, err)
 		w.totals.refused.Add(1)
-		w.requireFault("the restore of %+v is refused: %v", p, err)
+		w.requireFault("the restore of %+v failed: %v", p, err)
 		return nil, done, err
 	}
 
@@ -85,9 +85,9 @@ func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 	case w.neighbor != nil && cluster == w.neighbor.cluster:
 		return "has the state of an unrelated cluster"
 	case p.Revision != 0 && done.Revision != p.Revision, !p.Time.IsZero() && !done.Time.Equal(p.Time):
-		return "reports another point"
+		return "reports a different revision or time than requested"
 	case p.Branch != "" && done.Branch != p.Branch:
-		return "reports another branch"
+		return "reports a different branch than requested"
 	case done.SignaturesVerified != (w.signingKeyFile != ""):
 		return "misreports its signatures"
 	case !got.hasLeasesOfKeys():
@@ -184,7 +184,7 @@ func (w *world) checkRandomRestore() {
 		p.Time = from.Add(w.between(0, until.Sub(from))).Truncate(time.Second)
 	default:
 		if !w.restoresLastState(p) {
-			w.t.Fatalf("without a fault the newest state is not %v", last)
+			w.t.Fatalf("no fault was injected, but the restore did not return the current state %v", last)
 		}
 		return
 	}
@@ -250,7 +250,8 @@ func (w *world) checkStatus() {
 
 	_, done, err := w.restore(catalog.Point{Cluster: w.cluster.cluster})
 	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
-		w.t.Fatalf("the leader reports %+v, but a restore returns %+v: %v", status, done, err)
+		w.t.Fatalf("restore = %+v, %v, want the branch and at least the revision of the leader's status %+v",
+			done, err, status)
 	}
 }
 
@@ -276,7 +277,7 @@ func (w *world) checkRecovery() {
 		if w.restoresLastState(catalog.Point{Cluster: w.cluster.cluster}) {
 			return
 		}
-		w.requireFault("the newest state is not %v", w.cluster.last())
+		w.requireFault("the restore did not return the current state %v", w.cluster.last())
 		pause(time.Minute)
 	}
 	w.t.Fatalf("%d minutes after the last fault, %v cannot be restored; the leader reports %+v",

@@ -140,7 +140,7 @@ func (w *world) requireNotPruned(p catalog.Point, deletedBefore int) {
 	})
 
 	if err := restoreFrom(pruned); err != nil && restoreFrom(unpruned) == nil {
-		w.t.Fatalf("pruning has taken away revision %d: %v", p.Revision, err)
+		w.t.Fatalf("revision %d was restorable before pruning, but now the restore fails: %v", p.Revision, err)
 	}
 }
 

@@ -34,7 +34,7 @@ type period struct{ from, until time.Time }
 type fault struct {
 	name   string
 	inject func(*world)
-	harms  bool
+	harms  bool // whether the fault sets faults.harmed
 }
 
 func allFaults() []fault {
@@ -83,7 +83,7 @@ func (w *world) restartOn(v volume) {
 	kill := w.chance(2)
 	w.cluster.shutDown(kill)
 	if healthy && !kill && !w.restoresLastState(catalog.Point{Cluster: w.cluster.cluster}) {
-		w.t.Fatalf("after a clean stop the newest state is not %v", w.cluster.last())
+		w.t.Fatalf("after a clean stop, the restore did not return the last state %v", w.cluster.last())
 	}
 
 	pause(w.between(time.Second, 5*time.Second))

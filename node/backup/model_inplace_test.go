@@ -58,7 +58,7 @@ func (w *world) restoreInPlace() {
 	if healthy && !cutOff {
 		_, done, err := w.restore(catalog.Point{Branch: status.Branch})
 		if err != nil || done.Revision != old.last().revision {
-			w.t.Fatalf("undoing the restore returns %+v instead of %v: %v", done, old.last(), err)
+			w.t.Fatalf("undoing the restore = %+v, %v, want %v", done, err, old.last())
 		}
 	}
 }
@@ -122,7 +122,8 @@ func (w *world) checkDefaultRestore() {
 
 	_, done, err := w.restore(catalog.Point{})
 	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
-		w.t.Fatalf("the leader reports %+v, but a default restore returns %+v: %v", status, done, err)
+		w.t.Fatalf("default restore = %+v, %v, want the branch and at least the revision of the leader's status %+v",
+			done, err, status)
 	}
 
 	// Without faults, the latest restorable time of an idle cluster must cover every write.
@@ -132,7 +133,10 @@ func (w *world) checkDefaultRestore() {
 	w.settle()
 	status, _ = w.healthyStatus()
 	_, done, _ = w.restore(catalog.Point{Time: status.RestorableTime})
-	if status.RestorableTime.IsZero() || done.Revision != w.cluster.last().revision {
-		w.t.Fatalf("the idle leader reports %+v, but a restore to that time returns %+v", status, done)
+	if status.RestorableTime.IsZero() {
+		w.t.Fatalf("the idle leader reports no RestorableTime: %+v", status)
+	}
+	if want := w.cluster.last().revision; done.Revision != want {
+		w.t.Fatalf("restore to RestorableTime %v = revision %d, want %d", status.RestorableTime, done.Revision, want)
 	}
 }

@@ -75,8 +75,8 @@ func (w *world) checkPolicy() {
 	if bytes := shortestReplayBytes(b); bytes > w.policy.MinReplayBytes {
 		w.t.Errorf("%d bytes of events follow the newest backup, want at most %d", bytes, w.policy.MinReplayBytes)
 	}
-	if want := len(w.backups); len(b.Backups)-len(b.ArchiveBackups()) != want {
-		w.t.Errorf("some of the %d manual and scheduled backups are gone", want)
+	if got, want := len(b.Backups)-len(b.ArchiveBackups()), len(w.backups); got != want {
+		w.t.Errorf("%d manual and scheduled backups remain, want %d", got, want)
 	}
 	if slices.ContainsFunc(w.backups, format.Manifest.Scheduled) {
 		return
@@ -87,7 +87,7 @@ func (w *world) checkPolicy() {
 		return newest.Started.Sub(m.Stored) <= w.policy.KeepFor
 	})
 	if len(old) > 1 {
-		w.t.Errorf("%d backups precede the period that the leader keeps", len(old))
+		w.t.Errorf("%d automatic backups precede the retention period, want at most 1", len(old))
 	}
 }
 
@@ -137,7 +137,7 @@ func (w *world) checkLeadersDeletions() {
 		}
 		w.totals.prunedByLeaders.Add(1)
 		if !strings.HasPrefix(path.Base(o.name), format.ArchiveBackupPrefix) {
-			w.t.Errorf("a leader has deleted %s", o.name)
+			w.t.Errorf("a leader deleted %s, want it to delete only automatic backups", o.name)
 		}
 	}
 }

@@ -373,11 +373,11 @@ func (w *world) takeBackup() {
 	w.logf("backup %s of schedule %q, branch %d, revision %d: %v",
 		created.Name, created.Schedule, created.Branch, created.Revision, err)
 	if err != nil {
-		w.requireFault("a backup has failed: %v", err)
+		w.requireFault("a backup failed: %v", err)
 		return
 	}
 	if created.Diverged {
-		w.requireFault("a backup has begun a new branch")
+		w.requireFault("a backup started a new branch")
 	}
 	w.backups = append(w.backups, created.Manifest)
 
@@ -385,7 +385,7 @@ func (w *world) takeBackup() {
 	pruned, err := r.Prune(w.t.Context(), created.Manifest, keep)
 	w.logf("kept %d, pruned %+v: %v", keep.Count, pruned, err)
 	if err != nil {
-		w.requireFault("pruning has failed: %v", err)
+		w.requireFault("pruning failed: %v", err)
 	}
 	w.forget(pruned.Backups, created.Manifest, keep)
 }
@@ -417,8 +417,8 @@ func (w *world) runRestored(store *kv.Store, done restore.Result) {
 	first.revision = done.NewRevision
 	for _, h := range w.genuine {
 		if h.last().revision >= first.revision {
-			w.t.Errorf("the new cluster begins at revision %d, and cluster %s has had %v",
-				first.revision, h.cluster, h.last())
+			w.t.Errorf("the new cluster starts at revision %d, want more than revision %d of cluster %s",
+				first.revision, h.last().revision, h.cluster)
 		}
 	}
 

@@ -24,7 +24,8 @@ func (w *world) hideObject() {
 	_, healthy := w.healthyStatus()
 	isOnlyFault := healthy && len(w.others) == 0 && w.restoresLastState(newest)
 
-	hidden, deletedBefore := "", 0
+	var hidden string
+	var deletedBefore int
 	w.faults.harmed = true
 	w.faults.flipped = true // a listing does not reveal the problem
 	w.harmObject(func(o *storedObject) {
@@ -44,7 +45,8 @@ func (w *world) hideObject() {
 	}
 
 	if _, done, err := w.restore(newest); err == nil && done.Revision != w.cluster.last().revision {
-		w.t.Fatalf("without %s, revision %d passes for the newest state", hidden, done.Revision)
+		w.t.Fatalf("without %s: restored revision %d, want %d or an error",
+			hidden, done.Revision, w.cluster.last().revision)
 	}
 
 	earlier := slices.Clone(w.backups)
@@ -52,8 +54,11 @@ func (w *world) hideObject() {
 	isNew := func(m format.Manifest) bool {
 		return !slices.ContainsFunc(earlier, func(old format.Manifest) bool { return old.Name == m.Name })
 	}
-	if !slices.ContainsFunc(w.backups, isNew) || !w.restoresLastState(newest) {
-		w.t.Fatalf("%s prevents a new backup or its restore", hidden)
+	if !slices.ContainsFunc(w.backups, isNew) {
+		w.t.Fatalf("without %s, the next backup failed", hidden)
+	}
+	if !w.restoresLastState(newest) {
+		w.t.Fatalf("without %s, the newest state cannot be restored even after a new backup", hidden)
 	}
 
 	w.bucket.change(func() {

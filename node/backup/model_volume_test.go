@@ -89,7 +89,7 @@ func (w *world) newLoader() *nodetest.MemoryLoader {
 	into := nodetest.NewMemoryLoader(w.t)
 	into.OnChange = func(c kv.Changes) {
 		if used := into.Store.UsedBytes(); w.volumeBytes > 0 && used > w.volumeBytes {
-			w.t.Fatalf("at revision %d a restore needs %d bytes, but the cluster ran on a volume of %d",
+			w.t.Fatalf("at revision %d the restore uses %d bytes, want at most the volume size %d",
 				c.Revision, used, w.volumeBytes)
 		}
 	}
