@@ -1,6 +1,7 @@
-// Package restore fills the store of a new cluster from a backup location or from a snapshot file.
+// Package restore fills a new cluster's store from a backup location or from a snapshot file.
 //
-// Package catalog chooses the route to the requested state. Run loads the newest backup of that route that it can read
-// (load.go), replays the archive on it (replay.go), and raises the revision. Verify does the same in a temporary
-// directory. ImportFile loads a snapshot file, which has only one state and needs no route.
+// Package catalog plans the restore as a Route, which consists of the target state and the backups that lead to it. Run
+// loads the newest of those backups that it can read (load.go), replays the archived changes on top (replay.go), and
+// raises the revision. Verify does the same in a temporary directory. ImportFile loads a snapshot file, which contains
+// only one state and therefore needs no route.
 package restore

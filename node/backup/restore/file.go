@@ -22,25 +22,26 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Import describes the import of a snapshot file of etcd or Raftsman into the first member of a new cluster.
+// Import describes the import of an etcd or Raftsman snapshot file into the first member of a new cluster.
 type Import struct {
-	// Path names the file, which may be packed (see etcdfile.Unpack). Unless etcdfile.Scan can read it, it is
-	// then unpacked below the temporary directory.
+	// Path is the snapshot file, which may be compressed (see etcdfile.Unpack). If etcdfile.Scan cannot stream a
+	// compressed file, it is unpacked into the temporary directory.
 	Path   string
 	Target newcluster.Target
 	Bump   newcluster.Bump
 	// SkipHashCheck accepts a file without a checksum.
 	SkipHashCheck bool
-	// SkipLongKeys leaves out the keys that are too long for a store.
+	// SkipLongKeys omits the keys that exceed the store's key length limit.
 	SkipLongKeys bool
 	Progress     *progress.Reporter
 }
 
-// ImportFile creates the only member of a new cluster from a snapshot file.
+// ImportFile creates a new single-member cluster from a snapshot file.
 //
-// The error matches etcdfile.ErrInvalid if the file is damaged, and etcdfile.ErrNoChecksum if it lacks a checksum.
-// Other errors say that the revision cannot be raised, or come from newcluster.Import. If the file is rejected before
-// the import begins, the data directory is not changed. Otherwise no member starts on it until an import has succeeded.
+// The error wraps etcdfile.ErrInvalid if the file is damaged, and etcdfile.ErrNoChecksum if it has no checksum.
+// ImportFile also fails if the revision cannot be raised, or if newcluster.Import fails. If the file is rejected before
+// the import starts, the data directory is unchanged. Otherwise, no member can start on the directory until an import
+// has succeeded.
 func ImportFile(ctx context.Context, req Import) (Result, error) {
 	if format.IsEncrypted(req.Path) {
 		return Result{}, fmt.Errorf("%s is encrypted: use `raftsman restore` with --identity, or `age --decrypt`",
@@ -79,7 +80,7 @@ func ImportFile(ctx context.Context, req Import) (Result, error) {
 	return done, err
 }
 
-// readLocalFile passes the content of a file to use.
+// readLocalFile passes the content of the file at path to use.
 func readLocalFile(path string, use func(io.Reader) error) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -95,31 +96,32 @@ func readLocalFile(path string, use func(io.Reader) error) error {
 	return nil
 }
 
-// checkNoPipe returns an error for a pipe. Opening it a second time would miss its first bytes, or wait forever.
+// checkNoPipe returns an error if path is a pipe. A pipe cannot be opened a second time, because the reader would miss
+// the first bytes, or block forever.
 func checkNoPipe(path string) error {
 	info, err := os.Stat(path)
 	if err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 		return fmt.Errorf("%s is a pipe, and this snapshot cannot be read in one pass: "+
 			"save it to a file, and import that", path)
 	}
-	return nil // opening the file reports any other error
+	return nil // any other error is reported when the file is opened
 }
 
-// fileSource is a snapshot file on this machine or in a repository.
+// fileSource provides access to a snapshot file, which is either local or in a backup location.
 type fileSource struct {
-	// stream passes the content of the file to use.
+	// stream passes the file's content to use.
 	stream func(use func(io.Reader) error) error
-	// fetch returns the path of the file on this machine.
+	// fetch returns the path of a local copy of the file, and downloads it if necessary.
 	fetch func() (string, error)
-	// scratch is the directory into which the fetched file is unpacked.
+	// scratch is the directory in which the fetched file is unpacked.
 	scratch       string
 	skipHashCheck bool
 }
 
-// useFile opens a snapshot file, and passes it to use. It reads a file that Raftsman has written as a stream, in one
-// pass. It recognizes any other file by its first pages, and opens that file on disk.
+// useFile opens the snapshot file, and passes it to use. A file that Raftsman wrote is streamed in a single pass. Any
+// other file requires random access, so once its first pages have identified it, it is opened on disk instead.
 func (r restorer) useFile(ctx context.Context, source fileSource, use func(*etcdfile.File) error) error {
-	if !source.skipHashCheck { // a stream always needs its checksum
+	if !source.skipHashCheck { // a streamed file must have a checksum
 		streamed := false
 		err := source.stream(func(content io.Reader) error {
 			file, err := etcdfile.Scan(content, etcdfile.Bounds{})
@@ -131,7 +133,7 @@ func (r restorer) useFile(ctx context.Context, source fileSource, use func(*etcd
 			streamed = true
 			return use(file)
 		})
-		if streamed || ctx.Err() != nil { // opening the file on disk finds any other error again
+		if streamed || ctx.Err() != nil { // otherwise fall back to the disk, which reports any real error again
 			return explainNoChecksum(err)
 		}
 	}
@@ -144,7 +146,7 @@ func (r restorer) useFile(ctx context.Context, source fileSource, use func(*etcd
 	return use(file)
 }
 
-// openOnDisk fetches, unpacks and checks a snapshot file.
+// openOnDisk fetches, unpacks and verifies the snapshot file.
 func (r restorer) openOnDisk(ctx context.Context, source fileSource) (*etcdfile.File, error) {
 	path, err := source.fetch()
 	if err != nil {
@@ -163,7 +165,7 @@ func (r restorer) openOnDisk(ctx context.Context, source fileSource) (*etcdfile.
 	return etcdfile.Open(ctx, plain, source.scratch)
 }
 
-// explainNoChecksum adds the remedy to etcdfile.ErrNoChecksum, and returns any other error as it is.
+// explainNoChecksum adds advice to etcdfile.ErrNoChecksum, and returns any other error unchanged.
 func explainNoChecksum(err error) error {
 	if !errors.Is(err, etcdfile.ErrNoChecksum) {
 		return err
@@ -172,11 +174,11 @@ func explainNoChecksum(err error) error {
 		"or restore.skipHashCheck", err)
 }
 
-// warnNoChecksum is the warning for a database that was copied from the directory of an etcd member.
+// warnNoChecksum is the warning for a database file that was copied from an etcd member's data directory.
 const warnNoChecksum = "the file has no checksum, so damage may go unnoticed; " +
 	"if it was copied from an etcd member, it may lack the last writes, which are only in that member's log"
 
-// importFile loads a snapshot file, and completes the store.
+// importFile loads the snapshot file into the store, and finishes the store.
 func (r restorer) importFile(
 	ctx context.Context, into Loader, file *etcdfile.File, bump newcluster.Bump, skipLongKeys bool,
 ) (Result, error) {
@@ -205,7 +207,7 @@ func (r restorer) importFile(
 	})
 }
 
-// restoreFile restores a snapshot file in the repository.
+// restoreFile restores the snapshot file req.File from the repository.
 func (r restorer) restoreFile(ctx context.Context, into Loader, req Request) (Result, error) {
 	switch {
 	case req.Point != catalog.Point{}:
@@ -216,7 +218,8 @@ func (r restorer) restoreFile(ctx context.Context, into Loader, req Request) (Re
 			"or omit the public key")
 	}
 
-	// Every attempt on a data directory uses the same name, so it deletes what a killed one has left.
+	// All attempts for the same member use the same directory, so that a retry deletes the leftovers of a killed
+	// attempt.
 	dir := filepath.Join(req.Scratch, fmt.Sprintf("raftsman-download-%v", req.member))
 	if err := os.RemoveAll(dir); err != nil {
 		return Result{}, err
@@ -245,8 +248,8 @@ func (r restorer) restoreFile(ctx context.Context, into Loader, req Request) (Re
 	return done, nil
 }
 
-// manifestOfFile returns the manifest of the backup whose snapshot is a file in the repository. It returns the zero
-// value if there is none. It ignores errors, because restoring the file is the remedy for an unusable manifest.
+// manifestOfFile returns the manifest of the backup that the snapshot object belongs to, or the zero value if there is
+// none. It ignores errors, because restoring the snapshot as a file is the workaround for an unusable manifest.
 func (r restorer) manifestOfFile(ctx context.Context, object string) format.Manifest {
 	cluster, _, _ := strings.Cut(object, "/")
 	if !format.IsClusterID(cluster) {
@@ -260,8 +263,8 @@ func (r restorer) manifestOfFile(ctx context.Context, object string) format.Mani
 	return m
 }
 
-// objectSource returns a snapshot file in the repository. If the file is needed on disk, it is downloaded into the new
-// directory dir.
+// objectSource returns a fileSource for the object. If a local copy is needed, the source creates dir and downloads the
+// object into it.
 func (r restorer) objectSource(ctx context.Context, object, dir string) (fileSource, error) {
 	want, err := r.findFile(ctx, object)
 	if err != nil {
@@ -277,7 +280,7 @@ func (r restorer) objectSource(ctx context.Context, object, dir string) (fileSou
 		}
 		downloaded := filepath.Join(dir, "download")
 
-		meter := r.Progress.Bytes("downloading", want.bytes) // too low if the name says that it is compressed
+		meter := r.Progress.Bytes("downloading", want.bytes) // the total is too low for a compressed file
 		defer meter.Done()
 		save := func(content io.Reader) error { return writeFile(downloaded, io.TeeReader(content, meter)) }
 		return downloaded, stream(save)
@@ -285,7 +288,7 @@ func (r restorer) objectSource(ctx context.Context, object, dir string) (fileSou
 	return fileSource{stream: stream, fetch: fetch, scratch: dir}, nil
 }
 
-// findFile returns what the listing shows of an object.
+// findFile looks up the object's size in a listing.
 func (r restorer) findFile(ctx context.Context, object string) (expectation, error) {
 	dir, name := path.Split(object)
 	objects, err := r.Store.List(ctx, strings.TrimSuffix(dir, "/"))

@@ -18,9 +18,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Loader is the store that a restore fills. newcluster.Importer is one; see kv.Loader for its methods.
+// Loader is the store that a restore fills. newcluster.Importer implements it. See kv.Loader for the methods.
 type Loader interface {
-	// Load discards whatever an earlier call has loaded.
+	// Load discards anything that an earlier call loaded.
 	Load(kv.Contents) error
 	Replay(event kv.KeyValue) error
 	Compact(at kv.Revision) error
@@ -28,12 +28,13 @@ type Loader interface {
 	Finish(kv.Completion) error
 }
 
-// loadBackup loads the snapshot of a backup while it downloads it, and returns its File, which is closed.
+// loadBackup loads the backup's snapshot into the store while it downloads. The returned File is already closed, and
+// provides only metadata.
 //
-// The store receives the data before its checksum is known. That is safe because no member can start on the store
-// before Loader.Finish. After an error the caller must not finish the store, but it may load another backup.
+// The store receives the data before the checksum has been verified. This is safe, because no member can start on the
+// store before Loader.Finish. After an error, the caller must not call Finish, but may load another backup.
 //
-// Errors come from Read and from the store, or match ErrKey.
+// Errors come from Repository.Read or from the store, or wrap format.ErrKey.
 func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest) (file *etcdfile.File, err error) {
 	load := func(content io.Reader) (err error) {
 		if file, err = etcdfile.Scan(content, m.Bounds); err != nil {
@@ -56,25 +57,25 @@ func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest
 	return file, err
 }
 
-// expectation is what is known of a stored snapshot.
+// expectedObject describes the snapshot object that a download must return.
 type expectation struct {
 	name  string
 	bytes int64
-	// sha256 is the checksum of the object, and decodedBytes the size of its content. Both are zero for a file without
-	// a manifest.
+	// sha256 is the object's checksum, and decodedBytes is its size after decryption and decompression. Both are zero
+	// for a file without a manifest.
 	sha256       string
 	decodedBytes int64
 }
 
-// download decodes an object, and passes its content to use. The error matches ErrDamaged if it is not the expected
-// one.
+// download decrypts and decompresses stored, and passes the result to use. The error wraps format.ErrDamaged if the
+// object's checksum does not match want.
 func (r restorer) download(ctx context.Context, stored io.Reader, want expectation, use func(io.Reader) error) error {
 	hash := sha256.New()
 	remaining := &io.LimitedReader{R: stored, N: want.bytes + 1}
 	in := io.TeeReader(remaining, io.MultiWriter(hash, catalog.Interrupter(ctx)))
 
 	decodeErr := r.Keys.Decode(want.name, in, func(content io.Reader) error {
-		// One goroutine downloads, hashes, decrypts and decompresses, while this one uses the result.
+		// One goroutine downloads, hashes, decrypts and decompresses, while this goroutine consumes the result.
 		decoded := pipeline.ReadAhead(io.LimitReader(content, cmp.Or(want.decodedBytes, math.MaxInt64)))
 		defer decoded.Close()
 		return use(decoded)
@@ -86,8 +87,9 @@ func (r restorer) download(ctx context.Context, stored io.Reader, want expectati
 		return decodeErr
 	}
 
-	// Only the checksum of the whole object distinguishes damage from a failed transfer or a wrong key. Damaged data
-	// can also make use fail in any way, so the checksum takes precedence over its error.
+	// Read the rest of the object even after an error, because only the checksum distinguishes damage from a failed
+	// transfer or a wrong key. Damaged data can make use fail in any way, so a checksum mismatch takes precedence over
+	// that error.
 	var meter *progress.Meter
 	if decodeErr != nil && remaining.N > 1 {
 		meter = r.Progress.Bytes("checking the rest of the object", remaining.N-1)
@@ -103,7 +105,7 @@ func (r restorer) download(ctx context.Context, stored io.Reader, want expectati
 	return decodeErr
 }
 
-// describeFile reports the contents of a snapshot file to Progress.
+// describeFile prints a summary of the snapshot's contents.
 func (r restorer) describeFile(file *etcdfile.File) {
 	c := file.Contents
 	r.Progress.Printf("snapshot at revision %d: %d keys, %d leases, %d users, %d roles",
@@ -114,14 +116,14 @@ func (r restorer) describeFile(file *etcdfile.File) {
 	}
 }
 
-// loadFile loads the keys of a snapshot file. It stops when ctx ends. It loads nothing if the file is known to exceed a
-// fixed limit.
+// loadFile loads the keys of the snapshot file, and stops if ctx is done. It loads nothing if the file is already known
+// to exceed one of the store's fixed limits.
 func (r restorer) loadFile(ctx context.Context, into Loader, file *etcdfile.File) error {
 	if err := file.CheckLimits(); err != nil {
 		return err
 	}
 
-	// The number of keys in a stream is known only at its end, so its progress is measured in bytes.
+	// The number of keys in a stream is unknown until the end, so a stream reports its progress in bytes.
 	if file.Streamed {
 		return r.loadStream(ctx, into, file)
 	}
@@ -137,7 +139,7 @@ func (r restorer) loadFile(ctx context.Context, into Loader, file *etcdfile.File
 	})
 }
 
-// loadStream is loadFile for a file that is checked while it is loaded.
+// loadStream is like loadFile, for a file that is verified while it is loaded.
 func (r restorer) loadStream(ctx context.Context, into Loader, file *etcdfile.File) error {
 	meter := r.Progress.Bytes("importing", file.Bytes)
 	defer meter.Done()
@@ -147,7 +149,7 @@ func (r restorer) loadStream(ctx context.Context, into Loader, file *etcdfile.Fi
 		meter.Add(file.ReadBytes - counted)
 		counted = file.ReadBytes
 	})
-	if errors.Is(err, kv.ErrMalformed) { // the store has met the damage before the checksum
+	if errors.Is(err, kv.ErrMalformed) { // the store detected the damage before the checksum did
 		return fmt.Errorf("%w: %w", err, etcdfile.ErrInvalid)
 	}
 	if err != nil {
@@ -160,7 +162,7 @@ func (r restorer) loadStream(ctx context.Context, into Loader, file *etcdfile.Fi
 	return nil
 }
 
-// loadContents loads a state until ctx ends, and calls observe for each version.
+// loadContents loads c into the store, and calls observe for each key version. It stops if ctx is done.
 func loadContents(ctx context.Context, into Loader, c kv.Contents, observe func(kv.KeyValue)) error {
 	versions := c.Versions
 	c.Versions = func(yield func(kv.KeyValue, error) bool) {

@@ -19,32 +19,38 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// unknownTTL is the TTL, in seconds, of a lease that had ended before the archive recorded it.
+// unknownTTL is the TTL in seconds for a lease that ended before the archive could record its real TTL.
 const unknownTTL = 60
 
-// maxTTLs is the number of leases whose TTLs a replay keeps in memory. The margin saves scans for unused ones.
+// maxTTLs is the number of lease TTLs that a replay keeps in memory. The margin above the default lease limit avoids
+// frequent scans for unused leases.
 const maxTTLs = limit.DefaultLeases + limit.DefaultLeases/4
 
-// replayer replays the archive on a loaded backup.
+// replayer applies the archive's deltas, each of which holds the changes in a range of revisions, to a store that
+// contains a loaded backup. Only key changes are archived as events. The replayer therefore also tracks the lease TTLs
+// and the users and roles from the delta headers, and applies them at the end.
 type replayer struct {
 	repository catalog.Repository
 	way        *catalog.Route
 	into       Loader
 	meter      *progress.Meter
 
-	// neededTTLs is the number of TTLs after the last scan. It exceeds maxTTLs only with a raised --max-leases.
+	// neededTTLs is the number of TTLs that remained after the last scan. It exceeds maxTTLs only if --max-leases was
+	// raised.
 	neededTTLs int
-	// at is the position of the loaded state, and time the last one at which the cluster had no later state.
+	// at is the position of the store's current state. time is the last known time at which the cluster had no later
+	// state.
 	at   format.Position
 	time time.Time
-	// users come from the last delta; nil before the first one. usersBranch is the branch number of that delta.
+	// users holds the users and roles from the last delta, or nil before the first delta. usersBranch is that delta's
+	// branch number.
 	users       *auth.State
 	usersBranch int
 	ttls        map[int64]int64
 }
 
-// replay leads from a loaded backup to the state of a route. It returns the users and leases of that state, and which
-// state it is.
+// replay advances the store from the loaded backup base to the route's target state. It returns the users and leases
+// for finishing the store, and the state that it reached.
 func (r restorer) replay(
 	ctx context.Context, into Loader, way *catalog.Route, base format.Manifest, contents kv.Contents,
 ) (kv.Completion, format.End, error) {
@@ -78,10 +84,11 @@ func (r restorer) replay(
 	return completion, reached, err
 }
 
-// errOtherHistory matches the error for a delta that does not continue the loaded state.
+// errOtherHistory is wrapped by the error for a delta that does not continue the loaded state.
 var errOtherHistory = errors.New("it belongs to a different history")
 
-// replayDeltas replays up to the route's revision. If a delta is lost, it continues with others that overlap it.
+// replayDeltas replays deltas up to the route's revision. If a delta is unusable, it tries to continue with other
+// deltas that cover the same revisions.
 func (p *replayer) replayDeltas(ctx context.Context) error {
 	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.way.Revision-p.at.Revision)
 	defer p.meter.Done()
@@ -107,7 +114,7 @@ func (p *replayer) replayDeltas(ctx context.Context) error {
 	return nil
 }
 
-// replayChain replays deltas in order. With an error it returns the delta that has failed.
+// replayChain replays the deltas in order. After an error, it returns the delta that failed.
 func (p *replayer) replayChain(ctx context.Context, deltas []format.Delta) (failed format.Delta, _ error) {
 	for fetched, err := range p.repository.FetchAll(ctx, deltas) {
 		if err == nil {
@@ -120,7 +127,7 @@ func (p *replayer) replayChain(ctx context.Context, deltas []format.Delta) (fail
 	return format.Delta{}, nil
 }
 
-// replayDelta applies the events of a delta, up to the route's revision.
+// replayDelta applies the delta's events, up to the route's revision.
 func (p *replayer) replayDelta(s format.FetchedDelta) error {
 	if s.PositionAt(p.at.Revision) != p.at {
 		return fmt.Errorf("%s: %w", p.repository.URL(s.Path), errOtherHistory)
@@ -143,8 +150,8 @@ func (p *replayer) replayDelta(s format.FetchedDelta) error {
 	return p.forgetUnusedLeases()
 }
 
-// forgetUnusedLeases drops the TTLs of the leases without keys, once there are more than a cluster usually has. A later
-// delta that attaches a key to one of them names its TTL again.
+// forgetUnusedLeases drops the TTLs of leases without keys, once there are more TTLs than a cluster normally has
+// leases. If a later delta attaches a key to such a lease, that delta contains the TTL again.
 func (p *replayer) forgetUnusedLeases() error {
 	if len(p.ttls) <= max(maxTTLs, p.neededTTLs+p.neededTTLs/4) {
 		return nil
@@ -166,8 +173,8 @@ func (p *replayer) setTTLs(leases []kv.Lease) {
 	}
 }
 
-// applyHeader notes the leases, the users and the time. Users have no revision, so the users of a revision are the
-// first that were recorded at or after it.
+// applyHeader records the lease TTLs, the time, and the users and roles from a delta header. Changes to users do not
+// create revisions, so it uses the first version that was recorded at or after the target revision.
 func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	maps.Copy(p.ttls, h.LeaseTTLs)
 	for _, m := range h.Marks {
@@ -184,11 +191,11 @@ func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	return err
 }
 
-// applyEvents applies the events up to a revision. It reads the later events too, because only the end shows that the
-// delta is complete.
+// applyEvents applies the events up to the revision last. It reads the later events too, because a delta is only
+// verified at its end.
 //
-// It then purges the history, which the new cluster does not serve. So the store holds a state that the old cluster
-// once had and one delta, however long the archive is.
+// It then compacts the store, because the new cluster does not serve the old history. As a result, the store never
+// holds more than one state of the old cluster plus one delta, regardless of the archive's length.
 func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Revision) error {
 	for e, err := range events {
 		if err != nil {
@@ -204,7 +211,7 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 	return p.into.Compact(last)
 }
 
-// finalUsers returns the users and roles of the route's state; nil if the backup has them.
+// finalUsers returns the users and roles of the route's target state, or nil if the backup already contains them.
 func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.State, error) {
 	way := p.way
 	loadedVersion, loadedBranch := base.AuthVersion, base.Branch
@@ -212,8 +219,8 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		loadedVersion, loadedBranch = p.users.Version(), p.usersBranch
 	}
 
-	// Like a revision, a version identifies a state only within one branch. After a rollback, another change of the
-	// users gets the same version again, and the keys may be equal in both histories.
+	// Like a revision, an auth version identifies a state only within one branch (history). After a rollback, a
+	// different change to the users gets the same version, and the keys may be identical in both histories.
 	isLoaded := way.AuthVersion == loadedVersion && way.AuthBranch == loadedBranch
 	switch {
 	case way.Users != nil:
@@ -222,7 +229,7 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		return p.users, nil
 	}
 
-	// They have changed after the last event, so a delta without events may have them.
+	// The users and roles changed after the last event, so search the deltas, which may include deltas without events.
 	lost := errors.New("its newest users and roles are only in a backup that cannot be used")
 	for _, s := range slices.Backward(way.Branch.OwnDeltas()) {
 		if s.AuthVersion != way.AuthVersion {
@@ -241,7 +248,8 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 	return nil, way.Refuse(lost)
 }
 
-// attachedLeases returns the leases that have keys. The archive does not record when the others have ended.
+// attachedLeases returns the leases that have keys. Other leases are dropped, because the archive does not record
+// whether they have ended.
 func (p *replayer) attachedLeases() ([]kv.Lease, error) {
 	ids, err := p.into.AttachedLeases()
 	if err != nil {

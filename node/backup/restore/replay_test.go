@@ -7,7 +7,8 @@ type storeWithLease struct{ Loader }
 
 func (storeWithLease) AttachedLeases() ([]int64, error) { return []int64{7}, nil }
 
-// TestReplayForgetsUnusedLeases: its memory does not grow with every lease that the archive has ever named.
+// A replay drops the TTLs of leases without keys once it holds more than maxTTLs, so that its memory does not grow with
+// every lease in the archive.
 func TestReplayForgetsUnusedLeases(t *testing.T) {
 	p := &replayer{into: storeWithLease{}, ttls: map[int64]int64{}}
 	for id := range int64(maxTTLs + 1) {

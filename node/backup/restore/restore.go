@@ -23,21 +23,21 @@ import (
 type Request struct {
 	Target newcluster.Target
 	Point  catalog.Point
-	// File is an object with a snapshot of etcd or Raftsman, to restore instead of a Point. It may be packed (see
-	// etcdfile.Unpack), and encrypted like a backup.
+	// File is the name of an object with an etcd or Raftsman snapshot, which is restored instead of Point. It may be
+	// compressed (see etcdfile.Unpack), and encrypted like a backup.
 	File string
 	// SkipHashCheck accepts a File without a checksum.
 	SkipHashCheck bool
-	// SkipLongKeys leaves out those keys of a File that are too long for a store.
+	// SkipLongKeys omits the keys in File that exceed the store's key length limit.
 	SkipLongKeys bool
-	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and if no backup or snapshot is
-	// found just above or below it. It does not apply to a File.
+	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and no backup or snapshot is
+	// found in the directories just above or below it. It does not apply to File.
 	OrEmpty bool
-	// KeepRevision does not raise the revision, so leases stay renewable. That is safe only if no write has followed
-	// the restored state.
+	// KeepRevision keeps the restored revision instead of raising it, and leases remain renewable. This is only safe if
+	// no write followed the restored state.
 	KeepRevision bool
-	// Scratch is the directory to which a File of etcd is downloaded. Default: the data directory. Nothing else needs a
-	// temporary file.
+	// Scratch is the directory to which File is downloaded if etcd wrote it. It defaults to the data directory. No
+	// other restore needs temporary files.
 	Scratch string
 
 	// member is the ID of the new member, if it is known.
@@ -55,36 +55,42 @@ func (req Request) bump() newcluster.Bump {
 type Result struct {
 	// Identity describes the new member.
 	Identity datadir.Identity
-	// Empty says that the cluster has no data, because of Request.OrEmpty.
+	// Empty is set if Request.OrEmpty created an empty cluster.
 	Empty bool
-	// Source is the snapshot with which the restore has begun.
+	// Source is the location of the snapshot that the restore started from.
 	Source string
-	// Branch and Revision identify the restored state. A file has no branch.
+	// Branch and Revision identify the restored state. Branch is empty for a snapshot file.
 	Branch   string
 	Revision int64
-	// Time is the time of the state, by the old cluster's clock: it has all writes that were acknowledged before. It is
-	// zero for a file, and for a salvaged backup that lacks writes.
+	// Time is the time of the restored state according to the old cluster's clock. The state includes all writes that
+	// were acknowledged before that time. Time is zero for a snapshot file, and for a salvaged backup that lacks
+	// writes.
 	Time time.Time
 	// NewRevision is the first revision of the new cluster.
 	NewRevision int64
-	// SignaturesVerified says that a trusted key has signed everything that was used.
+	// SignaturesVerified is set if all objects that the restore used were signed by a trusted key.
 	SignaturesVerified bool
-	// Salvage says that the backup was salvaged, and what it lacks; "" for any other backup.
+	// Salvage describes the losses if the backup was salvaged from a damaged member, and is "" otherwise.
 	Salvage string
-	// Unused describes the data of the repository that is or may be newer than the state. Warnings describe what else a
-	// person should know. Each is a sentence.
+	// Unused describes data in the repository that is or may be newer than the restored state. Warnings describes
+	// anything else that the user should know. Each element is a sentence.
 	Unused, Warnings []string
 }
 
-// Run creates the only member of a new cluster. After an error no member starts on its data directory.
+// Run restores a new single-member cluster into req.Target. After an error, no member can start on the data directory.
 //
-// The error matches datadir.ErrImported if an earlier restore of the same target has finished, etcdfile.ErrInvalid if
-// the object is not a snapshot, syscall.ENOSPC if the volume is too small, and ErrUnreachable if the repository cannot
-// be listed. Other errors say that the repository does not have exactly the requested state, that an object is damaged
-// or cannot be decrypted, or that the store fails.
+// The error wraps:
+//   - datadir.ErrImported if an earlier restore into the same target has finished
+//   - etcdfile.ErrInvalid if the object is not a snapshot
+//   - syscall.ENOSPC if the volume is too small
+//   - catalog.ErrUnreachable if the repository cannot be listed
+//
+// Run also fails if the repository does not contain exactly the requested state, if an object is damaged or cannot be
+// decrypted, or if the store fails.
 func Run(ctx context.Context, from catalog.Repository, req Request) (Result, error) {
 	var done Result
-	// The repository is not read earlier, because repeating a finished restore must not need it.
+	// Access the repository only inside the callback, so that repeating a finished restore does not depend on the
+	// repository.
 	identity, err := newcluster.Import(req.Target, func(in *newcluster.Importer) (err error) {
 		req.Scratch = cmp.Or(req.Scratch, in.Scratch)
 		req.member = in.Member
@@ -99,7 +105,7 @@ func Run(ctx context.Context, from catalog.Repository, req Request) (Result, err
 	return done, nil
 }
 
-// Into is Run into any empty store. It ignores the Target.
+// Into is like Run, but restores into the given empty store, and ignores req.Target.
 func Into(ctx context.Context, from catalog.Repository, into Loader, req Request) (Result, error) {
 	r := restorer{from}
 	if req.File != "" {
@@ -109,7 +115,8 @@ func Into(ctx context.Context, from catalog.Repository, into Loader, req Request
 		return Result{}, errors.New("every backup has a checksum: skip the hash check only for a file")
 	}
 
-	// Any directory of a cluster counts, so that damaged or untrusted backups never pass for none.
+	// Any cluster directory counts as data, so that damaged or untrusted backups are never mistaken for an empty
+	// repository.
 	clusters, err := r.Clusters(ctx)
 	if err != nil {
 		return Result{}, fmt.Errorf("%w: %w", catalog.ErrUnreachable, err)
@@ -121,10 +128,10 @@ func Into(ctx context.Context, from catalog.Repository, into Loader, req Request
 	return r.restorePoint(ctx, into, req, catalog.RecentDeltas)
 }
 
-// restorer has the steps of a restore from a repository.
+// restorer implements the steps of a restore.
 type restorer struct{ catalog.Repository }
 
-// restoreEmpty begins an empty cluster, unless there are backups that the listing of the repository does not show.
+// restoreEmpty creates an empty cluster, unless it finds backups that the repository's listing does not show.
 func (r restorer) restoreEmpty(ctx context.Context, into Loader) (Result, error) {
 	warnings, err := r.CheckEmpty(ctx)
 	if err != nil {
@@ -133,7 +140,7 @@ func (r restorer) restoreEmpty(ctx context.Context, into Loader) (Result, error)
 	return Result{Empty: true, NewRevision: 1, Warnings: warnings}, loadEmpty(into)
 }
 
-// loadEmpty completes a store with the state of a new cluster.
+// loadEmpty initializes the store with the state of a new cluster.
 func loadEmpty(into Loader) error {
 	contents := kv.Contents{Revision: 1, Auth: auth.New(), Versions: func(func(kv.KeyValue, error) bool) {}}
 	if err := into.Load(contents); err != nil {
@@ -142,11 +149,12 @@ func loadEmpty(into Loader) error {
 	return into.Finish(kv.Completion{Auth: contents.Auth})
 }
 
-// errNoBase matches the error of a restore that has failed because no backup of its route can be read.
+// errNoBase is wrapped by the error of a restore that could not read any of the route's backups.
 var errNoBase = errors.New("no earlier backup can be read")
 
-// restorePoint restores a point. A long archive takes much memory, so it first lists only a number of the deltas
-// before the newest backup, if that may be enough.
+// restorePoint restores req.Point. Listing a long archive takes a lot of memory, so unless the point is a time or a
+// revision, it first considers only earlierDeltas deltas before the newest backup. If none of the resulting backups can
+// be read, it tries again with the full listing.
 func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, earlierDeltas int) (Result, error) {
 	if !req.Point.Time.IsZero() || req.Point.Revision != 0 {
 		earlierDeltas = math.MaxInt
@@ -163,7 +171,7 @@ func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, ea
 	return done, err
 }
 
-// restoreRoute loads the state of a route, and completes the store.
+// restoreRoute loads a backup, replays the archive up to the route's target state, and finishes the store.
 func (r restorer) restoreRoute(
 	ctx context.Context, into Loader, way *catalog.Route, bump newcluster.Bump,
 ) (Result, error) {
@@ -202,8 +210,8 @@ func (r restorer) restoreRoute(
 	return done, into.Finish(completion)
 }
 
-// noteSalvage records whether a restore began with a salvaged backup. The time of such a backup is the time of the
-// damaged member's last write, so it does not describe a state that lacks writes.
+// noteSalvage records whether the restore started from a salvaged backup. If that backup lacks writes, it clears Time,
+// because the backup's time is the time of the damaged member's last write.
 func (done *Result) noteSalvage(base format.Manifest) {
 	done.Salvage = base.DescribeSalvage()
 	if base.Salvage != nil && len(base.Salvage.Lacks) > 0 {
@@ -219,7 +227,7 @@ func warnUnverified(base format.Manifest) string {
 	return "no signature could be verified, because the backup is not signed: " + risk
 }
 
-// clusterNumbers converts valid cluster IDs.
+// clusterNumbers converts cluster IDs, which must be valid, from hexadecimal to numbers.
 func clusterNumbers(ids []string) []uint64 {
 	numbers := make([]uint64, len(ids))
 	for i, id := range ids {
@@ -228,12 +236,14 @@ func clusterNumbers(ids []string) []uint64 {
 	return numbers
 }
 
-// loadBase loads the newest backup of a route that can be read, and warns about newer ones that cannot.
+// loadBase loads the newest of the route's backups that can be read. It adds a warning to done for each backup that
+// fails.
 func (r restorer) loadBase(
 	ctx context.Context, into Loader, way *catalog.Route, done *Result,
 ) (format.Manifest, kv.Contents, error) {
 	var newestErr error
 	for _, m := range way.Bases {
+		// If we lack the key for the newest backup, skip the backups that need the same key.
 		if errors.Is(newestErr, format.ErrKey) && slices.Equal(m.Recipients, way.Bases[0].Recipients) {
 			continue
 		}

@@ -17,7 +17,7 @@ func (unreachableStore) List(context.Context, string) ([]objectstore.Object, err
 	return nil, syscall.ECONNREFUSED
 }
 
-// TestUnreachableIsNotEmpty: a restore that may begin empty loads nothing while it cannot list the backups.
+// OrEmpty must not create an empty cluster if the backups cannot be listed.
 func TestUnreachableIsNotEmpty(t *testing.T) {
 	r := catalog.Repository{Store: unreachableStore{}}
 
@@ -27,7 +27,7 @@ func TestUnreachableIsNotEmpty(t *testing.T) {
 	}
 }
 
-// TestLocationWithDataIsNotEmpty: a restore that may begin empty loads nothing beside data that it cannot use.
+// OrEmpty must not create an empty cluster if the location contains data that the restore cannot use.
 func TestLocationWithDataIsNotEmpty(t *testing.T) {
 	for _, object := range []string{"etcd.db", "00000000000000c1/data/a-x.db.zst"} {
 		store, err := objectstore.Open(t.TempDir())

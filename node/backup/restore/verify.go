@@ -18,17 +18,18 @@ import (
 // Verified is the result of Verify.
 type Verified struct {
 	catalog.Findings
-	// Backup is the backup that was compared with its member. Restored is the state that the archive has led to.
+	// Backup is the backup whose keys were compared with the original member's checksum. Restored is the state that
+	// replaying the archive produced.
 	Backup   format.Manifest
 	Restored Result
 }
 
-// Verify proves that a point can be restored, in a temporary directory below scratch. It compares the backup that
-// precedes the point (VerifyBackup), and replays the archive on it. Unless the point names a backup, it first checks
-// every object of the clusters that the point may mean.
+// Verify proves that p can be restored, using a temporary directory below scratch. It verifies the backup that precedes
+// p (see VerifyBackup), and replays the archived changes on top. Unless p specifies a backup, it first checks all
+// objects of the clusters that p could refer to.
 //
-// It returns an error if Check finds a problem, and for every reason for which VerifyBackup or Run fail. The
-// findings are valid with any error.
+// It returns an error if that check finds a problem, and whenever VerifyBackup or Run would fail. The findings are
+// valid even after an error.
 func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scratch string) (Verified, error) {
 	r := restorer{from}
 	way, restoreErr := r.FindRoute(ctx, p)
@@ -58,7 +59,7 @@ func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scrat
 		"damaged parts of the archive stay until they are pruned", way.Revision, problems)
 }
 
-// verifyRoute verifies the newest intact backup of a route, and replays the archive on it.
+// verifyRoute verifies the route's newest intact backup, and replays the archive on top of it.
 func (r restorer) verifyRoute(ctx context.Context, way *catalog.Route, scratch string, v *Verified) error {
 	isIntact := func(base format.Manifest) bool {
 		return slices.ContainsFunc(way.Branch.Backups, func(m format.Manifest) bool {
@@ -82,11 +83,11 @@ func (r restorer) verifyRoute(ctx context.Context, way *catalog.Route, scratch s
 	})
 }
 
-// VerifyBackup restores a backup into a temporary directory below scratch, and compares the checksum of all keys in the
-// restored store with the one that the member has computed from its own. It needs as much free space as that
-// member's store takes without its history.
+// VerifyBackup restores the backup into a temporary directory below scratch. It then compares the checksum of all
+// restored keys with the checksum that the original member computed. It needs as much free space as that member's store
+// takes without its history.
 //
-// It returns an error if the checksums differ, and for every reason for which Run could not load the backup.
+// It returns an error if the checksums differ, and whenever Run could not load the backup.
 func VerifyBackup(ctx context.Context, from catalog.Repository, m format.Manifest, scratch string) error {
 	r := restorer{from}
 	r.Progress.Printf("verifying backup %s", m.Name)
@@ -108,7 +109,7 @@ func VerifyBackup(ctx context.Context, from catalog.Repository, m format.Manifes
 	return nil
 }
 
-// importInto runs an import in a temporary directory below scratch, and deletes it.
+// importInto runs an import in a temporary directory below scratch, and deletes the directory afterwards.
 func importInto(scratch string, fill func(*newcluster.Importer) error) error {
 	dir, err := os.MkdirTemp(scratch, "raftsman-verify-")
 	if err != nil {
@@ -120,7 +121,7 @@ func importInto(scratch string, fill func(*newcluster.Importer) error) error {
 	return err
 }
 
-// checkKeysSum returns an error unless the keys of a restored store have the checksum of the original ones.
+// checkKeysSum returns an error unless the keys in the restored store have the checksum want.
 func checkKeysSum(ctx context.Context, store *kv.Store, want string) error {
 	view := store.View()
 	defer view.Close()
