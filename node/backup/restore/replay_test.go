@@ -13,7 +13,7 @@ func TestReplayForgetsUnusedLeases(t *testing.T) {
 	p := &replayer{into: storeWithLease{}, ttls: map[int64]int64{}}
 	for id := range int64(maxTTLs + 1) {
 		if len(p.ttls) != int(id) {
-			t.Fatalf("%d of %d leases are known", len(p.ttls), id)
+			t.Fatalf("below the limit, the replayer holds %d TTLs, want %d", len(p.ttls), id)
 		}
 		p.ttls[id] = 100 + id
 		if err := p.forgetUnusedLeases(); err != nil {
@@ -21,7 +21,10 @@ func TestReplayForgetsUnusedLeases(t *testing.T) {
 		}
 	}
 
-	if len(p.ttls) != 1 || p.ttls[7] != 107 {
-		t.Errorf("%d leases are known, and the one with keys has the TTL %d", len(p.ttls), p.ttls[7])
+	if len(p.ttls) != 1 {
+		t.Errorf("above the limit, the replayer holds %d TTLs, want 1", len(p.ttls))
+	}
+	if got := p.ttls[7]; got != 107 {
+		t.Errorf("TTL of the lease with keys = %d, want 107", got)
 	}
 }

@@ -23,7 +23,7 @@ func TestUnreachableIsNotEmpty(t *testing.T) {
 
 	_, err := Into(t.Context(), r, nil, Request{OrEmpty: true})
 	if !errors.Is(err, catalog.ErrUnreachable) || !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v, want ErrUnreachable with its cause", err)
+		t.Errorf("Into: error = %v, want ErrUnreachable that wraps ECONNREFUSED", err)
 	}
 }
 
@@ -40,7 +40,7 @@ func TestLocationWithDataIsNotEmpty(t *testing.T) {
 
 		_, err = Into(t.Context(), catalog.Repository{Store: store}, nil, Request{OrEmpty: true})
 		if err == nil || !strings.Contains(err.Error(), object) {
-			t.Errorf("got %v, want an error that names %s", err, object)
+			t.Errorf("Into: error = %v, want an error that mentions %s", err, object)
 		}
 	}
 }
