@@ -1,4 +1,4 @@
-// Package etcdclient connects to a cluster of etcd or Raftsman as a client, for backups and migrations.
+// Package etcdclient connects to an etcd or Raftsman cluster as a client, for backups and migrations.
 package etcdclient
 
 import (
@@ -19,20 +19,21 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// RequestTimeout is the time limit for a request that is not a stream.
+// RequestTimeout is the time limit for a unary request.
 const RequestTimeout = 5 * time.Second
 
-// Config describes a cluster and the credentials for it.
+// Config holds the endpoints and credentials for a cluster.
 type Config struct {
-	// Endpoints are the client URLs of its members.
+	// Endpoints are the members' client URLs.
 	Endpoints []string
-	// CA, Cert and Key are PEM. All are optional.
+	// CA, Cert and Key are PEM-encoded. All are optional.
 	CA, Cert, Key  []byte
 	User, Password string
 }
 
-// Dial returns a client for some of the endpoints. It connects when the client is used, or at once to log in. It
-// returns an error if there is no endpoint, if a certificate or key is invalid, or if the login fails.
+// Dial returns a client for the given endpoints. The client connects on first use, unless it has to log in, which it
+// does immediately. Dial returns an error if there are no endpoints, a certificate or key is invalid, or the login
+// fails.
 func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("no endpoints: specify the client URLs of the members")
@@ -50,7 +51,8 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 10 * time.Second,
 		Logger:               zap.NewNop(),
-		// HTTPS_PROXY is set for the bucket. Such a proxy leads out of the network, and cannot reach the members.
+		// Ignore HTTPS_PROXY, which is meant for the backup bucket. Such a proxy is for external traffic, and cannot
+		// reach the members.
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 	}
 	if c.User != "" {
@@ -59,7 +61,7 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	return clientv3.New(config)
 }
 
-// TLS returns the settings for TLS; nil if there is neither a CA nor a client certificate. It returns an error if a
+// TLS returns the TLS configuration, or nil if there is neither a CA nor a client certificate. It returns an error if a
 // certificate or key is invalid.
 func (c Config) TLS() (*tls.Config, error) {
 	hasCA := len(c.CA) > 0
@@ -85,7 +87,7 @@ func (c Config) TLS() (*tls.Config, error) {
 	return config, nil
 }
 
-// Member is the status of one endpoint, or the reason why it has not answered.
+// Member holds the status of one endpoint, or the error from requesting it.
 type Member struct {
 	Endpoint string
 	Status   *pb.StatusResponse
@@ -97,8 +99,8 @@ func (m Member) Leads() bool {
 	return m.Err == nil && m.Status.GetLeader() == m.Status.GetHeader().GetMemberId()
 }
 
-// Members requests the status of all endpoints, and returns the results in their order. It returns an error, with the
-// reason for each endpoint, if none answers.
+// Members requests the status of all endpoints concurrently, and returns the results in the order of c.Endpoints. If no
+// endpoint responds, it returns an error with the reason for each.
 func (c Config) Members(ctx context.Context) ([]Member, error) {
 	members := make([]Member, len(c.Endpoints))
 	var requests sync.WaitGroup
@@ -134,33 +136,33 @@ func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse
 	return Status(ctx, client)
 }
 
-// Status requests the status of one of a client's endpoints. The client's own methods wait for a connection, and drop
-// the reason why there is none. Status fails at once, with that reason.
+// Status requests the status from one of the client's endpoints. Unlike the client's own methods, which wait for a
+// connection and hide the connection error, it fails immediately with that error.
 func Status(ctx context.Context, client *clientv3.Client) (*pb.StatusResponse, error) {
 	return pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
 }
 
-// Snapshot is the stream of a snapshot file. Its first message has arrived.
+// Snapshot is a snapshot file that is being received. Its first message has already arrived.
 type Snapshot struct {
 	pb.Maintenance_SnapshotClient
-	// First is that message. From etcd it has no header.
+	// First is the first message. etcd sends no response header in it.
 	First *pb.SnapshotResponse
 
-	// unread has been received, but not yet returned by Read.
+	// unread holds bytes that have been received, but not yet returned by Read.
 	unread []byte
-	// remaining is how many bytes are still to be received, including the checksum.
+	// remaining is the number of bytes still to be received, including the checksum.
 	remaining int64
 }
 
 // checksumBytes is the size of the checksum at the end of a snapshot file.
 const checksumBytes = 32
 
-// MetadataLinearizable in a snapshot request makes a Raftsman member fail without a quorum, instead of sending a state
-// that may be outdated. etcd ignores it.
+// MetadataLinearizable is a gRPC metadata key for snapshot requests. It makes a Raftsman member without a quorum fail
+// the request instead of sending a possibly stale state. etcd ignores it.
 const MetadataLinearizable = "raftsman-linearizable"
 
-// OpenSnapshot requests a snapshot, and waits for its first message. The stream ends with ctx. Errors come from
-// gRPC, for example if the user lacks the role root. From Raftsman, the snapshot is linearizable.
+// OpenSnapshot requests a snapshot, and waits for the first message. The stream is canceled when ctx is done. Errors
+// come from gRPC, for example if the user lacks the root role. A snapshot from Raftsman is linearizable.
 func OpenSnapshot(ctx context.Context, c *clientv3.Client) (*Snapshot, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, MetadataLinearizable, "true")
 	stream, err := pb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
@@ -180,7 +182,7 @@ func OpenSnapshot(ctx context.Context, c *clientv3.Client) (*Snapshot, error) {
 	}, nil
 }
 
-// Bytes returns the size of the file.
+// Bytes returns the total size of the snapshot file.
 func (s *Snapshot) Bytes() int64 {
 	return int64(len(s.First.GetBlob())) + int64(s.First.GetRemainingBytes()) + checksumBytes
 }

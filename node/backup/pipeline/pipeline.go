@@ -1,8 +1,8 @@
-// Package pipeline runs the stages of a byte stream on separate goroutines. Snapshots, backups and restores read,
-// hash, compress and write gigabytes, and would take the sum of those times if they did one thing after another.
+// Package pipeline runs the stages of a byte stream on separate goroutines. Snapshots, backups and restores read, hash,
+// compress and write gigabytes of data. Run sequentially, they would take the sum of the times of all stages.
 //
-// io.Pipe does not overlap the stages, because its writer waits until the reader has taken the bytes. Here the
-// producer fills the next chunks while the consumer works on the current chunk.
+// io.Pipe does not overlap the stages, because its writer blocks until the reader has consumed the bytes. With this
+// package, the producer fills the next chunks while the consumer processes the current chunk.
 package pipeline
 
 import (
@@ -13,7 +13,8 @@ import (
 const (
 	// chunkBytes is the size of a chunk. Hashing a chunk takes far longer than waking a goroutine.
 	chunkBytes = 256 << 10
-	// maxChunks is the number of chunks of a stream: one for each stage, and one that evens out their speeds.
+	// maxChunks is the number of chunks per stream: one for the producer, one for the consumer, and one to absorb
+	// differences in their speed.
 	maxChunks = 3
 )
 
@@ -24,7 +25,7 @@ type Reader struct {
 	// never blocks.
 	filled chan []byte
 	empty  chan []byte
-	// err is the result of the producer. It is set before filled is closed.
+	// err is the producer's result. It is set before filled is closed.
 	err error
 
 	stop     func()
@@ -36,9 +37,9 @@ type Reader struct {
 	unread []byte
 }
 
-// Start calls produce on a new goroutine, and returns a reader of what it writes. The bytes become readable when a
-// chunk is full or produce has returned. The reader returns the error of produce after all bytes that precede it, or
-// io.EOF if there is no error.
+// Start calls produce on a new goroutine, and returns a reader for the bytes that it writes. The bytes become readable
+// when a chunk is full or produce has returned. After the last byte, the reader returns the error from produce, or
+// io.EOF if there was no error.
 func Start(produce func(io.Writer) error) *Reader {
 	r := &Reader{
 		filled:  make(chan []byte, maxChunks),
@@ -59,7 +60,7 @@ func Start(produce func(io.Writer) error) *Reader {
 	return r
 }
 
-// ReadAhead reads a stream on a new goroutine. After Close has returned, the stream is no longer read.
+// ReadAhead reads stream on a new goroutine. After Close has returned, stream is no longer read.
 func ReadAhead(stream io.Reader) *Reader {
 	return Start(func(out io.Writer) error {
 		_, err := io.Copy(out, stream)
@@ -109,7 +110,7 @@ func (r *Reader) awaitBytes() bool {
 }
 
 // Close makes the producer's writes fail with io.ErrClosedPipe, and waits until the producer has returned. If the
-// producer may be waiting for its own input, the caller must interrupt that first. Close always returns nil.
+// producer may be blocked on its own input, the caller must interrupt that input first. Close always returns nil.
 func (r *Reader) Close() error {
 	r.stop()
 	r.producer.Wait()
@@ -157,7 +158,7 @@ func (w *writer) ReadFrom(in io.Reader) (total int64, _ error) {
 	}
 }
 
-// awaitRoom returns the unused part of the current chunk, which is not empty.
+// awaitRoom waits until a chunk has free space, and returns that space.
 func (w *writer) awaitRoom() ([]byte, error) {
 	if w.chunk == nil {
 		select {

@@ -12,7 +12,8 @@ import (
 )
 
 func TestReaderReturnsAllBytesBeforeTheError(t *testing.T) {
-	// A wrapped io.EOF is how an HTTP client reports a broken connection. It must not pass for the end of the stream.
+	// An HTTP client reports a broken connection as a wrapped io.EOF, which must not be mistaken for the end of the
+	// stream.
 	failure := fmt.Errorf("the connection broke: %w", io.EOF)
 
 	producers := map[string]func(io.Reader) *Reader{
@@ -73,7 +74,7 @@ func TestCloseStopsAnEndlessProducer(t *testing.T) {
 		r := ReadAhead(rand.Reader)
 		r.Close()
 
-		// A consumer that reads on must not take the truncated stream for a complete one.
+		// A consumer that keeps reading must not mistake the truncated stream for a complete stream.
 		if _, err := io.Copy(io.Discard, r); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("error after Close = %v, want %v", err, io.ErrClosedPipe)
 		}

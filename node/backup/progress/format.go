@@ -9,14 +9,15 @@ import (
 
 const (
 	unitBytes = "bytes"
-	// A bar has between minCells and maxCells characters. A terminal that is too narrow for it shows only the text.
+	// A bar is between minCells and maxCells characters wide. If the terminal is too narrow for that, only the text is
+	// shown.
 	minCells = 8
 	maxCells = 30
-	// maxRemaining is the longest remaining time that is shown. A longer one only says that the step has stalled.
+	// maxRemaining is the longest remaining time that is shown. A longer estimate only means that the step has stalled.
 	maxRemaining = 100 * time.Hour
 )
 
-// reading is the state of a meter at one moment.
+// reading is a snapshot of a Meter.
 type reading struct {
 	label string
 	unit  string
@@ -35,9 +36,9 @@ func perSecond(n int64, period time.Duration) float64 {
 // line returns a text such as "downloading: 25% 1.0 MiB of 4.0 MiB, 204.8 KiB/s, 15s left".
 func (r reading) line() string { return r.label + ": " + r.numbers() }
 
-// bar returns line with a bar after the label, in at most so many columns.
+// bar returns the text of line with a progress bar after the label, using at most the given number of columns.
 func (r reading) bar(columns int) string {
-	// The numbers get a fixed width if they fit into it, so that the bar keeps its length.
+	// Reserve a fixed width for the numbers if there is room, so that the bar's length does not keep changing.
 	const numbersColumns = 52
 	numbers := r.numbers()
 	cells := min(maxCells, columns-len(r.label)-len(" [] ")-max(numbersColumns, len(numbers)))
@@ -53,7 +54,7 @@ func (r reading) bar(columns int) string {
 	return fmt.Sprintf("%s [%-*s] %s", r.label, cells, strings.Repeat("=", filled), numbers)
 }
 
-// summary returns the line for a step that has ended.
+// summary returns the line that is printed when a step ends.
 func (r reading) summary(elapsed time.Duration) string {
 	text := fmt.Sprintf("%s: %s in %v", r.label, r.amount(r.done), elapsed.Round(100*time.Millisecond))
 	if elapsed < time.Second { // too short for a meaningful rate
@@ -62,7 +63,7 @@ func (r reading) summary(elapsed time.Duration) string {
 	return text + ", " + r.speed(perSecond(r.done, elapsed))
 }
 
-// hasTotal reports whether the total is known, and has not turned out to be too low.
+// hasTotal reports whether the total is known, and has not been exceeded.
 func (r reading) hasTotal() bool { return r.total > 0 && r.done <= r.total }
 
 func (r reading) fraction() float64 { return max(0, float64(r.done)/float64(r.total)) }

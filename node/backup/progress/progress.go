@@ -1,5 +1,5 @@
-// Package progress shows how far a long operation is, with its rate and its remaining time. On a terminal it redraws a
-// bar in the last line. Elsewhere, as in the log of a Pod, it prints a plain line every five seconds.
+// Package progress shows the progress of long operations, with the rate and the remaining time. On a terminal, it
+// redraws a bar in the last line. Otherwise, such as in a Pod's log, it prints a plain line every five seconds.
 package progress
 
 import (
@@ -22,12 +22,12 @@ const (
 	rateWindow = 15 * time.Second
 	// eraseLine moves the cursor to the first column, and erases the line.
 	eraseLine = "\r\x1b[K"
-	// defaultColumns is the width of a terminal that does not report one.
+	// defaultColumns is used if the terminal does not report its width.
 	defaultColumns = 80
 )
 
-// Reporter prints messages and the progress of meters. Of several running meters it shows the newest. A nil Reporter
-// prints nothing. It is safe for concurrent use, and ignores the errors of its output.
+// Reporter prints messages and the progress of meters. If several meters are running, it shows the newest. A nil
+// Reporter prints nothing. A Reporter is safe for concurrent use, and ignores write errors.
 type Reporter struct {
 	out      io.Writer
 	terminal *os.File // nil if out cannot show a bar
@@ -50,7 +50,7 @@ func New(out io.Writer) *Reporter {
 	return r
 }
 
-// Printf prints one line above the bar. It adds the newline if the text has none.
+// Printf prints one line above the bar. It adds a newline if the text does not end with one.
 func (r *Reporter) Printf(format string, args ...any) {
 	if r == nil {
 		return
@@ -62,11 +62,11 @@ func (r *Reporter) Printf(format string, args ...any) {
 	r.printLocked(line)
 }
 
-// Bytes starts a meter that counts bytes. label says what happens, such as "downloading". total is 0 if it is unknown,
-// and may be an estimate. The caller must call Done.
+// Bytes starts a meter that counts bytes. label describes the step, such as "downloading". total may be an estimate, or
+// 0 if it is unknown. The caller must call Done.
 func (r *Reporter) Bytes(label string, total int64) *Meter { return r.Count(label, unitBytes, total) }
 
-// Count is Bytes for another unit, which is a plural such as "revisions".
+// Count is like Bytes for another unit, which must be a plural such as "revisions".
 func (r *Reporter) Count(label, unit string, total int64) *Meter {
 	if r == nil {
 		return nil
@@ -98,7 +98,7 @@ func (r *Reporter) scheduleLocked() {
 	r.mu.timer = time.AfterFunc(interval, r.tick)
 }
 
-// tick shows the progress. It runs on a timer and not in Add, so that it also shows an operation that has stalled.
+// tick prints the current progress. It runs on a timer rather than in Add, so that a stalled operation is shown too.
 func (r *Reporter) tick() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +121,7 @@ func (r *Reporter) tick() {
 
 func (r *Reporter) newestLocked() reading { return r.mu.running[len(r.mu.running)-1].read() }
 
-// printLocked replaces the bar by a line, and draws the bar again below it.
+// printLocked replaces the bar with line, and redraws the bar below it.
 func (r *Reporter) printLocked(line string) {
 	if r.mu.drawn {
 		line = eraseLine + line
@@ -141,12 +141,12 @@ func (r *Reporter) drawLocked() {
 		columns = defaultColumns
 	}
 
-	// Some terminals begin a new line when the last column is written.
+	// Leave the last column empty, because some terminals wrap when it is written.
 	fmt.Fprint(r.out, eraseLine+r.newestLocked().bar(columns-1))
 	r.mu.drawn = true
 }
 
-// Meter counts the work of one step. A nil Meter does nothing. It is safe for concurrent use.
+// Meter tracks the progress of one step. A nil Meter does nothing. A Meter is safe for concurrent use.
 type Meter struct {
 	reporter *Reporter
 	label    string
@@ -154,11 +154,11 @@ type Meter struct {
 	total    int64
 	began    time.Time
 	done     atomic.Int64
-	// samples cover rateWindow, oldest first. The lock of the reporter protects them.
+	// samples covers the last rateWindow, oldest first. It is protected by the reporter's lock.
 	samples []sample
 }
 
-// sample is the work that was done at a time.
+// sample records how much work had been done at a given time.
 type sample struct {
 	at   time.Time
 	done int64
@@ -177,7 +177,8 @@ func (m *Meter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Done ends the step, also after a failure. It prints how much was done in which time. Further calls do nothing.
+// Done ends the step, whether it succeeded or failed, and prints the amount of work and the elapsed time. Further calls
+// do nothing.
 func (m *Meter) Done() {
 	if m == nil {
 		return

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// pass lets virtual time pass, and the timers that are due run.
+// advance moves the simulated clock forward, and waits for the timers that are due.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// output collects what a reporter prints from its timers.
+// output collects a Reporter's output. It needs a lock, because the Reporter prints from timers.
 type output struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -39,7 +39,8 @@ func wantOutput(t *testing.T, out *output, want ...string) {
 	out.text.Reset()
 }
 
-// TestPlainLines: the rate covers the last seconds, and a step that has stalled has no remaining time.
+// Without a terminal, a line is printed every five seconds. The rate covers only the recent past, and a stalled step
+// shows no remaining time.
 func TestPlainLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out output
@@ -70,7 +71,7 @@ func TestPlainLines(t *testing.T) {
 	})
 }
 
-// TestSeveralMeters: the newest one is shown. A total that is unknown or exceeded is left out.
+// Of several running meters, the newest is shown. A total that is unknown or exceeded is omitted.
 func TestSeveralMeters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out output
@@ -111,7 +112,7 @@ func TestNilReporter(t *testing.T) {
 	}
 }
 
-// TestBarFitsTheTerminal: a line that wraps cannot be erased.
+// The bar must never exceed the terminal's width, because a line that wraps cannot be erased.
 func TestBarFitsTheTerminal(t *testing.T) {
 	r := reading{
 		label: "loading",

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// screen is the side of a pseudo-terminal that a terminal emulator has.
+// screen is the master side of a pseudo-terminal, which a terminal emulator would read.
 type screen struct {
 	t        *testing.T
 	master   *os.File
@@ -54,7 +54,7 @@ func (s *screen) visible() string {
 	return strings.Join(lines, "\n")
 }
 
-// await reads until the whole screen matches a regular expression.
+// await reads output until the whole screen matches the regular expression.
 func (s *screen) await(pattern string) {
 	s.t.Helper()
 	want := regexp.MustCompile("^" + pattern + "$")
