@@ -34,7 +34,7 @@ func wantOutput(t *testing.T, out *output, want ...string) {
 	defer out.mu.Unlock()
 
 	if got, want := out.text.String(), strings.Join(append(want, ""), "\n"); got != want {
-		t.Errorf("the output is\n%swant\n%s", got, want)
+		t.Errorf("output:\n%swant:\n%s", got, want)
 	}
 	out.text.Reset()
 }
@@ -108,7 +108,7 @@ func TestNilReporter(t *testing.T) {
 	m := r.Bytes("copying", 3)
 	defer m.Done()
 	if n, err := io.WriteString(m, "abc"); n != 3 || err != nil {
-		t.Errorf("Write has returned %d, %v", n, err)
+		t.Errorf("Write = %d, %v, want 3, nil", n, err)
 	}
 }
 
@@ -123,11 +123,11 @@ func TestBarFitsTheTerminal(t *testing.T) {
 	}
 	for columns := range 200 {
 		if bar := r.bar(columns); len(bar) > columns {
-			t.Errorf("%q does not fit into %d columns", bar, columns)
+			t.Errorf("bar(%d) = %q, want at most %d characters", columns, bar, columns)
 		}
 	}
 
 	if got, want := r.bar(79), "loading [========        ] 50% 500 of 1000 keys, 100/s, 5s left"; got != want {
-		t.Errorf("the bar is %q, want %q", got, want)
+		t.Errorf("bar(79) = %q, want %q", got, want)
 	}
 }
