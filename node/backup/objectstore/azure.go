@@ -27,15 +27,15 @@ var azureParameters = []string{"storageAccount", "endpoint", "ca", "credentials"
 
 var storageAccountPattern = regexp.MustCompile(`^[a-z0-9]{3,24}$`)
 
-// azureContainer is a Store in Azure Blob Storage. Its objects are block blobs.
+// azureContainer is a Store in Azure Blob Storage. It stores objects as block blobs.
 type azureContainer struct {
 	remote
 	account  string
 	endpoint *url.URL
-	// credentials is the directory with the secret, or "" for the environment.
+	// credentials is the directory that contains the secret, or "" to use the environment.
 	credentials credentialFiles
 	transport   *http.Transport
-	// identityClient requests tokens if there is no secret.
+	// identityClient requests Microsoft Entra ID tokens if there is no secret.
 	identityClient *http.Client
 
 	mu sync.Mutex
@@ -57,10 +57,10 @@ func openAzure(location string) (*azureContainer, error) {
 	return c, nil
 }
 
-// configure applies the parameters of the location; see the package documentation. Its errors quote no value, because a
-// misplaced value may be a secret.
+// configure applies the location's query parameters (see the package documentation). Its errors never quote a value,
+// because a secret may have been put in the wrong parameter.
 func (c *azureContainer) configure(query url.Values) (err error) {
-	// Azure stores a backslash as a slash, so a listing of the prefix would find none of the backups.
+	// Azure converts backslashes to slashes, so listing the prefix would not find the backups.
 	if strings.Contains(c.prefix, `\`) {
 		return errors.New("the prefix is not valid: remove backslashes, and separate directories with slashes")
 	}
@@ -86,10 +86,11 @@ func (c *azureContainer) configure(query url.Values) (err error) {
 	return err
 }
 
-// LockPeriod is 0, because uploads request no immutability policy. A policy of the container makes Delete fail instead.
+// LockPeriod returns 0, because uploads do not request an immutability policy. If the container has such a policy,
+// Delete fails instead.
 func (*azureContainer) LockPeriod() time.Duration { return 0 }
 
-// blob returns a client for a version of an object; "" is the current one.
+// blob returns a client for the given version of the named object. "" selects the current version.
 func (c *azureContainer) blob(name, version string) (*blockblob.Client, error) {
 	client, err := c.client()
 	if err != nil {
@@ -148,7 +149,7 @@ func azureInfo(size *int64, etag *azcore.ETag, modified *time.Time) objectInfo {
 	return info
 }
 
-// valueOf returns a field of a response, or the zero value if the server has omitted it.
+// valueOf dereferences a response field, and returns the zero value if the server omitted the field.
 func valueOf[T any](field *T) (value T) {
 	if field != nil {
 		value = *field
@@ -156,7 +157,8 @@ func valueOf[T any](field *T) (value T) {
 	return value
 }
 
-// Delete keeps the snapshots that a user has taken of a blob, and so fails for such a blob.
+// Delete implements Store. It never deletes the Azure snapshots that a user has taken of a blob, so it fails for a blob
+// that has snapshots.
 func (c *azureContainer) Delete(ctx context.Context, name string) error {
 	client, err := c.blob(name, "")
 	if err == nil {
@@ -169,7 +171,8 @@ func (c *azureContainer) Delete(ctx context.Context, name string) error {
 	return c.explainAccess("delete", name, err)
 }
 
-// explainAccess is explain for a request that a role's condition, a policy or a lease may deny for some names only.
+// explainAccess is like explain, but wraps ErrInaccessible if a role condition, a policy or a lease denied the request
+// for this particular name.
 func (c *azureContainer) explainAccess(verb, name string, err error) error {
 	denied := bloberror.HasCode(err,
 		bloberror.AuthorizationPermissionMismatch,
@@ -184,7 +187,7 @@ func (c *azureContainer) explainAccess(verb, name string, err error) error {
 	return c.explain(verb, name, err)
 }
 
-// azureRemedies says what to do about the error codes of Azure Blob Storage.
+// azureRemedies maps Azure Blob Storage error codes to advice for the user.
 var azureRemedies = map[string]string{
 	"AuthenticationFailed": "correct the credentials, renew an expired SAS token, " +
 		"and check the storage account's name and the clock of this machine",
@@ -211,7 +214,7 @@ var azureRemedies = map[string]string{
 	"OperationTimedOut":                  "try again",
 }
 
-// explain adds the object and the remedy to an error.
+// explain adds the operation, the object's URL and advice to err. It returns nil if err is nil.
 func (c *azureContainer) explain(verb, name string, err error) error {
 	if err == nil {
 		return nil
@@ -223,7 +226,7 @@ func (c *azureContainer) explain(verb, name string, err error) error {
 	case !answered:
 		return explainUnanswered(what, err)
 	case bloberror.HasCode(err, bloberror.BlobNotFound) && verb == "list":
-		// The server has taken the container for the name of a blob.
+		// The server has interpreted the container name as a blob name.
 		return fmt.Errorf("%s: the endpoint includes a container: remove it from the endpoint", what)
 	case bloberror.HasCode(err, bloberror.BlobNotFound):
 		return fmt.Errorf("%s: %w", what, ErrNotFound)
@@ -239,12 +242,12 @@ func (c *azureContainer) explain(verb, name string, err error) error {
 	return fmt.Errorf("%s: %s (%s); %s", what, azureMessage(response.RawResponse), code, advice)
 }
 
-// azureMessage returns the first line of the message in an error response. The SDK's own text has many lines, and
-// includes details in which the server repeats the request's signature. The further lines of the message are an ID and
-// a time, which would change a cluster's status with every attempt.
+// azureMessage returns the first line of the message in an error response. The remaining lines contain a request ID and
+// a time, which would change the cluster's status on every attempt. The SDK's own error text is unsuitable, because it
+// has many lines, and includes details in which the server echoes the request's signature.
 func azureMessage(response *http.Response) string {
 	var body struct{ Message string }
-	payload, _ := runtime.Payload(response) // without a body, the status is the message
+	payload, _ := runtime.Payload(response) // without a body, the status text is used
 	_ = xml.Unmarshal(payload, &body)
 
 	message, _, _ := strings.Cut(body.Message, "\n")

@@ -19,17 +19,18 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 )
 
-// The names of the files and the environment variables with secrets. The Azure CLI uses the same variables.
+// These are the names of both the secret files and the environment variables. The Azure CLI uses the same variables.
 const (
 	azureKeyName        = "AZURE_STORAGE_KEY"
 	azureSASName        = "AZURE_STORAGE_SAS_TOKEN"
 	azureConnectionName = "AZURE_STORAGE_CONNECTION_STRING"
 )
 
-// azureSecret has an account key or a shared access signature (SAS). With neither, requests use an identity.
+// azureSecret holds an account key or a shared access signature (SAS). If both are empty, requests use a Microsoft
+// Entra ID identity.
 type azureSecret struct{ key, sasToken string }
 
-// readSecret returns the secret in the directory of the location, or else in the environment.
+// readSecret reads the secret from the credentials directory, or from the environment if no directory is configured.
 func (c *azureContainer) readSecret() (azureSecret, error) {
 	if c.credentials == "" {
 		secret := azureSecret{key: os.Getenv(azureKeyName), sasToken: os.Getenv(azureSASName)}
@@ -52,13 +53,13 @@ func (c *azureContainer) readSecret() (azureSecret, error) {
 	return azureSecret{key: key, sasToken: token}, nil
 }
 
-// sasExpiry returns the end of the current SAS token's validity, and whether that time has passed. Azure rejects an
-// expired token with the same error code as a wrong one.
+// sasExpiry returns the current SAS token's expiry time, and whether that time has passed. This improves error
+// messages, because Azure returns the same error code for expired and invalid tokens.
 func (c *azureContainer) sasExpiry() (_ time.Time, expired bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	token, _ := url.ParseQuery(strings.TrimPrefix(c.secret.sasToken, "?")) // newClient has checked it
+	token, _ := url.ParseQuery(strings.TrimPrefix(c.secret.sasToken, "?")) // validated by newClient
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z", time.DateOnly} {
 		if expiry, err := time.Parse(layout, token.Get("se")); err == nil {
 			return expiry, time.Now().After(expiry)
@@ -67,7 +68,8 @@ func (c *azureContainer) sasExpiry() (_ time.Time, expired bool) {
 	return time.Time{}, false
 }
 
-// client returns a client with the current secret, so that a changed file takes effect with the next request.
+// client returns a client for the current secret. It reads the secret on every call, so that a rotated secret takes
+// effect with the next request.
 func (c *azureContainer) client() (*container.Client, error) {
 	secret, err := c.readSecret()
 	if err != nil {
@@ -99,7 +101,7 @@ func (c *azureContainer) newClient(secret azureSecret) (*container.Client, error
 		return container.NewClientWithSharedKeyCredential(address, key, c.clientOptions(c.transport))
 
 	case secret.sasToken != "":
-		// The parser's error is dropped, because it quotes a part of the token.
+		// Omit the parser's error, because it quotes part of the token.
 		token, err := url.ParseQuery(strings.TrimPrefix(secret.sasToken, "?"))
 		if err != nil || !token.Has("sig") || !token.Has("sv") || strings.Contains(secret.sasToken, "://") {
 			return nil, fmt.Errorf("%s is not valid: correct the credentials, "+
@@ -115,7 +117,8 @@ func (c *azureContainer) newClient(secret azureSecret) (*container.Client, error
 
 	identity, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{
 		ClientOptions: azcore.ClientOptions{Transport: c.identityClient, Retry: c.retryOptions()},
-		// Only the administrator sets AZURE_AUTHORITY_HOST. Validating it would need access to Azure's public cloud.
+		// AZURE_AUTHORITY_HOST is set by the administrator, and validating it would require access to Azure's public
+		// cloud.
 		DisableInstanceDiscovery: true,
 	})
 	if err != nil {
@@ -127,7 +130,7 @@ func (c *azureContainer) newClient(secret azureSecret) (*container.Client, error
 func (c *azureContainer) clientOptions(transport http.RoundTripper) *container.ClientOptions {
 	client := &http.Client{
 		Transport: transport,
-		// Azure does not redirect, and a redirect would send the SAS token to another server.
+		// Azure never redirects, and following a redirect would send the SAS token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return &container.ClientOptions{ClientOptions: azcore.ClientOptions{Transport: client, Retry: c.retryOptions()}}
@@ -137,8 +140,8 @@ func (c *azureContainer) retryOptions() policy.RetryOptions {
 	return policy.RetryOptions{MaxRetries: maxAttempts - 1, RetryDelay: c.resumePause}
 }
 
-// sasTransport adds a SAS token to each request. The SDK expects the token in the URL of its client instead, but
-// net/http quotes that URL in its errors, which end up in logs and in the status of a cluster.
+// sasTransport adds a SAS token to each request. The SDK expects the token in the client's URL instead, but net/http
+// quotes that URL in its errors, which end up in logs and in the cluster's status.
 type sasTransport struct {
 	next  http.RoundTripper
 	token string
@@ -150,7 +153,7 @@ func (t sasTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(signed)
 }
 
-// azureIdentity replaces the SDK's errors, which report each kind of credential on many lines, by one with a remedy.
+// azureIdentity replaces the SDK's multi-line credential errors with a single line that includes advice.
 type azureIdentity struct{ azcore.TokenCredential }
 
 func (i azureIdentity) GetToken(ctx context.Context, options policy.TokenRequestOptions) (azcore.AccessToken, error) {
@@ -169,7 +172,7 @@ func (i azureIdentity) GetToken(ctx context.Context, options policy.TokenRequest
 		"the client ID and the federated credential of the identity match the ServiceAccount", tokenFailure(failure))
 }
 
-// tokenFailure returns the reason for which a credential has failed, on one line.
+// tokenFailure returns a one-line reason for a failed token request.
 func tokenFailure(failure *azidentity.AuthenticationFailedError) string {
 	var body struct {
 		Description string `json:"error_description"`
@@ -179,11 +182,12 @@ func tokenFailure(failure *azidentity.AuthenticationFailedError) string {
 		_ = json.Unmarshal(payload, &body)
 	}
 
-	// The SDK's text has an indented entry for each credential that it has tried. The last one has failed.
+	// The SDK's text has an indented entry for each credential type that it tried. The last entry describes the
+	// failure.
 	entries := strings.Split(strings.ReplaceAll(failure.Error(), "\n\t\t", " "), "\n\t")
 	reason := cmp.Or(body.Description, entries[len(entries)-1])
 
-	// The IDs and the time that follow would change a cluster's status with every attempt.
+	// Cut off the trailing IDs and time, which would change the cluster's status on every attempt.
 	reason, _, _ = strings.Cut(reason, "Trace ID:")
 	return strings.TrimSuffix(strings.Join(strings.Fields(reason), " "), ".")
 }

@@ -19,18 +19,18 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// The tests in this file use small servers with the faults and the features that Azurite does not have. The tests of
-// downloads are shared with S3; see withFakes.
+// These tests use small fake servers to simulate faults and features that the Azurite emulator lacks. The download
+// tests are shared with S3 (see forS3AndAzure).
 
 const (
 	keyFile = "AZURE_STORAGE_KEY"
 	sasFile = "AZURE_STORAGE_SAS_TOKEN"
 
-	// fakeSAS must appear in no error.
+	// fakeSAS must never appear in an error.
 	fakeSAS = "sv=2026-06-06&sig=hunter2"
 )
 
-// writeSecret writes a file as an editor would, with a newline at the end, and returns dir.
+// writeSecret writes a secret file with a trailing newline, as an editor would, and returns dir.
 func writeSecret(t *testing.T, dir, name, value string) string {
 	t.Helper()
 	noError(t, os.WriteFile(filepath.Join(dir, name), []byte(value+"\n"), 0o600))
@@ -45,7 +45,8 @@ func openAzureAt(t *testing.T, endpoint, credentials string) objectstore.Store {
 	return store
 }
 
-// openFakeAzure gives the handler Azure's header for a range under the standard name.
+// openFakeAzure returns an Azure store whose requests go to handler. It copies Azure's X-Ms-Range header to the
+// standard Range header.
 func openFakeAzure(t *testing.T, handler http.HandlerFunc) objectstore.Store {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Header["Range"] = r.Header["X-Ms-Range"]
@@ -55,7 +56,7 @@ func openFakeAzure(t *testing.T, handler http.HandlerFunc) objectstore.Store {
 	return openAzureAt(t, server.URL, writeSecret(t, t.TempDir(), sasFile, fakeSAS))
 }
 
-// rejectHead sends an error in a response that has no body.
+// rejectHead sends an error response without a body.
 func rejectHead(w http.ResponseWriter, status int, code string) {
 	w.Header().Set("X-Ms-Error-Code", code)
 	w.WriteHeader(status)
@@ -135,7 +136,8 @@ func TestAzureListingReportsAContainerInTheEndpoint(t *testing.T) {
 	wantError(t, err, "remove it from the endpoint")
 }
 
-// TestAzureUploadToVanishedContainer is TestUploadToVanishedBucket for Azure.
+// The server closes the connection during a block upload, as it may do when it rejects the block. The error reports a
+// missing container if that is the cause, and a connection problem otherwise.
 func TestAzureUploadToVanishedContainer(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]string{
@@ -152,7 +154,7 @@ func TestAzureUploadToVanishedContainer(t *testing.T) {
 	}
 }
 
-// The kinds of entries in a listing of blobs, apart from a plain blob.
+// These XML fragments describe the state of a blob in a listing. A plain blob has none.
 const (
 	softDeleted    = "<Deleted>true</Deleted>"
 	currentVersion = "<VersionId>9</VersionId><IsCurrentVersion>true</IsCurrentVersion>"
@@ -164,7 +166,8 @@ func listedBlob(name, kind string) string {
 	return "<Blob><Name>" + name + "</Name>" + kind + "</Blob>"
 }
 
-// blobServer lists one blob on each page. The content of a version is its ID.
+// blobServer returns a handler that lists the given blobs, one per page. Downloading a version returns its ID as the
+// content.
 func blobServer(listed ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()
@@ -190,7 +193,7 @@ func blobServer(listed ...string) http.HandlerFunc {
 	}
 }
 
-// TestAzureListingIsComplete: a listing has all pages or is an error. A part of it would pass for an older archive.
+// A listing must either include all pages or fail, because a partial listing would look like an older archive.
 func TestAzureListingIsComplete(t *testing.T) {
 	t.Parallel()
 	pages := blobServer(listedBlob("a", ""), "", listedBlob("b", ""))
@@ -215,7 +218,7 @@ func TestAzureGetOriginal(t *testing.T) {
 
 	wantOriginal(t, openFakeAzure(t, blobServer(first, second, current, other)), "name", "1")
 	wantNoOriginal(t, openFakeAzure(t, blobServer(current, other)), "name")
-	wantNoOriginal(t, openFakeAzure(t, blobServer(first, second)), "name") // it is deleted
+	wantNoOriginal(t, openFakeAzure(t, blobServer(first, second)), "name") // the blob was deleted, not overwritten
 }
 
 func TestAzureFindDeleted(t *testing.T) {
@@ -262,7 +265,8 @@ func TestAzureAccountWithoutVersions(t *testing.T) {
 	}
 }
 
-// TestInaccessibleBlob: the container can be listed, but the server refuses to read or to delete one blob.
+// The container can be listed, but the server rejects reading or deleting one blob. Only a permanent rejection is
+// reported as ErrInaccessible.
 func TestInaccessibleBlob(t *testing.T) {
 	t.Parallel()
 	read := func(store objectstore.Store) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 )
 
-// errNoListing keeps the empty response of a proxy from passing for an empty container.
+// errNoListing prevents an empty response from a proxy from being mistaken for an empty container.
 var errNoListing = errors.New("the response is not a list of blobs: check the endpoint")
 
 func (c *azureContainer) List(ctx context.Context, dir string) ([]Object, error) {
@@ -21,7 +21,7 @@ func (c *azureContainer) List(ctx context.Context, dir string) ([]Object, error)
 
 func (c *azureContainer) Each(ctx context.Context, dir string, visit func(Object)) error {
 	prefix := c.prefixOf(dir)
-	if strings.HasPrefix(prefix, "../") { // above the container
+	if strings.HasPrefix(prefix, "../") { // outside the container
 		return nil
 	}
 	client, err := c.client()
@@ -45,7 +45,7 @@ func (c *azureContainer) Each(ctx context.Context, dir string, visit func(Object
 		}
 		for _, b := range page.Segment.BlobItems {
 			name := strings.TrimPrefix(valueOf(b.Name), prefix)
-			if name == "" { // a blob that stands for the directory itself
+			if name == "" { // a placeholder blob for the directory itself
 				continue
 			}
 			properties := valueOf(b.Properties)
@@ -59,7 +59,8 @@ func (c *azureContainer) Each(ctx context.Context, dir string, visit func(Object
 	return nil
 }
 
-// blobs yields the blobs at any depth whose keys begin with prefix, sorted by key. An error of the library ends it.
+// blobs yields all blobs whose keys start with prefix, at any depth, sorted by key. After an SDK error, it yields the
+// error and stops.
 func (c *azureContainer) blobs(
 	ctx context.Context, prefix string, include container.ListBlobsInclude,
 ) iter.Seq2[*container.BlobItem, error] {
@@ -100,24 +101,25 @@ func (c *azureContainer) lists(ctx context.Context, name string) bool {
 	return false
 }
 
-// isLive reports whether a listed blob is the one that Get returns. Azure has no delete markers, and keeps deleted data
-// in two ways:
+// isLive reports whether a listed blob is the version that Get returns. Unlike S3, Azure has no delete markers. It
+// retains deleted data in two ways:
 //
 //	blob versioning   the versions remain, but none of them is the current version
-//	soft delete       the blob remains, marked as deleted
+//	soft delete       the blob remains, and is flagged as deleted
 func isLive(b *container.BlobItem) bool {
 	isCurrent := valueOf(b.VersionID) == "" || valueOf(b.IsCurrentVersion)
 	return isCurrent && !valueOf(b.Deleted)
 }
 
-// lacksVersions reports whether an error says that this kind of storage account cannot list versions.
+// lacksVersions reports whether err means that this type of storage account cannot list versions.
 func lacksVersions(err error) bool {
 	_, code := answerOf(err)
 	return strings.HasPrefix(code, "FeatureNot")
 }
 
-// GetOriginal returns the oldest version. If a name was deleted and used again, that is a version from before the
-// deletion, because Azure does not record deletions. Callers verify what they read.
+// GetOriginal implements Store by returning the oldest version. If a name was deleted and then reused, this is a
+// version from before the deletion, because Azure does not record deletions. That is harmless, because callers verify
+// what they read.
 func (c *azureContainer) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
 	const verb = "read the earlier versions of"
 	key := c.key(name)
@@ -129,7 +131,7 @@ func (c *azureContainer) GetOriginal(ctx context.Context, name string) (io.ReadC
 		case lacksVersions(err):
 		case err != nil:
 			return nil, c.explain(verb, name, err)
-		case valueOf(b.Name) != key: // it only begins with the key
+		case valueOf(b.Name) != key: // another blob with the same prefix
 		case isLive(b):
 			exists = true
 		default:
@@ -140,7 +142,7 @@ func (c *azureContainer) GetOriginal(ctx context.Context, name string) (io.ReadC
 		return nil, fmt.Errorf("%s has not been overwritten: %w", c.url(name), ErrNotFound)
 	}
 
-	// The ID of a version is its time, such as 2026-12-24T14:05:00.1234567Z.
+	// Version IDs are timestamps, such as 2026-12-24T14:05:00.1234567Z, so the smallest ID is the oldest.
 	object, err := openVersion(ctx, c, name, slices.Min(earlier))
 	return object, c.explain(verb, name, err)
 }
@@ -157,13 +159,14 @@ func (c *azureContainer) FindDeleted(ctx context.Context, matches func(name stri
 	return name, c.explain("list the versions in", "", err)
 }
 
-// findDeleted returns the first name that matches and has no live blob, or "". It returns the errors of the library.
+// findDeleted returns the first name that matches and has no live blob, or "" if there is none. It returns SDK errors
+// unchanged.
 func (c *azureContainer) findDeleted(
 	ctx context.Context, matches func(name string) bool, include container.ListBlobsInclude,
 ) (string, error) {
 	prefix := c.prefixOf("")
 
-	// The entries of a name are adjacent, so a name is judged when the next name begins.
+	// All entries for a name are adjacent, so each name is evaluated when the next name starts.
 	var name string
 	var deleted bool
 	examined := 0

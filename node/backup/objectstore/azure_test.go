@@ -30,18 +30,19 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// The account that every Azurite has. Its key is public.
+// Every Azurite instance has this account, whose key is public.
 const (
 	azuriteAccount = "devstoreaccount1"
 	azuriteKey     = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw=="
 )
 
-// azurite is Microsoft's emulator, with TLS and the container "backups". It accepts keys, SAS tokens and OAuth tokens.
+// azurite is a running instance of Microsoft's storage emulator, with TLS and a container named "backups". It accepts
+// account keys, SAS tokens and OAuth tokens.
 type azurite struct {
 	t *testing.T
-	// parameters describe a location that works.
+	// parameters are the query parameters of a working location.
 	parameters url.Values
-	// admin sees the container without the code under test.
+	// admin accesses the container without using the code under test.
 	admin *container.Client
 }
 
@@ -60,7 +61,7 @@ func startAzurite(t *testing.T) *azurite {
 		"--key", tempFile(t, key),
 		"--oauth", "basic",
 		"--inMemoryPersistence",
-		"--skipApiVersionCheck", // the SDK requests a later version of the API than this Azurite knows
+		"--skipApiVersionCheck", // the SDK uses a newer API version than this Azurite supports
 		"--disableTelemetry",
 		"--silent",
 	)
@@ -89,7 +90,7 @@ func startAzurite(t *testing.T) *azurite {
 	return &azurite{t: t, parameters: parameters, admin: admin}
 }
 
-// open returns the store at CONTAINER/PREFIX on the server, with some parameters changed.
+// open returns the store at path, which is CONTAINER/PREFIX. changes overrides the default parameters.
 func (a *azurite) open(path string, changes url.Values) objectstore.Store {
 	parameters := maps.Clone(a.parameters)
 	maps.Copy(parameters, changes)
@@ -99,7 +100,7 @@ func (a *azurite) open(path string, changes url.Values) objectstore.Store {
 	return store
 }
 
-// sasToken returns a token for the container, with the permissions that the guide asks for.
+// sasToken returns a SAS token for the container, with the permissions that the user guide recommends.
 func (a *azurite) sasToken(validFor time.Duration) string {
 	permissions := sas.ContainerPermissions{Read: true, Write: true, Delete: true, List: true}
 	signed, err := a.admin.GetSASURL(permissions, time.Now().Add(validFor), nil)
@@ -110,7 +111,7 @@ func (a *azurite) sasToken(validFor time.Duration) string {
 	return u.RawQuery
 }
 
-// withSecret returns the parameter for a directory with one file.
+// withSecret returns a credentials parameter that points to a directory with one secret file.
 func withSecret(t *testing.T, name, value string) url.Values {
 	return url.Values{"credentials": {writeSecret(t, t.TempDir(), name, value)}}
 }
@@ -124,7 +125,7 @@ func TestAzureContract(t *testing.T) {
 		"SAS": withSecret(t, sasFile, "?"+server.sasToken(time.Hour)), // the Azure portal includes the question mark
 	} {
 		t.Run(name, func(t *testing.T) {
-			// The stores share the container, so each check also shows that a prefix hides the objects of the others.
+			// The stores share one container, so each check also shows that prefixes isolate them from each other.
 			testContract(t, func(t *testing.T) objectstore.Store {
 				return server.open("backups/"+t.Name(), credentials)
 			})
@@ -162,7 +163,7 @@ func TestAzureErrorsNameTheRemedy(t *testing.T) {
 	}
 }
 
-// TestAzureRereadsCredentials: a Secret is updated while a member archives.
+// Changed credential files take effect immediately, as when a Secret is updated while a member is running.
 func TestAzureRereadsCredentials(t *testing.T) {
 	t.Parallel()
 	server := startAzurite(t)
@@ -187,8 +188,8 @@ func TestAzureCredentialsOfTheEnvironment(t *testing.T) {
 	put(t, server.open("backups", url.Values{"storageAccount": nil, "credentials": nil}), "name", "v")
 }
 
-// TestAzureAbortsAFailedUpload: uncommitted blocks are invisible, but take space. They are deleted even if the upload
-// has failed because its context has ended. A complete blob of the same name is not deleted.
+// Uncommitted blocks are invisible, but take up space. A failed upload deletes them, even if its context was canceled.
+// It must not delete a complete blob with the same name.
 func TestAzureAbortsAFailedUpload(t *testing.T) {
 	t.Parallel()
 	server := startAzurite(t)
@@ -229,8 +230,8 @@ func TestAzureAbortsAFailedUpload(t *testing.T) {
 	wantListing(t, store, "", "complete:1")
 }
 
-// tokenServer stands in for Microsoft Entra ID, which cannot be run locally. It exchanges one ServiceAccount token of
-// one client for an access token.
+// tokenServer simulates Microsoft Entra ID, which cannot run locally. It exchanges one particular ServiceAccount token
+// for an access token.
 type tokenServer struct {
 	*httptest.Server
 	issued atomic.Int64
@@ -268,7 +269,7 @@ func (s *tokenServer) exchange(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	// Azurite checks these claims, but no signature.
+	// Azurite checks these JWT claims, but not the signature.
 	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
 		"iss": "https://sts.windows.net/" + entraTenant + "/",
 		"aud": "https://storage.azure.com",
@@ -285,7 +286,7 @@ func (s *tokenServer) exchange(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"access_token": token, "expires_in": 3600}) // the client may be gone
 }
 
-// TestAzureWorkloadIdentity sets the environment variables as Azure's webhook does.
+// This test sets the same environment variables as Azure's workload identity webhook.
 func TestAzureWorkloadIdentity(t *testing.T) {
 	server, entra := startAzurite(t), startTokenServer(t)
 	openWithIdentity := func() objectstore.Store {
@@ -296,18 +297,21 @@ func TestAzureWorkloadIdentity(t *testing.T) {
 	t.Setenv(keyFile, "")
 	t.Setenv(sasFile, "")
 
-	// This keeps the SDK from trying the metadata service of a cloud, and the Azure CLI.
+	// Without a configured identity, the error explains how to set one up. The variable keeps the SDK from trying the
+	// cloud metadata service and the Azure CLI.
 	t.Setenv("AZURE_TOKEN_CREDENTIALS", "WorkloadIdentityCredential")
 	wantOneLineWithoutSecret(t, wantAllToFail(t, openWithIdentity(), "azure.workload.identity/use=true")...)
 
-	t.Setenv("AZURE_TOKEN_CREDENTIALS", "prod") // the chain ends at a workload identity that is configured
+	t.Setenv("AZURE_TOKEN_CREDENTIALS", "prod") // the SDK stops at the first configured credential
 	t.Setenv("AZURE_AUTHORITY_HOST", entra.URL+"/")
 	t.Setenv("AZURE_TENANT_ID", entraTenant)
 	t.Setenv("AZURE_CLIENT_ID", entraClient)
+	// A wrong ServiceAccount token is rejected.
 	t.Setenv("AZURE_FEDERATED_TOKEN_FILE", tempFile(t, []byte("hunter2")))
 	const rejection = "AADSTS700213: No matching federated identity record found; check"
 	wantOneLineWithoutSecret(t, wantAllToFail(t, openWithIdentity(), rejection)...)
 
+	// With the right token, all requests share one access token.
 	t.Setenv("AZURE_FEDERATED_TOKEN_FILE", tempFile(t, []byte(federatedToken)))
 	store := openWithIdentity()
 	checkStreams(t, store)

@@ -18,7 +18,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 )
 
-// Put stages the parts of a long stream as blocks, which become a blob when their list is committed.
+// Put implements Store. A long stream is uploaded in blocks, which become a blob when the block list is committed.
 func (c *azureContainer) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
 	source, first, err := readFirstPart(content, maxBytes)
 	if err != nil {
@@ -46,7 +46,7 @@ func (c *azureContainer) PutIfAbsent(ctx context.Context, name string, content [
 	})
 }
 
-// putWhole stores an object with one request. The server verifies its MD5 sum.
+// putWhole uploads an object in a single request. The server verifies the MD5 checksum.
 func (c *azureContainer) putWhole(
 	ctx context.Context, name string, content, sum []byte, conditions *blob.AccessConditions,
 ) error {
@@ -60,17 +60,18 @@ func (c *azureContainer) putWhole(
 	return c.explain("write", name, err)
 }
 
-// blockUpload is an upload in blocks that has begun.
+// blockUpload is a block upload in progress.
 type blockUpload struct {
 	container *azureContainer
 	name      string
-	// id is random, and begins the ID of each block. All uploads to a name share one set of uncommitted blocks.
+	// id is a random prefix for the block IDs. It is needed because all uploads to the same name share one set of
+	// uncommitted blocks.
 	id     string
-	blocks []string // the IDs of those that are staged
+	blocks []string // the IDs of the staged blocks
 }
 
 func (u *blockUpload) stage(ctx context.Context, p *part) error {
-	// The IDs of a blob's blocks must have the same length.
+	// All block IDs of a blob must have the same length.
 	id := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%s-%05d", u.id, len(u.blocks)))
 
 	client, err := u.container.blob(u.name, "")
@@ -94,22 +95,22 @@ func (u *blockUpload) commit(ctx context.Context) error {
 	return u.container.explain("write", u.name, err)
 }
 
-// abort deletes the staged blocks, even if ctx has ended, and returns the error of the failed upload.
+// abort deletes the staged blocks, even if ctx is done. It returns the best available explanation for failure.
 func (u *blockUpload) abort(ctx context.Context, failure error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 
-	// Azure has no request that deletes only uncommitted blocks. Deleting the blob does that, but would also delete a
-	// complete blob, for example if only the response to the commit was lost.
+	// Azure has no request that deletes only uncommitted blocks. Deleting the blob removes them, but would also delete
+	// a complete blob, for example if only the response to the commit was lost. Check first that no blob exists.
 	c := u.container
 	_, err := c.stat(ctx, u.name, "")
 	if bloberror.HasCode(err, bloberror.BlobNotFound) {
-		_ = c.Delete(ctx, u.name) // otherwise Azure discards the blocks after a week
+		_ = c.Delete(ctx, u.name) // if this fails, Azure discards the blocks after a week
 		return failure
 	}
 
-	// A server that rejects a block without reading it closes the connection, and its answer may be lost. A missing
-	// container or a wrong key would then look like a server that cannot be reached.
+	// A server that rejects a block without reading it closes the connection, and its response may be lost. A missing
+	// container or a wrong key would then look like an unreachable server, so prefer the error from stat.
 	_, broken := errors.AsType[*url.Error](failure)
 	if broken && isFinal(err) {
 		return c.explain("write", u.name, err)

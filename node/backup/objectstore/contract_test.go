@@ -24,7 +24,7 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-// partBytes is the size from which a stream is sent to S3 in several parts.
+// partBytes is the size at which a stream is uploaded in several parts.
 const partBytes = 8 << 20
 
 func TestDirectoryContract(t *testing.T) {
@@ -34,13 +34,13 @@ func TestDirectoryContract(t *testing.T) {
 	})
 }
 
-// TestLongestFileName: the temporary file of an upload needs no longer name than the file system allows.
+// An object with the longest possible file name can be written, even though its temporary file needs a suffix.
 func TestLongestFileName(t *testing.T) {
 	t.Parallel()
 	noError(t, open(t, t.TempDir()).PutIfAbsent(t.Context(), strings.Repeat("n", 255), nil))
 }
 
-// testContract checks what the documentation of Store promises. newStore returns an empty store.
+// testContract checks the behavior that the Store interface documents. newStore must return an empty store.
 func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 	checks := map[string]func(*testing.T, objectstore.Store){
 		"streams":                checkStreams,
@@ -62,7 +62,7 @@ func checkStreams(t *testing.T, store objectstore.Store) {
 	for _, test := range []struct{ size, announced int }{
 		{0, 0},
 		{1000, 1000},
-		{1000, 10}, // incompressible data grows
+		{1000, 10}, // incompressible data can exceed the announced size
 		{partBytes, partBytes},
 		{2*partBytes + 1, 3 * partBytes},
 	} {
@@ -76,7 +76,8 @@ func checkStreams(t *testing.T, store objectstore.Store) {
 	}
 }
 
-// checkFailedStreams uses io.ErrUnexpectedEOF, because it is easily taken for the end of a stream.
+// checkFailedStreams checks that a failed stream leaves no object. It uses io.ErrUnexpectedEOF, which is easily
+// mistaken for the end of a stream.
 func checkFailedStreams(t *testing.T, store objectstore.Store) {
 	for _, size := range []int{10, partBytes + 10} {
 		stream := io.MultiReader(bytes.NewReader(randomBytes(size)), iotest.ErrReader(io.ErrUnexpectedEOF))
@@ -87,7 +88,7 @@ func checkFailedStreams(t *testing.T, store objectstore.Store) {
 	}
 }
 
-// readerFunc is an io.Reader.
+// readerFunc adapts a function to io.Reader.
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
@@ -106,7 +107,8 @@ func checkIncompleteObject(t *testing.T, store objectstore.Store) {
 	}
 }
 
-// checkPutIfAbsent includes a size at which the library for S3 would by default send parts, without the condition.
+// checkPutIfAbsent includes a size at which minio-go would by default use a multipart upload, which drops the
+// condition.
 func checkPutIfAbsent(t *testing.T, store objectstore.Store) {
 	put(t, store, "name", "first")
 
@@ -156,7 +158,7 @@ func checkNoEarlierVersions(t *testing.T, store objectstore.Store) {
 }
 
 func checkList(t *testing.T, store objectstore.Store) {
-	// The clock of a store may have whole seconds, and the clock of a file system may lag.
+	// A store's times may be whole seconds, and a file system's clock may lag.
 	earliest := time.Now().Add(-2 * time.Second)
 	for _, name := range []string{"z", "a/y", "a/x/deep", "a/w", "ab/other", "a.json"} {
 		put(t, store, name, name)
@@ -229,7 +231,7 @@ func wantNoOriginal(t *testing.T, store objectstore.Store, name string) {
 	}
 }
 
-// wantListing checks the entries of a directory, written as "object:size" and "directory/".
+// wantListing checks the entries in dir, which are written as "object:size" or "directory/".
 func wantListing(t *testing.T, store objectstore.Store, dir string, want ...string) {
 	t.Helper()
 	objects, err := store.List(t.Context(), dir)
@@ -255,8 +257,9 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
-// wantAllToFail checks that every method of a store with a wrong setting names the location and the remedy. No error
-// may pass for a missing or an existing object, because callers would then go on. It returns the errors.
+// wantAllToFail checks that every method of a misconfigured store fails with an error that contains the location and
+// remedy. No error may look like a missing, existing or inaccessible object, because callers would then carry on. It
+// returns the errors.
 func wantAllToFail(t *testing.T, store objectstore.Store, remedy string) []error {
 	t.Helper()
 	_, getErr := store.Get(t.Context(), "name")
@@ -284,7 +287,7 @@ func wantAllToFail(t *testing.T, store objectstore.Store, remedy string) []error
 	return all
 }
 
-// randomBytes returns content in which no two parts are equal.
+// randomBytes returns deterministic pseudo-random content, so that misplaced parts are detected.
 func randomBytes(size int) []byte {
 	content := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content) // never fails

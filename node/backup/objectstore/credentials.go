@@ -17,7 +17,7 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// credentialsIn returns the credentials in a directory, or from the environment if it is "".
+// credentialsIn returns the S3 credentials in dir, or the credentials from the environment if dir is "".
 func credentialsIn(dir string) *credentials.Credentials {
 	if dir != "" {
 		return credentials.New(credentialFiles(dir))
@@ -30,16 +30,17 @@ func credentialsIn(dir string) *credentials.Credentials {
 	}})
 }
 
-// identityClient returns a client for the services that issue temporary credentials, such as AWS STS and Microsoft
-// Entra ID. It does not trust the CA of a location, which is only for the object store.
+// identityClient returns an HTTP client for the services that issue temporary credentials, such as AWS STS and
+// Microsoft Entra ID. It does not trust the location's CA, which applies only to the object store.
 func identityClient() *http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig.RootCAs = defaultCAs()
 	return &http.Client{Transport: transport, Timeout: 10 * time.Second}
 }
 
-// environment takes the credentials of the first provider that has some. The library's chain would drop the errors of
-// the providers, and send anonymous requests. The library serializes the calls.
+// providerChain returns the credentials from the first provider that has any. It replaces minio-go's own chain, which
+// would discard the providers' errors and send anonymous requests. It needs no lock, because minio-go serializes the
+// calls.
 type environment struct {
 	providers []credentials.Provider
 	current   credentials.Provider
@@ -66,7 +67,7 @@ func (e *environment) RetrieveWithCredContext(c *credentials.CredContext) (crede
 	return credentials.Value{}, cmp.Or(unusable, missing)
 }
 
-// explainProvider returns an error if a provider has credentials that it cannot use, and nil if it has none.
+// explainProvider returns an error if the provider found credentials but could not use them, and nil if it found none.
 func explainProvider(provider credentials.Provider, err error) error {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -75,11 +76,11 @@ func explainProvider(provider credentials.Provider, err error) error {
 		return unreadable("credentials", err)
 	}
 
-	// Without a home directory, this provider fails although there are no files.
+	// Without a home directory, the profile provider fails even though there are no files to read.
 	_, ofProfile := provider.(*credentials.FileAWSCredentials)
 	_, homeErr := os.UserHomeDir()
 	if ofProfile && homeErr == nil {
-		// The parser quotes a line that it rejects, which may hold a secret.
+		// Cut off the details, because the parser quotes the rejected line, which may contain a secret.
 		reason, _, _ := strings.Cut(err.Error(), ": ")
 		return fmt.Errorf("the AWS profile has no usable credentials (%s): "+
 			"correct ~/.aws/credentials and ~/.aws/config, or AWS_PROFILE", reason)
@@ -95,10 +96,10 @@ func unreadable(what string, err error) error {
 	return fmt.Errorf("cannot read the %s: %w; make it a file that user ID %d can read", what, err, os.Geteuid())
 }
 
-// credentialFiles is a directory with credentials, such as a mounted Secret.
+// credentialFiles is a directory with one file for each credential value, such as a mounted Secret.
 type credentialFiles string
 
-// IsExpired is always true, so that changed files take effect with the next request.
+// IsExpired always returns true, so that changed files take effect with the next request.
 func (credentialFiles) IsExpired() bool { return true }
 
 func (f credentialFiles) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
@@ -126,7 +127,7 @@ func (f credentialFiles) Retrieve() (credentials.Value, error) {
 	return v, nil
 }
 
-// read returns the value in one file, or "" if the file does not exist.
+// read returns the content of the named file, or "" if the file does not exist.
 func (f credentialFiles) read(name string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(string(f), name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -135,7 +136,7 @@ func (f credentialFiles) read(name string) (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// readCAs returns the CA certificates in a file, or the default ones if file is "".
+// readCAs returns the CA certificates in file, or the default CAs if file is "".
 func readCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return defaultCAs(), nil
@@ -153,7 +154,8 @@ func readCAs(file string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// defaultCAs returns the CA certificates of the system, or Mozilla's if it has none, as in Raftsman's image.
+// defaultCAs returns the system's CA certificates. If there are none, as in Raftsman's container image, it returns
+// Mozilla's CA bundle.
 func defaultCAs() *x509.CertPool {
 	system, err := x509.SystemCertPool()
 	if err == nil && !system.Equal(x509.NewCertPool()) {

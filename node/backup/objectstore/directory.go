@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// directory is a Store in a file system. It writes each object to a temporary file beside it, whose name ends with
-// ".tmp" and digits. A crash leaves that file, and List returns it.
+// directory is a Store in a file system. It first writes each object to a temporary file in the same directory, whose
+// name ends with ".tmp" and some digits. After a crash that file remains, and List returns it.
 type directory string
 
 func (d directory) Location() string { return string(d) }
@@ -38,7 +38,8 @@ func (d directory) PutIfAbsent(_ context.Context, name string, content []byte) e
 	return d.explain(d.write(d.path(name), bytes.NewReader(content), linkIfAbsent))
 }
 
-// linkIfAbsent gives a file a second name unless that exists. Without hard links, as on SMB, the check is not atomic.
+// linkIfAbsent publishes the file from under the name to, unless that name exists. On file systems without hard links,
+// such as SMB, the check is not atomic.
 func linkIfAbsent(from, to string) error {
 	err := os.Link(from, to)
 	noHardLinks := errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EPERM)
@@ -52,13 +53,13 @@ func linkIfAbsent(from, to string) error {
 	return os.Rename(from, to)
 }
 
-// write makes the content durable in a temporary file, and then gives it its name with publish.
+// write writes content to a temporary file, syncs it, and then calls publish to give it its final name.
 func (d directory) write(path string, content io.Reader, publish func(from, to string) error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return err
 	}
 
-	// A file system allows 255 bytes in a name, and the suffix takes up to 14.
+	// File names are limited to 255 bytes, and the temporary suffix takes up to 14.
 	const maxStemBytes = 255 - 14
 	stem := filepath.Base(path)
 	file, err := os.CreateTemp(filepath.Dir(path), stem[:min(len(stem), maxStemBytes)]+".tmp")
@@ -67,7 +68,7 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 	}
 	defer os.Remove(file.Name())
 
-	// The group can read the file, because Pods of another namespace may have another user ID.
+	// Make the file group-readable, because Pods in another namespace may run with a different user ID.
 	copyErr := copyAndSync(file, content)
 	if err := errors.Join(copyErr, file.Chmod(0o640), file.Sync(), file.Close()); err != nil {
 		return err
@@ -79,11 +80,12 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 	return d.syncParents(path)
 }
 
-// syncIntervalBytes is how many bytes of an object are written between two syncs.
+// syncIntervalBytes is the number of bytes that are written between two syncs.
 const syncIntervalBytes = 32 << 20
 
-// copyAndSync copies a stream to a file, and syncs each full part while it copies the next. Otherwise the disk would
-// begin to write a large backup only after the whole backup had been received. The last part is not synced.
+// copyAndSync copies content to file, and syncs each syncIntervalBytes in the background while it copies more.
+// Otherwise, the disk would only start writing a large backup after all of it had been received. The caller must sync
+// the final part.
 func copyAndSync(file *os.File, content io.Reader) error {
 	var syncing errgroup.Group
 	for {
@@ -101,7 +103,8 @@ func copyAndSync(file *os.File, content io.Reader) error {
 	}
 }
 
-// syncParents syncs the directories above a file, up to the parent of the location. Any of them may be new.
+// syncParents syncs all directories above path, up to the location's parent, because any of them may have just been
+// created or changed.
 func (d directory) syncParents(path string) error {
 	top := filepath.Dir(d.path(""))
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
@@ -116,7 +119,7 @@ func (d directory) syncParents(path string) error {
 
 func syncDir(path string) error {
 	dir, err := os.Open(path)
-	if errors.Is(err, fs.ErrPermission) { // a parent that this process cannot have changed
+	if errors.Is(err, fs.ErrPermission) { // this process cannot have changed such a parent
 		return nil
 	}
 	if err != nil {
@@ -136,7 +139,7 @@ func (d directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	return objectFile{ReadCloser: file, directory: d}, nil
 }
 
-// objectFile is an open object. A bad sector shows only when it is read.
+// objectFile is an open object. It wraps read errors, because a bad sector is only detected when it is read.
 type objectFile struct {
 	io.ReadCloser
 	directory directory
@@ -171,7 +174,7 @@ func (d directory) Each(_ context.Context, dir string, visit func(Object)) error
 
 	const entriesPerRead = 1000
 	for {
-		infos, err := file.Readdir(entriesPerRead) // it skips files that are deleted meanwhile
+		infos, err := file.Readdir(entriesPerRead) // skips files that are deleted concurrently
 		for _, info := range infos {
 			if info.Mode()&(fs.ModeNamedPipe|fs.ModeDevice) != 0 { // opening it could block forever
 				continue
@@ -195,13 +198,13 @@ func (d directory) Delete(_ context.Context, name string) error {
 	return d.explainAccess(err)
 }
 
-// fileErrors concern one file. Others, such as a lack of file descriptors or a stale mount, concern the location or can
-// pass.
+// fileErrors are the errors that affect only one file. Other errors, such as running out of file descriptors or a stale
+// mount, affect the whole location or are transient.
 var fileErrors = []syscall.Errno{
 	syscall.EACCES, syscall.EPERM, syscall.EIO, syscall.EBADMSG, syscall.ELOOP, syscall.EISDIR,
 }
 
-// explainAccess is explain for an existing file or directory.
+// explainAccess is like explain, but wraps ErrInaccessible if the error affects only one file or directory.
 func (d directory) explainAccess(err error) error {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(fileErrors, errno) {
 		return inaccessibleError{d.explain(err)}
@@ -209,7 +212,7 @@ func (d directory) explainAccess(err error) error {
 	return d.explain(err)
 }
 
-// explain adds the remedy to an error.
+// explain adds advice to err.
 func (d directory) explain(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrExist):

@@ -12,26 +12,29 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// A download fails after maxResumes requests in a row that bring no new byte, or after maxOutage without a new byte.
-// The pause between the requests begins with firstResumePause and doubles, so they outlast a restart of the server.
+// This file implements Get for both S3 and Azure. A large backup takes a long time to download, so an interrupted
+// response is resumed with a range request instead of failing the restore.
+
+// A download fails after maxResumes consecutive requests that return no new data, or after maxOutage without new data.
+// The pause between requests starts at firstResumePause and doubles, so that the retries outlast a server restart.
 const (
 	maxResumes       = 8
 	maxOutage        = 5 * time.Minute
 	firstResumePause = 250 * time.Millisecond
 )
 
-// errReplaced ends a download, which would otherwise join the parts of two objects.
+// errReplaced aborts a download that would otherwise combine parts of two different objects.
 var errReplaced = errors.New("the object was replaced during the download: check who else writes to the bucket")
 
-// objectServer sends the requests of downloads to S3 or to Azure. A version of "" is the current one. request and stat
-// return the errors of the library.
+// objectServer is the part of the S3 or Azure client that downloads need. The version "" selects the current version.
+// request and stat return the client library's errors unchanged.
 type objectServer interface {
-	// request asks for an object from an offset on. If etag is not "", the object must have it.
+	// request downloads an object, starting at offset. If etag is not "", the object's ETag must match it.
 	request(ctx context.Context, name, version string, offset int64, etag string) (objectResponse, error)
 	stat(ctx context.Context, name, version string) (objectInfo, error)
-	// lists reports whether the store can be listed, and shows an object.
+	// isListed reports whether a listing succeeds and contains the named object.
 	lists(ctx context.Context, name string) bool
-	// explain adds the object and the remedy to an error of the library. It returns nil for nil.
+	// explain adds the operation, the object's URL and advice to a library error. It returns nil if err is nil.
 	explain(verb, name string, err error) error
 	url(name string) string
 	pauseBeforeResume() time.Duration
@@ -44,7 +47,7 @@ type objectInfo struct {
 	modified time.Time
 }
 
-// objectResponse is a successful response to a request for an object.
+// objectResponse is a successful response to a download request.
 type objectResponse struct {
 	objectInfo
 	contentRange string
@@ -53,11 +56,12 @@ type objectResponse struct {
 
 func (r *remote) pauseBeforeResume() time.Duration { return r.resumePause }
 
-// get implements Get.
+// get implements Store.Get.
 //
-// It finds out by trial whether an error concerns only the object, because every server has codes of its own for that.
-// The object is inaccessible if it is refused both before and after a listing that shows it. With wrong credentials the
-// listing fails too, and after an outage that has just ended the second request succeeds.
+// Every server has its own error codes for problems with a single object, so get determines experimentally whether to
+// return ErrInaccessible. An object is inaccessible if the server rejects the download both before and after a
+// successful listing that contains the object. With wrong credentials, the listing fails too. After an outage that has
+// just ended, the second download succeeds.
 func get(ctx context.Context, s objectServer, name string) (io.ReadCloser, error) {
 	object, err := openVersion(ctx, s, name, "")
 	if !mayConcernObject(err) || !s.lists(ctx, name) {
@@ -71,8 +75,9 @@ func get(ctx context.Context, s objectServer, name string) (io.ReadCloser, error
 	return object, s.explain("read", name, err)
 }
 
-// mayConcernObject reports whether the server has refused a request, other than for a missing object or for its load.
-// Some servers answer with status 500 for an object that they cannot decrypt or reassemble.
+// mayConcernObject reports whether err could be specific to one object. That is the case if the server rejected the
+// request for a reason other than a missing object, a timeout or throttling. Some servers return status 500 for an
+// object that they cannot decrypt or reassemble.
 func mayConcernObject(err error) bool {
 	status, code := answerOf(err)
 	passing := code == "RequestTimeout" || code == "OperationTimedOut" || strings.Contains(code, "Throttl")
@@ -81,7 +86,8 @@ func mayConcernObject(err error) bool {
 	return refused && !passing && !missing
 }
 
-// openVersion opens a version of an object; "" is the current one. It returns the errors of the library.
+// openVersion opens the given version of an object. "" selects the current version. It returns library errors
+// unchanged.
 func openVersion(ctx context.Context, s objectServer, name, version string) (io.ReadCloser, error) {
 	first, err := s.request(ctx, name, version, 0, "")
 	if err != nil {
@@ -97,17 +103,17 @@ func openVersion(ctx context.Context, s objectServer, name, version string) (io.
 	}, nil
 }
 
-// download reads an object. If a response ends early or stalls, it requests the rest.
+// download is the reader for an object. If a response ends early or stalls, it requests the remaining bytes.
 type download struct {
 	ctx     context.Context
 	server  objectServer
 	name    string
 	version string
-	// info is from the first response.
+	// info comes from the first response.
 	info   objectInfo
 	body   io.ReadCloser
-	offset int64 // bytes that Read has returned
-	err    error // final
+	offset int64 // number of bytes that Read has returned
+	err    error // once set, Read always returns it
 }
 
 func (d *download) Read(p []byte) (n int, err error) {
@@ -132,14 +138,15 @@ func (d *download) Close() error {
 
 func (d *download) complete() bool { return d.offset == d.info.size }
 
-// readBody reads at least one byte of the current response, or returns why it cannot.
+// readBody reads at least one byte from the current response, or returns an error.
 func (d *download) readBody(p []byte) (int, error) {
 	n, err := io.ReadAtLeast(d.body, p, 1)
 	d.offset += int64(n)
 	return n, err
 }
 
-// resume repeats requests until one brings new bytes, or shows that there are no more. cause has ended the last one.
+// resume repeats the request until it returns new bytes, or shows that the object is complete. cause is the error that
+// ended the last response.
 func (d *download) resume(p []byte, cause error) (n int, err error) {
 	deadline := time.Now().Add(maxOutage)
 	pause := time.Duration(0)
@@ -159,12 +166,12 @@ func (d *download) resume(p []byte, cause error) (n int, err error) {
 		}
 	}
 
-	// The cause is not wrapped, because callers would take io.EOF or io.ErrUnexpectedEOF for a short object.
+	// Do not wrap the cause, because callers would interpret io.EOF or io.ErrUnexpectedEOF as a truncated object.
 	return 0, fmt.Errorf("read %s: the download stops after %d bytes and cannot be continued: %s; "+
 		"check the network and the server, and try again", d.server.url(d.name), d.offset, cause.Error())
 }
 
-// isFinal reports whether the same request would fail again.
+// isPermanent reports whether retrying the request would produce the same error.
 func isFinal(err error) bool {
 	status, _ := answerOf(err)
 	temporary := status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
@@ -172,9 +179,9 @@ func isFinal(err error) bool {
 	return rejected || errors.Is(err, errReplaced)
 }
 
-// readRest replaces the response by one for the rest of the object, and reads from it.
+// readRest requests the rest of the object, and reads from the new response.
 func (d *download) readRest(p []byte) (int, error) {
-	_ = d.body.Close() // it has failed or ended
+	_ = d.body.Close() // it has already failed or ended
 	if err := d.learnSize(); err != nil || d.complete() {
 		return 0, err
 	}
@@ -188,7 +195,7 @@ func (d *download) readRest(p []byte) (int, error) {
 	}
 	d.body = rest.body
 
-	if !d.isSame(rest.objectInfo) { // the server has ignored If-Match
+	if !d.isSame(rest.objectInfo) { // the server ignored If-Match
 		return 0, errReplaced
 	}
 	if err := d.skipToOffset(rest.contentRange); err != nil {
@@ -197,8 +204,8 @@ func (d *download) readRest(p []byte) (int, error) {
 	return d.readBody(p)
 }
 
-// learnSize requests the size if the first response had none. The end of such a response proves nothing, because a
-// proxy may end it early without an error.
+// learnSize requests the object's size if the first response did not include it. The end of such a response does not
+// prove that the object is complete, because a proxy may end it early without an error.
 func (d *download) learnSize() error {
 	if d.info.size >= 0 {
 		return nil
@@ -217,7 +224,7 @@ func (d *download) learnSize() error {
 	return nil
 }
 
-// isSame reports whether a later response is about the same content as the first one.
+// isSame reports whether a later response refers to the same content as the first response.
 func (d *download) isSame(later objectInfo) bool {
 	if d.info.etag == "" {
 		return later.modified.Equal(d.info.modified)
@@ -225,7 +232,8 @@ func (d *download) isSame(later objectInfo) bool {
 	return later.etag == d.info.etag
 }
 
-// skipToOffset discards the beginning of a response whose server has ignored the range.
+// skipToOffset checks the range of a response. If the server ignored the Range header, it discards the bytes that were
+// already read.
 func (d *download) skipToOffset(contentRange string) error {
 	if contentRange == "" {
 		_, err := io.CopyN(io.Discard, d.body, d.offset)

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// MaxResumes is how many requests without progress end a download.
+// MaxResumes is the number of requests without progress after which a download fails.
 const MaxResumes = maxResumes
 
-// Hurry shortens the waits of a store in S3 or in Azure that has not been used yet.
+// ShortenWaits sets the stall timeout and removes the retry pauses of an S3 or Azure store. Call it before the store is
+// used.
 func Hurry(store Store, stallTimeout time.Duration) {
 	store.(interface{ hurry(time.Duration) }).hurry(stallTimeout)
 }
@@ -18,7 +19,8 @@ func (r *remote) hurry(stallTimeout time.Duration) {
 	r.resumePause = time.Microsecond
 }
 
-// SetIdentityClient replaces the client with which a store in Azure requests tokens, before the store is used.
+// SetIdentityClient replaces the HTTP client that an Azure store uses to request tokens. Call it before the store is
+// used.
 func SetIdentityClient(store Store, client *http.Client) {
 	store.(*azureContainer).identityClient = client
 }

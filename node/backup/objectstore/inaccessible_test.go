@@ -12,15 +12,16 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// TestInaccessibleObject: only an error that lasts while the bucket can be listed is one of the object.
+// Get returns ErrInaccessible only if the error persists while the bucket can be listed, which shows that it is
+// specific to the object.
 func TestInaccessibleObject(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		status int
 		code   string
-		// listingFails rejects all requests, and ends lets them succeed from the listing on.
+		// listingFails makes the listing fail too. ends makes the fault disappear after the listing.
 		listingFails, ends bool
-		// remedy is the advice for an inaccessible object; "" if it is not one.
+		// remedy is the expected advice if the object counts as inaccessible, and "" otherwise.
 		remedy string
 	}{
 		{status: http.StatusForbidden, code: "InvalidObjectState", remedy: "from cold storage"},
@@ -61,7 +62,8 @@ func TestInaccessibleObject(t *testing.T) {
 	}
 }
 
-// TestInaccessibleFile: one fails when it is opened, and one when it is read. A location that is a file is no object.
+// A file counts as inaccessible if it fails on open (a symlink loop) or on read (a directory). If the location itself
+// is a file, the error is not specific to an object.
 func TestInaccessibleFile(t *testing.T) {
 	loop, unreadable := t.TempDir(), t.TempDir()
 	noError(t, os.Symlink("name", filepath.Join(loop, "name")))

@@ -1,23 +1,23 @@
-// Package objectstore stores named objects in an S3 bucket, in a container of Azure Blob Storage, or in a directory. It
-// knows nothing about their contents.
+// Package objectstore stores named objects in an S3 bucket, an Azure Blob Storage container, or a directory. It does
+// not interpret their contents.
 //
-// A location is a path or a URL. The URL of a bucket has the form
+// A location is a directory path or a URL. An S3 URL has the form
 //
 //	s3://BUCKET/PREFIX?PARAMETER=VALUE&...
 //
 //	endpoint     URL of the server; default https://s3.amazonaws.com
-//	region       default: the server is asked
+//	region       default: requested from the server
 //	pathStyle    "true" puts the bucket into the path instead of the host name
 //	ca           file with the PEM CA certificates of the server; default: the system's, or Mozilla's if it has none
 //	credentials  directory with the files AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN,
 //	             which are read for every request; default: environment variables of these names,
 //	             ~/.aws/credentials, or the identity of the Pod or the machine
 //	lockMode     "governance" or "compliance" protects new objects with S3 Object Lock
-//	lockDays     for how many days
+//	lockDays     the Object Lock retention period in days
 //	sse          "AES256" (SSE-S3) or "aws:kms" (SSE-KMS) requests server-side encryption of new objects
 //	kmsKeyID     ID or ARN of the key for "aws:kms"; default: the server chooses
 //
-// The URL of a container has the form
+// An Azure URL has the form
 //
 //	azblob://CONTAINER/PREFIX?PARAMETER=VALUE&...
 //
@@ -39,65 +39,73 @@ import (
 	"time"
 )
 
-// Errors that callers match.
+// Errors to test for with errors.Is.
 var (
 	ErrNotFound = errors.New("no such object")
 	ErrExists   = errors.New("the object already exists")
-	// ErrInaccessible: the store works, but refuses one object or directory until a person acts. For example, the
-	// object is in cold storage, its KMS key is gone, a policy denies it, or its disk has a bad sector.
+	// ErrInaccessible means that the store works, but denies access to one object or directory until a user intervenes.
+	// For example, the object is in cold storage, its KMS key was deleted, a policy denies access, or its disk has a
+	// bad sector.
 	ErrInaccessible = errors.New("the object is not accessible")
 )
 
-// inaccessibleError makes an error match ErrInaccessible. It keeps the message, which names the cause and the remedy.
+// inaccessibleError makes an error match ErrInaccessible without changing its message, which explains the cause and the
+// fix.
 type inaccessibleError struct{ error }
 
 func (e inaccessibleError) Unwrap() []error { return []error{e.error, ErrInaccessible} }
 
-// Store is a bucket, a container or a directory. Names are relative to its location, and use slashes. An object becomes
-// visible only when it is complete and durable. Errors name the location and the remedy. Errors of Get, List, Each and
-// Delete may match ErrInaccessible. A Store is safe for concurrent use.
+// Store is a bucket, a container or a directory. Object names are relative to the store's location, and use slashes as
+// separators. An object only becomes visible once it is complete and durable.
+//
+// Errors include the location, and advice on how to fix the problem. Errors from Get, List, Each and Delete may wrap
+// ErrInaccessible. A Store is safe for concurrent use.
 type Store interface {
-	// Put stores a stream of about maxBytes or less, under a name that is never used twice.
+	// Put stores a stream of at most roughly maxBytes. The caller must never reuse the name.
 	Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error
-	// PutIfAbsent stores a small object. The error matches ErrExists if there is one of this name. Of two
-	// concurrent calls both may succeed if the server has no conditional writes, or the file system no hard links.
+	// PutIfAbsent stores a small object. The error wraps ErrExists if the name is already in use. Two concurrent calls
+	// may both succeed if the server does not support conditional writes, or the file system does not support hard
+	// links.
 	PutIfAbsent(ctx context.Context, name string, content []byte) error
-	// Get opens an object. The error matches ErrNotFound if there is none. The reader continues an interrupted download
-	// until ctx ends. It returns io.EOF only after the whole object, and never io.ErrUnexpectedEOF.
+	// Get opens an object. The error wraps ErrNotFound if the object does not exist. The reader resumes an interrupted
+	// download until ctx is done. It returns io.EOF only after the whole object, and never returns io.ErrUnexpectedEOF.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
-	// GetOriginal opens what an object was before it was overwritten: its oldest version since it was last deleted. The
-	// error matches ErrNotFound if the object has not been overwritten, or if the store keeps no versions.
+	// GetOriginal opens the version of an object from before it was overwritten, which is its oldest version since it
+	// was last deleted. The error wraps ErrNotFound if the object has not been overwritten, or if the store keeps no
+	// versions.
 	GetOriginal(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns the objects and the directories in a directory, sorted by name. "" is the top directory,
-	// and ".." the one that contains it.
+	// List returns the objects and subdirectories in dir, sorted by name. "" is the location itself, and ".." is its
+	// parent.
 	List(ctx context.Context, dir string) ([]Object, error)
-	// Each is List in any order, for a directory that may not fit into memory.
+	// Each calls visit for each entry in dir, in any order. Use it instead of List if the entries may not fit in
+	// memory.
 	Each(ctx context.Context, dir string, visit func(Object)) error
-	// FindDeleted returns the name of a deleted object, at any depth, that matches and of which the store has kept a
-	// version. It examines only the first maxVersions versions. The error matches ErrNotFound if it finds none, and
-	// ErrInaccessible if the credentials may not list versions.
+	// FindDeleted searches at any depth for a deleted object that the store still has a version of, and whose name
+	// matches accepts. It examines only the first maxVersions versions. The error wraps ErrNotFound if there is no such
+	// object, and ErrInaccessible if the credentials do not permit listing versions.
 	FindDeleted(ctx context.Context, matches func(name string) bool) (string, error)
 	// Delete deletes an object, if it exists.
 	Delete(ctx context.Context, name string) error
-	// LockPeriod returns for how long new objects are protected from deletion.
+	// LockPeriod returns how long new objects are protected from deletion.
 	LockPeriod() time.Duration
-	// Location returns the argument of Open. Messages may print it, because no part of it is meant for secrets.
+	// Location returns the argument of Open. It is safe to print, because no part of a location is meant to contain
+	// secrets.
 	Location() string
-	// String returns the location without its parameters.
+	// String returns the location without its query parameters.
 	String() string
 }
 
-// Object is an entry of a directory.
+// Object is a directory entry.
 type Object struct {
 	// Name does not include the directory.
 	Name  string
 	IsDir bool
 	Bytes int64
-	// Modified is by the clock of the store, not by the writer's clock.
+	// Modified comes from the store's clock, not from the writer's clock.
 	Modified time.Time
 }
 
-// collect implements List with Each.
+// collect implements List on top of Each.
 func collect(ctx context.Context, s Store, dir string) ([]Object, error) {
 	var all []Object
 	if err := s.Each(ctx, dir, func(o Object) { all = append(all, o) }); err != nil {
@@ -108,13 +116,13 @@ func collect(ctx context.Context, s Store, dir string) ([]Object, error) {
 	return all, nil
 }
 
-// notADirectory matches the URL of an object store without its scheme, and a connection string of Azure. As the path of
-// a directory, either would make a backup on this machine look like an upload.
+// notADirectory matches an object store URL without its scheme, and an Azure connection string. If such a string were
+// accepted as a directory path, the user would mistake a local backup for an upload.
 var notADirectory = regexp.MustCompile(
 	`^[^/]*\.(blob\.core\.windows\.net|amazonaws\.com|googleapis\.com)(/|$)|AccountKey=`)
 
-// Open returns the store at a location. It sends no request. It returns an error if the location or one of its
-// parameters is invalid, or if the file that ca names cannot be read or has no certificate.
+// Open returns the store at the given location, without sending any request. It returns an error if the location or one
+// of its parameters is invalid, or if the ca file cannot be read or contains no certificate.
 func Open(location string) (Store, error) {
 	switch {
 	case strings.HasPrefix(location, "s3://"):
@@ -122,7 +130,7 @@ func Open(location string) (Store, error) {
 	case strings.HasPrefix(location, "azblob://"):
 		return openAzure(location)
 	case location == "" || strings.Contains(location, "://") || notADirectory.MatchString(location):
-		// The location is not quoted, because it may contain credentials.
+		// Do not quote the location, because it may contain credentials.
 		return nil, errors.New("the location is not supported: " +
 			"use s3://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or the path of a directory")
 	}

@@ -27,7 +27,8 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// TestInvalidLocations also checks that no error repeats a password, because errors end up in logs and in the status.
+// Each invalid location produces a helpful error. The error never repeats a password ("hunter2"), because errors end up
+// in logs and in the cluster's status.
 func TestInvalidLocations(t *testing.T) {
 	t.Setenv("AZURE_STORAGE_ACCOUNT", "")
 	const azure = "azblob://backups?storageAccount=example"

@@ -18,27 +18,29 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// maxAttempts is how often a request is sent before its error is returned. Callers retry later.
+// maxAttempts is the number of times that a request is sent before its error is returned. Callers retry again later.
 const maxAttempts = 4
 
-// maxIdleConnections is how many connections are kept for later requests. It is more than a restore uses at a time.
+// maxIdleConnections is the number of connections that are kept for reuse. It exceeds the number of concurrent
+// downloads in a restore.
 const maxIdleConnections = 64
 
-// maxVersions bounds the work of FindDeleted to ten requests, because other programs may share the bucket.
+// maxVersions limits FindDeleted to ten list requests, because other programs may share the bucket.
 const maxVersions = 10_000
 
-// remote is what the stores in S3 and in Azure have in common: the parts of the location, and the timeouts.
+// remote holds what the S3 and Azure stores have in common: the parsed location and the timeouts.
 type remote struct {
 	location string
 	scheme   string
-	name     string // of the bucket or the container
+	name     string // the bucket or container name
 	prefix   string
 
 	stallTimeout time.Duration
 	resumePause  time.Duration
 }
 
-// parseRemote splits a location, and checks that it has only known parameters. form shows a valid location in errors.
+// parseRemote parses a location URL, and checks that it uses only the given parameters. form is an example of a valid
+// location, for error messages.
 func parseRemote(location, form string, parameters []string) (remote, url.Values, error) {
 	u, err := url.Parse(location)
 	if err != nil || u.Host == "" || u.User != nil || strings.Contains(u.Host, ":") || u.Fragment != "" {
@@ -53,7 +55,7 @@ func parseRemote(location, form string, parameters []string) (remote, url.Values
 		stallTimeout: stallTimeout,
 		resumePause:  firstResumePause,
 	}
-	if slices.Contains(strings.Split(r.prefix, "/"), "..") { // objects above the bucket are never listed
+	if slices.Contains(strings.Split(r.prefix, "/"), "..") { // objects outside the bucket could never be listed
 		return remote{}, nil, errors.New(`the prefix of the location is not valid: remove ".." from it`)
 	}
 
@@ -88,7 +90,7 @@ func parseParameters(rawQuery string, known []string) (url.Values, error) {
 	return query, nil
 }
 
-// validEndpoint reports whether a URL consists only of a scheme of HTTP, a host, and perhaps a port and a path.
+// validEndpoint reports whether u consists only of an HTTP or HTTPS scheme, a host, and an optional port and path.
 func validEndpoint(u *url.URL) bool {
 	isHTTP := u.Scheme == "https" || u.Scheme == "http"
 	return isHTTP && u.Host != "" && u.User == nil && u.RawQuery == "" && u.Fragment == ""
@@ -100,7 +102,7 @@ func (r *remote) String() string { return r.url("") }
 
 func (r *remote) key(name string) string { return path.Join(r.prefix, name) }
 
-// prefixOf returns the beginning of the keys in a directory.
+// prefixOf returns the key prefix of the objects in dir.
 func (r *remote) prefixOf(dir string) string {
 	return strings.TrimPrefix(path.Clean(r.key(dir))+"/", "./")
 }
@@ -132,18 +134,18 @@ func (r *remote) newTransport(secure bool, caFile string) (*http.Transport, erro
 	return transport, nil
 }
 
-// stallTimeout is how long a connection may be without progress. A server that hangs would otherwise block a transfer
-// forever.
+// stallTimeout is how long a connection may go without progress. Without it, an unresponsive server would block a
+// transfer forever.
 const stallTimeout = time.Minute
 
-// deadlineConn is a connection whose reads and writes fail after a timeout without progress of either.
+// deadlineConn is a connection that fails if neither reads nor writes make progress for timeout.
 type deadlineConn struct {
 	net.Conn
 	timeout time.Duration
 }
 
 func (c deadlineConn) Read(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // Read fails, too, if the connection is closed
+	_ = c.SetDeadline(time.Now().Add(c.timeout)) // if the connection is closed, Read reports that
 	return c.Conn.Read(p)
 }
 
@@ -152,8 +154,8 @@ func (c deadlineConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// answerOf returns the HTTP status and the error code in an error of either library. The status is 0 if the server has
-// not answered.
+// statusAndCode extracts the HTTP status and the error code from an Azure SDK or minio-go error. The status is 0 if the
+// server did not respond.
 func answerOf(err error) (status int, code string) {
 	if response, ok := errors.AsType[*azcore.ResponseError](err); ok {
 		return response.StatusCode, response.ErrorCode
@@ -163,11 +165,11 @@ func answerOf(err error) (status int, code string) {
 	return response.StatusCode, response.Code
 }
 
-// explainUnanswered adds the operation and the remedy to an error that is not a response of the server.
+// explainUnanswered adds the operation and advice to an error for which there is no server response.
 func explainUnanswered(what string, err error) error {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, unreachable := errors.AsType[net.Error](err)
-	_, ofFile := errors.AsType[*fs.PathError](err) // it contains an errno, which is a net.Error too
+	_, ofFile := errors.AsType[*fs.PathError](err) // a PathError wraps an errno, which also implements net.Error
 
 	switch {
 	case untrusted:

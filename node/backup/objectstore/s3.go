@@ -22,16 +22,17 @@ var s3Parameters = []string{
 	"endpoint", "region", "pathStyle", "ca", "credentials", "lockMode", "lockDays", "sse", "kmsKeyID",
 }
 
-// bucket is a Store in S3.
+// bucket is a Store in Amazon S3 or an S3-compatible server. It uses the minio-go client library.
 type bucket struct {
 	remote
 	client     *minio.Client
 	lockMode   minio.RetentionMode
 	lockPeriod time.Duration // 0 without Object Lock
-	// encryption is nil if uploads leave server-side encryption to the bucket's default.
+	// encryption is nil if uploads rely on the bucket's default server-side encryption.
 	encryption encrypt.ServerSide
 
-	// unconditional says that the server has rejected a conditional write, and accepted it without the condition.
+	// unconditional is set once the server has rejected a conditional write, but accepted the same write without the
+	// condition.
 	unconditional atomic.Bool
 }
 
@@ -48,7 +49,7 @@ func openS3(location string) (*bucket, error) {
 	return b, nil
 }
 
-// configure applies the parameters of the location; see the package documentation.
+// configure applies the location's query parameters (see the package documentation).
 func (b *bucket) configure(query url.Values) (err error) {
 	if query.Has("lockMode") || query.Has("lockDays") {
 		b.lockMode = minio.RetentionMode(strings.ToUpper(query.Get("lockMode")))
@@ -68,7 +69,7 @@ func (b *bucket) configure(query url.Values) (err error) {
 	return err
 }
 
-// parseEncryption returns the server-side encryption that uploads request, or nil for none.
+// parseEncryption returns the server-side encryption to request for uploads, or nil for none.
 func parseEncryption(algorithm, keyID string) (encrypt.ServerSide, error) {
 	switch {
 	case algorithm == "aws:kms":
@@ -83,11 +84,11 @@ func parseEncryption(algorithm, keyID string) (encrypt.ServerSide, error) {
 	return nil, fmt.Errorf("sse is %q: set it to AES256 or aws:kms", algorithm)
 }
 
-// newClient returns a client for the server that the parameters of a location describe.
+// newClient creates a client from the location's query parameters.
 func (b *bucket) newClient(query url.Values) (*minio.Client, error) {
 	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), "https://s3.amazonaws.com"))
 	if err != nil || !validEndpoint(endpoint) || len(endpoint.Path) > 1 {
-		// The endpoint is not quoted, because it may contain credentials.
+		// Do not quote the endpoint, because it may contain credentials.
 		return nil, errors.New("the endpoint is not valid: " +
 			"write it as https://HOST or https://HOST:PORT, without credentials")
 	}
@@ -127,8 +128,9 @@ func parsePathStyle(style string) (minio.BucketLookupType, error) {
 
 func (b *bucket) LockPeriod() time.Duration { return b.lockPeriod }
 
-// putOptions sends an MD5, which Object Lock requires. Unlike newer checksums, all implementations of S3 accept it. It
-// disables the library's uploads in parts, which drop the condition of PutIfAbsent.
+// putOptions returns the options for all uploads. It sends an MD5 checksum, which Object Lock requires, and which all
+// S3 implementations accept, unlike newer checksums. It disables minio-go's automatic multipart uploads, which would
+// drop the condition of PutIfAbsent.
 func (b *bucket) putOptions() minio.PutObjectOptions {
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, DisableMultipart: true}
 	o.ServerSideEncryption = b.encryption
@@ -139,14 +141,14 @@ func (b *bucket) putOptions() minio.PutObjectOptions {
 	return o
 }
 
-// PutIfAbsent checks for the object before it writes, because some servers ignore the condition of a write, and others
-// reject it. On all other servers the condition makes the call atomic.
+// PutIfAbsent implements Store. It checks whether the object exists before it writes, because some servers ignore
+// If-None-Match on writes, and others reject it. On all other servers, that condition makes the call atomic.
 func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) error {
 	exists, checkErr := b.exists(ctx, name)
 	if exists {
 		return fmt.Errorf("write %s: %w", b.url(name), ErrExists)
 	}
-	mayOnlyWrite := responseOf(checkErr).Code == "AccessDenied" // such credentials rely on the condition
+	mayOnlyWrite := responseOf(checkErr).Code == "AccessDenied" // write-only credentials rely on the condition alone
 	if checkErr != nil && !mayOnlyWrite {
 		return b.explain("write", name, checkErr)
 	}
@@ -159,6 +161,7 @@ func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) e
 		}
 	}
 
+	// The server does not support the condition. Write without it, but only if the object is known not to exist.
 	if checkErr != nil {
 		return b.explain("write", name, checkErr)
 	}
@@ -169,8 +172,8 @@ func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) e
 	return nil
 }
 
-// exists uses GET, because the response to HEAD does not say why a request has failed. It returns the errors of the
-// library.
+// exists reports whether the object exists, and returns minio-go's errors unchanged. It uses GET, because a HEAD
+// response contains no error code.
 func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
 	object, err := openVersion(ctx, b, name, "")
 	if responseOf(err).Code == "NoSuchKey" {
@@ -182,40 +185,40 @@ func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
 	return true, object.Close()
 }
 
-// mayRejectCondition reports whether the error of a conditional write may be due to its condition. It excludes errors
-// that can pass, because one of them would turn the condition off for good.
+// mayRejectCondition reports whether a conditional write may have failed because the server does not support the
+// condition. It excludes transient errors, because a single match disables the condition permanently.
 func mayRejectCondition(err error) bool {
 	unspecific := []string{"InvalidArgument", "InvalidRequest", "BadRequest", "400 Bad Request", "NoSuchKey"}
 	return isUnsupported(err) || slices.Contains(unspecific, responseOf(err).Code)
 }
 
-// isUnsupported reports whether the server has answered that it lacks a feature.
+// isUnsupported reports whether the server responded that it does not implement a feature.
 func isUnsupported(err error) bool {
 	response := responseOf(err)
 	codes := []string{"NotImplemented", "NotSupported", "UnsupportedHeader", "UnsupportedOperation"}
 	return response.StatusCode == http.StatusNotImplemented || slices.Contains(codes, response.Code)
 }
 
-// responseOf returns the server's response in an error of the library, or the zero value.
+// responseOf returns the server's response from a minio-go error, or the zero value if there is none.
 func responseOf(err error) minio.ErrorResponse {
 	response, _ := errors.AsType[minio.ErrorResponse](err)
 	return response
 }
 
-// putWhole stores an object with one request. It returns the errors of the library.
+// putWhole uploads an object in a single request. It returns minio-go's errors unchanged.
 func (b *bucket) putWhole(ctx context.Context, name string, content []byte, options minio.PutObjectOptions) error {
 	_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), options)
 	return err
 }
 
-// core returns the library's interface to single requests.
+// core returns minio-go's low-level API for individual requests.
 func (b *bucket) core() minio.Core { return minio.Core{Client: b.client} }
 
 func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) { return collect(ctx, b, dir) }
 
 func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error {
 	prefix := b.prefixOf(dir)
-	if strings.HasPrefix(prefix, "../") { // above the bucket
+	if strings.HasPrefix(prefix, "../") { // outside the bucket
 		return nil
 	}
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
@@ -223,25 +226,26 @@ func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error
 			return b.explainAccess("list", dir, o.Err)
 		}
 		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/")
-		if name == "" { // an object that stands for the directory itself
+		if name == "" { // a placeholder object for the directory itself
 			continue
 		}
 		visit(Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
 	}
 
-	// The library ends a canceled listing without an error.
+	// minio-go ends a canceled listing without an error.
 	return b.explain("list", dir, ctx.Err())
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
 	err := b.client.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
-	if responseOf(err).Code == "NoSuchKey" { // from Google Cloud Storage; S3 reports a success
+	if responseOf(err).Code == "NoSuchKey" { // returned by Google Cloud Storage, whereas S3 reports success
 		return nil
 	}
 	return b.explainAccess("delete", name, err)
 }
 
-// explainAccess is explain for a request that a policy or a lock may deny for some names only.
+// explainAccess is like explain, but wraps ErrInaccessible if a policy or a lock denied the request for this particular
+// name.
 func (b *bucket) explainAccess(verb, name string, err error) error {
 	denials := []string{"AccessDenied", "ObjectLocked", "RetentionPolicyNotMet", "ObjectUnderActiveHold"}
 	if slices.Contains(denials, responseOf(err).Code) {
@@ -250,7 +254,7 @@ func (b *bucket) explainAccess(verb, name string, err error) error {
 	return b.explain(verb, name, err)
 }
 
-// remedies says what to do about the error codes of S3.
+// remedies maps S3 error codes to advice for the user.
 var remedies = map[string]string{
 	"InvalidAccessKeyId":           "correct the credentials",
 	"XAdminUserNotFound":           "correct the credentials",
@@ -272,9 +276,9 @@ var remedies = map[string]string{
 	"InsufficientStorage":          "free space in the bucket, or keep fewer backups",
 }
 
-// remedy returns what to do about an error response.
+// remedy returns advice for an error response.
 func remedy(response minio.ErrorResponse) string {
-	// The code for a bucket without Object Lock is shared by many other errors.
+	// Match the message, because the code for a bucket without Object Lock is shared by many other errors.
 	if strings.Contains(strings.ReplaceAll(response.Message, " ", ""), "missingObjectLockConfiguration") {
 		return "enable Object Lock for the bucket, or do not request a lock"
 	}
@@ -284,8 +288,8 @@ func remedy(response minio.ErrorResponse) string {
 	return cmp.Or(remedies[response.Code], "check the bucket's settings, its free space, and the log of the server")
 }
 
-// uploadRemedy is remedy for an upload. A policy that demands server-side encryption answers with a plain AccessDenied,
-// so the advice names both causes.
+// uploadRemedy is like remedy for an upload. A bucket policy that requires server-side encryption produces a plain
+// AccessDenied, so the advice mentions both possible causes.
 func (b *bucket) uploadRemedy(response minio.ErrorResponse) string {
 	switch {
 	case response.Code != "AccessDenied":
@@ -298,7 +302,7 @@ func (b *bucket) uploadRemedy(response minio.ErrorResponse) string {
 		"and that the credentials may use its KMS key, if it has one"
 }
 
-// explain adds the object and the remedy to an error.
+// explain adds the operation, the object's URL and advice to err. It returns nil if err is nil.
 func (b *bucket) explain(verb, name string, err error) error {
 	if err == nil {
 		return nil

@@ -8,6 +8,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
+// This file implements objectServer for S3, which the resumable download in download.go builds on.
+
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return get(ctx, b, name)
 }
@@ -17,7 +19,7 @@ func (b *bucket) request(ctx context.Context, name, version string, offset int64
 	if offset > 0 {
 		options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	_ = options.SetMatchETag(etag) // fails only for "", and then sets no condition
+	_ = options.SetMatchETag(etag) // fails only for "", which means no condition
 
 	body, info, header, err := b.core().GetObject(ctx, b.name, b.key(name), options)
 	return objectResponse{objectInfo: s3Info(info), contentRange: header.Get("Content-Range"), body: body}, err

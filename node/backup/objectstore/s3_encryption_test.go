@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// encryptionRecorder is an empty bucket that rejects conditional writes, and records the headers of encryption.
+// encryptionRecorder simulates an empty bucket that rejects conditional writes. It records each request as "KIND
+// ALGORITHM/KEY-ID", using the server-side encryption headers.
 type encryptionRecorder struct {
 	mu       sync.Mutex
 	requests []string
@@ -46,7 +47,8 @@ func (s *encryptionRecorder) handle(w http.ResponseWriter, r *http.Request) {
 	s.requests = append(s.requests, kind+" "+r.Header.Get(header)+"/"+r.Header.Get(header+"-Aws-Kms-Key-Id"))
 }
 
-// TestEncryptionHeaders: each request that creates an object has the headers. Amazon S3 rejects them in others.
+// Exactly the requests that create an object have the encryption headers. Amazon S3 rejects these headers in other
+// requests.
 func TestEncryptionHeaders(t *testing.T) {
 	const arn = "arn:aws:kms:r:1:key/a"
 	for headers, parameters := range map[string]url.Values{
@@ -73,8 +75,8 @@ func TestEncryptionHeaders(t *testing.T) {
 	}
 }
 
-// TestDeniedPartReportsTheDenial: the part is denied for another reason than its headers, and the server rejects the
-// second attempt because of them.
+// A part upload is denied for a reason unrelated to encryption, and the retry with encryption headers is rejected
+// because of those headers. The error must report the original denial.
 func TestDeniedPartReportsTheDenial(t *testing.T) {
 	server := &encryptionRecorder{}
 	store := openFakeWith(t, url.Values{"sse": {"aws:kms"}}, func(w http.ResponseWriter, r *http.Request) {

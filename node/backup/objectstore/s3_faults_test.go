@@ -22,7 +22,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// The tests in this file use small servers with the faults and the dialects that versitygw does not have.
+// These tests use small fake servers to simulate faults and S3 variants that versitygw, the server in the integration
+// tests, lacks.
 
 const (
 	accessKey = "the-access-key"
@@ -36,7 +37,7 @@ func tempFile(t *testing.T, content []byte) (path string) {
 	return path
 }
 
-// writeCredentials writes the files as an editor would, with a newline at the end, and returns dir.
+// writeCredentials writes the credential files with a trailing newline, as an editor would, and returns dir.
 func writeCredentials(t *testing.T, dir, id, secret string) string {
 	t.Helper()
 	noError(t, os.WriteFile(filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"), 0o600))
@@ -44,11 +45,12 @@ func writeCredentials(t *testing.T, dir, id, secret string) string {
 	return dir
 }
 
+// openFake returns an S3 store whose requests go to handler.
 func openFake(t *testing.T, handler http.HandlerFunc) objectstore.Store {
 	return openFakeWith(t, nil, handler)
 }
 
-// openFakeWith is openFake with further parameters of the location.
+// openFakeWith is like openFake, with additional location parameters.
 func openFakeWith(t *testing.T, further url.Values, handler http.HandlerFunc) objectstore.Store {
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
@@ -65,23 +67,23 @@ func openFakeWith(t *testing.T, further url.Values, handler http.HandlerFunc) ob
 	return store
 }
 
-// fakeOpener returns a store whose requests go to a handler.
+// fakeOpener returns a store whose requests go to the given handler.
 type fakeOpener func(*testing.T, http.HandlerFunc) objectstore.Store
 
-// withFakes runs a test for S3 and for Azure.
+// forS3AndAzure runs test once with an S3 store and once with an Azure store.
 func withFakes(t *testing.T, test func(*testing.T, fakeOpener)) {
 	t.Parallel()
 	t.Run("S3", func(t *testing.T) { test(t, openFake) })
 	t.Run("Azure", func(t *testing.T) { test(t, openFakeAzure) })
 }
 
-// serve answers as S3 does, also for Range and If-Match.
+// serve responds with an object as S3 does, including support for Range and If-Match.
 func serve(w http.ResponseWriter, r *http.Request, etag string, content []byte) {
 	w.Header().Set("ETag", strconv.Quote(etag))
 	http.ServeContent(w, r, "", time.Unix(1e9, 0), bytes.NewReader(content))
 }
 
-// reject sends an error of S3 or Azure, or only its status if code is "".
+// reject sends an S3 or Azure error response. If code is "", it sends only the status.
 func reject(w http.ResponseWriter, status int, code string) {
 	w.WriteHeader(status)
 	if code != "" {
@@ -89,8 +91,8 @@ func reject(w http.ResponseWriter, status int, code string) {
 	}
 }
 
-// TestUploadToVanishedBucket: the server closes the connection of a part, as it may do when it has rejected the part
-// without reading it. The error still names the missing bucket, and names the connection only if the bucket exists.
+// The server closes the connection during a part upload, as it may do when it rejects the part without reading it. The
+// error reports a missing bucket if that is the cause, and a connection problem otherwise.
 func TestUploadToVanishedBucket(t *testing.T) {
 	for status, want := range map[int]string{http.StatusNotFound: "create the bucket", http.StatusOK: "and reachable"} {
 		store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
@@ -112,11 +114,11 @@ func TestUploadToVanishedBucket(t *testing.T) {
 	}
 }
 
-// shortBody is a response that ends after some bytes.
+// shortBody is a ResponseWriter that cuts off the response after left bytes.
 type shortBody struct {
 	http.ResponseWriter
 	left int
-	// noLength hides the size, so that the early end looks like a regular one.
+	// noLength omits Content-Length, so that the cut looks like a regular end.
 	noLength bool
 }
 
@@ -143,7 +145,7 @@ func download(ctx context.Context, store objectstore.Store) ([]byte, error) {
 	return io.ReadAll(object)
 }
 
-// TestDownloadContinues needs more requests than are allowed without progress.
+// A download resumes as long as it makes progress, even if it needs more than MaxResumes requests in total.
 func TestDownloadContinues(t *testing.T) { withFakes(t, testDownloadContinues) }
 
 func testDownloadContinues(t *testing.T, open fakeOpener) {
@@ -206,7 +208,7 @@ func testDownloadContinuesAfterAStall(t *testing.T, open fakeOpener) {
 	}
 }
 
-// TestDownloadGivesUp: the error must not pass for the end of a short object.
+// A download without progress eventually fails, with an error that cannot be mistaken for a truncated object.
 func TestDownloadGivesUp(t *testing.T) { withFakes(t, testDownloadGivesUp) }
 
 func testDownloadGivesUp(t *testing.T, open fakeOpener) {
@@ -226,6 +228,7 @@ func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 		t.Errorf("after %d requests: %v", requests.Load(), err)
 	}
 
+	// Canceling the context ends the retries.
 	ctx, cancel := context.WithCancel(t.Context())
 	object, err := store.Get(ctx, "name")
 	noError(t, err)
@@ -255,7 +258,8 @@ func testDownloadOfAReplacedObject(t *testing.T, open fakeOpener) {
 	}
 }
 
-// TestDownloadsReuseConnections holds the requests of each round until all have arrived.
+// The server holds the requests of each round until all of them have arrived, so every round needs the same number of
+// connections.
 func TestDownloadsReuseConnections(t *testing.T) { withFakes(t, testDownloadsReuseConnections) }
 
 func testDownloadsReuseConnections(t *testing.T, open fakeOpener) {
@@ -290,9 +294,9 @@ func testDownloadsReuseConnections(t *testing.T, open fakeOpener) {
 	}
 }
 
-// plainServer has no conditional writes.
+// plainServer simulates a server that does not support conditional writes.
 type plainServer struct {
-	// status and code are its answer to a write with a condition. It ignores the condition if status is 0.
+	// status and code are the response to a conditional write. If status is 0, the condition is ignored.
 	status int
 	code   string
 	// writeOnly denies all reads.
@@ -349,8 +353,7 @@ func TestPutIfAbsentWithoutConditionalWrites(t *testing.T) {
 	}
 }
 
-// TestPutIfAbsentNeverWritesBlindly: it writes without the condition only if the server lacks the feature, and if the
-// object is known to be absent.
+// PutIfAbsent omits the condition only if the server does not support it, and the object is known not to exist.
 func TestPutIfAbsentNeverWritesBlindly(t *testing.T) {
 	t.Parallel()
 	for want, server := range map[string]*plainServer{
@@ -366,13 +369,14 @@ func TestPutIfAbsentNeverWritesBlindly(t *testing.T) {
 	put(t, openFake(t, (&plainServer{writeOnly: true}).handle), "name", "with the condition")
 }
 
-// listedVersion returns an element of a listing of versions. kind is Version or DeleteMarker.
+// listedVersion returns one XML element of a version listing. kind is "Version" or "DeleteMarker".
 func listedVersion(kind string, id, second int) string {
 	const format = "<%s><Key>name</Key><VersionId>%d</VersionId><LastModified>%s</LastModified></%[1]s>"
 	return fmt.Sprintf(format, kind, id, time.Unix(int64(second), 0).UTC().Format(time.RFC3339))
 }
 
-// versionServer lists the versions in pages. The content of a version is its ID.
+// versionServer returns a handler that lists the given versions in pages. Downloading a version returns its ID as the
+// content.
 func versionServer(listed []string) http.HandlerFunc {
 	const pageVersions = 1000
 	return func(w http.ResponseWriter, r *http.Request) {

@@ -24,8 +24,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// openGoogle returns a store with the endpoint of Google Cloud Storage, whose connections lead to a handler. The host
-// name matters, because the library treats this endpoint differently.
+// openGoogle returns a store that uses the Google Cloud Storage endpoint, but connects to handler. The host name
+// matters, because minio-go treats this endpoint specially.
 func openGoogle(t *testing.T, further url.Values, handler http.HandlerFunc) objectstore.Store {
 	server := httptest.NewTLSServer(handler)
 	t.Cleanup(server.Close)
@@ -56,7 +56,7 @@ func openGoogle(t *testing.T, further url.Values, handler http.HandlerFunc) obje
 	return store
 }
 
-// googleVersions is a list of versions in Google's own format: an object that was overwritten, and then deleted.
+// googleVersions is a version listing in Google's format, for an object that was overwritten and then deleted.
 const googleVersions = `<ListBucketResult xmlns="http://doc.s3.amazonaws.com/2006-03-01">
 <Name>bucket</Name><Prefix></Prefix><Marker></Marker><GenerationMarker></GenerationMarker>
 <IsTruncated>false</IsTruncated>
@@ -64,7 +64,7 @@ const googleVersions = `<ListBucketResult xmlns="http://doc.s3.amazonaws.com/200
 <Version><Key>small</Key><Generation>2</Generation><IsLatest>false</IsLatest></Version>
 </ListBucketResult>`
 
-// answerAsGoogle answers the requests of TestRequestsToGoogle.
+// answerAsGoogle responds to the requests of TestRequestsToGoogle.
 func answerAsGoogle(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	switch {
@@ -82,7 +82,7 @@ func answerAsGoogle(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 	case r.URL.Path == "/absent":
 		reject(w, http.StatusNotFound, "NoSuchKey")
-	case r.Header.Get("Range") == "": // the download ends early
+	case r.Header.Get("Range") == "": // end the download early, to provoke a range request
 		w.Header().Set("ETag", `"1"`)
 		w.Header().Set("Last-Modified", time.Unix(1e9, 0).UTC().Format(http.TimeFormat))
 		w.Header().Set("Content-Length", "7")
@@ -92,7 +92,8 @@ func answerAsGoogle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// describeRequest returns the method and the URL of a request, and the headers that not all requests have.
+// describeRequest returns the request's method and URL, and the names of its headers, except for those that every
+// request has.
 func describeRequest(r *http.Request) string {
 	common := []string{"Authorization", "User-Agent", "X-Amz-Content-Sha256", "X-Amz-Date"}
 	words := []string{r.Method, r.URL.RequestURI()}
@@ -104,9 +105,9 @@ func describeRequest(r *http.Request) string {
 	return strings.Join(words, " ")
 }
 
-// TestRequestsToGoogle pins the requests that were compared with the documentation of Google's XML API. An update of
-// the library may add what Google rejects: checksum headers, trailers, chunked signatures, a signed Accept-Encoding, or
-// a POST without Content-Length.
+// This test pins the requests that were checked against the documentation of Google's XML API. A minio-go update could
+// add something that Google rejects: checksum headers, trailers, chunked signatures, a signed Accept-Encoding, or a
+// POST without Content-Length.
 func TestRequestsToGoogle(t *testing.T) {
 	var mu sync.Mutex
 	var got []string
@@ -160,7 +161,8 @@ func TestRequestsToGoogle(t *testing.T) {
 	}
 }
 
-// TestGoogleVersionsAreNoError: an error would keep a new cluster from starting with an empty bucket.
+// Google's version listing format is treated as "no versions". Any other error would prevent a new cluster from
+// starting with an empty bucket.
 func TestGoogleVersionsAreNoError(t *testing.T) {
 	store := openGoogle(t, nil, answerAsGoogle)
 

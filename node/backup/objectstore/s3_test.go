@@ -27,14 +27,14 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// s3Server is a versitygw with TLS.
+// s3Server is a running instance of versitygw, an S3-compatible server, with TLS.
 type s3Server struct {
 	t *testing.T
-	// buckets is the directory in which the server keeps each bucket as a directory of files.
+	// buckets is the directory in which the server stores each bucket as a subdirectory.
 	buckets string
-	// parameters describe a location that works.
+	// parameters are the query parameters of a working location.
 	parameters url.Values
-	// admin sees the server without the code under test.
+	// admin accesses the server without using the code under test.
 	admin *minio.Client
 }
 
@@ -53,7 +53,7 @@ func startS3(t *testing.T) *s3Server {
 		"--key="+tempFile(t, key),
 		"--quiet",
 		"posix",
-		"--sidecar="+t.TempDir(), // the file system may have no extended attributes
+		"--sidecar="+t.TempDir(), // the file system may not support extended attributes
 		"--versioning-dir="+t.TempDir(),
 		buckets,
 	)
@@ -84,7 +84,7 @@ func (s *s3Server) makeBucket(name string, objectLock bool) {
 	nodetest.NoError(s.t, s.admin.MakeBucket(s.t.Context(), name, minio.MakeBucketOptions{ObjectLocking: objectLock}))
 }
 
-// location returns the location of BUCKET/PREFIX on the server, with some parameters changed.
+// location returns the URL for path, which is BUCKET/PREFIX. changes overrides the default parameters.
 func (s *s3Server) location(path string, changes url.Values) string {
 	parameters := maps.Clone(s.parameters)
 	maps.Copy(parameters, changes)
@@ -96,7 +96,7 @@ func TestS3Contract(t *testing.T) {
 	server := startS3(t)
 	server.makeBucket("backups", false)
 
-	// The stores share the bucket, so each check also shows that a prefix hides the objects of the others.
+	// The stores share one bucket, so each check also shows that prefixes isolate them from each other.
 	testContract(t, func(t *testing.T) objectstore.Store {
 		return open(t, server.location("backups/"+t.Name(), nil))
 	})
@@ -131,7 +131,7 @@ func TestS3ErrorsNameTheRemedy(t *testing.T) {
 	}
 }
 
-// TestS3RereadsCredentials: a Secret is updated while a member archives.
+// Changed credential files take effect immediately, as when a Secret is updated while a member is running.
 func TestS3RereadsCredentials(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
@@ -155,7 +155,7 @@ func TestS3CredentialsOfTheEnvironment(t *testing.T) {
 	put(t, open(t, server.location("backups", url.Values{"credentials": nil})), "name", "v")
 }
 
-// TestS3ListingIsComplete: a listing has all pages or is an error. A part of it would pass for an older archive.
+// A listing must either include all pages or fail, because a partial listing would look like an older archive.
 func TestS3ListingIsComplete(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
@@ -178,8 +178,8 @@ func TestS3ListingIsComplete(t *testing.T) {
 	}
 }
 
-// TestS3AbortsAFailedUpload: the parts of an unfinished upload are invisible, but take space. They are deleted even if
-// the upload has failed because its context has ended.
+// The parts of an unfinished upload are invisible, but take up space. A failed upload deletes them, even if its context
+// was canceled.
 func TestS3AbortsAFailedUpload(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
@@ -236,8 +236,8 @@ func TestS3ObjectLock(t *testing.T) {
 	wantError(t, plain.PutIfAbsent(t.Context(), "manifest", []byte("v")), "enable Object Lock")
 }
 
-// TestS3GetOriginal: a locked object cannot be deleted, but anyone who may write can put other versions over it.
-// versitygw mishandles writes over a delete marker, so only the tests with a fake server have them.
+// A locked object cannot be deleted, but anyone with write access can overwrite it with new versions. Writes over a
+// delete marker are only tested with a fake server, because versitygw mishandles them.
 func TestS3GetOriginal(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
@@ -256,7 +256,7 @@ func TestS3GetOriginal(t *testing.T) {
 	wantNoOriginal(t, store, "manifest")
 }
 
-// TestS3FindDeleted: neither an overwritten object nor one beside the location counts.
+// FindDeleted ignores overwritten objects, and deleted objects outside the location.
 func TestS3FindDeleted(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
@@ -283,7 +283,7 @@ func TestS3FindDeleted(t *testing.T) {
 	}
 }
 
-// overwrite adds versions to an object.
+// overwrite writes each of the contents as a new version of the object.
 func overwrite(t *testing.T, store objectstore.Store, name string, contents ...string) {
 	t.Helper()
 	for _, content := range contents {

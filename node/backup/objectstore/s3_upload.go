@@ -13,8 +13,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
-// Put does not use the library's upload of streams, which alternates between reading and sending, takes
-// io.ErrUnexpectedEOF for the end of the stream, and rejects an MD5 for Google Cloud Storage.
+// Put implements Store. It does not use minio-go's streaming upload, which does not overlap reading and sending, treats
+// io.ErrUnexpectedEOF as the end of the stream, and rejects MD5 checksums for Google Cloud Storage.
 func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
 	source, first, err := readFirstPart(content, maxBytes)
 	if err != nil {
@@ -36,9 +36,9 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxByt
 	return nil
 }
 
-// findCause returns the error of a failed upload. A server that rejects a part without reading it closes the
-// connection, and its answer may be lost. A bucket that was deleted would then look like a server that cannot be
-// reached.
+// findCause returns the best available explanation for a failed upload. A server that rejects a part without reading it
+// closes the connection, and its response may be lost. Without this check, a deleted bucket would look like an
+// unreachable server.
 func (u *upload) findCause(ctx context.Context, failure error) error {
 	if _, broken := errors.AsType[*url.Error](failure); !broken {
 		return failure
@@ -54,24 +54,25 @@ func (u *upload) findCause(ctx context.Context, failure error) error {
 	return b.explain("write", u.name, minio.ErrorResponse{Code: "NoSuchBucket", Message: "The bucket no longer exists"})
 }
 
-// upload is a multipart upload that has begun.
+// upload is a multipart upload in progress.
 type upload struct {
 	bucket *bucket
 	name   string
 	id     string
-	parts  []minio.CompletePart // those that are stored
-	// encryption is nil unless the server demands the headers of server-side encryption in every request.
+	parts  []minio.CompletePart // the parts that have been uploaded
+	// encryption is nil unless the server requires the server-side encryption headers in every request.
 	encryption encrypt.ServerSide
 }
 
-// request sends a request that continues the upload. Amazon S3 accepts the headers of server-side encryption only when
-// an upload begins, but MinIO applies a policy that demands them to every request. So they are added after a denial.
+// request sends one of the upload's follow-up requests. Amazon S3 accepts the server-side encryption headers only in
+// the request that starts an upload, but MinIO enforces a policy that requires them on every request. The headers are
+// therefore only added after a request has been denied.
 func (u *upload) request(send func(encrypt.ServerSide) error) error {
 	err := send(u.encryption)
 	mayLackHeaders := u.encryption == nil && u.bucket.encryption != nil
 	if mayLackHeaders && responseOf(err).Code == "AccessDenied" {
 		u.encryption = u.bucket.encryption
-		// A rejection of the headers must not hide the denial, which then has another cause.
+		// If the server rejects the headers, the denial had another cause, so keep the original error.
 		if again := send(u.encryption); !isFinal(again) {
 			err = again
 		}
@@ -79,7 +80,7 @@ func (u *upload) request(send func(encrypt.ServerSide) error) error {
 	return u.bucket.explain("write", u.name, err)
 }
 
-// send uploads first and the rest of source, and completes the upload.
+// send uploads first and the remaining parts from source, and completes the upload.
 func (u *upload) send(ctx context.Context, first *part, source partReader) error {
 	if err := source.sendAll(ctx, first, u.sendPart); err != nil {
 		return err
@@ -105,7 +106,7 @@ func (u *upload) sendPart(ctx context.Context, p *part) error {
 			CustomHeader:         http.Header{},
 		}
 		if encryption != nil {
-			encryption.Marshal(options.CustomHeader) // the library ignores options.SSE for SSE-S3 and SSE-KMS
+			encryption.Marshal(options.CustomHeader) // minio-go ignores options.SSE for SSE-S3 and SSE-KMS
 		}
 		content := bytes.NewReader(p.Bytes())
 
@@ -118,11 +119,11 @@ func (u *upload) sendPart(ctx context.Context, p *part) error {
 	})
 }
 
-// abort deletes the stored parts, even if ctx has ended.
+// abort deletes the uploaded parts, even if ctx is done.
 func (u *upload) abort(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 
 	b := u.bucket
-	_ = b.core().AbortMultipartUpload(ctx, b.name, b.key(u.name), u.id) // otherwise a lifecycle rule must delete them
+	_ = b.core().AbortMultipartUpload(ctx, b.name, b.key(u.name), u.id) // if this fails, a lifecycle rule must clean up
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
+// In a versioned bucket, overwriting an object keeps the earlier version, and deleting an object only adds a delete
+// marker. This file uses those versions to recover overwritten backups, and to detect deleted backups.
+
 func (b *bucket) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
 	listed, err := b.listVersions(ctx, name)
 	if hasNoVersions(err) {
@@ -35,7 +38,8 @@ func (b *bucket) FindDeleted(ctx context.Context, matches func(name string) bool
 	options := minio.ListObjectsOptions{Prefix: prefix, WithVersions: true, Recursive: true}
 	notFound := fmt.Errorf("%s has no deleted object: %w", b, ErrNotFound)
 
-	// Servers list a marker before or after its versions. A marker alone hides nothing: its versions have expired.
+	// An object counts as deleted if its latest entry is a delete marker (hidden), and it still has a version (kept).
+	// Servers may list these in either order. A marker alone hides nothing, because its versions have expired.
 	hidden, kept := map[string]bool{}, map[string]bool{}
 	examined := 0
 	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
@@ -54,10 +58,11 @@ func (b *bucket) FindDeleted(ctx context.Context, matches func(name string) bool
 			return name, nil
 		}
 	}
-	return "", cmp.Or(ctx.Err(), notFound) // the library ends a canceled listing without an error
+	return "", cmp.Or(ctx.Err(), notFound) // minio-go ends a canceled listing without an error
 }
 
-// listVersions returns the versions and the delete markers of one object. Each kind is sorted, newest first.
+// listVersions returns the versions and delete markers of one object. Versions are sorted newest first, and so are
+// markers, but the two may be listed separately.
 func (b *bucket) listVersions(ctx context.Context, name string) ([]version, error) {
 	key := b.key(name)
 
@@ -66,11 +71,11 @@ func (b *bucket) listVersions(ctx context.Context, name string) ([]version, erro
 		if o.Err != nil {
 			return nil, o.Err
 		}
-		if o.Key == key { // others only begin with it
+		if o.Key == key { // skip other keys with the same prefix
 			all = append(all, version{id: o.VersionID, modified: o.LastModified, deleted: o.IsDeleteMarker})
 		}
 	}
-	return all, ctx.Err() // the library ends a canceled listing without an error
+	return all, ctx.Err() // minio-go ends a canceled listing without an error
 }
 
 // version is a version of an object, or a delete marker.
@@ -80,8 +85,8 @@ type version struct {
 	deleted  bool
 }
 
-// sinceLastDeletion returns the versions that are newer than all delete markers. Some servers list the markers apart
-// from the versions, so the position in the list decides only between equal times.
+// sinceLastDeletion returns the versions that are newer than all delete markers. Some servers list the markers
+// separately from the versions, so it compares times, and uses the list position only to break ties.
 func sinceLastDeletion(listed []version) []version {
 	position := slices.IndexFunc(listed, func(v version) bool { return v.deleted })
 	if position < 0 {
@@ -99,18 +104,19 @@ func sinceLastDeletion(listed []version) []version {
 	return newer
 }
 
-// hasNoVersions reports whether an error says that the server cannot list versions.
+// hasNoVersions reports whether err means that the server cannot list versions.
 func hasNoVersions(err error) bool {
 	if err == nil {
 		return false
 	}
-	// A server that ignores the request for versions lists objects. The library has no type for this error.
+	// A server that ignores the request for versions returns a plain object listing. minio-go has no error type for
+	// that, so match the message.
 	element, unexpected := strings.CutPrefix(err.Error(), "unrecognized option:")
 	listsObjects := unexpected && slices.Contains([]string{"Contents", "Marker", "KeyCount"}, element)
 	return listsObjects || isUnsupported(err) || responseOf(err).StatusCode == http.StatusMethodNotAllowed
 }
 
-// explainVersions is explain for requests that need more permissions than all others.
+// explainVersions is like explain for requests that access versions, which need additional permissions.
 func (b *bucket) explainVersions(name string, err error) error {
 	if responseOf(err).Code == "AccessDenied" {
 		return fmt.Errorf("read the earlier versions of %s: %w; "+

@@ -15,10 +15,10 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// unusedServer is a location whose server is never contacted, because the credentials fail first.
+// unusedServer is a location whose server is never contacted, because reading the credentials fails first.
 const unusedServer = "s3://bucket?endpoint=https://127.0.0.1:1&region=r"
 
-// wantUnreadable checks that an error names the file and the cause, and blames nothing else.
+// wantUnreadable checks that err mentions the file and wraps cause, and does not blame the endpoint.
 func wantUnreadable(t *testing.T, err, cause error, path string) {
 	t.Helper()
 	wantError(t, err, path)
@@ -28,7 +28,7 @@ func wantUnreadable(t *testing.T, err, cause error, path string) {
 	}
 }
 
-// makeUnreadable replaces a file by a link to itself, which not even root can open.
+// makeUnreadable replaces the file with a symlink to itself, which not even root can open.
 func makeUnreadable(t *testing.T, path string) {
 	t.Helper()
 	noError(t, errors.Join(os.RemoveAll(path), os.Symlink(path, path)))
@@ -78,7 +78,7 @@ func TestUnusableAWSFiles(t *testing.T) {
 	wantUnreadable(t, list(), syscall.ELOOP, file)
 }
 
-// TestUnreadableDirectory: the location must not pass for one without backups.
+// An unreadable directory must not be mistaken for a location without backups.
 func TestUnreadableDirectory(t *testing.T) {
 	dir := t.TempDir()
 	store := open(t, dir)

@@ -9,34 +9,36 @@ import (
 	"time"
 )
 
-// A stream is uploaded in parts, each from memory. S3 allows 10,000 parts, and Azure 50,000 blocks.
+// A long stream is uploaded in parts, each of which is buffered in memory. S3 allows 10,000 parts, and Azure allows
+// 50,000 blocks.
 const (
 	minPartBytes = 8 << 20
 	maxParts     = 9000
 )
 
-// abortTimeout bounds the cleanup after a failed upload. It is shorter than the time that a Pod has to stop.
+// abortTimeout is the time limit for cleaning up after a failed upload. It is shorter than a Pod's termination grace
+// period.
 const abortTimeout = 10 * time.Second
 
-// part is a part of an upload, with its MD5.
+// part is one buffered part of an upload, with its MD5 checksum.
 type part struct {
 	*bytes.Buffer
 	md5 []byte
 }
 
-// newPart returns a part that can read maxBytes without growing.
+// newPart returns a part whose buffer can read maxBytes without growing.
 func newPart(maxBytes int64) *part {
 	return &part{Buffer: bytes.NewBuffer(make([]byte, 0, maxBytes+bytes.MinRead))}
 }
 
-// partReader divides a stream into parts.
+// partReader splits a stream into parts of partBytes.
 type partReader struct {
 	stream    io.Reader
 	partBytes int64
 }
 
-// read replaces the content of p. It is shorter than partBytes only at the end of the stream. The sum is computed while
-// the content arrives, so that a throttled stream causes no bursts of CPU time, which would delay members on the same
+// read fills p with the next part, which is shorter than partBytes only at the end of the stream. It computes the
+// checksum while the data arrives, so that a throttled stream causes no CPU bursts that could delay members on the same
 // node.
 func (r partReader) read(p *part) error {
 	p.Reset()
@@ -46,7 +48,7 @@ func (r partReader) read(p *part) error {
 	return err
 }
 
-// readFirstPart begins to divide a stream of about maxBytes or less.
+// readFirstPart chooses the part size for a stream of at most roughly maxBytes, and reads the first part.
 func readFirstPart(stream io.Reader, maxBytes int64) (partReader, *part, error) {
 	r := partReader{stream: stream, partBytes: max(minPartBytes, maxBytes/maxParts)}
 	first := newPart(min(maxBytes, r.partBytes))
@@ -56,8 +58,8 @@ func readFirstPart(stream io.Reader, maxBytes int64) (partReader, *part, error) 
 // isLast reports whether the stream is known to end with p.
 func (r partReader) isLast(p *part) bool { return int64(p.Len()) < r.partBytes }
 
-// sendAll calls send for current and for each further part, one call at a time. It reads the next part while it sends
-// the previous one, so it holds two parts in memory.
+// sendAll calls send for current and then for each remaining part, one at a time. It reads the next part while the
+// previous part is being sent, so it holds two parts in memory.
 func (r partReader) sendAll(ctx context.Context, current *part, send func(context.Context, *part) error) error {
 	next := newPart(r.partBytes)
 	for current.Len() > 0 {
