@@ -66,7 +66,7 @@ func wantOneLineWithoutSecret(t *testing.T, errs ...error) {
 	t.Helper()
 	for _, err := range errs {
 		if text := fmt.Sprint(err); strings.Contains(text, "hunter2") || strings.Contains(text, "\n") {
-			t.Errorf("the error is %q, want one line without the secret", text)
+			t.Errorf("error = %q, want one line without the secret", text)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func wantOneLineWithoutSecret(t *testing.T, errs ...error) {
 func TestAzureErrorsHideTheSASToken(t *testing.T) {
 	t.Parallel()
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		t.Errorf("a redirect was followed to %s", r.URL)
+		t.Errorf("the client followed a redirect to %s, want it to ignore redirects", r.URL)
 	}))
 	defer elsewhere.Close()
 

@@ -71,7 +71,7 @@ func checkStreams(t *testing.T, store objectstore.Store) {
 		noError(t, store.Put(t.Context(), name, bytes.NewReader(content), int64(test.announced)))
 
 		if got := get(t, store, name); !bytes.Equal(got, content) {
-			t.Errorf("%s has other content, of %d bytes", name, len(got))
+			t.Errorf("Get(%s) returned %d bytes that differ from the %d uploaded bytes", name, len(got), len(content))
 		}
 	}
 }
@@ -82,7 +82,7 @@ func checkFailedStreams(t *testing.T, store objectstore.Store) {
 	for _, size := range []int{10, partBytes + 10} {
 		stream := io.MultiReader(bytes.NewReader(randomBytes(size)), iotest.ErrReader(io.ErrUnexpectedEOF))
 		if err := store.Put(t.Context(), "cut", stream, 2*partBytes); !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Errorf("a stream that fails after %d bytes: %v", size, err)
+			t.Errorf("Put of a stream that fails after %d bytes: error = %v, want ErrUnexpectedEOF", size, err)
 		}
 		wantListing(t, store, "")
 	}
@@ -103,7 +103,7 @@ func checkIncompleteObject(t *testing.T, store objectstore.Store) {
 	stream := io.MultiReader(bytes.NewReader(randomBytes(partBytes+10)), probe)
 	noError(t, store.Put(t.Context(), "slow", stream, 2*partBytes))
 	if !errors.Is(duringUpload, objectstore.ErrNotFound) {
-		t.Errorf("Get during the upload: %v", duringUpload)
+		t.Errorf("Get during the upload: error = %v, want ErrNotFound", duringUpload)
 	}
 }
 
@@ -114,12 +114,12 @@ func checkPutIfAbsent(t *testing.T, store objectstore.Store) {
 
 	for _, content := range [][]byte{[]byte("first"), []byte("second"), randomBytes(17 << 20)} {
 		if err := store.PutIfAbsent(t.Context(), "name", content); !errors.Is(err, objectstore.ErrExists) {
-			t.Errorf("%d bytes under a name that is taken: %v", len(content), err)
+			t.Errorf("PutIfAbsent of %d bytes under an existing name: error = %v, want ErrExists", len(content), err)
 		}
 	}
 
 	if got := get(t, store, "name"); string(got) != "first" {
-		t.Errorf("the object was replaced by %.20q", got)
+		t.Errorf("content = %.20q, want %q", got, "first")
 	}
 	wantListing(t, store, "", "name:5")
 }
@@ -139,7 +139,7 @@ func checkConcurrentPutIfAbsent(t *testing.T, store objectstore.Store) {
 			want = nil
 		}
 		if !errors.Is(err, want) {
-			t.Errorf("writer %d: %v, but the object comes from writer %d", i, err, winner)
+			t.Errorf("writer %d: error = %v, want %v, because writer %d won", i, err, want, winner)
 		}
 	}
 }
@@ -170,16 +170,16 @@ func checkList(t *testing.T, store objectstore.Store) {
 	above, err := store.List(t.Context(), "..")
 	isLocation := func(o objectstore.Object) bool { return o.IsDir && o.Name == filepath.Base(store.String()) }
 	if err != nil || !slices.ContainsFunc(above, isLocation) {
-		t.Errorf("above the location is %+v: %v", above, err)
+		t.Errorf(`List("..") = %+v, %v, want it to include the location`, above, err)
 	}
 
 	objects, err := store.List(t.Context(), "a/x")
 	noError(t, err)
 	if len(objects) != 1 {
-		t.Fatalf("a/x has %+v", objects)
+		t.Fatalf(`List("a/x") = %+v, want 1 object`, objects)
 	}
 	if modified := objects[0].Modified; modified.Before(earliest) || modified.After(time.Now()) {
-		t.Errorf("an object that was stored after %v has the time %v", earliest, modified)
+		t.Errorf("Modified = %v, want a time between %v and now", modified, earliest)
 	}
 }
 
@@ -220,14 +220,14 @@ func get(t *testing.T, store objectstore.Store, name string) []byte {
 func wantMissing(t *testing.T, store objectstore.Store, name string) {
 	t.Helper()
 	if _, err := store.Get(t.Context(), name); !errors.Is(err, objectstore.ErrNotFound) {
-		t.Errorf("Get of the missing object %s: %v", name, err)
+		t.Errorf("Get(%s): error = %v, want ErrNotFound", name, err)
 	}
 }
 
 func wantNoOriginal(t *testing.T, store objectstore.Store, name string) {
 	t.Helper()
 	if _, err := store.GetOriginal(t.Context(), name); !errors.Is(err, objectstore.ErrNotFound) {
-		t.Errorf("GetOriginal of %s: %v", name, err)
+		t.Errorf("GetOriginal(%s): error = %v, want ErrNotFound", name, err)
 	}
 }
 
@@ -246,14 +246,14 @@ func wantListing(t *testing.T, store objectstore.Store, dir string, want ...stri
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("directory %q has %q, want %q", dir, got, want)
+		t.Errorf("List(%q) = %q, want %q", dir, got, want)
 	}
 }
 
 func wantError(t *testing.T, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
-		t.Errorf("the error is %v, want %q", err, text)
+		t.Errorf("error = %v, want it to contain %q", err, text)
 	}
 }
 
@@ -279,9 +279,10 @@ func wantAllToFail(t *testing.T, store objectstore.Store, remedy string) []error
 	for _, err := range all {
 		wantError(t, err, remedy)
 		wantError(t, err, store.String())
-		if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrExists) ||
-			errors.Is(err, objectstore.ErrInaccessible) {
-			t.Errorf("the error passes for an answer about the object: %v", err)
+		for _, other := range []error{objectstore.ErrNotFound, objectstore.ErrExists, objectstore.ErrInaccessible} {
+			if errors.Is(err, other) {
+				t.Errorf("error = %v, want it not to match %q", err, other)
+			}
 		}
 	}
 	return all

@@ -51,9 +51,11 @@ func TestInaccessibleObject(t *testing.T) {
 			})
 
 			_, err := download(t.Context(), store)
-			if errors.Is(err, objectstore.ErrInaccessible) != (test.remedy != "") || (err == nil) != test.ends {
-				t.Errorf("%+v: got %v, want ErrInaccessible only with a remedy, and success only if the fault ends",
-					test, err)
+			if got, want := errors.Is(err, objectstore.ErrInaccessible), test.remedy != ""; got != want {
+				t.Errorf("error = %v: matches ErrInaccessible = %t, want %t", err, got, want)
+			}
+			if (err == nil) != test.ends {
+				t.Errorf("error = %v, want success: %t", err, test.ends)
 			}
 			if test.remedy != "" {
 				wantError(t, err, test.remedy)

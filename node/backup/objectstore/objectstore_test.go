@@ -21,8 +21,11 @@ func TestOpen(t *testing.T) {
 		{"azblob://backups/a/b/?storageAccount=example", "azblob://backups/a/b", 0},
 	} {
 		store := open(t, test.location)
-		if store.String() != test.name || store.LockPeriod() != test.lockPeriod {
-			t.Errorf("%s is %s with a lock for %v", test.location, store, store.LockPeriod())
+		if got := store.String(); got != test.name {
+			t.Errorf("Open(%q).String() = %q, want %q", test.location, got, test.name)
+		}
+		if got := store.LockPeriod(); got != test.lockPeriod {
+			t.Errorf("Open(%q).LockPeriod() = %v, want %v", test.location, got, test.lockPeriod)
 		}
 	}
 }
@@ -79,7 +82,7 @@ func TestInvalidLocations(t *testing.T) {
 		_, err := objectstore.Open(location)
 		wantError(t, err, want)
 		if err != nil && strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("the error reveals the password: %v", err)
+			t.Errorf("error = %v, want it not to contain the password", err)
 		}
 	}
 }

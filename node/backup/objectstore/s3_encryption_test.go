@@ -70,7 +70,7 @@ func TestEncryptionHeaders(t *testing.T) {
 			"begin " + headers, "part /", "complete /",
 		}
 		if !slices.Equal(server.requests, want) {
-			t.Errorf("the requests are %q, want %q", server.requests, want)
+			t.Errorf("requests = %q, want %q", server.requests, want)
 		}
 	}
 }
@@ -105,6 +105,6 @@ func TestDeniedUploadMentionsEncryption(t *testing.T) {
 	wantError(t, encrypting.PutIfAbsent(t.Context(), "name", nil), "may use its KMS key")
 
 	if _, err := plain.Get(t.Context(), "name"); err == nil || strings.Contains(err.Error(), "encryption") {
-		t.Errorf("a denied read gives %v, want an error that does not mention encryption", err)
+		t.Errorf("denied Get: error = %v, want an error that does not mention encryption", err)
 	}
 }

@@ -109,7 +109,7 @@ func TestUploadToVanishedBucket(t *testing.T) {
 		const size = 20 << 20
 		err := store.Put(t.Context(), "large", bytes.NewReader(make([]byte, size)), size)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("the bucket answers with %d: got %v, want an error with %q", status, err, want)
+			t.Errorf("bucket check returns status %d: Put error = %v, want it to contain %q", status, err, want)
 		}
 	}
 }
@@ -187,7 +187,7 @@ func testDownloadContinues(t *testing.T, open fakeOpener) {
 			store := open(t, func(w http.ResponseWriter, r *http.Request) { handle(w, r, int(requests.Add(1))) })
 
 			if got, err := download(t.Context(), store); err != nil || !bytes.Equal(got, content) {
-				t.Errorf("the download has other content, of %d bytes: %v", len(got), err)
+				t.Errorf("download = %d bytes, %v, want the original %d bytes", len(got), err, len(content))
 			}
 		})
 	}
@@ -204,7 +204,7 @@ func testDownloadContinuesAfterAStall(t *testing.T, open fakeOpener) {
 	objectstore.Hurry(store, 500*time.Millisecond)
 
 	if got, err := download(t.Context(), store); err != nil || string(got) != "content" {
-		t.Errorf("the download has %q: %v", got, err)
+		t.Errorf("download = %q, %v, want %q", got, err, "content")
 	}
 }
 
@@ -224,8 +224,11 @@ func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 
 	_, err := download(t.Context(), store)
 	wantError(t, err, store.String()+"/name: the download stops after 3 bytes")
-	if errors.Is(err, io.ErrUnexpectedEOF) || requests.Load() != 1+objectstore.MaxResumes {
-		t.Errorf("after %d requests: %v", requests.Load(), err)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("error = %v, want it not to wrap ErrUnexpectedEOF", err)
+	}
+	if got, want := requests.Load(), int64(1+objectstore.MaxResumes); got != want {
+		t.Errorf("the server received %d requests, want %d", got, want)
 	}
 
 	// Canceling the context ends the retries.
@@ -235,7 +238,7 @@ func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 	defer object.Close()
 	cancel()
 	if content, err := io.ReadAll(object); !errors.Is(err, context.Canceled) {
-		t.Fatalf("%q, %v; want the error %v", content, err, context.Canceled)
+		t.Fatalf("ReadAll after cancel = %q, %v, want context.Canceled", content, err)
 	}
 }
 
@@ -290,7 +293,7 @@ func testDownloadsReuseConnections(t *testing.T, open fakeOpener) {
 		downloads.Wait()
 	}
 	if connections.Load() != parallel {
-		t.Errorf("%d connections were opened for %d downloads at a time", connections.Load(), parallel)
+		t.Errorf("the client opened %d connections, want %d", connections.Load(), parallel)
 	}
 }
 
@@ -345,10 +348,15 @@ func TestPutIfAbsentWithoutConditionalWrites(t *testing.T) {
 		put(t, store, "second", "v")
 		err := store.PutIfAbsent(t.Context(), "first", []byte("other"))
 
-		forgotten := server.status != 0 && server.conditions.Load() != 1
-		if !errors.Is(err, objectstore.ErrExists) || server.writes.Load() != 2 || forgotten {
-			t.Errorf("status %d and code %q: %d writes, %d conditions: %v",
-				server.status, server.code, server.writes.Load(), server.conditions.Load(), err)
+		name := fmt.Sprintf("status %d, code %q", server.status, server.code)
+		if !errors.Is(err, objectstore.ErrExists) {
+			t.Errorf("%s: PutIfAbsent under an existing name: error = %v, want ErrExists", name, err)
+		}
+		if got := server.writes.Load(); got != 2 {
+			t.Errorf("%s: the server stored %d objects, want 2", name, got)
+		}
+		if got := server.conditions.Load(); server.status != 0 && got != 1 {
+			t.Errorf("%s: the client sent %d conditional writes, want it to stop after 1", name, got)
 		}
 	}
 }
@@ -361,8 +369,8 @@ func TestPutIfAbsentNeverWritesBlindly(t *testing.T) {
 		"AccessDenied": {status: http.StatusNotImplemented, writeOnly: true},
 	} {
 		wantError(t, openFake(t, server.handle).PutIfAbsent(t.Context(), "name", []byte("v")), want)
-		if server.writes.Load() != 0 {
-			t.Errorf("the object was written after %s", want)
+		if got := server.writes.Load(); got != 0 {
+			t.Errorf("after %s: the server stored %d objects, want 0", want, got)
 		}
 	}
 
@@ -452,6 +460,6 @@ func wantOriginal(t *testing.T, store objectstore.Store, name, want string) {
 	defer object.Close()
 
 	if got, err := io.ReadAll(object); err != nil || string(got) != want {
-		t.Errorf("the original of %s is %q, want %q: %v", name, got, want, err)
+		t.Errorf("GetOriginal(%s) = %q, %v, want %q", name, got, err, want)
 	}
 }

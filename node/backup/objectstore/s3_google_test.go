@@ -157,7 +157,7 @@ func TestRequestsToGoogle(t *testing.T) {
 		"DELETE /small",
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("the requests are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("requests:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -168,7 +168,7 @@ func TestGoogleVersionsAreNoError(t *testing.T) {
 
 	_, err := store.FindDeleted(t.Context(), func(string) bool { return true })
 	if !errors.Is(err, objectstore.ErrNotFound) {
-		t.Errorf("FindDeleted returns %v, want %v", err, objectstore.ErrNotFound)
+		t.Errorf("FindDeleted: error = %v, want ErrNotFound", err)
 	}
 }
 

@@ -174,7 +174,7 @@ func TestS3ListingIsComplete(t *testing.T) {
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if objects, err := store.List(canceled, ""); !errors.Is(err, context.Canceled) {
-		t.Errorf("a canceled listing has %d objects: %v", len(objects), err)
+		t.Errorf("canceled List = %d objects, %v, want context.Canceled", len(objects), err)
 	}
 }
 
@@ -204,8 +204,11 @@ func TestS3AbortsAFailedUpload(t *testing.T) {
 
 	stream := io.MultiReader(bytes.NewReader(randomBytes(partBytes+1)), interrupt, iotest.ErrReader(context.Canceled))
 	wantError(t, store.Put(ctx, "name", stream, 2*partBytes), "canceled")
-	if after := unfinished(); during != 1 || after != 0 {
-		t.Errorf("%d unfinished uploads during the upload, and %d after it", during, after)
+	if during != 1 {
+		t.Errorf("%d unfinished uploads during Put, want 1", during)
+	}
+	if after := unfinished(); after != 0 {
+		t.Errorf("%d unfinished uploads after Put, want 0", after)
 	}
 }
 
@@ -225,10 +228,12 @@ func TestS3ObjectLock(t *testing.T) {
 		info, err := server.admin.StatObject(t.Context(), "locked", name, minio.StatObjectOptions{})
 		nodetest.NoError(t, err)
 
-		mode := info.Metadata.Get("X-Amz-Object-Lock-Mode")
+		if mode := info.Metadata.Get("X-Amz-Object-Lock-Mode"); mode != "COMPLIANCE" {
+			t.Errorf("%s: lock mode = %q, want COMPLIANCE", name, mode)
+		}
 		until, err := time.Parse(time.RFC3339, info.Metadata.Get("X-Amz-Object-Lock-Retain-Until-Date"))
-		if err != nil || mode != "COMPLIANCE" || time.Until(until).Round(time.Hour) != 48*time.Hour {
-			t.Errorf("%s is locked in mode %q until %v: %v", name, mode, until, err)
+		if err != nil || time.Until(until).Round(time.Hour) != 48*time.Hour {
+			t.Errorf("%s: locked until %v, %v, want 48 hours from now", name, until, err)
 		}
 	}
 
@@ -272,8 +277,11 @@ func TestS3FindDeleted(t *testing.T) {
 
 		nodetest.NoError(t, store.Delete(t.Context(), "b/deleted"))
 		name, err := store.FindDeleted(t.Context(), all)
-		if !errors.Is(err, want) || (err == nil && name != "b/deleted") {
-			t.Errorf("bucket %s has %q: %v", bucket, name, err)
+		if !errors.Is(err, want) {
+			t.Errorf("bucket %s: FindDeleted error = %v, want %v", bucket, err, want)
+		}
+		if err == nil && name != "b/deleted" {
+			t.Errorf("bucket %s: FindDeleted = %q, want %q", bucket, name, "b/deleted")
 		}
 
 		beside := open(t, server.location(bucket+"/pre", nil))

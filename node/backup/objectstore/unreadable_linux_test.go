@@ -23,8 +23,11 @@ func wantUnreadable(t *testing.T, err, cause error, path string) {
 	t.Helper()
 	wantError(t, err, path)
 	wantError(t, err, "user ID")
-	if !errors.Is(err, cause) || strings.Contains(err.Error(), "check the endpoint") {
-		t.Errorf("the error for %s is %v", path, err)
+	if !errors.Is(err, cause) {
+		t.Errorf("error = %v, want it to wrap %v", err, cause)
+	}
+	if err != nil && strings.Contains(err.Error(), "check the endpoint") {
+		t.Errorf("error = %v, want it not to blame the endpoint", err)
 	}
 }
 
@@ -71,7 +74,7 @@ func TestUnusableAWSFiles(t *testing.T) {
 	err := list()
 	wantError(t, err, "correct ~/.aws/credentials")
 	if err != nil && strings.Contains(err.Error(), "hunter2") {
-		t.Errorf("the error reveals the secret: %v", err)
+		t.Errorf("error = %v, want it not to contain the secret", err)
 	}
 
 	makeUnreadable(t, file)
