@@ -10,22 +10,23 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// oddities are what etcd serves, but a store of Raftsman cannot hold as it is. None of them prevents the import of the
-// rest. Package auth deals with those of users and roles.
+// unsupportedEntries records the data in a snapshot that etcd accepts, but that a Raftsman store cannot hold unchanged.
+// Such entries are adjusted or omitted, so that the rest can still be imported. Package auth handles the corresponding
+// cases for users and roles.
 type oddities struct {
-	// notes describe single users, roles and leases.
+	// notes describes individual users, roles and leases that were changed.
 	notes []string
-	// repaired is the number of versions with impossible metadata, and nameless that of versions without a key.
+	// repaired counts the key versions with impossible metadata, and emptyKeys counts the versions with an empty key.
 	repaired, nameless int
-	// longKeys describe the keys beyond limit.KeyBytes. skipsLongKeys says that Contents lacks them.
+	// longKeys describes the keys that exceed limit.KeyBytes. skipsLongKeys is set if Contents omits them.
 	longKeys      []string
 	skipsLongKeys bool
 }
 
-// maxNotes bounds the result of Notes, which becomes part of a status.
+// maxNotes limits the number of Notes, because they become part of a status.
 const maxNotes = 20
 
-// Notes says what Contents lacks of the file, or has in another form. Each is a sentence.
+// Notes returns a sentence for each part of the file that Contents omits or has changed.
 func (f *File) Notes() []string {
 	var notes []string
 	if f.skipsLongKeys {
@@ -49,7 +50,7 @@ func (f *File) Notes() []string {
 	return notes
 }
 
-// SkipLongKeys leaves the keys that are too long for a store out of Contents. Notes names them.
+// SkipLongKeys omits the keys that are too long for a store from Contents. Notes then lists them.
 func (f *File) SkipLongKeys() {
 	f.skipsLongKeys = true
 	f.Keys -= len(f.longKeys)
@@ -65,19 +66,21 @@ func (o *oddities) countOddities(v kv.KeyValue) {
 	}
 }
 
-// lacksCreateRevision finds versions that a tool has written, such as a transformer of etcdctl migrate from the v2 API.
+// lacksCreateRevision reports whether v has an impossible create revision. Such versions were written by tools, such as
+// a transformer for `etcdctl migrate` from the v2 API.
 func lacksCreateRevision(v kv.KeyValue) bool {
 	return v.Version > 0 && (v.CreateRevision < 1 || v.CreateRevision > v.ModRevision)
 }
 
-// The bounds of a TTL, in seconds: the least one with etcd's default settings, and the greatest one since etcd 3.3.2.
+// These are the limits of a lease TTL in seconds: etcd's minimum with default settings, and its maximum since etcd
+// 3.3.2.
 const (
 	defaultMinTTL = 2
 	maxTTL        = 9_000_000_000
 )
 
-// adoptLease brings the TTLs of a lease into range. etcd, too, raises a TTL when it starts, and ignores a remaining one
-// that is not positive.
+// normalizeLease clamps the lease's TTLs to the valid range. etcd similarly raises a TTL at startup, and ignores a
+// remaining TTL that is not positive.
 func (o *oddities) adoptLease(l kv.Lease) kv.Lease {
 	if l.TTL < 1 || l.TTL > maxTTL {
 		adopted := min(max(l.TTL, defaultMinTTL), maxTTL)
@@ -92,8 +95,8 @@ func (o *oddities) adoptLease(l kv.Lease) kv.Lease {
 	return l
 }
 
-// WithMissingLeases adds a lease that never expires for each attached ID that leases lacks. etcd never deletes a key
-// whose lease is missing, and a history must keep the lease IDs of its events.
+// WithMissingLeases appends a lease that never expires for each ID in attached that is not in leases. This preserves
+// etcd's behavior of never deleting a key whose lease is missing, while the events in the history keep their lease IDs.
 func WithMissingLeases(leases []kv.Lease, attached []int64) []kv.Lease {
 	exists := make(map[int64]bool, len(leases))
 	for _, l := range leases {
@@ -108,10 +111,10 @@ func WithMissingLeases(leases []kv.Lease, attached []int64) []kv.Lease {
 	return leases
 }
 
-// rolesField is the number of the field Roles in authpb.User.
+// rolesField is the protobuf field number of authpb.User.Roles.
 const rolesField = 3
 
-// unmarshal is proto.Unmarshal, but accepts a user whose roles have names that are not UTF-8.
+// unmarshal is like proto.Unmarshal, but accepts a user whose role names are not valid UTF-8.
 func unmarshal(encoded []byte, message proto.Message) error {
 	user, isUser := message.(*authpb.User)
 	if !isUser {

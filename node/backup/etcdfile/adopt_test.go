@@ -17,12 +17,16 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// stored is a record with its bucket. A nil value deletes it.
+// These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
+// and read opens such a file.
+
+// stored is a record to put into a bucket. A nil value deletes the record.
 type stored struct {
 	bucket string
 	record
 }
 
+// withRecords returns a copy of the snapshot file with the given records changed.
 func withRecords(t *testing.T, file []byte, all ...stored) []byte {
 	return edit(t, file, func(tx *bbolt.Tx) (err error) {
 		for _, s := range all {
@@ -43,7 +47,7 @@ func storedRole(t *testing.T, name string, permissions ...auth.Permission) store
 	return stored{bucketRoles, record{[]byte(name), value}}
 }
 
-// storedUser does not check the names of the roles, like older versions of etcd.
+// storedUser encodes a user without validating the role names, as older etcd versions did.
 func storedUser(t *testing.T, name, hash string, roles ...string) stored {
 	value, err := proto.Marshal(&authpb.User{Name: []byte(name), Password: []byte(hash)})
 	must(t, err)
@@ -59,7 +63,7 @@ func storedVersion(t *testing.T, v kv.KeyValue) stored {
 	return stored{bucketKeys, r}
 }
 
-// accessOf lists what the user shop may do with some keys.
+// accessOf lists the permissions that the user "shop" has on the keys a, m and z.
 func accessOf(s *auth.State) (allowed string) {
 	rights, _ := s.RightsOf(auth.Caller{Name: "shop"})
 	for _, key := range []string{"a", "m", "z"} {
@@ -72,7 +76,8 @@ func accessOf(s *auth.State) (allowed string) {
 	return allowed
 }
 
-// TestWhatEtcdHasAccepted: each file is imported with a note, permits nothing more, and can be exported again.
+// Each case adds data that etcd has accepted but Raftsman does not. The import must succeed with the expected note,
+// must not grant additional permissions, and must produce a state that can be exported again.
 func TestWhatEtcdHasAccepted(t *testing.T) {
 	const both = auth.Read | auth.Write
 	good := export(t, sample(t, 0, 1))
@@ -136,7 +141,8 @@ func TestWhatEtcdHasAccepted(t *testing.T) {
 	}
 }
 
-// TestRepeatedPermission: etcd can have two for the same keys. Both apply, and one revocation removes both.
+// In etcd, a role can have two permissions for the same keys. After the import, both apply, and one revocation removes
+// both.
 func TestRepeatedPermission(t *testing.T) {
 	role := storedRole(t, "shop",
 		auth.Permission{Access: auth.Read, Key: "m"},
@@ -152,7 +158,7 @@ func TestRepeatedPermission(t *testing.T) {
 	}
 }
 
-// TestLongKey: it is data, so it is left out only on request.
+// An overlong key is user data, so it fails the import unless the user asks to skip it.
 func TestLongKey(t *testing.T) {
 	var records []stored
 	for i, size := range []int{limit.KeyBytes, limit.KeyBytes + 1} {

@@ -30,13 +30,14 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// state is the contents of a store, with the versions as a list.
+// state is the content of a store, with the key versions in a slice.
 type state struct {
 	kv.Contents
 	versions []kv.KeyValue
 }
 
-// sample returns a state with everything that a file can hold, and the given number of further keys.
+// sample returns a state with users, roles, leases, a deleted key and a leased key, plus the given number of additional
+// keys with values of up to maxValue bytes.
 func sample(t testing.TB, keys, maxValue int) state {
 	users := []auth.User{
 		{Name: "root", Hash: "$2a$04$hash", Roles: []string{"root"}},
@@ -91,7 +92,7 @@ func sample(t testing.TB, keys, maxValue int) state {
 	return s
 }
 
-// export returns the file of a store with a state.
+// export loads s into a store, and returns the store's snapshot file.
 func export(t testing.TB, s state) []byte {
 	t.Helper()
 	store, err := kv.Open("s", kv.Options{Engine: memory.New()})
@@ -134,7 +135,8 @@ func withSum(database []byte) []byte {
 	return append(slices.Clone(database), sum[:]...)
 }
 
-// edit changes a file with bbolt's library, checks the database before and after, and returns the new file.
+// edit modifies a snapshot file with the bbolt library, and returns the new file. It runs bbolt's consistency check
+// before and after the change.
 func edit(t *testing.T, file []byte, change func(*bbolt.Tx) error) []byte {
 	t.Helper()
 	path := save(t, file[:len(file)-sha256.Size])
@@ -154,6 +156,7 @@ func edit(t *testing.T, file []byte, change func(*bbolt.Tx) error) []byte {
 	return withSum(database)
 }
 
+// read opens a snapshot file, and returns its metadata and all key versions.
 func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	t.Helper()
 	f, err := Open(t.Context(), save(t, file), t.TempDir())
@@ -167,8 +170,8 @@ func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	return f, all
 }
 
-// TestRoundTrip covers a single leaf, one branch, and two levels of branches. bbolt must accept the file, and must be
-// able to delete its keys, as a compaction in etcd does.
+// The sizes cover a single leaf, one branch, and two levels of branches. bbolt must accept the file, and must be able
+// to delete its keys, as a compaction in etcd does.
 func TestRoundTrip(t *testing.T) {
 	for _, size := range []struct{ keys, maxValue int }{{0, 1}, {5000, 100}, {(fanOut + 20) * 2, leafBytes + 50_000}} {
 		want := sample(t, size.keys, size.maxValue)
@@ -183,7 +186,7 @@ func TestRoundTrip(t *testing.T) {
 
 		users := slices.Clone(got.Auth.Users())
 		for i := range users {
-			users[i].Number-- // tokens must not survive
+			users[i].Number-- // the import increments it to invalidate old tokens
 		}
 
 		if !got.Auth.Enabled() || !reflect.DeepEqual(users, want.Auth.Users()) ||
@@ -204,8 +207,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestPlannedPagesSuffice: records never take more pages than their extent promises, also if they waste most of a page
-// in each leaf.
+// A tree never takes more pages than maxPages predicts, even if each leaf wastes most of a page.
 func TestPlannedPagesSuffice(t *testing.T) {
 	for _, value := range []int{
 		0, leafBytes - 2*headerBytes - revisionBytes + 1, leafBytes - elementBytes - revisionBytes,
@@ -222,7 +224,7 @@ func TestPlannedPagesSuffice(t *testing.T) {
 	}
 }
 
-// TestGolden pins the bytes of a leaf.
+// The bytes of a leaf are a stored format that must not change.
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	w := &pageWriter{out: &out, next: 2}
@@ -247,7 +249,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestRevisionWithoutVersion: the last record has the revision of the file, from which etcdutl raises it.
+// The last record always has the file's revision, even if no key has it, because etcdutl raises the revision from
+// there.
 func TestRevisionWithoutVersion(t *testing.T) {
 	s := sample(t, 3, 10)
 	s.versions, s.Revision = s.versions[:3], 1000
@@ -271,7 +274,7 @@ func TestKeyOfMissingLease(t *testing.T) {
 	}
 }
 
-// TestTooManyLeases: a file beyond a fixed limit can be opened, but says that no member can hold it.
+// CheckLimits reports a file that has more leases than a member can hold.
 func TestTooManyLeases(t *testing.T) {
 	f, _ := read(t, export(t, sample(t, 0, 1)))
 	must(t, f.CheckLimits())

@@ -12,10 +12,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// maxEventBytes bounds the size of an event that is read. It is above the largest request of etcd and of Raftsman.
+// maxEventBytes is the largest event that a reader accepts. It exceeds the largest request size in both etcd and
+// Raftsman.
 const maxEventBytes = 128 << 20
 
-// ToMessage converts a version, or a deletion, to etcd's message. Both share key and value.
+// ToMessage converts a key version or a deletion to etcd's protobuf message. The key and the value are not copied.
 func ToMessage(v kv.KeyValue) *mvccpb.KeyValue {
 	return &mvccpb.KeyValue{
 		Key:            v.Key,
@@ -27,7 +28,7 @@ func ToMessage(v kv.KeyValue) *mvccpb.KeyValue {
 	}
 }
 
-// FromMessage is the reverse of ToMessage.
+// FromMessage is the inverse of ToMessage.
 func FromMessage(m *mvccpb.KeyValue) kv.KeyValue {
 	return kv.KeyValue{
 		Key:            m.GetKey(),
@@ -39,15 +40,15 @@ func FromMessage(m *mvccpb.KeyValue) kv.KeyValue {
 	}
 }
 
-// WriteEvent writes an event as its length (an unsigned varint) and an mvccpb.KeyValue. A deletion has version 0.
-// Errors are those of out.
+// WriteEvent writes an event as an mvccpb.KeyValue, prefixed with its length as an unsigned varint. A deletion has
+// version 0. WriteEvent only fails if out fails.
 func WriteEvent(out io.Writer, event kv.KeyValue) error {
 	_, err := protodelim.MarshalTo(out, ToMessage(event))
 	return err
 }
 
-// ReadEvents yields the events that WriteEvent has written, until the input ends. The caller owns them. It ends with an
-// error if the input fails, ends within an event, or cannot be decoded.
+// ReadEvents yields the events that WriteEvent wrote, until the input ends. The caller may keep the events. The
+// sequence ends with an error if the input fails, ends within an event, or cannot be decoded.
 func ReadEvents(in *bufio.Reader) iter.Seq2[kv.KeyValue, error] {
 	options := protodelim.UnmarshalOptions{MaxSize: maxEventBytes}
 	return func(yield func(kv.KeyValue, error) bool) {

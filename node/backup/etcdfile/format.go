@@ -11,10 +11,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// StorageVersion is the version of the files that this package writes. etcd 3.6 would reject a later version.
+// StorageVersion is the etcd storage version of the files that this package writes. etcd 3.6 would reject a later
+// version.
 const StorageVersion = "3.6.0"
 
-// Names of buckets, and of keys in the buckets auth and meta.
+// Names of the bbolt buckets, and of the keys in the auth and meta buckets.
 const (
 	bucketAuth   = "auth"
 	bucketRoles  = "authRoles"
@@ -30,13 +31,14 @@ const (
 	keyStorageVersion   = "storageVersion"
 )
 
-// revisionBytes is the size of an encoded revision. That of a deletion is followed by deletionMark.
+// revisionBytes is the size of an encoded revision. For a deletion, the revision is followed by tombstoneSuffix.
 const (
 	revisionBytes = 17
 	deletionMark  = 't'
 )
 
-// encodeRevision returns the key of change number sub of a revision, with room for a deletionMark.
+// encodeRevision returns the bbolt key for change number sub within the revision main. The slice has spare capacity for
+// tombstoneSuffix.
 func encodeRevision(main kv.Revision, sub uint64) []byte {
 	b := make([]byte, 0, revisionBytes+1)
 	b = binary.BigEndian.AppendUint64(b, uint64(main))
@@ -55,7 +57,8 @@ func decodeRevision(b []byte) (main kv.Revision, deletion, ok bool) {
 	return main, deletion, main >= 0
 }
 
-// encodeVersion returns the record of a version, or of a deletion if its version is 0. It appends the value to buf.
+// encodeVersion returns the bbolt record for a key version, or for a deletion if v.Version is 0. The record's value is
+// appended to buf.
 func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
 	key := encodeRevision(v.ModRevision, sub)
 	if v.Version == 0 {
@@ -67,12 +70,12 @@ func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
 	return record{key: key, value: value}, err
 }
 
-// leaseFields returns the fields of etcd's lease message, in the order of their numbers. The message is not part of
-// etcd's API module.
+// leaseFields returns the fields of etcd's lease message, ordered by field number. Leases are encoded by hand, because
+// that message is not part of etcd's API module.
 func leaseFields(l *kv.Lease) []*int64 { return []*int64{&l.ID, &l.TTL, &l.RemainingTTL} }
 
-// nonRenewableField is the number of a field that Raftsman adds to the message of a non-renewable lease. etcd skips
-// fields that it does not know, and the number is far from those that etcd may add.
+// nonRenewableField is the number of the protobuf field that Raftsman adds for a non-renewable lease. etcd skips
+// unknown fields, and this number is far above any that etcd is likely to add.
 const nonRenewableField = 1000
 
 func encodeLease(l kv.Lease) record {
@@ -88,7 +91,7 @@ func encodeLease(l kv.Lease) record {
 	return record{key: binary.BigEndian.AppendUint64(nil, uint64(l.ID)), value: value}
 }
 
-// decodeLease decodes the value of a lease's record. It skips unknown fields.
+// decodeLease decodes the value of a lease record. It skips unknown fields.
 func decodeLease(b []byte) (l kv.Lease, ok bool) {
 	fields := leaseFields(&l)
 	for len(b) > 0 {
@@ -129,7 +132,7 @@ func fromUser(u *authpb.User) auth.User {
 	}
 }
 
-// etcd numbers READ, WRITE and READWRITE from 0, and auth.Access from 1.
+// etcd numbers READ, WRITE and READWRITE from 0, whereas auth.Access numbers them from 1.
 
 func toRole(r auth.Role) *authpb.Role {
 	out := &authpb.Role{Name: []byte(r.Name)}

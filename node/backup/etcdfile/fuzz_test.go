@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// fuzzDatabase returns a database with users, leases, and keys in two leaves below a branch. nodes are the offsets of
-// the pages that begin with a header.
+// fuzzDatabase returns a bbolt database with users, leases, and keys in two leaves below a branch. nodes holds the file
+// offset of each node's first page.
 func fuzzDatabase(t testing.TB) (database []byte, nodes []int) {
 	s := sample(t, 2, 10)
 	s.versions[1].Value = bytes.Repeat([]byte("v"), leafBytes)
@@ -27,8 +27,8 @@ func fuzzDatabase(t testing.TB) (database []byte, nodes []int) {
 	return database, nodes
 }
 
-// FuzzOpen overwrites some bytes near the beginning of a node, and gives the file the right checksum. So does etcd if
-// its disk returns wrong data. Open must reject the file, or all of it must be readable.
+// FuzzOpen overwrites some bytes near the start of a node, and then gives the file a correct checksum, as etcd would if
+// its disk returned wrong data. Open must either reject the file, or all of it must be readable.
 func FuzzOpen(f *testing.F) {
 	database, nodes := fuzzDatabase(f)
 	for i := range nodes {
@@ -56,7 +56,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// TestCycleOfPages: a branch is its own child. bbolt would descend into it until the memory is exhausted.
+// Open rejects a branch node that is its own child. bbolt would descend into it until it runs out of memory.
 func TestCycleOfPages(t *testing.T) {
 	database, nodes := fuzzDatabase(t)
 	branch := nodes[slices.IndexFunc(nodes, func(offset int) bool { return database[offset+8] == flagBranch })]
@@ -72,8 +72,8 @@ func TestCycleOfPages(t *testing.T) {
 	}
 }
 
-// TestCycleInASmallBucket: bbolt keeps a small bucket inside its value, where it is the bucket's page 0. Damage turns
-// that leaf into a branch whose child is page 0.
+// bbolt stores a small bucket inline, as a leaf that it addresses as page 0. This test turns that leaf into a branch
+// whose child is page 0, which is a cycle.
 func TestCycleInASmallBucket(t *testing.T) {
 	const marker = "the only key"
 	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {

@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
+// and read opens such a file.
+
 func collect(versions iter.Seq2[kv.KeyValue, error]) (all []kv.KeyValue, err error) {
 	for v, err := range versions {
 		if err != nil {
@@ -22,7 +25,7 @@ func collect(versions iter.Seq2[kv.KeyValue, error]) (all []kv.KeyValue, err err
 	return all, nil
 }
 
-// history follows sample(t, 1, 1), which is compacted at revision 6.
+// history holds the events that follow sample(t, 1, 1), which is compacted at revision 6.
 var history = []kv.KeyValue{
 	{
 		Key:            []byte("new"),
@@ -35,7 +38,8 @@ var history = []kv.KeyValue{
 	{Key: []byte("leased"), ModRevision: 8},
 }
 
-// TestOpenWithHistory: the versions are those at the compacted revision, also with a lease that has ended since.
+// OpenWithHistory returns the versions at the compacted revision, and the later events. The versions keep their lease
+// IDs even if the lease has ended since.
 func TestOpenWithHistory(t *testing.T) {
 	base := sample(t, 1, 1)
 	file := edit(t, export(t, base), func(tx *bbolt.Tx) error {
@@ -64,10 +68,10 @@ func TestOpenWithHistory(t *testing.T) {
 	}
 }
 
-// TestEventsAreCutOnlyBetweenTwo: input that ends within an event is an error.
+// Input that ends between two events is valid, but input that ends within an event is an error.
 func TestEventsAreCutOnlyBetweenTwo(t *testing.T) {
 	var encoded bytes.Buffer
-	complete := map[int]int{} // number of events by length
+	complete := map[int]int{} // maps each valid input length to its number of events
 	for i, event := range history {
 		must(t, WriteEvent(&encoded, event))
 		complete[encoded.Len()] = i + 1

@@ -11,14 +11,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// A file of etcd has all versions of its history, in the order of their revisions. An import needs the last one of each
-// key. A map of all keys may not fit in memory, so the records are sorted by key, and only one bit is kept for each:
+// An etcd snapshot contains the whole key history, ordered by revision, but an import needs only the last version of
+// each key. A map of all keys may not fit in memory. Instead, the records are sorted by key with an external sort, and
+// the result is stored as one bit per record. In this example, "1:b" means that record 1 has the key b:
 //
 //	file     1:b 2:a 3:b 4:c 5:a
-//	sorted   a:5 a:2 b:3 b:1 c:4    the numbers of a key descend
-//	newest   3 4 5                  the first number of each key
+//	sorted   a:5 a:2 b:3 b:1 c:4    by key, then by descending record number
+//	newest   3 4 5                  the first entry for each key
 
-// recordSet is a set of the numbers of records.
+// recordSet is a bitmap of record numbers.
 type recordSet []uint64
 
 func newRecordSet(greatest int) recordSet { return make(recordSet, greatest/64+1) }
@@ -27,7 +28,7 @@ func (s recordSet) add(number int) { s[number/64] |= 1 << (number % 64) }
 
 func (s recordSet) has(number int) bool { return s[number/64]&(1<<(number%64)) != 0 }
 
-// sortingIn returns the resources for sorting the keys of a file: a directory, and a 16th of the memory limit.
+// sortingIn returns the resources for sorting a file's keys: the directory dir, and a sixteenth of Go's memory limit.
 func sortingIn(dir string) extsort.Resources {
 	const minBytes, maxBytes = 4 << 20, 64 << 20
 	return extsort.Resources{
@@ -36,12 +37,12 @@ func sortingIn(dir string) extsort.Resources {
 	}
 }
 
-// inContents reports whether a record is a version of a key up to the revision of Contents.
+// inContents reports whether v is a key version at or before Contents.Revision.
 func (f *File) inContents(v kv.KeyValue) bool {
 	return len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision
 }
 
-// findNewest finds for each key its record in Contents.
+// findNewest sets f.newest to the last record of each key, up to Contents.Revision.
 func (f *File) findNewest(ctx context.Context, tx buckets, sorting extsort.Resources) error {
 	scan := func(add func(key, value []byte)) error {
 		var sortKey []byte
@@ -50,7 +51,8 @@ func (f *File) findNewest(ctx context.Context, tx buckets, sorting extsort.Resou
 				return nil
 			}
 
-			// Without the size, a longer key with the same beginning could come between the records of a key.
+			// Prefix the length. Otherwise, a longer key with the same prefix could sort between the records of one
+			// key.
 			sortKey = binary.AppendUvarint(sortKey[:0], uint64(len(v.Key)))
 			sortKey = append(sortKey, v.Key...)
 			sortKey = binary.BigEndian.AppendUint64(sortKey, ^uint64(number))

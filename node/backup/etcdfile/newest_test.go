@@ -7,13 +7,16 @@ import (
 	"testing"
 )
 
+// These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
+// and read opens such a file.
+
 func TestOpenKeepsNoKeys(t *testing.T) {
 	const keys = 20_000
 	path := save(t, export(t, sample(t, keys, 1)))
 	liveBytes := func() int64 {
 		var stats runtime.MemStats
 		runtime.GC()
-		runtime.GC() // pools are emptied in two steps
+		runtime.GC() // emptying a sync.Pool takes two collections
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}

@@ -10,7 +10,11 @@ import (
 	"slices"
 )
 
-// Constants of bbolt's format; see the package documentation.
+// This file writes a bbolt database as a stream, which the bbolt library cannot do. Each bucket is a B+tree that is
+// built bottom-up from sorted records: first all leaves, then each level of branches, and the root last. The package
+// documentation describes the page layout.
+
+// Constants of bbolt's file format.
 const (
 	pageBytes    = 4096
 	headerBytes  = 16
@@ -21,23 +25,23 @@ const (
 	flagBranch = 1
 	flagLeaf   = 2
 	flagMeta   = 4
-	flagBucket = 1 // of an element
+	flagBucket = 1 // an element flag, unlike the page flags above
 )
 
 const (
-	// leafBytes is the size at which a leaf ends. Large leaves keep their unused rests small. etcd splits a leaf when
-	// it changes it.
+	// leafBytes is the size at which a leaf is written. Large leaves waste less space on partly filled pages. etcd
+	// splits a leaf when it modifies it.
 	leafBytes = 128 << 10
-	// fanOut is the largest number of children of a branch. So many revisions fit into one page.
+	// fanOut is the maximum number of children of a branch. This many revision keys fit into one page.
 	fanOut = 100
 )
 
 // record is a key and its value in a bucket.
 type record struct{ key, value []byte }
 
-// extent is the size of the records of a bucket.
+// extent accumulates the sizes of a bucket's records.
 type extent struct {
-	bytes         int64 // in leaves
+	bytes         int64 // total size in the leaves
 	longestKey    int64
 	largestRecord int64
 }
@@ -46,7 +50,7 @@ func (e *extent) add(r record) {
 	e.addSized(len(r.key), len(r.value))
 }
 
-// addSized is add for a record of which only the sizes are known.
+// addSized is like add, for a record of which only the sizes are known.
 func (e *extent) addSized(keyBytes, valueBytes int) {
 	size := int64(elementBytes + keyBytes + valueBytes)
 	e.bytes += size
@@ -54,9 +58,9 @@ func (e *extent) addSized(keyBytes, valueBytes int) {
 	e.largestRecord = max(e.largestRecord, size)
 }
 
-// maxPages returns how many pages a tree of these records takes at most, in any order.
+// maxPages returns an upper bound for the number of pages in a tree of these records, regardless of their order.
 func (e extent) maxPages() int64 {
-	// Every leaf but the last has at least leafBytes. Each adds a header, and may leave most of a page unused.
+	// Every leaf except the last holds at least leafBytes. Each leaf adds a header, and may waste almost a full page.
 	nodes := e.bytes/leafBytes + 1
 	pages := (e.bytes + nodes*(headerBytes+pageBytes-1)) / pageBytes
 
@@ -73,12 +77,12 @@ func divideUp(a, b int64) int64 { return (a + b - 1) / b }
 // node is a leaf or a branch that is being filled.
 type node struct {
 	elements []element
-	data     []byte // the keys and values, one after the other
+	data     []byte // the concatenated keys and values
 }
 
 type element struct {
 	keyBytes, valueBytes int
-	child                int64 // page, in a branch
+	child                int64 // the child's page, only in a branch
 }
 
 func (n *node) add(r record, child int64) {
@@ -89,7 +93,7 @@ func (n *node) add(r record, child int64) {
 
 func (n *node) bytes() int { return len(n.elements)*elementBytes + len(n.data) }
 
-// appendElements appends the elements in the form of a leaf with the given flags for each, or of a branch.
+// appendElements appends the node's element headers to b, in branch or leaf format. flags applies to each leaf element.
 func (n *node) appendElements(b []byte, branch bool, flags uint32) []byte {
 	offset := len(n.elements) * elementBytes // from an element to its key
 	for _, e := range n.elements {
@@ -108,14 +112,14 @@ func (n *node) appendElements(b []byte, branch bool, flags uint32) []byte {
 	return b
 }
 
-// pageWriter writes the pages of a database in order. After an error it writes nothing.
+// pageWriter writes a database's pages sequentially. After an error, it writes nothing more.
 type pageWriter struct {
 	out  io.Writer
 	next int64 // number of the next page
 	err  error
 }
 
-// write writes the parts one after the other, and fills their last page with zeros.
+// write writes the parts consecutively, and pads the last page with zeros.
 func (w *pageWriter) write(parts ...[]byte) {
 	var size int64
 	for _, part := range parts {
@@ -132,7 +136,7 @@ func (w *pageWriter) write(parts ...[]byte) {
 	w.next += pages
 }
 
-// header returns the header of the next page, which begins a node with size bytes after the header.
+// header returns the page header for the next node, whose content takes size bytes.
 func (w *pageWriter) header(flags uint16, elements, size int) []byte {
 	furtherPages := divideUp(int64(headerBytes+size), pageBytes) - 1
 
@@ -142,7 +146,7 @@ func (w *pageWriter) header(flags uint16, elements, size int) []byte {
 	return binary.LittleEndian.AppendUint32(b, uint32(furtherPages))
 }
 
-// writeMeta writes both meta pages of a database whose root is its last page.
+// writeMeta writes both meta pages for a database with the given number of pages, whose root is on the last page.
 func (w *pageWriter) writeMeta(pages int64) {
 	for _, transaction := range []uint64{2, 1} {
 		meta := encodeMeta(pages, transaction)
@@ -150,7 +154,7 @@ func (w *pageWriter) writeMeta(pages int64) {
 	}
 }
 
-// encodeMeta returns what follows the header of a meta page.
+// encodeMeta returns the content of a meta page, without the page header.
 func encodeMeta(pages int64, transaction uint64) []byte {
 	const (
 		version    = 2
@@ -171,19 +175,19 @@ func encodeMeta(pages int64, transaction uint64) []byte {
 	return binary.LittleEndian.AppendUint64(b, sum.Sum64())
 }
 
-// appendBucket appends the value of a bucket: the page of its root, and a sequence that etcd does not use.
+// appendBucket appends a bucket's value, which consists of its root page and a sequence number that etcd does not use.
 func appendBucket(b []byte, root int64) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(root))
 	return binary.LittleEndian.AppendUint64(b, 0)
 }
 
-// child is a written node: its first key and its first page.
+// child refers to a node that has been written, by its first key and its first page.
 type child struct {
 	key  []byte
 	page int64
 }
 
-// writeNode writes a node and empties it.
+// writeNode writes n, and resets it for reuse.
 func (w *pageWriter) writeNode(n *node, kind uint16, elementFlags uint32) child {
 	c := child{page: w.next}
 	if len(n.elements) > 0 {
@@ -199,8 +203,7 @@ func (w *pageWriter) writeNode(n *node, kind uint16, elementFlags uint32) child 
 	return c
 }
 
-// writeTree writes the records that each passes to its argument, which must have ascending keys. It returns the page of
-// the root.
+// writeTree writes a tree with the records that each passes to add, in ascending key order. It returns the root's page.
 func (w *pageWriter) writeTree(each func(add func(record) error) error) (root int64, err error) {
 	var leaf node
 	var level []child
@@ -224,8 +227,8 @@ func (w *pageWriter) writeTree(each func(add func(record) error) error) (root in
 	return level[0].page, w.err
 }
 
-// writeBranches writes the parents of at least two nodes. They get equal shares, because bbolt panics when it
-// rebalances below a branch with only one child.
+// writeBranches writes the parent nodes for at least two children. It distributes the children evenly, because bbolt
+// panics when it rebalances below a branch that has only one child.
 func (w *pageWriter) writeBranches(children []child) (parents []child) {
 	var branch node
 	count := int(divideUp(int64(len(children)), fanOut))
@@ -240,7 +243,8 @@ func (w *pageWriter) writeBranches(children []child) (parents []child) {
 	return parents
 }
 
-// writeRoot writes free pages, and the list of buckets as the last of all pages. The list must fit into a page.
+// writeRoot pads the file with free pages, and writes the bucket list on the last page. The list must fit into one
+// page.
 func (w *pageWriter) writeRoot(buckets []child, pages int64) error {
 	if w.next >= pages {
 		return fmt.Errorf("the buckets of the snapshot take %d pages, but only %d were planned", w.next+1, pages)

@@ -30,82 +30,84 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// ErrInvalid matches the errors for a file that is damaged, incomplete or not a snapshot.
+// ErrInvalid is wrapped by the errors for a file that is damaged, incomplete or not a snapshot.
 var ErrInvalid = errors.New("not a valid snapshot: use another one, or save a new one with `etcdctl snapshot save`")
 
-// ErrNoChecksum matches the error for a complete database without the checksum of a snapshot, such as the file
-// member/snap/db in the data directory of etcd.
+// ErrNoChecksum is wrapped by the error for a complete database without a snapshot checksum, such as the file
+// member/snap/db in etcd's data directory.
 var ErrNoChecksum = errors.New("the file is a database that does not end with a checksum")
 
-// ErrTooNew matches the error for a file with an unknown storage version.
+// ErrTooNew is wrapped by the error for a file with an unknown storage version.
 var ErrTooNew = errors.New("use a snapshot of etcd 3.7 or older, or a newer version of Raftsman")
 
-// readableVersions are the storage versions that are known to have this format. Files of etcd 3.5 and older name none.
+// readableVersions are the etcd storage versions that are known to use this format. Files from etcd 3.5 and older have
+// no storage version.
 var readableVersions = []string{"", "3.6", "3.7"}
 
-// File is an open snapshot file. Unless it is Streamed, it has been checked, and holds one bit in memory for each
-// version in the file.
+// File is an open etcd snapshot file. Unless Streamed is set, the whole file has been verified, and File uses one bit
+// of memory for each key version in the file.
 type File struct {
-	// Contents is the state in the file. If authentication is enabled, it has a new random key for tokens. Its versions
-	// can be read until Close.
+	// Contents is the state in the file. If authentication is enabled, it has a new random key for signing tokens.
+	// Contents.Versions can be read until Close.
 	Contents kv.Contents
-	// Keys is the number of keys. Detached is the number of those whose lease is not in the file. etcd keeps such keys
+	// Keys is the number of keys. Detached is the number of keys whose lease is not in the file. etcd keeps such keys
 	// forever, so Contents has them without a lease.
 	Keys, Detached int
 
-	// Head is the revision of the file. Contents has the same one, unless the file was opened with its history.
+	// Head is the file's latest revision. It equals Contents.Revision unless the file was opened with its history.
 	Head kv.Revision
-	// NoChecksum says that the file has no checksum. Damage within a value is then not detected. If the file is from a
-	// data directory, it may lack the last writes, which etcd had only in its log.
+	// NoChecksum is set if the file has no checksum, so that damage within a value cannot be detected. If the file
+	// comes from a data directory, it may also lack the last writes, which were only in etcd's log.
 	NoChecksum bool
-	// Streamed says that Scan has returned the file, so its keys are checked and counted only while they are read.
+	// Streamed is set if the file was opened by Scan. Its keys are then only verified and counted as they are read.
 	Streamed bool
-	// Bytes is the size of a streamed file's pages, and ReadBytes is how much of them the versions have reached.
+	// Bytes is the total size of a streamed file's pages, and ReadBytes is how much of that has been read.
 	Bytes, ReadBytes int64
 	// decompressor is set if a streamed file is compressed.
 	decompressor io.Closer
 
 	oddities
-	// keepsLeases says that keys keep leases that are not in the file.
+	// keepsLeases is set if keys keep their lease IDs even if the lease is not in the file.
 	keepsLeases bool
 
 	history     bool
 	db          *bbolt.DB
 	events      iter.Seq2[kv.KeyValue, error]
-	records     int       // in the bucket of the keys
-	newest      recordSet // the last record of each key in Contents, counted from 1
+	records     int       // number of records in the key bucket
+	newest      recordSet // the last record of each key in Contents, numbered from 1
 	leases      map[int64]bool
 	importCheck kv.ImportCheck
 }
 
-// Open verifies the checksum of a snapshot file and reads it. It does not change the file. It sorts the keys in the
-// directory scratch, or more slowly in memory if there is no space. Once ctx has ended, Open and all reads of the
-// versions fail with its error.
+// Open verifies a snapshot file's checksum and reads the file, without modifying it. It sorts the keys in the directory
+// scratch, or more slowly in memory if that directory has no space. Once ctx is done, Open and all reads of the
+// versions fail with the context's error.
 //
-// The error matches ErrInvalid if the file is damaged, incomplete or not a snapshot, and ErrNoChecksum if it lacks only
-// the checksum. Other errors say that it cannot be read, that a running etcd has locked it, that its storage version is
-// too new, or that its users and roles take too much space.
+// The error wraps ErrInvalid if the file is damaged, incomplete or not a snapshot, and ErrNoChecksum if only the
+// checksum is missing. Open also fails if the file cannot be read, is locked by a running etcd, has a storage version
+// that is too new, or has users and roles that exceed the size limit.
 func Open(ctx context.Context, path, scratch string) (*File, error) {
 	return open(ctx, path, scratch, openOptions{})
 }
 
-// OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted
-// revision, and keep their leases. Its leases, users and roles are those at Head.
+// OpenWithHistory is like Open, for a caller that replays Events. Contents.Versions are the versions at the file's
+// compacted revision, and keep their lease IDs. The leases, users and roles in Contents are the ones at Head.
 func OpenWithHistory(ctx context.Context, path, scratch string) (*File, error) {
 	return open(ctx, path, scratch, openOptions{history: true, keepLeases: true})
 }
 
-// OpenAtHead is OpenWithHistory as if the file were compacted at Head, for a file whose history cannot be replayed.
+// OpenAtHead is like OpenWithHistory, but treats the file as compacted at Head. Use it if the history cannot be
+// replayed.
 func OpenAtHead(ctx context.Context, path, scratch string) (*File, error) {
 	return open(ctx, path, scratch, openOptions{keepLeases: true})
 }
 
-// OpenWithoutChecksum is Open, but also accepts a file without a checksum. It verifies a checksum that is present.
+// OpenWithoutChecksum is like Open, but also accepts a file without a checksum. If there is a checksum, it is verified.
 func OpenWithoutChecksum(ctx context.Context, path, scratch string) (*File, error) {
 	return open(ctx, path, scratch, openOptions{optionalChecksum: true})
 }
 
-// OpenDatabaseWithHistory is OpenWithHistory, but also accepts a file without a checksum.
+// OpenDatabaseWithHistory is like OpenWithHistory, but also accepts a file without a checksum.
 func OpenDatabaseWithHistory(ctx context.Context, path, scratch string) (*File, error) {
 	return open(ctx, path, scratch, openOptions{history: true, keepLeases: true, optionalChecksum: true})
 }
@@ -139,8 +141,8 @@ func open(ctx context.Context, path, scratch string, options openOptions) (*File
 	return f, nil
 }
 
-// CheckLimits returns an error if a member cannot hold the file's data, because it exceeds fixed limits (package
-// limit). It names each of them. Open has checked the limits of users and roles.
+// CheckLimits returns an error that lists each fixed limit (see package limit) that the file's data exceeds. The limits
+// for users and roles have already been checked by Open.
 func (f *File) CheckLimits() error {
 	err := f.importCheck.Check(len(f.Contents.Leases))
 	if err == nil {
@@ -154,18 +156,19 @@ func (f *File) CheckLimits() error {
 	return fmt.Errorf("%w\nThe data exceeds fixed limits of Raftsman: %s", err, remedy)
 }
 
-// Close closes the file. Errors are those of the file system.
+// Close closes the file.
 func (f *File) Close() error {
 	switch {
 	case f.db != nil:
 		return f.db.Close()
 	case f.decompressor != nil:
-		_ = f.decompressor.Close() // it only repeats the error of a read
+		_ = f.decompressor.Close() // it would only repeat a read error
 	}
 	return nil
 }
 
-// verifySum checks that a file ends with the SHA-256 of its other bytes, unless it consists only of whole pages.
+// verifySum checks that the file ends with the SHA-256 of the preceding bytes. A file that consists only of whole pages
+// has no checksum.
 func verifySum(ctx context.Context, path string) (present bool, err error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -181,7 +184,7 @@ func verifySum(ctx context.Context, path string) (present bool, err error) {
 		return false, errors.New("it is a directory: specify a file, such as member/snap/db in etcd's data directory")
 	}
 
-	const sectorBytes = 512 // every page size is a multiple
+	const sectorBytes = 512 // every page size is a multiple of this
 	rest := info.Size() % sectorBytes
 	if info.Size() < sectorBytes || (rest != 0 && rest != sha256.Size) {
 		return false, fmt.Errorf("the file has %d bytes and does not end with a checksum: %w", info.Size(), ErrInvalid)
@@ -192,7 +195,7 @@ func verifySum(ctx context.Context, path string) (present bool, err error) {
 	return true, compareSum(ctx, file, info.Size()-sha256.Size)
 }
 
-// compareSum checks that the rest of a stream is the SHA-256 of its first bytes.
+// compareSum checks that the first size bytes of stream are followed by their SHA-256, and by nothing else.
 func compareSum(ctx context.Context, stream io.Reader, size int64) error {
 	hash := sha256.New()
 	const stepBytes = 4 << 20
@@ -215,10 +218,11 @@ func compareSum(ctx context.Context, stream io.Reader, size int64) error {
 	return nil
 }
 
-// catchDamage turns bbolt's panics on damaged pages into errors. The checksum does not exclude such pages: etcd
-// computes it from whatever its disk returns. bbolt's own check is not used, because it panics on another goroutine.
+// catchDamage runs read, and converts bbolt's panics on damaged pages into errors. A valid checksum does not rule out
+// such pages, because etcd computes it from whatever its disk returns. bbolt's own consistency check is unusable here,
+// because it panics on another goroutine.
 func catchDamage(read func() error) (err error) {
-	before := debug.SetPanicOnFault(true) // the file is mapped into memory
+	before := debug.SetPanicOnFault(true) // the file is memory-mapped
 	defer debug.SetPanicOnFault(before)
 
 	defer func() {
@@ -229,7 +233,7 @@ func catchDamage(read func() error) (err error) {
 	return read()
 }
 
-// openDatabase opens the database, and checks that the file has all its pages.
+// openDatabase opens the bbolt database, and checks that the file is not truncated.
 func (f *File) openDatabase(path string) (err error) {
 	f.db, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if errors.Is(err, bolterrors.ErrTimeout) {
@@ -251,7 +255,7 @@ func (f *File) openDatabase(path string) (err error) {
 	})
 }
 
-// read checks all records of the database, and keeps everything but the versions.
+// read validates all records in the database, and loads everything except for the key versions into memory.
 func (f *File) read(ctx context.Context, path string, sorting extsort.Resources) error {
 	pages, err := os.Open(path)
 	if err != nil {
@@ -275,7 +279,7 @@ func (f *File) readBuckets(ctx context.Context, tx *bbolt.Tx, sorting extsort.Re
 		return fmt.Errorf("the file is not an etcd database: %w", ErrInvalid)
 	}
 
-	// The keys come last, because they depend on the compacted revision and on the leases.
+	// Read the keys last, because they depend on the compacted revision and on the leases.
 	findNewest := func(tx buckets) error { return f.findNewest(ctx, tx, sorting) }
 	steps := []func(buckets) error{f.readMeta, f.readLeases, f.readAuth, f.findHead, findNewest, f.countKeys}
 	for _, step := range steps {
@@ -286,7 +290,8 @@ func (f *File) readBuckets(ctx context.Context, tx *bbolt.Tx, sorting extsort.Re
 	return nil
 }
 
-// buckets calls visit for the records of a bucket, which may be missing.
+// buckets abstracts over a bbolt transaction and a stream. It calls visit for each record in the named bucket, and
+// treats a missing bucket as empty.
 type buckets func(name string, visit func(key, value []byte) error) error
 
 func bucketsOf(ctx context.Context, tx *bbolt.Tx) buckets {
@@ -299,7 +304,7 @@ func bucketsOf(ctx context.Context, tx *bbolt.Tx) buckets {
 	}
 }
 
-// eachRecord calls visit for the records of a bucket, which may be missing. It checks their order.
+// eachRecord calls visit for each record in the named bucket, and checks that the keys are in ascending order.
 func eachRecord(tx buckets, name string, visit func(record) error) error {
 	var last []byte
 	return tx(name, func(key, value []byte) error {
@@ -380,7 +385,7 @@ func readAuthStatus(tx buckets) (revision uint64, enabled bool, err error) {
 			revision = binary.BigEndian.Uint64(r.value)
 		case name == keyAuthEnabled && len(r.value) == 1 && r.value[0] <= 1:
 			enabled = r.value[0] == 1
-		default: // if it were ignored, the data might be served without its permissions
+		default: // Ignoring an unknown record could cause the data to be served without access control.
 			return invalidRecord(bucketAuth, r.key)
 		}
 		return nil
@@ -388,7 +393,7 @@ func readAuthStatus(tx buckets) (revision uint64, enabled bool, err error) {
 	return revision, enabled, err
 }
 
-// decodeAll decodes each record of a bucket into message, and converts it.
+// decodeAll decodes each record in the bucket into message, and returns the converted results.
 func decodeAll[M proto.Message, T any](tx buckets, bucket string, message M, convert func(M) T) ([]T, error) {
 	var all []T
 	err := eachRecord(tx, bucket, func(r record) error {
@@ -401,8 +406,9 @@ func decodeAll[M proto.Message, T any](tx buckets, bucket string, message M, con
 	return all, err
 }
 
-// eachVersion calls visit for every record of the keys, with its number from 1. A deletion has version 0, and a record
-// that only marks a revision has no key. visit owns the key. The value is valid only during the transaction.
+// eachVersion calls visit for each record in the key bucket, numbered from 1. A deletion has version 0, and a
+// placeholder that only records a revision has no key. visit may keep the key, but the value is only valid during the
+// transaction.
 func eachVersion(tx buckets, visit func(number int, v kv.KeyValue) error) error {
 	number := 0
 	message := &mvccpb.KeyValue{}
@@ -416,7 +422,7 @@ func eachVersion(tx buckets, visit func(number int, v kv.KeyValue) error) error 
 	})
 }
 
-// decodeVersion is the reverse of encodeVersion and revisionMark. It overwrites message, which saves an allocation.
+// decodeVersion is the inverse of encodeVersion and revisionPlaceholder. It reuses message to save an allocation.
 func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) {
 	revision, deletion, ok := decodeRevision(r.key)
 	if !ok {
@@ -434,13 +440,13 @@ func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) 
 	v = FromMessage(message)
 	if v.Version < 1 {
 		v.Version = 1        // 0 would mean a deletion
-		v.CreateRevision = 0 // so that lacksCreateRevision finds it
+		v.CreateRevision = 0 // so that lacksCreateRevision detects it
 	}
 	return v, v.ModRevision == revision
 }
 
-// cutValue splits an encoded mvccpb.KeyValue into its value, which it does not copy, and its other fields. Only the
-// last pass over a file needs the values.
+// cutValue splits an encoded mvccpb.KeyValue into its value and its other fields. It avoids copying the value, which
+// only the last pass over a file needs.
 func cutValue(encoded []byte) (value, others []byte, ok bool) {
 	others = make([]byte, 0, 128)
 	for len(encoded) > 0 {
@@ -460,7 +466,7 @@ func cutValue(encoded []byte) (value, others []byte, ok bool) {
 	return value, others, true
 }
 
-// findHead finds the revision of the file, and counts its records.
+// findHead determines the file's latest revision, and counts its records.
 func (f *File) findHead(tx buckets) error {
 	f.Head = f.Contents.Revision
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
@@ -471,19 +477,21 @@ func (f *File) findHead(tx buckets) error {
 		}
 
 		if !f.inContents(v) {
-			f.importCheck.AddKey(v.Key) // one of Events
+			f.importCheck.AddKey(v.Key) // the key belongs to Events
 		}
 		f.countOddities(v)
 		return nil
 	})
 }
 
-// eachCurrent calls visit for the versions of Contents. detached says that the version has lost its lease.
+// eachCurrent calls visit for each version in Contents. detached is true if the version's lease was removed because it
+// is not in the file.
 func (f *File) eachCurrent(tx buckets, visit func(v kv.KeyValue, detached bool) error) error {
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
 		superseded := !f.newest.has(number)
 		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
-		// The deletion of a key that cannot be stored must not prevent the import: it is the remedy for that key.
+		// Skip the deletion of an overlong key. Deleting the key is how a user fixes the problem, so it must not block
+		// the import.
 		isSkipped := len(v.Key) > limit.KeyBytes && (v.Version == 0 || f.skipsLongKeys)
 		if superseded || deletedEarlier || isSkipped {
 			return nil
@@ -516,10 +524,10 @@ func (f *File) countKeys(tx buckets) error {
 	})
 }
 
-// Records returns the number of versions and deletions in the file, including its history.
+// Records returns the number of key versions and deletions in the file, including its history.
 func (f *File) Records() int { return f.records }
 
-// Observed yields the same as versions, and calls observe for each version.
+// Observed returns a sequence that yields the same elements as versions, and calls observe for each version.
 func Observed(versions iter.Seq2[kv.KeyValue, error], observe func(kv.KeyValue)) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		for v, err := range versions {
@@ -533,7 +541,7 @@ func Observed(versions iter.Seq2[kv.KeyValue, error], observe func(kv.KeyValue))
 	}
 }
 
-// Events yields the events after the revision of Contents, up to Head. The caller owns them.
+// Events yields the events after Contents.Revision, up to Head. The caller may keep them.
 func (f *File) Events() iter.Seq2[kv.KeyValue, error] { return f.events }
 
 func (f *File) eachEvent(tx buckets, visit func(kv.KeyValue) error) error {
@@ -545,7 +553,8 @@ func (f *File) eachEvent(tx buckets, visit func(kv.KeyValue) error) error {
 	})
 }
 
-// sequence yields what each visits. Open has read the same pages, apart from the values.
+// sequence returns an iterator that runs each in a new read transaction. Open has already validated the same pages,
+// except for the values.
 func (f *File) sequence(
 	ctx context.Context, each func(buckets, func(kv.KeyValue) error) error,
 ) iter.Seq2[kv.KeyValue, error] {
@@ -554,7 +563,8 @@ func (f *File) sequence(
 	})
 }
 
-// sequence yields what each visits, with a copy of the value.
+// sequence converts the callback-style function each into an iterator. It copies each value, so that the caller may
+// keep it.
 func sequence(each func(visit func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		stopped := errors.New("stopped")

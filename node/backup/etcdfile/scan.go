@@ -18,43 +18,42 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// writtenBuckets are the buckets that Export writes, in that order.
+// writtenBuckets lists the buckets that Export writes, in order.
 var writtenBuckets = []string{bucketMeta, bucketAuth, bucketRoles, bucketUsers, bucketLeases, bucketKeys}
 
-// layoutError returns the error for a stream that Export.Write has not written.
+// layoutError returns the error for a stream that does not have the layout of Export.Write.
 func layoutError() error {
 	return fmt.Errorf("its pages are not in the order in which Raftsman writes them: %w", ErrInvalid)
 }
 
-// Bounds are the sizes that determine the memory of Scan. A backup has them in its signed manifest, so a forged object
-// cannot make a restore use much more memory than the real object would. A zero field is the most that any cluster
-// needs.
+// Bounds limit the memory that Scan uses. A backup stores them in its signed manifest, so a forged snapshot cannot make
+// a restore use much more memory than the real snapshot would. A zero field means the maximum that any cluster can
+// need.
 type Bounds struct {
-	// HeadBytes is the total size of the records before the keys: the leases, the users and the roles.
+	// HeadBytes is the total size of the records that precede the keys, which are the leases, users and roles.
 	HeadBytes int64 `json:"headBytes"`
 	// RecordBytes is the size of the largest record.
 	RecordBytes int64 `json:"recordBytes"`
 }
 
-// maxHeadBytes is enough for the most leases, users and roles that a cluster can have.
+// maxHeadBytes is enough for the maximum number of leases, users and roles.
 const maxHeadBytes = 100 * limit.MaxLeases
 
-// Scan is Open for a file that Export has written, as a stream that may be compressed with gzip or zstd. It needs no
-// temporary file, and its memory does not depend on the number of keys.
+// Scan is like Open, but reads a file that Export wrote as a stream, which may be compressed with gzip or zstd. It
+// needs no temporary file, and its memory usage does not depend on the number of keys.
 //
-// Scan reads the stream up to the keys. The versions of the contents read the rest, and can be used only once. The
-// checksum comes last, so nothing in the File is verified, and Keys and Detached are incomplete, until the versions
-// have ended without an error.
+// Scan itself reads only up to the keys. Iterating over Contents.Versions reads the rest, and can be done only once.
+// Because the checksum comes last, nothing in the File is verified, and Keys and Detached are incomplete, until that
+// iteration has ended without an error.
 //
-// The errors of Scan and of the versions match ErrInvalid for a file that is damaged or exceeds the bounds. Scan itself
-// returns ErrInvalid for a file that another program has written or changed, after it has read only the first pages.
-// The versions end with ErrNoChecksum if only the checksum is missing. Other errors are those of the stream and of
-// Open.
+// Errors from Scan and from the iteration wrap ErrInvalid if the file is damaged or exceeds the bounds. If another
+// program wrote or modified the file, Scan returns ErrInvalid after reading only the first pages. The iteration ends
+// with ErrNoChecksum if only the checksum is missing. Other errors come from the stream, or are the same as for Open.
 func Scan(stream io.Reader, bounds Bounds) (*File, error) {
 	f := &File{Streamed: true, leases: map[int64]bool{}}
 	s := &scanner{file: f, headBytesLeft: cmp.Or(bounds.HeadBytes, maxHeadBytes)}
 	s.pages.hash = sha256.New()
-	// A leaf ends with the record that fills it.
+	// A leaf can exceed leafBytes by one record.
 	s.pages.maxLeafBytes = headerBytes + leafBytes + cmp.Or(bounds.RecordBytes, maxEventBytes)
 
 	in := bufio.NewReader(stream)
@@ -80,7 +79,7 @@ func Scan(stream io.Reader, bounds Bounds) (*File, error) {
 type scanner struct {
 	file  *File
 	pages pageReader
-	// headBytesLeft is what remains of Bounds.HeadBytes.
+	// headBytesLeft is the unused part of Bounds.HeadBytes.
 	headBytesLeft int64
 }
 
@@ -98,7 +97,7 @@ func (s *scanner) readUpToKeys() error {
 	if err := f.readMeta(meta); err != nil {
 		return err
 	}
-	if f.Contents.Revision == 0 { // the first bucket is another one
+	if f.Contents.Revision == 0 { // the first bucket was not the meta bucket
 		return layoutError()
 	}
 	f.Head = f.Contents.Revision
@@ -114,7 +113,7 @@ func (s *scanner) readUpToKeys() error {
 	return s.pages.readBucket(bucketLeases, func(r record) error { return cmp.Or(s.keep(r), f.addLease(r)) })
 }
 
-// readIntoMemory reads the next buckets of the stream, which have these names.
+// readIntoMemory reads the next buckets from the stream, which must have the given names.
 func (s *scanner) readIntoMemory(names ...string) (buckets, error) {
 	records := map[string][]record{}
 	for _, name := range names {
@@ -137,7 +136,7 @@ func (s *scanner) readIntoMemory(names ...string) (buckets, error) {
 	}, nil
 }
 
-// keep counts a record that stays in memory, and returns an error if there are too many.
+// keep accounts for a record that stays in memory, and returns an error if Bounds.HeadBytes is exceeded.
 func (s *scanner) keep(r record) error {
 	s.headBytesLeft -= int64(elementBytes + len(r.key) + len(r.value))
 	if s.headBytesLeft < 0 {
@@ -146,7 +145,7 @@ func (s *scanner) keep(r record) error {
 	return nil
 }
 
-// readKeys calls visit for each version, and then verifies the whole file.
+// readKeys calls visit for each key version, and then verifies the whole file.
 func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 	f := s.file
 	message := &mvccpb.KeyValue{}
@@ -155,7 +154,7 @@ func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 		switch {
 		case !ok:
 			return invalidRecord(bucketKeys, r.key)
-		case len(v.Key) == 0: // it only marks a revision
+		case len(v.Key) == 0: // a placeholder that only records a revision
 			return nil
 		}
 
@@ -179,24 +178,24 @@ func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 	return s.pages.readChecksum()
 }
 
-// pageReader is the reverse of pageWriter. The meta pages and the root must be exactly those that pageWriter would
-// write.
+// pageReader reads the pages that pageWriter writes. It requires the meta pages and the root to be byte-for-byte what
+// pageWriter would write.
 type pageReader struct {
 	in    io.Reader
 	next  int64 // number of the next page
 	total int64 // number of pages in the file
-	// maxLeafBytes bounds the size of a leaf, which is held in memory.
+	// maxLeafBytes limits the size of a leaf, which is held in memory.
 	maxLeafBytes int64
 	// hash receives all pages.
 	hash hash.Hash
-	// node has the pages that were read last.
+	// node holds the most recently read pages.
 	node []byte
-	// roots are the buckets that were read.
+	// roots holds the root page of each bucket that has been read.
 	roots []child
 }
 
 func (p *pageReader) readMetaPages() error {
-	const pagesOffset = headerBytes + 40 // of the number of pages in a meta page
+	const pagesOffset = headerBytes + 40 // offset of the page count in a meta page
 	if err := p.readPages(0, metaPages); err != nil {
 		return err
 	}
@@ -211,15 +210,15 @@ func (p *pageReader) readMetaPages() error {
 	return nil
 }
 
-// readBucket passes the records of the next bucket to visit, which must not keep them. Only readRoot proves that the
-// bucket has this name.
+// readBucket passes the records of the next bucket to visit, which must not keep them. The bucket's name is only
+// verified later, by readRoot.
 func (p *pageReader) readBucket(name string, visit func(record) error) error {
 	root, err := p.readTree(visit)
 	p.roots = append(p.roots, child{key: []byte(name), page: root})
 	return err
 }
 
-// readRoot reads the free pages after the last bucket, and the list of buckets.
+// readRoot reads the free pages after the last bucket, and verifies the bucket list.
 func (p *pageReader) readRoot() error {
 	for p.next < p.total {
 		if err := p.readPages(0, 1); err != nil {
@@ -249,8 +248,8 @@ func (p *pageReader) readChecksum() error {
 	return nil
 }
 
-// readTree reads nodes up to a free page, and passes the records of the leaves to visit. It returns the page of the
-// last node, which is the root.
+// readTree reads nodes until it reaches a free page, and passes the records in the leaves to visit. It returns the page
+// of the last node, which is the root.
 func (p *pageReader) readTree(visit func(record) error) (root int64, err error) {
 	for {
 		first := p.next
@@ -281,8 +280,8 @@ func (p *pageReader) readTree(visit func(record) error) (root int64, err error) 
 	}
 }
 
-// readLeaf reads the rest of a leaf of some pages, and passes its records to visit. It reads only as many pages as the
-// next record needs, so that a damaged header alone allocates nothing.
+// readLeaf reads the rest of a leaf whose first page has been read, and passes its records to visit. It reads only as
+// many pages as the next record needs, so that a damaged header alone cannot cause a large allocation.
 func (p *pageReader) readLeaf(elements, pages int, visit func(record) error) error {
 	extendTo := func(end int64) error {
 		if end > min(int64(pages)*pageBytes, p.maxLeafBytes) {
@@ -325,7 +324,7 @@ func (p *pageReader) skipPages(count int) error {
 	return nil
 }
 
-// readPages keeps some pages of node, and appends the next ones of the stream.
+// readPages truncates p.node to keep pages, and appends the next count pages from the stream.
 func (p *pageReader) readPages(keep, count int) error {
 	p.node = slices.Grow(p.node[:keep*pageBytes], count*pageBytes)[:(keep+count)*pageBytes]
 	p.next += int64(count)

@@ -17,6 +17,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
+// and read opens such a file.
+
 // scan reads a whole file as a stream.
 func scan(file []byte) (*File, []kv.KeyValue, error) {
 	f, err := Scan(iotest.HalfReader(bytes.NewReader(file)), Bounds{})
@@ -29,7 +32,8 @@ func scan(file []byte) (*File, []kv.KeyValue, error) {
 	return f, versions, err
 }
 
-// TestScanEqualsOpen covers an empty bucket, one with a single full leaf, and one with a branch.
+// Scan returns the same result as Open, with and without compression. The cases cover an empty key bucket, a single
+// full leaf, and a tree with a branch.
 func TestScanEqualsOpen(t *testing.T) {
 	empty := sample(t, 0, 1)
 	empty.versions = nil
@@ -78,8 +82,9 @@ func TestScanReportsDamageByTheEndOfTheVersions(t *testing.T) {
 	}
 }
 
-// TestScanRejectsOtherLayoutsAtOnce: such a file may have its records in any order, and several for a key. The caller
-// opens it on disk instead, which it can only do if it has not begun to load the stream.
+// A file from another program may have its records in any order, and several records for one key. Scan must reject it
+// within the first pages, because the caller can only fall back to opening it on disk if it has not started loading the
+// stream.
 func TestScanRejectsOtherLayoutsAtOnce(t *testing.T) {
 	good := export(t, sample(t, 5000, 100))
 	changed := edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketLeases)) })
@@ -99,7 +104,8 @@ func TestScanRejectsOtherLayoutsAtOnce(t *testing.T) {
 	}
 }
 
-// FuzzScan loads damaged files into a store, as a restore does before it knows the checksum. Nothing may panic.
+// FuzzScan loads damaged files into a store, as a restore does before it has verified the checksum. This must not
+// panic.
 func FuzzScan(f *testing.F) {
 	database, nodes := fuzzDatabase(f)
 	for i := range nodes {

@@ -13,28 +13,29 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Names that only the database of an etcd member has.
+// These names exist only in the database of an etcd member, and not in the files that Raftsman writes.
 const (
 	bucketAlarms  = "alarm"
 	bucketMembers = "members"
 	keyApplied    = "consistent_index"
 )
 
-// Summary is what the database of an etcd member records about that member and its cluster.
+// Summary is the metadata that an etcd member's database holds about the member and its cluster.
 type Summary struct {
-	// Applied is the index of the last log entry whose effect the database holds. etcd calls it the consistent index.
+	// Applied is the index of the last log entry that was applied to the database. etcd calls it the consistent index.
 	Applied uint64
 	// Revision is the newest revision.
 	Revision kv.Revision
-	// Members has the JSON record of each member. etcd 3.4 and 3.5 may leave former members in it.
+	// Members holds the JSON record of each member. etcd 3.4 and 3.5 may leave records of removed members.
 	Members []string
-	// Checksum is the CRC-32 of the records of all leases, users and roles.
+	// Checksum is the CRC-32 of all lease, user and role records.
 	Checksum uint32
-	// CorruptAlarm says that the alarm CORRUPT is active.
+	// CorruptAlarm is set if the CORRUPT alarm is active.
 	CorruptAlarm bool
 }
 
-// ReadSummary reads a database except for its keys, and does not change it. Errors as for OpenWithoutChecksum.
+// ReadSummary reads the metadata from the database at path, without reading the keys or modifying the file. It returns
+// the same errors as OpenWithoutChecksum.
 func ReadSummary(path string) (s Summary, err error) {
 	var f File
 	err = catchDamage(func() error {
@@ -68,7 +69,7 @@ func (s *Summary) read(f *File, tx *bbolt.Tx) error {
 		return err
 	}
 
-	// A compaction may have removed the newest record, if that was a deletion.
+	// Consider the compacted revision too, because a compaction removes the newest record if it is a deletion.
 	lastKey, _ := keys.Cursor().Last()
 	newest, _, _ := decodeRevision(lastKey)
 	s.Revision = max(1, newest, f.Contents.Revision)

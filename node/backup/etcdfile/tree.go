@@ -9,12 +9,12 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// checkTrees returns an error unless bbolt reaches a leaf on every path through the buckets that this package reads.
-// bbolt follows a cycle of pages until the memory is exhausted, and catchDamage cannot recover from that.
+// checkTrees verifies that every path through the B+trees of the buckets that this package reads ends at a leaf. In a
+// damaged file, bbolt would follow a cycle of pages until it runs out of memory, which catchDamage cannot recover from.
 func checkTrees(ctx context.Context, tx *bbolt.Tx, file io.ReaderAt) error {
 	c := treeChecker{file: file, pageBytes: int64(tx.DB().Info().PageSize), branches: map[uint64]bool{}}
 
-	// The list of buckets comes first, because it is needed to find the others.
+	// Check the bucket list first, because it is needed to find the other buckets.
 	if err := c.checkBucket(ctx, tx.Cursor().Bucket()); err != nil {
 		return err
 	}
@@ -30,16 +30,17 @@ func checkTrees(ctx context.Context, tx *bbolt.Tx, file io.ReaderAt) error {
 	return nil
 }
 
-// treeChecker reads the headers of nodes, and the children of branches.
+// treeChecker walks bbolt's trees by reading the node headers and branch elements directly from the file.
 type treeChecker struct {
 	file      io.ReaderAt
-	pageBytes int64 // etcd uses the page size of its machine
-	// branches are the pages of the branches that were visited.
+	pageBytes int64 // etcd uses the page size of the machine that it runs on
+	// branches holds the page numbers of the branch nodes that have been visited.
 	branches map[uint64]bool
 }
 
 func (c treeChecker) checkBucket(ctx context.Context, b *bbolt.Bucket) error {
-	// A small bucket has no page, but one leaf inside its value. Stats counts its bytes only if it is a leaf.
+	// A small bucket has no page of its own, but a single leaf that is stored inline. Stats only counts its bytes if
+	// the node really is a leaf.
 	if b.Root() == 0 {
 		if b.Stats().InlineBucketInuse == 0 {
 			return fmt.Errorf("the database is damaged (a bucket has no leaf): %w", ErrInvalid)
@@ -59,7 +60,7 @@ func (c treeChecker) checkBucket(ctx context.Context, b *bbolt.Bucket) error {
 	return ctx.Err()
 }
 
-// children returns the pages below a branch, and none for a leaf.
+// children returns the child pages of a branch node, or nothing for a leaf.
 func (c treeChecker) children(page uint64) ([]uint64, error) {
 	header, err := c.read(page, headerBytes)
 	if err != nil {
@@ -90,7 +91,7 @@ func (c treeChecker) children(page uint64) ([]uint64, error) {
 	return children, nil
 }
 
-// read returns the first bytes of a node.
+// read returns the first size bytes of the node at the given page.
 func (c treeChecker) read(page uint64, size int) ([]byte, error) {
 	b := make([]byte, size)
 	if _, err := c.file.ReadAt(b, int64(page)*c.pageBytes); err != nil {

@@ -18,27 +18,29 @@ import (
 	"raftsman.dev/node/backup/progress"
 )
 
-// maxLayers is how many formats may be nested. An archive can contain itself.
+// maxLayers limits the nesting of compression formats, because a crafted archive can contain itself.
 const maxLayers = 3
 
-// packing is the format of a file, as its first bytes show it.
+// packing is a file's compression format, as detected from its first bytes.
 type packing int
 
 const (
 	packingUnknown packing = iota
-	packingNone            // a database
+	packingNone            // an uncompressed database
 	packingZip
 	packingGzip
 	packingZstd
 )
 
-// Unpack returns the path of the snapshot in a zip, gzip or zstd file. It recognizes these formats by their content,
-// also if up to three are nested. A zip file may have other files beside its one snapshot. Unpack writes the snapshot
-// to a new file in the existing directory scratch, and leaves nothing there if it fails. For a file in any other format
-// it returns path itself.
+// Unpack extracts the snapshot from a zip, gzip or zstd file, and returns the snapshot's path. It detects these formats
+// by their content, and handles up to three nested layers. A zip file may contain other files in addition to a single
+// snapshot.
 //
-// The error matches ErrInvalid if the file is damaged or does not contain exactly one snapshot, and syscall.ENOSPC if
-// scratch is too small. Other errors are those of ctx and of the file system.
+// Unpack writes the snapshot to a new file in the existing directory scratch, and leaves nothing there if it fails. For
+// a file in any other format, it returns path unchanged.
+//
+// The error wraps ErrInvalid if the file is damaged or does not contain exactly one snapshot, and syscall.ENOSPC if
+// scratch is too small. Other errors come from ctx or the file system.
 func Unpack(ctx context.Context, path, scratch string, report *progress.Reporter) (plain string, err error) {
 	format, err := packingOfFile(path)
 	if err != nil {
@@ -65,12 +67,13 @@ func packingOfFile(path string) (packing, error) {
 	return packingOf(bufio.NewReader(file)), nil
 }
 
-// packingOf consumes nothing of the stream. A stream that cannot be read has an unknown format.
+// packingOf detects the stream's format without consuming any bytes. It returns packingUnknown if the stream cannot be
+// read.
 func packingOf(stream *bufio.Reader) packing {
 	const magicBytes = 4
 	head, _ := stream.Peek(headerBytes + magicBytes) // the next read reports the error
 
-	// A zstd file may begin with a frame of metadata, which has one of 16 magic numbers.
+	// A zstd file may start with a skippable metadata frame, which has one of 16 magic numbers.
 	zstdMetadata := len(head) >= magicBytes && binary.LittleEndian.Uint32(head)&^0xf == 0x184D2A50
 	switch {
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
@@ -92,7 +95,7 @@ type unpacker struct {
 	report  *progress.Reporter
 }
 
-// unpack removes at most so many layers from a packed file, and returns the path of the database.
+// unpack removes up to the given number of compression layers, and returns the path of the database.
 func (u unpacker) unpack(path string, format packing, layers int) (plain string, err error) {
 	if layers == 0 {
 		return "", fmt.Errorf("it has more than %d nested layers of compression: %w", maxLayers, ErrInvalid)
@@ -104,7 +107,7 @@ func (u unpacker) unpack(path string, format packing, layers int) (plain string,
 	}
 	defer func() {
 		if plain != out.Name() {
-			_ = os.Remove(out.Name()) // the caller removes scratch in the end
+			_ = os.Remove(out.Name()) // if this fails, the caller removes scratch later
 		}
 	}()
 	if err := errors.Join(u.classify(u.removeLayer(path, format, out)), out.Close()); err != nil {
@@ -123,7 +126,8 @@ func (u unpacker) unpack(path string, format packing, layers int) (plain string,
 	return u.unpack(out.Name(), inner, layers-1)
 }
 
-// classify marks the errors of the decompressors as damage.
+// classify wraps decompression errors with ErrInvalid. It does not wrap file system errors or cancellation, which do
+// not indicate a damaged file.
 func (u unpacker) classify(err error) error {
 	_, ofFile := errors.AsType[*fs.PathError](err)
 	switch {
@@ -135,7 +139,7 @@ func (u unpacker) classify(err error) error {
 	return fmt.Errorf("the file is damaged or incomplete (%w): %w", err, ErrInvalid)
 }
 
-// removeLayer writes the content of a packed file to out.
+// removeLayer decompresses the file at path to out.
 func (u unpacker) removeLayer(path string, format packing, out io.Writer) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -147,7 +151,7 @@ func (u unpacker) removeLayer(path string, format packing, out io.Writer) error 
 		return err
 	}
 
-	// The packed bytes are counted, because only their number is known in all formats.
+	// Report progress in compressed bytes, because not all formats record the uncompressed size.
 	meter := u.report.Bytes("unpacking", info.Size())
 	defer meter.Done()
 	packed := io.NewSectionReader(meteredFile{ctx: u.ctx, file: file, meter: meter}, 0, info.Size())
@@ -167,7 +171,7 @@ func (u unpacker) removeLayer(path string, format packing, out io.Writer) error 
 	return err
 }
 
-// meteredFile counts the bytes that are read, and fails once ctx has ended.
+// meteredFile counts the bytes that are read, and fails once ctx is done.
 type meteredFile struct {
 	ctx   context.Context
 	file  *os.File
@@ -183,7 +187,7 @@ func (f meteredFile) ReadAt(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
-// decompress returns the content of a stream in the format gzip or zstd.
+// decompress returns a reader for the content of a gzip or zstd stream.
 func decompress(packed io.Reader, format packing) (io.ReadCloser, error) {
 	if format == packingGzip {
 		return gzip.NewReader(packed)
@@ -196,10 +200,10 @@ func decompress(packed io.Reader, format packing) (io.ReadCloser, error) {
 	return decoder.IOReadCloser(), nil
 }
 
-// openInZip opens the one snapshot in a zip file.
+// openInZip opens the only snapshot in a zip file.
 func openInZip(packed *io.SectionReader) (io.ReadCloser, error) {
 	archive, err := zip.NewReader(packed, packed.Size())
-	if err != nil && !errors.Is(err, zip.ErrInsecurePath) { // the names are not used as paths
+	if err != nil && !errors.Is(err, zip.ErrInsecurePath) { // safe, because entry names are not used as paths
 		return nil, err
 	}
 
@@ -233,8 +237,8 @@ func entryHoldsSnapshot(entry *zip.File) (bool, error) {
 	return holdsSnapshot(content, maxLayers), nil
 }
 
-// holdsSnapshot reports whether a stream begins like a database, below at most so many layers of compression. A zip
-// file counts as one, because its content is listed only at its end.
+// holdsSnapshot reports whether the stream starts like a database, after removing up to the given number of compression
+// layers. A nested zip file is assumed to contain a snapshot, because its directory is at its end.
 func holdsSnapshot(stream io.Reader, layers int) bool {
 	buffered := bufio.NewReader(stream)
 	format := packingOf(buffered)

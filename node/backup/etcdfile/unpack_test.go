@@ -32,7 +32,7 @@ func zstded(t testing.TB, content []byte) []byte {
 	return w.EncodeAll(content, nil)
 }
 
-// zipped returns a zip file with a directory and the given files, all of which have the name of a snapshot.
+// zipped returns a zip file with a directory entry and the given files, all of which are named like snapshots.
 func zipped(t testing.TB, files ...[]byte) []byte {
 	var packed bytes.Buffer
 	w := zip.NewWriter(&packed)
@@ -92,7 +92,7 @@ func TestUnpack(t *testing.T) {
 	}
 }
 
-// TestUnpackRejectsDamage uses a database without a checksum, for which nothing else would detect the damage.
+// This test uses a database without a checksum, for which only Unpack can detect the damage.
 func TestUnpackRejectsDamage(t *testing.T) {
 	snapshot := export(t, sample(t, 100, 100))
 	database := snapshot[:len(snapshot)-sha256.Size]
@@ -124,14 +124,14 @@ func TestUnpackRejectsDamage(t *testing.T) {
 	}
 }
 
-// fullDisk fails as a file on a full disk does.
+// fullDisk is a writer that fails like a file on a full disk.
 type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) {
 	return 0, &fs.PathError{Op: "write", Path: "file", Err: syscall.ENOSPC}
 }
 
-// TestUnpackDoesNotBlameTheFile: other failures must not make the user give up a good snapshot.
+// Cancellation and a full disk are not reported as ErrInvalid, which could make the user discard a good snapshot.
 func TestUnpackDoesNotBlameTheFile(t *testing.T) {
 	snapshot := export(t, sample(t, 100, 100))
 	canceled, cancel := context.WithCancel(t.Context())

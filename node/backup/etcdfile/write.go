@@ -18,15 +18,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Export is the file of one state of a store, measured and ready to be written.
+// Export writes one state of a store as an etcd snapshot file. The file's size must be known before its first page is
+// written, so this takes two passes: NewExport measures the data, and Write streams the file.
 type Export struct {
 	buckets []bucket // in the order of writtenBuckets
 	pages   int64
 	sum     KeysSum
 }
 
-// KeysSum is a checksum of all keys with their values, revisions, versions and leases. It does not depend on their
-// order, on the history, or on the revision of the store.
+// KeysSum is a checksum of all keys with their values, revisions, versions and leases. It does not depend on the order
+// of the keys, the history, or the store's revision.
 type KeysSum struct {
 	Keys int64
 	Hash uint64
@@ -35,18 +36,18 @@ type KeysSum struct {
 // String returns the number of keys and the hash.
 func (s KeysSum) String() string { return fmt.Sprintf("%d:%016x", s.Keys, s.Hash) }
 
-// bucket is a bucket of the file. each passes its records to add, in the order of their keys.
+// bucket is a bbolt bucket to be written. each passes the bucket's records to add, in key order.
 type bucket struct {
 	name string
 	size extent
 	each func(add func(record) error) error
 }
 
-// NewExport measures the file of a view, for which it reads all keys but no large value. The view must stay open until
-// the file is written. Only Write uses sorting. Measuring and writing call pace for every key and lease, with its cost
-// in bytes. pace may pause them briefly, or end them with an error.
+// NewExport measures the snapshot file for the view v. It reads all keys, but no large values. The view must stay open
+// until the file has been written. sorting is only used by Write.
 //
-// Errors are those of pace and of the store.
+// Both NewExport and Write call pace for every key and lease, with its cost in bytes. pace can throttle them by pausing
+// briefly, or abort them by returning an error. All other errors come from the store.
 func NewExport(v *kv.View, sorting extsort.Resources, pace func(bytes int) error) (*Export, error) {
 	state, err := v.Auth()
 	if err != nil {
@@ -70,20 +71,20 @@ func NewExport(v *kv.View, sorting extsort.Resources, pace func(bytes int) error
 	)
 	buckets := slices.Concat([]bucket{meta}, users, []bucket{leases, keys})
 
-	pages := int64(metaPages + 1) // the root takes one
+	pages := int64(metaPages + 1) // the meta pages and the root
 	for _, b := range buckets {
-		pages += b.size.maxPages() + 1 // a free page follows
+		pages += b.size.maxPages() + 1 // each bucket is followed by a free page
 	}
 	return &Export{buckets: buckets, pages: pages, sum: sum}, nil
 }
 
-// Bytes returns the size of the database, without the checksum that follows it.
+// Bytes returns the size of the database, excluding the trailing checksum.
 func (e *Export) Bytes() int64 { return e.pages * pageBytes }
 
 // KeysSum returns the checksum of the view's keys.
 func (e *Export) KeysSum() KeysSum { return e.sum }
 
-// Bounds returns the bounds within which Scan can read the file.
+// Bounds returns the memory limits that Scan needs to read the file.
 func (e *Export) Bounds() (bounds Bounds) {
 	for _, b := range e.buckets {
 		bounds.RecordBytes = max(bounds.RecordBytes, b.size.largestRecord)
@@ -94,10 +95,10 @@ func (e *Export) Bounds() (bounds Bounds) {
 	return bounds
 }
 
-// Write writes the database and returns its checksum, which must follow it in the file. out may block. Errors are those
-// of out, of pace and of the store.
+// Write writes the database to out, which may block. It returns the checksum, which the caller must append to the file.
+// Errors come from out, pace or the store.
 //
-// Another goroutine reads the store and calls pace, while the caller's goroutine hashes and writes the pages.
+// A separate goroutine reads the store and calls pace, while the caller's goroutine hashes and writes the pages.
 func (e *Export) Write(out io.Writer) (sum []byte, err error) {
 	pages := pipeline.Start(e.writePages)
 	defer pages.Close()
@@ -120,13 +121,13 @@ func (e *Export) writePages(out io.Writer) error {
 			return err
 		}
 		roots = append(roots, child{key: []byte(b.name), page: root})
-		w.write(make([]byte, pageBytes)) // shows Scan where the bucket ends
+		w.write(make([]byte, pageBytes)) // lets Scan detect the end of the bucket
 	}
 
 	return w.writeRoot(roots, e.pages)
 }
 
-// bucketOf returns a bucket of records that are in memory, and sorted.
+// bucketOf returns a bucket with the given records, which must be sorted.
 func bucketOf(name string, records ...record) bucket {
 	var size extent
 	for _, r := range records {
@@ -144,7 +145,7 @@ func bucketOf(name string, records ...record) bucket {
 	return bucket{name: name, size: size, each: each}
 }
 
-// leaseBucket measures the leases, and returns the bucket that reads them again.
+// leaseBucket measures the leases, and returns a bucket that reads them again when it is written.
 func leaseBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) error) (bucket, error) {
 	paceScan := func() error { return pace(keyCost / scanSpeed) }
 	scan := func(add func(key, value []byte)) error {
@@ -163,15 +164,16 @@ func leaseBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) err
 		return bucket{}, err
 	}
 
-	// The leases are already in order. The sort holds them within its memory, so that no iterator stays open while the
-	// receiver of the file is slow.
+	// The leases are already in order. The sort only serves as a bounded buffer, so that no store iterator stays open
+	// while a slow receiver reads the file.
 	each := func(add func(record) error) error {
 		return extsort.Sort(sorting, scan, paceScan, func(key, value []byte) error { return add(record{key, value}) })
 	}
 	return bucket{name: bucketLeases, size: size, each: each}, nil
 }
 
-// authBuckets returns the buckets of users and roles. They do not contain the key for tokens.
+// authBuckets returns the buckets for the auth status, the roles and the users. They do not contain the key that signs
+// tokens.
 func authBuckets(s *auth.State) ([]bucket, error) {
 	var users []record
 	for _, u := range s.Users() {
@@ -205,16 +207,17 @@ func authBuckets(s *auth.State) ([]bucket, error) {
 }
 
 const (
-	// keyCost is the cost of sorting and encoding a key, as the number of bytes that could be sent instead.
+	// keyCost is the cost of sorting and encoding a key, expressed as the number of bytes that could be sent in the
+	// same time.
 	keyCost = 256
-	// scanSpeed is how many times as fast a scan may be, because it sends nothing.
+	// scanSpeed is the factor by which a scan may run faster than writing, because it sends nothing.
 	scanSpeed = 4
-	// valueField is the number of the value in etcd's KeyValue message.
+	// valueField is the protobuf field number of the value in etcd's KeyValue message.
 	valueField = 5
 )
 
-// keyBucket measures the current versions, and returns the bucket that reads them again in the order of their
-// revisions.
+// keyBucket measures the current key versions, and returns a bucket that reads them again in revision order when it is
+// written.
 func keyBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) error) (bucket, KeysSum, error) {
 	size, sum, err := measureKeys(v, pace)
 	if err != nil {
@@ -225,7 +228,7 @@ func keyBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) error
 	return bucket{name: bucketKeys, size: size, each: each}, sum, nil
 }
 
-// measureKeys returns the size of the records that eachKey passes on, and the checksum of the keys.
+// measureKeys returns the size of the records that eachKey will produce, and the checksum of the keys.
 func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysSum, err error) {
 	size.add(revisionMark(v.Revision()))
 
@@ -255,10 +258,10 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 	return size, sum, err
 }
 
-// eachKey passes the records of the current versions to add, in the order of their revisions.
+// eachKey passes a record for each current key version to add, in revision order.
 //
-// etcdutl raises the revision starting from the last record. If no version has the revision of the view, as after an
-// import that raised it, the records therefore end with a revisionMark.
+// etcdutl raises the revision starting from the last record. If no key has the view's revision, as after an import that
+// raised the revision, eachKey therefore ends with a placeholder for that revision.
 func eachKey(v *kv.View, sorting extsort.Resources, pace func(bytes int) error, add func(record) error) error {
 	encoder := versionEncoder{
 		revision: 1, // the revision of an empty store
@@ -275,14 +278,14 @@ func eachKey(v *kv.View, sorting extsort.Resources, pace func(bytes int) error, 
 	return add(revisionMark(v.Revision()))
 }
 
-// revisionMark returns an empty record for a revision, like the one that etcdutl itself adds.
+// revisionPlaceholder returns an empty record for the revision, like the record that etcdutl itself adds.
 func revisionMark(revision kv.Revision) record { return record{key: encodeRevision(revision, 0)} }
 
-// versionEncoder converts versions to records, and numbers the records of one revision.
+// versionEncoder converts key versions to records, and numbers the records within each revision.
 type versionEncoder struct {
 	add      func(record) error // must not keep the value
-	revision kv.Revision        // of the last version
-	sub      uint64             // number of the next version of that revision
+	revision kv.Revision        // revision of the last version
+	sub      uint64             // number of the next record within that revision
 	buf      []byte
 }
 
