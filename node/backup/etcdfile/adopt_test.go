@@ -127,15 +127,18 @@ func TestWhatEtcdHasAccepted(t *testing.T) {
 			must(t, f.CheckLimits())
 			notes := strings.Join(f.Notes(), "; ")
 			if !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
-				t.Errorf("the notes are %q, want %q", notes, test.note)
+				t.Errorf("Notes() = %q, want %q", notes, test.note)
 			}
 
 			again, _ := read(t, export(t, state{Contents: f.Contents, versions: versions}))
-			if users := again.Contents.Auth; accessOf(users) != "read a;" || !users.Enabled() {
-				t.Errorf("authentication is enabled: %v, and the user may %s", users.Enabled(), accessOf(users))
+			if !again.Contents.Auth.Enabled() {
+				t.Error("authentication is disabled after the import, want it to stay enabled")
+			}
+			if got, want := accessOf(again.Contents.Auth), "read a;"; got != want {
+				t.Errorf("permissions after the import = %q, want %q", got, want)
 			}
 			if len(again.Notes()) > 0 && name != "no root" {
-				t.Errorf("the export has the notes %q", again.Notes())
+				t.Errorf("after another export: Notes() = %q, want none", again.Notes())
 			}
 		})
 	}
@@ -153,8 +156,11 @@ func TestRepeatedPermission(t *testing.T) {
 	revoke := &auth.Change{Op: auth.RevokePermission, Role: "shop", Permission: auth.Permission{Key: "m"}}
 	revoked, err := f.Contents.Auth.Apply(revoke)
 	must(t, err)
-	if before, after := accessOf(f.Contents.Auth), accessOf(revoked); before != "read m;write m;" || after != "" {
-		t.Errorf("the user may %q, and after the revocation %q", before, after)
+	if got, want := accessOf(f.Contents.Auth), "read m;write m;"; got != want {
+		t.Errorf("permissions = %q, want %q", got, want)
+	}
+	if got := accessOf(revoked); got != "" {
+		t.Errorf("permissions after the revocation = %q, want none", got)
 	}
 }
 
@@ -171,14 +177,20 @@ func TestLongKey(t *testing.T) {
 
 	err = f.CheckLimits()
 	if !errors.Is(err, limit.ErrKeyBytes) || !strings.Contains(err.Error(), "--skip-long-keys") {
-		t.Errorf("without the request: %v", err)
+		t.Errorf("CheckLimits: error = %v, want ErrKeyBytes with a hint about --skip-long-keys", err)
 	}
 
 	f.SkipLongKeys()
 	versions, err := collect(f.Contents.Versions)
 	must(t, errors.Join(err, f.CheckLimits()))
-	namesIt := func(note string) bool { return strings.HasPrefix(note, "the key of 8193 bytes") }
-	if len(versions) != 2 || f.Keys != 2 || !slices.ContainsFunc(f.Notes(), namesIt) {
-		t.Errorf("%d versions, %d keys, notes %q", len(versions), f.Keys, f.Notes())
+	if len(versions) != 2 {
+		t.Errorf("got %d versions, want 2", len(versions))
+	}
+	if f.Keys != 2 {
+		t.Errorf("Keys = %d, want 2", f.Keys)
+	}
+	const want = "the key of 8193 bytes"
+	if !slices.ContainsFunc(f.Notes(), func(note string) bool { return strings.HasPrefix(note, want) }) {
+		t.Errorf("Notes() = %q, want a note that starts with %q", f.Notes(), want)
 	}
 }

@@ -117,7 +117,7 @@ func export(t testing.TB, s state) []byte {
 	sum, err := e.Write(&file)
 	must(t, err)
 	if int64(file.Len()) != e.Bytes() {
-		t.Fatalf("%d bytes were written, %d announced", file.Len(), e.Bytes())
+		t.Fatalf("Write wrote %d bytes, want Bytes() = %d", file.Len(), e.Bytes())
 	}
 
 	return append(file.Bytes(), sum...)
@@ -178,10 +178,17 @@ func TestRoundTrip(t *testing.T) {
 		file := export(t, want)
 		f, versions := read(t, file)
 		got := f.Contents
-		if got.Revision != want.Revision || f.Keys != size.keys+1 || !reflect.DeepEqual(versions, want.versions) ||
-			!slices.Equal(got.Leases, want.Leases) {
-			t.Errorf("%v: revision %d, %d keys, %d versions, leases %v",
-				size, got.Revision, f.Keys, len(versions), got.Leases)
+		if got.Revision != want.Revision {
+			t.Errorf("%v: Revision = %d, want %d", size, got.Revision, want.Revision)
+		}
+		if f.Keys != size.keys+1 {
+			t.Errorf("%v: Keys = %d, want %d", size, f.Keys, size.keys+1)
+		}
+		if !reflect.DeepEqual(versions, want.versions) {
+			t.Errorf("%v: got %d versions that differ from the %d exported", size, len(versions), len(want.versions))
+		}
+		if !slices.Equal(got.Leases, want.Leases) {
+			t.Errorf("%v: Leases = %v, want %v", size, got.Leases, want.Leases)
 		}
 
 		users := slices.Clone(got.Auth.Users())
@@ -189,12 +196,17 @@ func TestRoundTrip(t *testing.T) {
 			users[i].Number-- // the import increments it to invalidate old tokens
 		}
 
-		if !got.Auth.Enabled() || !reflect.DeepEqual(users, want.Auth.Users()) ||
-			!reflect.DeepEqual(got.Auth.Roles(), want.Auth.Roles()) {
-			t.Errorf("%v: users %v, roles %v", size, users, got.Auth.Roles())
+		if !got.Auth.Enabled() {
+			t.Errorf("%v: authentication is disabled, want it to be enabled", size)
+		}
+		if !reflect.DeepEqual(users, want.Auth.Users()) {
+			t.Errorf("%v: users = %v, want %v", size, users, want.Auth.Users())
+		}
+		if !reflect.DeepEqual(got.Auth.Roles(), want.Auth.Roles()) {
+			t.Errorf("%v: roles = %v, want %v", size, got.Auth.Roles(), want.Auth.Roles())
 		}
 		if key := want.Auth.TokenKey(); bytes.Contains(file, []byte(key)) || got.Auth.TokenKey() == key {
-			t.Error("the key for tokens has left the store")
+			t.Errorf("%v: the file contains the secret key for tokens, want it to stay in the store", size)
 		}
 
 		edit(t, file, func(tx *bbolt.Tx) error {
@@ -217,7 +229,7 @@ func TestPlannedPagesSuffice(t *testing.T) {
 			b := bucketOf("b", slices.Repeat([]record{{encodeRevision(1, 0), make([]byte, value)}}, n)...)
 			w := &pageWriter{out: sha256.New()}
 			if _, err := w.writeTree(b.each); err != nil || w.next > b.size.maxPages() {
-				t.Errorf("%d values of %d bytes take %d pages, planned %d: %v",
+				t.Errorf("%d values of %d bytes take %d pages, want at most %d (error %v)",
 					n, value, w.next, b.size.maxPages(), err)
 			}
 		}
@@ -244,8 +256,11 @@ func TestGolden(t *testing.T) {
 	const want = "0200000000000000" + "0200" + "0100" + "00000000" + // header
 		"00000000" + "10000000" + "11000000" + "0e000000" + // element
 		"0000000000000005" + "5f" + "0000000000000001" + "0a016b" + "1002" + "1805" + "2003" + "2a0176" + "3007"
-	if got := hex.EncodeToString(bytes.TrimRight(out.Bytes(), "\x00")); got != want || out.Len() != pageBytes {
-		t.Errorf("%d bytes:\n have %s\n want %s", out.Len(), got, want)
+	if got := hex.EncodeToString(bytes.TrimRight(out.Bytes(), "\x00")); got != want {
+		t.Errorf("leaf:\n got  %s\n want %s", got, want)
+	}
+	if out.Len() != pageBytes {
+		t.Errorf("the leaf takes %d bytes, want %d", out.Len(), pageBytes)
 	}
 }
 
@@ -256,12 +271,16 @@ func TestRevisionWithoutVersion(t *testing.T) {
 	s.versions, s.Revision = s.versions[:3], 1000
 	file := edit(t, export(t, s), func(tx *bbolt.Tx) error {
 		if key, _ := tx.Bucket([]byte(bucketKeys)).Cursor().Last(); !bytes.Equal(key, encodeRevision(1000, 0)) {
-			t.Errorf("the last record is %x", key)
+			t.Errorf("key of the last record = %x, want revision 1000", key)
 		}
 		return nil
 	})
-	if f, versions := read(t, file); f.Contents.Revision != 1000 || len(versions) != 3 {
-		t.Errorf("revision %d, %d versions", f.Contents.Revision, len(versions))
+	f, versions := read(t, file)
+	if f.Contents.Revision != 1000 {
+		t.Errorf("Revision = %d, want 1000", f.Contents.Revision)
+	}
+	if len(versions) != 3 {
+		t.Errorf("got %d versions, want 3", len(versions))
 	}
 }
 
@@ -269,8 +288,15 @@ func TestKeyOfMissingLease(t *testing.T) {
 	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {
 		return tx.DeleteBucket([]byte(bucketLeases))
 	})
-	if f, versions := read(t, file); f.Keys != 1 || f.Detached != 1 || versions[1].Lease != 0 {
-		t.Errorf("%d keys, %d detached: %+v", f.Keys, f.Detached, versions)
+	f, versions := read(t, file)
+	if f.Keys != 1 {
+		t.Errorf("Keys = %d, want 1", f.Keys)
+	}
+	if f.Detached != 1 {
+		t.Errorf("Detached = %d, want 1", f.Detached)
+	}
+	if got := versions[1].Lease; got != 0 {
+		t.Errorf("Lease = %d, want 0", got)
 	}
 }
 
@@ -281,7 +307,7 @@ func TestTooManyLeases(t *testing.T) {
 
 	f.Contents.Leases = make([]kv.Lease, limit.MaxLeases+1)
 	if err := f.CheckLimits(); !errors.Is(err, limit.ErrLeases) {
-		t.Errorf("got %v", err)
+		t.Errorf("CheckLimits: error = %v, want ErrLeases", err)
 	}
 }
 
@@ -318,7 +344,7 @@ func TestInvalidFiles(t *testing.T) {
 	} {
 		_, err := Open(t.Context(), save(t, test.file), t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %v, want %q", name, err, test.want)
+			t.Errorf("%s: Open error = %v, want it to contain %q", name, err, test.want)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func FuzzOpen(f *testing.F) {
 		file, err := OpenWithHistory(t.Context(), save(t, withSum(damaged)), t.TempDir())
 		if err != nil {
 			if len(patch) == 0 {
-				t.Errorf("the intact file is rejected: %v", err)
+				t.Errorf("OpenWithHistory of the intact file: error = %v, want nil", err)
 			}
 			return
 		}
@@ -67,7 +67,7 @@ func TestCycleOfPages(t *testing.T) {
 		binary.LittleEndian.PutUint64(child, uint64(branch/pageBytes))
 
 		if _, err := Open(t.Context(), save(t, withSum(damaged)), t.TempDir()); !errors.Is(err, ErrInvalid) {
-			t.Errorf("child %d is the branch itself: %v", element, err)
+			t.Errorf("child %d is the branch itself: Open error = %v, want ErrInvalid", element, err)
 		}
 	}
 }
@@ -89,6 +89,6 @@ func TestCycleInASmallBucket(t *testing.T) {
 	binary.LittleEndian.PutUint64(node[headerBytes+8:], 0)
 
 	if _, err := Open(t.Context(), save(t, withSum(database)), t.TempDir()); !errors.Is(err, ErrInvalid) {
-		t.Errorf("the error is %v", err)
+		t.Errorf("Open: error = %v, want ErrInvalid", err)
 	}
 }

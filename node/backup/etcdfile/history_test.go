@@ -59,12 +59,26 @@ func TestOpenWithHistory(t *testing.T) {
 	must(t, err)
 	events, err := collect(f.Events())
 	must(t, err)
-	if f.Contents.Revision != 6 || f.Head != 8 || !reflect.DeepEqual(versions, base.versions) ||
-		!reflect.DeepEqual(events, history) {
-		t.Errorf("revisions %d to %d, versions %+v, events %+v", f.Contents.Revision, f.Head, versions, events)
+	if f.Contents.Revision != 6 {
+		t.Errorf("Contents.Revision = %d, want 6", f.Contents.Revision)
 	}
-	if f, _ := read(t, file); f.Contents.Revision != 8 || f.Keys != 1 {
-		t.Errorf("without history: revision %d, %d keys", f.Contents.Revision, f.Keys)
+	if f.Head != 8 {
+		t.Errorf("Head = %d, want 8", f.Head)
+	}
+	if !reflect.DeepEqual(versions, base.versions) {
+		t.Errorf("versions = %+v, want %+v", versions, base.versions)
+	}
+	if !reflect.DeepEqual(events, history) {
+		t.Errorf("events = %+v, want %+v", events, history)
+	}
+
+	// Open returns the state after the last event instead.
+	latest, _ := read(t, file)
+	if latest.Contents.Revision != 8 {
+		t.Errorf("without history: Contents.Revision = %d, want 8", latest.Contents.Revision)
+	}
+	if latest.Keys != 1 {
+		t.Errorf("without history: Keys = %d, want 1", latest.Keys)
 	}
 }
 
@@ -79,8 +93,12 @@ func TestEventsAreCutOnlyBetweenTwo(t *testing.T) {
 
 	for length := 1; length <= encoded.Len(); length++ {
 		events, err := collect(ReadEvents(bufio.NewReader(bytes.NewReader(encoded.Bytes()[:length]))))
-		if n, ok := complete[length]; ok != (err == nil) || (ok && !reflect.DeepEqual(events, history[:n])) {
-			t.Errorf("%d bytes: %+v, %v", length, events, err)
+		n, isComplete := complete[length]
+		if !isComplete && err == nil {
+			t.Errorf("%d bytes: error = nil, want an error for the truncated event", length)
+		}
+		if isComplete && (err != nil || !reflect.DeepEqual(events, history[:n])) {
+			t.Errorf("%d bytes: events = %+v, %v, want %+v", length, events, err, history[:n])
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestOpenKeepsNoKeys(t *testing.T) {
 	defer f.Close()
 
 	if held := liveBytes() - before; held > 8*keys {
-		t.Errorf("an open file of %d keys holds %d bytes", f.Keys, held)
+		t.Errorf("an open file with %d keys holds %d bytes, want at most %d", f.Keys, held, 8*keys)
 	}
 }
 
@@ -44,10 +44,10 @@ func TestReadsEndWithTheirContext(t *testing.T) {
 		cancel()
 	}
 	if !errors.Is(last, context.Canceled) {
-		t.Errorf("the versions end with %v", last)
+		t.Errorf("last error from Versions = %v, want context.Canceled", last)
 	}
 
 	if _, err := Open(ctx, path, t.TempDir()); !errors.Is(err, context.Canceled) || errors.Is(err, ErrInvalid) {
-		t.Errorf("Open returns %v", err)
+		t.Errorf("Open with a canceled context: error = %v, want context.Canceled and not ErrInvalid", err)
 	}
 }

@@ -50,13 +50,20 @@ func TestScanEqualsOpen(t *testing.T) {
 			got, versions, err := scan(stream)
 			must(t, err)
 
-			g, w := got.Contents, want.Contents
-			equal := got.Head == want.Head && g.Revision == w.Revision && got.Keys == want.Keys &&
-				reflect.DeepEqual(versions, wantVersions) && slices.Equal(g.Leases, w.Leases) &&
-				reflect.DeepEqual(g.Auth.Users(), w.Auth.Users()) && reflect.DeepEqual(g.Auth.Roles(), w.Auth.Roles())
-			if !equal || !g.Auth.Enabled() {
-				t.Errorf("state %d:\n have %+v\n want %+v", i, got, want)
+			check := func(field string, got, want any) {
+				t.Helper()
+				if !reflect.DeepEqual(got, want) {
+					t.Errorf("state %d: %s = %+v, want %+v", i, field, got, want)
+				}
 			}
+			check("Head", got.Head, want.Head)
+			check("Revision", got.Contents.Revision, want.Contents.Revision)
+			check("Keys", got.Keys, want.Keys)
+			check("Versions", versions, wantVersions)
+			check("Leases", got.Contents.Leases, want.Contents.Leases)
+			check("Users", got.Contents.Auth.Users(), want.Contents.Auth.Users())
+			check("Roles", got.Contents.Auth.Roles(), want.Contents.Auth.Roles())
+			check("Auth.Enabled", got.Contents.Auth.Enabled(), true)
 		}
 	}
 }
@@ -77,7 +84,7 @@ func TestScanReportsDamageByTheEndOfTheVersions(t *testing.T) {
 		"no checksum": {good[:len(good)-sha256.Size], ErrNoChecksum},
 	} {
 		if _, _, err := scan(c.file); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", name, err, c.want)
+			t.Errorf("%s: error = %v, want %v", name, err, c.want)
 		}
 	}
 }
@@ -99,7 +106,7 @@ func TestScanRejectsOtherLayoutsAtOnce(t *testing.T) {
 		stream := io.MultiReader(bytes.NewReader(file[:firstPages]), iotest.ErrReader(errors.New("read on")))
 		_, err := Scan(stream, Bounds{})
 		if !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: got %v, want ErrInvalid", name, err)
+			t.Errorf("%s: Scan error = %v, want ErrInvalid", name, err)
 		}
 	}
 }

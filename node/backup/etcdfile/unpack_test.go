@@ -52,7 +52,7 @@ func zipped(t testing.TB, files ...[]byte) []byte {
 func wantFiles(t *testing.T, dir string, count int) {
 	t.Helper()
 	if files, err := os.ReadDir(dir); err != nil || len(files) != count {
-		t.Errorf("%s has %v, want %d files: %v", dir, files, count, err)
+		t.Errorf("ReadDir(%s) = %v, %v, want %d files", dir, files, err, count)
 	}
 }
 
@@ -78,8 +78,11 @@ func TestUnpack(t *testing.T) {
 			continue
 		}
 
-		if got, err := os.ReadFile(plain); err != nil || !bytes.Equal(got, snapshot) || filepath.Dir(plain) != scratch {
-			t.Errorf("%s: %s has other content, of %d bytes: %v", name, plain, len(got), err)
+		if got, err := os.ReadFile(plain); err != nil || !bytes.Equal(got, snapshot) {
+			t.Errorf("%s: unpacked %d bytes (error %v), want the original %d bytes", name, len(got), err, len(snapshot))
+		}
+		if filepath.Dir(plain) != scratch {
+			t.Errorf("%s: Unpack = %s, want a file in %s", name, plain, scratch)
 		}
 		wantFiles(t, scratch, 1)
 	}
@@ -87,7 +90,7 @@ func TestUnpack(t *testing.T) {
 	for _, content := range [][]byte{snapshot, nil, []byte("text")} {
 		path := save(t, content)
 		if plain, err := Unpack(t.Context(), path, t.TempDir(), nil); plain != path || err != nil {
-			t.Errorf("a file of %d bytes that is not packed: %s, %v", len(content), plain, err)
+			t.Errorf("Unpack of %d uncompressed bytes = %s, %v, want the original path", len(content), plain, err)
 		}
 	}
 }
@@ -118,7 +121,7 @@ func TestUnpackRejectsDamage(t *testing.T) {
 	for name, packed := range invalid {
 		scratch := t.TempDir()
 		if _, err := Unpack(t.Context(), save(t, packed), scratch, nil); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: got %v, want ErrInvalid", name, err)
+			t.Errorf("%s: Unpack error = %v, want ErrInvalid", name, err)
 		}
 		wantFiles(t, scratch, 0)
 	}
@@ -151,7 +154,7 @@ func TestUnpackDoesNotBlameTheFile(t *testing.T) {
 			syscall.ENOSPC:   u.classify(u.removeLayer(path, format, fullDisk{})),
 		} {
 			if !errors.Is(err, want) || errors.Is(err, ErrInvalid) {
-				t.Errorf("format %d: %v, want %v", format, err, want)
+				t.Errorf("format %d: error = %v, want %v and not ErrInvalid", format, err, want)
 			}
 		}
 	}
