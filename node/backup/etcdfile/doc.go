@@ -3,6 +3,7 @@
 // in a different format (see package snapshot).
 //
 // # Format
+//
 // The file is a bbolt database, followed by its 32-byte SHA-256. Integers in the buckets are 8 bytes, big-endian. A
 // revision is encoded as the main revision, "_", and the number of the change within that revision. The values are
 // protobuf messages from etcd's API.
