@@ -15,34 +15,36 @@ import (
 	"raftsman.dev/node/replication/storage"
 )
 
-// CheckRequest describes a check in advance.
+// CheckRequest describes a dry run of the conversion from etcd.
 type CheckRequest struct {
 	// Path is a snapshot file, or the data directory of a stopped etcd member.
 	Path string
-	// DataDir is the data directory whose volume must have room for the converted data. If it is empty, that is Path,
-	// unless Path is a file.
+	// DataDir is the data directory whose volume must have room for the converted data. It defaults to Path if Path is
+	// a directory. Otherwise, the free space is not checked.
 	DataDir string
-	// Scratch is the directory in which the check imports the data on trial.
+	// Scratch is the directory for the trial import.
 	Scratch  string
 	Progress *progress.Reporter
 }
 
-// Findings are the result of a check.
+// Findings is the result of Check.
 type Findings struct {
 	// Members is etcd's member list.
 	Members []membership.EtcdPeer
-	// StoreBytes is the size of the imported store, and ImportTime how long the import took. Both are 0 if it failed.
+	// StoreBytes is the size of the imported store, and ImportTime is how long the import took. Both are 0 if the
+	// import failed.
 	StoreBytes int64
 	ImportTime time.Duration
-	// Problems would block the conversion. Warnings may block it, depending on the other members.
+	// Problems would block the conversion. Warnings may block it, depending on the state of the other members.
 	Problems []error
 	Warnings []string
 }
 
-// Check reports what would block the conversion of one member. It imports the data on trial, because only that shows
-// whether the data fits Raftsman's limits, and how much space it needs. It changes nothing but Scratch.
+// Check reports anything that would block the conversion of one member. It runs a trial import, because that is the
+// only way to find out whether the data fits Raftsman's limits, and how much space it needs. It writes only to
+// req.Scratch.
 //
-// It returns an error if the files cannot be read, or if they cannot be converted whatever they hold.
+// It returns an error if the files cannot be read, or if they cannot be converted regardless of their data.
 func Check(ctx context.Context, req CheckRequest) (Findings, error) {
 	database, state, err := describe(req.Path)
 	if err != nil {
@@ -77,7 +79,7 @@ func (f *Findings) addProblem(err error) {
 	}
 }
 
-// describe returns the database in a snapshot file or a data directory, and what is known about its member.
+// describe returns the path of the database in a snapshot file or data directory, and what is known about its member.
 func describe(path string) (database string, state membership.EtcdState, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -115,7 +117,7 @@ func describeSnapshot(path string) (state membership.EtcdState, err error) {
 	return state, err
 }
 
-// importOnTrial imports a database into a temporary directory, and measures the result.
+// importOnTrial imports the database into a temporary directory, and records the size and the duration.
 func (f *Findings) importOnTrial(ctx context.Context, database string, req CheckRequest) error {
 	dir, err := os.MkdirTemp(req.Scratch, "raftsman-check-")
 	if err != nil {
@@ -132,14 +134,15 @@ func (f *Findings) importOnTrial(ctx context.Context, database string, req Check
 	return err
 }
 
-// checkSpace returns an error if a member with a store of that size would be low on space, and so reject writes.
+// checkSpace returns an error if a member with a store of storeBytes would be low on disk space, and would therefore
+// reject writes.
 func checkSpace(dataDir string, storeBytes int64) error {
 	space := storage.NewSpace(storage.Config{FS: vfs.OS(), Path: dataDir})
 	if _, err := space.Measure(); err != nil {
 		return err
 	}
 
-	const logSegments = 2 // the one in use, and the next one
+	const logSegments = 2 // the current segment and the preallocated next segment
 	needed := storeBytes + logSegments*storage.SegmentBytes(space.Size()) + space.RecoveryBound()
 	if space.Free() < needed {
 		return fmt.Errorf("the volume of %s has %d MiB free, but the converted data, its log and a reserve "+

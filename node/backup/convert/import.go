@@ -12,12 +12,13 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// Import makes a stopped member the only voter of a closed cluster, with the contents of etcd's database at their exact
-// revisions. It includes the history, so that watchers resume where they were. If the history cannot be imported, as
-// when it has a deleted key that is too long, Import reports that and imports only the current keys.
+// Import imports etcd's database with its exact revisions into target, which becomes the only voter of a new cluster
+// that is still closed to clients. It includes the key history, so that watchers can resume where they were. If the
+// history cannot be imported, for example because it contains a deleted key that is too long, Import reports that and
+// imports only the current keys.
 //
-// Errors come from newcluster.Import and etcdfile.Open, or say that the data exceeds a fixed limit. etcd's files are
-// never changed.
+// It returns an error if newcluster.Import or etcdfile.Open fails, or if the data exceeds a fixed limit. It never
+// modifies etcd's files.
 func (s *Source) Import(ctx context.Context, target newcluster.Target, report *progress.Reporter) error {
 	target.Closed = true
 	target.Converts = true
@@ -25,7 +26,7 @@ func (s *Source) Import(ctx context.Context, target newcluster.Target, report *p
 	return err
 }
 
-// importDatabase returns the size of the new store.
+// importDatabase imports the database, with its history if possible, and returns the size of the new store.
 func importDatabase(
 	ctx context.Context,
 	database string,
@@ -59,7 +60,7 @@ func importDatabase(
 
 type opener func(ctx context.Context, path, scratch string) (*etcdfile.File, error)
 
-// load fills the store from a file.
+// load fills the new store from the file, replays the history, and finishes the store.
 func load(in *newcluster.Importer, file *etcdfile.File, report *progress.Reporter) error {
 	if err := file.CheckLimits(); err != nil {
 		return err

@@ -14,23 +14,24 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// v2Snapshot is a snapshot of etcd's v2 store. The zero value stands for none.
+// v2Snapshot is a snapshot of etcd's v2 store, which holds the member list up to etcd 3.5. The zero value means that
+// there is no snapshot.
 type v2Snapshot struct {
 	index uint64
 	Root  v2Node
 }
 
-// v2Node is a key or a directory of the v2 store.
+// v2Node is a key or a directory in the v2 store.
 type v2Node struct {
 	Value    string
 	Children map[string]v2Node
 }
 
-// readV2Snapshot reads the newest intact file with the name TERM-INDEX.snap. It also returns the damaged files that are
-// newer.
+// readV2Snapshot reads the newest intact file named TERM-INDEX.snap in dir. It also returns any newer files that are
+// damaged.
 //
-// Such a file is a protobuf message with the fields 1 checksum and 2 data. The data is a snapshot of Raft, whose field
-// 1 has the store as JSON.
+// Each file is a protobuf message with a checksum (field 1) and data (field 2). The data is a Raft snapshot, whose
+// field 1 contains the store as JSON.
 func readV2Snapshot(dir string) (_ v2Snapshot, damaged []numberedFile, err error) {
 	files, err := listNumbered(dir, ".snap")
 	if err != nil {
@@ -54,13 +55,13 @@ func readV2Snapshot(dir string) (_ v2Snapshot, damaged []numberedFile, err error
 	return v2Snapshot{}, damaged, nil
 }
 
-// hasV2Keys reports whether clients may have keys in the v2 store.
+// hasV2Keys reports whether clients may have stored keys through the v2 API.
 func hasV2Keys(snapshot v2Snapshot, log *logSummary) bool {
 	isLaterWrite := func(r request) bool { return r.isV2 && r.index > snapshot.index }
 	return len(snapshot.Root.Children[v2KeysDir].Children) > 0 || slices.ContainsFunc(log.requests, isLaterWrite)
 }
 
-// memberRecord is how etcd stores a member, in JSON.
+// memberRecord is etcd's JSON record of a member.
 type memberRecord struct {
 	ID        uint64
 	Name      string
@@ -68,16 +69,16 @@ type memberRecord struct {
 	IsLearner bool
 }
 
-// listMembers returns the members of the cluster as etcd would see them at its next start, in the order of their IDs.
+// listMembers returns the cluster's members as etcd would see them at its next start, sorted by ID.
 //
-// Since etcd 3.6 the database has the list. Before, the v2 store had it, and the database only had a copy, which a
-// restore or --force-new-cluster did not update. For example, after etcdctl 3.4 has restored the cluster a, b, c as a,
-// d:
+// Since etcd 3.6, the database holds the member list. In earlier versions, the v2 store was authoritative, and the
+// database had only a copy, which a restore or --force-new-cluster did not update. For example, after etcdctl 3.4 has
+// restored a cluster with the members a, b and c as a cluster with the members a and d:
 //
-//	database  a b c    b and c would never answer
+//	database  a b c    b and c would never respond
 //	v2 store  a d
 //
-// So the v2 store and the log decide who is a member, as long as etcd still writes the v2 store.
+// The v2 store and the log therefore determine the members, as long as etcd still writes the v2 store.
 func listMembers(inDatabase []string, snapshot v2Snapshot, log *logSummary) ([]membership.EtcdPeer, error) {
 	records, err := decodeMembers(inDatabase)
 	if err != nil {
@@ -93,7 +94,7 @@ func listMembers(inDatabase []string, snapshot v2Snapshot, log *logSummary) ([]m
 	return toPeers(records)
 }
 
-// decodeMembers returns the records of a database by their IDs.
+// decodeMembers decodes the member records from the database, and returns them by ID.
 func decodeMembers(inDatabase []string) (map[uint64]memberRecord, error) {
 	records := map[uint64]memberRecord{}
 	for _, text := range inDatabase {
@@ -106,8 +107,8 @@ func decodeMembers(inDatabase []string) (map[uint64]memberRecord, error) {
 	return records, nil
 }
 
-// followV2Store returns the members in the snapshot of the v2 store, after the committed changes in the log. It prefers
-// the database's record of a member, because that is newer.
+// followV2Store returns the members in the v2 snapshot, updated with the committed membership changes in the log. For
+// each member's attributes, it prefers the database's record, which is newer.
 func followV2Store(
 	inDatabase map[uint64]memberRecord,
 	snapshot v2Snapshot,
@@ -130,7 +131,8 @@ func followV2Store(
 		members[id] = record
 	}
 
-	// A change has the fields 2 type and 3 member ID. The database lacks a member whose addition etcd has rejected.
+	// A ConfChange has a type (field 2) and a member ID (field 3). If etcd rejected an addition, the member is not in
+	// the database.
 	const removal = 1
 	for _, r := range log.requests {
 		if r.change == nil || r.index <= snapshot.index || r.index > max(log.commit, log.applied) {
@@ -147,7 +149,7 @@ func followV2Store(
 	return members, nil
 }
 
-// toPeers sorts and converts records.
+// toPeers converts the records, and sorts them by ID.
 func toPeers(records map[uint64]memberRecord) (peers []membership.EtcdPeer, err error) {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		record := records[id]

@@ -10,7 +10,7 @@ func recordOf(id int) string {
 	return fmt.Sprintf(`{"id":%d,"peerURLs":["http://host-%d:2380"]}`, id, id)
 }
 
-// snapshotOf returns a snapshot of the v2 store with these members.
+// snapshotOf returns a v2 store snapshot at the given index with the given member IDs.
 func snapshotOf(index uint64, ids ...int) v2Snapshot {
 	members := map[string]v2Node{}
 	for _, id := range ids {
@@ -21,6 +21,8 @@ func snapshotOf(index uint64, ids ...int) v2Snapshot {
 	return v2Snapshot{index: index, Root: v2Node{Children: map[string]v2Node{"0": cluster}}}
 }
 
+// listMembers combines the member IDs in etcd's database, in the v2 store snapshot, and in the log. change(index, kind,
+// id) appends a committed membership change to the log.
 func TestListMembers(t *testing.T) {
 	const add, remove = 0, 1
 	for name, test := range map[string]struct {

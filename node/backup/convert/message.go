@@ -2,8 +2,8 @@ package convert
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// message is an encoded protobuf message. The types of etcd's log are not in its API module, and its server module
-// would bring all of etcd's dependencies for a dozen fields.
+// message is an encoded protobuf message whose fields are read by number. etcd's log types are not in its API module,
+// and importing its server module would add all of etcd's dependencies for the sake of a dozen fields.
 type message []byte
 
 // isValid reports whether the message consists of complete fields.
@@ -18,7 +18,7 @@ func (m message) isValid() bool {
 	return true
 }
 
-// field returns the encoded value of a field.
+// field returns the encoded value of the field with the given number.
 func (m message) field(number protowire.Number) (value []byte, found bool) {
 	for len(m) > 0 {
 		got, _, n := protowire.ConsumeField(m)
@@ -41,7 +41,7 @@ func (m message) number(number protowire.Number) uint64 {
 	return value
 }
 
-// bytes returns the value of a field with bytes, a string or a message, or nil if it is missing.
+// bytes returns the value of a bytes, string or message field, or nil if it is missing.
 func (m message) bytes(number protowire.Number) []byte {
 	encoded, _ := m.field(number)
 	value, _ := protowire.ConsumeBytes(encoded)

@@ -11,16 +11,16 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// Source is a stopped etcd member.
+// Source is a stopped etcd member that can be converted.
 type Source struct {
 	Files datadir.EtcdFiles
 	State membership.EtcdState
 }
 
-// Read describes the etcd member in a data directory. It returns nil if there is nothing to convert. It changes
-// nothing.
+// Read inspects the etcd member in dataDir, without changing anything. It returns nil if there is nothing to convert.
 //
-// An error says why this member cannot be converted, whatever the other members hold, and what to do.
+// An error explains why this member cannot be converted, regardless of the other members' state, and what to do about
+// it.
 func Read(dataDir string) (*Source, error) {
 	files, err := datadir.FindEtcd(vfs.OS(), dataDir)
 	if err != nil || files == (datadir.EtcdFiles{}) {
@@ -76,14 +76,14 @@ func (s *Source) read() error {
 		Last:        max(log.lastIndex, log.lastRequest()),
 		Checksum:    database.Checksum,
 		Revision:    int64(database.Revision),
-		NeverRan:    log.lastTerm <= 1, // the first leader has term 2
+		NeverRan:    log.lastTerm <= 1, // etcd's first leader has term 2
 		Members:     members,
 	}
 	return nil
 }
 
-// readSnapshotAndLog reads the snapshot of the v2 store, and the log that follows it. applied is the index in the
-// member's database.
+// readSnapshotAndLog reads the newest v2 store snapshot, and the log that follows it. applied is the applied index in
+// the member's database.
 func readSnapshotAndLog(files datadir.EtcdFiles, applied uint64) (v2Snapshot, *logSummary, error) {
 	snapshot, damaged, err := readV2Snapshot(files.Snapshots)
 	if err != nil {
@@ -98,8 +98,8 @@ func readSnapshotAndLog(files datadir.EtcdFiles, applied uint64) (v2Snapshot, *l
 		return v2Snapshot{}, nil, err
 	}
 
-	// etcd writes a snapshot under its final name, and records it in the log afterwards. So a kill may leave an
-	// incomplete file that the log does not know. Like etcd, the conversion ignores it.
+	// etcd writes a snapshot under its final name, and only then records it in the log. A kill can therefore leave an
+	// incomplete file that the log does not mention. Like etcd, the conversion ignores such a file.
 	for _, file := range damaged {
 		if file.index <= log.snapshot {
 			return v2Snapshot{}, nil, fmt.Errorf("the snapshot %s is damaged: %s", file.path, replaceAdvice)

@@ -16,8 +16,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// etcd's log consists of files with the names SEQUENCE-INDEX.wal, where INDEX is that of the first entry. Each file is
-// a series of frames, followed by the zeros that etcd has preallocated:
+// This file reads etcd's write-ahead log to find out whether it contains requests that the database lacks. The log
+// consists of files named SEQUENCE-INDEX.wal, where INDEX is the index of the first entry. Each file is a series of
+// frames, followed by preallocated zeros:
 //
 //	offset size
 //	0      7    n, the length of the record, little-endian
@@ -25,8 +26,8 @@ import (
 //	8      n    the record, a protobuf message with the fields 1 type, 2 checksum and 3 data
 //	8+n    p    padding
 //
-// The checksum is the CRC-32C of the data of all records so far. Each file begins with a record that has only the
-// checksum of the earlier files.
+// The checksum is the running CRC-32C of the data of all records so far. Each file starts with a record that contains
+// only the checksum of the earlier files.
 const (
 	recordMetadata = 1 // fields 1 member ID, 2 cluster ID
 	recordEntry    = 2 // fields 1 type, 2 term, 3 index, 4 data
@@ -38,20 +39,20 @@ const (
 	sectorBytes      = 512
 )
 
-// errDamagedLog matches the errors for a log that etcd would also reject.
+// errDamagedLog is wrapped by the errors for a log that etcd would reject too.
 var errDamagedLog = errors.New("the log is damaged")
 
-// logSummary is what the conversion needs to know about a log.
+// logSummary holds the information that the conversion needs from etcd's log.
 type logSummary struct {
 	member, cluster uint64
-	// firstIndex is where the files that were read begin.
+	// firstIndex is the starting index of the first file that was read.
 	firstIndex uint64
-	// lastIndex is the index of the last entry, and lastTerm the term of the last entry or snapshot.
+	// lastIndex is the index of the last entry, and lastTerm is the term of the last entry or snapshot.
 	lastIndex, lastTerm uint64
-	// commit is an index that is known to be committed, and snapshot the index of the last snapshot.
+	// commit is an index that is known to be committed, and snapshot is the index of the last snapshot.
 	commit, snapshot uint64
-	// requests are the entries that change data or the membership. Of the writes to the database, it has only those
-	// after applied.
+	// requests lists the entries that change data or the membership. It includes database writes only after the index
+	// applied.
 	requests []request
 	applied  uint64
 }
@@ -59,13 +60,14 @@ type logSummary struct {
 // request is a log entry whose loss a client could notice.
 type request struct {
 	index uint64
-	// isV2 says that the entry writes a key of the v2 API.
+	// isV2 is set if the entry writes a key through the v2 API.
 	isV2 bool
-	// change is the encoded change of the membership, or nil.
+	// change is the encoded membership change, or nil.
 	change []byte
 }
 
-// readLog reads a log, beginning with the file that has an index. applied is the index in the member's database.
+// readLog reads the log in dir, starting with the file that contains the index from. applied is the applied index in
+// the member's database.
 func readLog(dir string, from, applied uint64) (*logSummary, error) {
 	files, err := listLog(dir, from)
 	if err != nil {
@@ -86,13 +88,13 @@ func readLog(dir string, from, applied uint64) (*logSummary, error) {
 	return s, nil
 }
 
-// numberedFile is a file with the name NUMBER-INDEX.EXTENSION. Both numbers are hexadecimal.
+// numberedFile is a file named NUMBER-INDEX.EXTENSION. Both numbers are hexadecimal.
 type numberedFile struct {
 	path          string
 	number, index uint64
 }
 
-// listNumbered returns the numbered files with an extension, in the order of their names.
+// listNumbered returns the numbered files in dir that have the given extension, sorted by name.
 func listNumbered(dir, extension string) ([]numberedFile, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -110,7 +112,8 @@ func listNumbered(dir, extension string) ([]numberedFile, error) {
 	return files, nil
 }
 
-// listLog returns the files of a log, beginning with the one that has an index, or else with the first.
+// listLog returns the log files, starting with the file that contains the index from, or with the first file if that
+// index is older.
 func listLog(dir string, from uint64) ([]numberedFile, error) {
 	files, err := listNumbered(dir, ".wal")
 	if err != nil {
@@ -132,8 +135,8 @@ func listLog(dir string, from uint64) ([]numberedFile, error) {
 	return files, nil
 }
 
-// readFile reads the records of one file, and continues the checksum. Like etcd, it accepts an incomplete write at the
-// end of the last file: etcd cannot have acknowledged an entry that it had not synced.
+// readFile reads the records in one file, and updates the running checksum. Like etcd, it accepts an incomplete write
+// at the end of the last file, because etcd cannot have acknowledged an entry that it had not synced.
 func (s *logSummary) readFile(path string, checksum *uint32, isLast bool) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -179,8 +182,8 @@ func (s *logSummary) readFile(path string, checksum *uint32, isLast bool) error 
 	return nil
 }
 
-// hasZeroSector reports whether the bytes at an offset of a file are all zero within some sector. That is how etcd
-// recognizes a write that a power loss has interrupted.
+// hasZeroSector reports whether data, which starts at the given file offset, is all zeros within any one disk sector.
+// This is how etcd recognizes a write that was torn by a power loss.
 func hasZeroSector(data []byte, offset int64) bool {
 	for len(data) > 0 {
 		n := min(len(data), int(sectorBytes-offset%sectorBytes))
@@ -203,7 +206,7 @@ func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 	want := uint32(record.number(2))
 	data := message(record.bytes(3))
 
-	if kind == recordChecksum && *checksum == 0 { // the first file that is read
+	if kind == recordChecksum && *checksum == 0 { // the first file to be read provides the initial checksum
 		*checksum = want
 	}
 	*checksum = crc32.Update(*checksum, crc32.MakeTable(crc32.Castagnoli), data)
@@ -233,7 +236,8 @@ func (s *logSummary) addEntry(entry message) {
 	data := message(entry.bytes(4))
 	s.lastIndex = index
 
-	// etcd never truncates a file. An entry replaces the earlier ones with its index or a higher one.
+	// etcd never truncates a log file. Instead, a new entry supersedes all earlier entries with the same or a higher
+	// index.
 	for len(s.requests) > 0 && s.requests[len(s.requests)-1].index >= index {
 		s.requests = s.requests[:len(s.requests)-1]
 	}
@@ -248,11 +252,11 @@ func (s *logSummary) addEntry(entry message) {
 	}
 }
 
-// Up to etcd 3.5, an entry may be a request of the v2 API. No other request has the field of its method.
+// Up to etcd 3.5, an entry may contain a v2 API request. Only such requests have v2MethodField.
 const (
 	v2MethodField = 2
 	v2PathField   = 3
-	// v2KeysDir is the directory of the clients' keys in the v2 store. etcd keeps its own data in other directories.
+	// v2KeysDir is the v2 store directory for client keys. etcd keeps its own data in other directories.
 	v2KeysDir = "1"
 )
 
@@ -262,28 +266,28 @@ func writesV2Key(data message) bool {
 	return isWrite && strings.HasPrefix(string(data.bytes(v2PathField)), "/"+v2KeysDir+"/")
 }
 
-// harmlessRequests are the fields of etcdserverpb.InternalRaftRequest whose requests change no key, lease, user or
-// role. etcd 3.4 does not record in its database that it has applied them, and members propose some of them by
-// themselves.
+// harmlessRequests lists the fields of etcdserverpb.InternalRaftRequest whose requests change no key, lease, user or
+// role. They must be ignored, because etcd 3.4 does not advance the applied index in its database for them, and members
+// propose some of them on their own.
 var harmlessRequests = []protowire.Number{
 	v2MethodField,
 	3,    // a read
 	7,    // a compaction
 	10,   // an alarm
-	11,   // a checkpoint of the remaining time of leases
+	11,   // a lease checkpoint
 	1012, // a login
-	1013, // a read of the status of authentication
+	1013, // an auth status read
 	1102, // a read of a user
 	1106, // a list of users
 	1107, // a list of roles
 	1202, // a read of a role
 	1300, // the cluster version
-	1301, // the name and the client URLs of a member
+	1301, // a member's name and client URLs
 	1302, // a downgrade
 }
 
-// changesDatabase reports whether the data of an entry may change a key, a lease, a user or a role. The first entry of
-// each leader has no data.
+// changesDatabase reports whether an entry's data may change a key, lease, user or role. Each leader's first entry has
+// no data.
 func changesDatabase(data message) bool {
 	isHarmless := func(field protowire.Number) bool {
 		_, found := data.field(field)
@@ -292,7 +296,7 @@ func changesDatabase(data message) bool {
 	return len(data) > 0 && !slices.ContainsFunc(harmlessRequests, isHarmless)
 }
 
-// lastRequest returns the highest index at which this member may have stored a request.
+// lastRequest returns the highest index at which this member may have stored a client request.
 func (s *logSummary) lastRequest() uint64 {
 	last := max(s.applied, s.snapshot)
 	if n := len(s.requests); n > 0 {

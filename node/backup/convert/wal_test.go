@@ -16,10 +16,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// These tests build files by hand, to reach states that a real etcd shows only rarely. `make test-drop-in`
-// converts the files of real members, of every supported version.
+// These tests build etcd log files by hand, to reach states that a real etcd rarely produces. `make test-drop-in`
+// converts the files of real members of every supported version.
 
-// encode returns a message whose fields, from number 1 on, have these values. It omits nil.
+// encode returns a protobuf message whose fields, numbered from 1, have the given values. It skips nil values.
 func encode(values ...any) (b []byte) {
 	for i, value := range values {
 		number := protowire.Number(i + 1)
@@ -35,7 +35,7 @@ func encode(values ...any) (b []byte) {
 	return b
 }
 
-// logWriter builds the files of a log.
+// logWriter builds the files of an etcd write-ahead log in memory.
 type logWriter struct {
 	names    []string
 	files    [][]byte
@@ -44,7 +44,7 @@ type logWriter struct {
 
 func newLogWriter() *logWriter { return new(logWriter).cut(0) }
 
-// cut begins a new file.
+// cut starts a new log file.
 func (w *logWriter) cut(firstIndex int) *logWriter {
 	w.names = append(w.names, fmt.Sprintf("%016x-%016x.wal", len(w.files), firstIndex))
 	w.files = append(w.files, nil)
@@ -69,12 +69,12 @@ func (w *logWriter) entry(index int, data []byte) *logWriter {
 	return w.record(recordEntry, encode(0, 2, index, data))
 }
 
-// change adds a committed change of the membership.
+// change appends a membership change, and a hard state that commits it.
 func (w *logWriter) change(index, kind, member int) *logWriter {
 	return w.record(recordEntry, encode(1, 2, index, encode(1, kind, member))).record(recordState, encode(2, 0, index))
 }
 
-// write writes the files to a new directory, and returns that.
+// write writes the files to a new directory, and returns its path.
 func (w *logWriter) write(t *testing.T) string {
 	dir := t.TempDir()
 	for i, name := range w.names {
@@ -155,7 +155,7 @@ func TestIncompleteWriteIsAcceptedOnlyAtTheEnd(t *testing.T) {
 	}
 }
 
-// Damage that went unnoticed would hide the later requests.
+// Undetected damage would hide the later requests in the log.
 func TestDamagedLogIsRejected(t *testing.T) {
 	for name, damage := range map[string]func(*logWriter){
 		"a flipped bit": func(w *logWriter) { w.files[2][bytes.Index(w.files[2], []byte("vvv"))] ^= 1 },
