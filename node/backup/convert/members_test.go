@@ -76,7 +76,7 @@ func TestListMembers(t *testing.T) {
 			got = append(got, x.ID)
 		}
 		if err != nil || !slices.Equal(got, test.want) {
-			t.Errorf("%s: got the members %v and %v, want %v", name, got, err, test.want)
+			t.Errorf("%s: listMembers = %v, %v, want %v", name, got, err, test.want)
 		}
 	}
 }

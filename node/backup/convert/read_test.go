@@ -43,10 +43,10 @@ func TestDamagedSnapshotIsIgnoredUnlessTheLogRecordsIt(t *testing.T) {
 
 			snapshot, _, err := readSnapshotAndLog(files, 20)
 			if (err == nil) != (test.wantError == "") || !strings.Contains(fmt.Sprint(err), test.wantError) {
-				t.Fatalf("got the error %v, want %q", err, test.wantError)
+				t.Fatalf("readSnapshotAndLog: error = %v, want %q", err, test.wantError)
 			}
 			if snapshot.index != test.wantIndex {
-				t.Errorf("got the snapshot at index %d, want %d", snapshot.index, test.wantIndex)
+				t.Errorf("snapshot index = %d, want %d", snapshot.index, test.wantIndex)
 			}
 		})
 	}

@@ -146,11 +146,11 @@ func TestIncompleteWriteIsAcceptedOnlyAtTheEnd(t *testing.T) {
 		w := newLogWriter().entry(1, put(t, 1)).entry(2, put(t, 4*sectorBytes))
 		w.files[0] = interrupt(w.files[0])
 		if log, err := w.read(t, 0, 0); err != nil || log.lastRequest() != 1 {
-			t.Errorf("%s: got %+v and %v, want the last request 1", name, log, err)
+			t.Errorf("%s: readLog = %+v, %v, want a log whose last request is 1", name, log, err)
 		}
 
 		if _, err := w.cut(3).read(t, 0, 0); !errors.Is(err, errDamagedLog) {
-			t.Errorf("%s, before another file: got %v, want errDamagedLog", name, err)
+			t.Errorf("%s, followed by another file: error = %v, want errDamagedLog", name, err)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func TestDamagedLogIsRejected(t *testing.T) {
 		w := newLogWriter().entry(1, nil).cut(2).entry(2, nil).cut(3).entry(3, put(t, 10)).entry(4, put(t, 1))
 		damage(w)
 		if _, err := w.read(t, 0, 0); !errors.Is(err, errDamagedLog) {
-			t.Errorf("%s: got %v, want errDamagedLog", name, err)
+			t.Errorf("%s: error = %v, want errDamagedLog", name, err)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func FuzzReadLog(f *testing.F) {
 		w := newLogWriter()
 		w.files[0] = file
 		if _, err := w.read(t, 0, 0); err != nil && !errors.Is(err, errDamagedLog) {
-			t.Errorf("got %v, want no error or errDamagedLog", err)
+			t.Errorf("readLog: error = %v, want nil or errDamagedLog", err)
 		}
 	})
 }
