@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestBumpByClock: a new cluster begins above everything that an earlier one can have written by then, whichever
-// snapshot each of them began with.
+// A restored cluster starts above every revision that an earlier restored cluster can have reached by then, regardless
+// of which snapshots the two clusters started from.
 func TestBumpByClock(t *testing.T) {
 	const writesPerSecond = 500_000
 	start := time.Date(2027, time.March, 1, 0, 0, 0, 0, time.UTC)

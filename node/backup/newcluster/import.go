@@ -20,20 +20,20 @@ import (
 // Target describes the only member of a new cluster.
 type Target struct {
 	DataDir, Name string
-	// PeerAddress is the host:port at which new members reach it.
+	// PeerAddress is the host:port at which new members reach this member.
 	PeerAddress string
-	// Cluster is the ID of the new cluster; 0 draws a random one.
+	// Cluster is the ID of the new cluster. 0 generates a random ID.
 	Cluster raft.ClusterID
-	// Closed leaves the cluster closed to clients. The operator opens it.
+	// Closed leaves the cluster closed to clients until the operator opens it.
 	Closed bool
-	// Converts permits etcd's files in the data directory, because they are the source of the import.
+	// Converts allows etcd's files in the data directory, because they are the source of the import.
 	Converts bool `json:",omitzero"`
-	// Version is the highest cluster version that the new cluster may get; 0 means that of this release.
-	Version version.Version `json:",omitzero"` // the guard of a migration gets its Target as JSON
+	// Version is the highest cluster version that the new cluster may get. 0 means this release's version.
+	Version version.Version `json:",omitzero"` // a migration passes Target to its guard process as JSON
 }
 
-// smallStore returns the options of a store that serves no clients, and must fit into the memory of any member. Up to
-// four memtables exist at once, so they take at most a tenth of the memory limit.
+// smallStore returns the options for a store that serves no clients, and must fit in any member's memory. Up to four
+// memtables exist at a time, so together they take at most a tenth of the memory limit.
 func smallStore() kv.Options {
 	const minMemTableBytes, maxMemTableBytes = 1 << 20, 16 << 20
 	memTableBytes := min(max(debug.SetMemoryLimit(-1)/40, minMemTableBytes), maxMemTableBytes)
@@ -41,13 +41,13 @@ func smallStore() kv.Options {
 	return kv.Options{CacheSlots: 1 << 16, MemTableBytes: uint64(memTableBytes), BlockCacheBytes: memTableBytes}
 }
 
-// UndoUnused undoes a finished import of the target's cluster, so that it can be repeated with other data. It does
-// nothing to another directory, or to a member that has ever added an entry to its log. It returns an error if the log
-// cannot be read, or the directory cannot be changed.
+// UndoUnused reverts a finished import of t.Cluster, so that the import can be repeated with other data. It does
+// nothing if the directory belongs to another cluster, or if the member has ever appended an entry to its log. It
+// returns an error if the log cannot be read, or the directory cannot be changed.
 func UndoUnused(t Target) error {
 	dir, err := datadir.OpenStopped(vfs.OS(), t.DataDir)
 	if err != nil {
-		return nil // Import accepts the directory, or reports why not
+		return nil // Import will accept the directory, or report the problem
 	}
 	defer dir.Close()
 	if dir.Identity().Cluster != t.Cluster {
@@ -69,12 +69,12 @@ func UndoUnused(t Target) error {
 	return dir.UndoImport()
 }
 
-// Importer fills the store of a new member. Call Load, then any of the Loader's methods, and Finish last. Each of them
-// fails with a *SpaceError before the volume is full.
+// Importer fills a new member's store. Call Load first, then any of the Loader's methods, and Finish last. Each of
+// these fails with a *SpaceError before the volume is full.
 type Importer struct {
 	*kv.Loader // nil before Load
 	Store      *kv.Store
-	// Member is the ID of the new member. It is the same in every attempt on one data directory.
+	// Member is the new member's ID. It is the same in every attempt on one data directory.
 	Member raft.MemberID
 	// Scratch is a directory on the same volume for temporary files. Import deletes it.
 	Scratch string
@@ -84,19 +84,19 @@ type Importer struct {
 	start    raft.LogStart
 	volume   *volume
 	stuck    chan error // see volume.stuck
-	// used says that Load has been called on the current store.
+	// used is set once Load has been called on the current store.
 	used     bool
 	finished bool
 }
 
-// Import creates the only member of a new cluster in a data directory without data. fill writes its state. After an
-// error or a crash no member starts on the directory, and Import can be repeated.
+// Import creates the only member of a new cluster in an empty data directory, and calls fill to write its state. After
+// an error or a crash, no member can start on the directory, and Import can be repeated.
 //
-// The error matches datadir.ErrImported if an earlier call for the same cluster has succeeded. Other errors come
-// from fill or the disk, or say that the peer address is invalid, or that the directory has data or is another user's.
+// The error wraps datadir.ErrImported if an earlier call for the same cluster has succeeded. Import also fails if fill
+// or the disk fails, if the peer address is invalid, or if the directory contains data or belongs to another user.
 //
-// If the store waits too long for disk space, Import returns a *SpaceError although fill is still blocked. So the
-// process must exit after that error, instead of importing into the same directory again.
+// If the store waits too long for disk space, Import returns a *SpaceError while fill is still blocked. The process
+// must exit after that error, instead of importing into the same directory again.
 func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err
@@ -129,7 +129,7 @@ func importInto(dir *datadir.Dir, t Target, fill func(*Importer) error) error {
 		PeerAddress: t.PeerAddress,
 		Suffrage:    raft.SuffrageVoter,
 	}
-	// The state takes the place of the first entry. The log begins after it, so that new members receive it as a
+	// The imported state counts as entry 1. The log starts after that entry, so that new members receive the state as a
 	// snapshot.
 	start := raft.LogStart{
 		Position:   raft.Position{Index: 1, Term: 1},
@@ -151,7 +151,7 @@ func importInto(dir *datadir.Dir, t Target, fill func(*Importer) error) error {
 
 	filled := make(chan error, 1)
 	go func() {
-		err := errors.New("the import was interrupted") // if fill ends its goroutine, as a failed test does
+		err := errors.New("the import was interrupted") // if fill calls runtime.Goexit, as a failed test does
 		defer func() { filled <- err }()
 		err = in.fillStore(fill)
 	}()
@@ -164,13 +164,13 @@ func importInto(dir *datadir.Dir, t Target, fill func(*Importer) error) error {
 		return dir.FinishImport(t.Cluster)
 
 	case err := <-in.stuck:
-		// Pebble cannot be interrupted or closed while it waits for space, so it is left behind with its files, as if
-		// the process had been killed. The next import deletes them.
+		// Pebble cannot be interrupted or closed while it waits for space, so abandon it and its files, as if the
+		// process had been killed. The next import deletes the files.
 		return err
 	}
 }
 
-// fillStore keeps the store open while fill runs.
+// fillStore opens the store, runs fill, and closes the store.
 func (in *Importer) fillStore(fill func(*Importer) error) error {
 	if err := in.openStore(); err != nil {
 		return err
@@ -206,8 +206,8 @@ func (in *Importer) closeStore() error {
 	return err
 }
 
-// Load is kv.Store.Load, and returns its errors. Calling it again starts over with a new Store, for example after the
-// first source has turned out to be damaged.
+// Load calls kv.Store.Load. Calling it again starts over with a new Store, for example after the first source has
+// turned out to be damaged.
 func (in *Importer) Load(c kv.Contents) (err error) {
 	if in.used {
 		if err := in.replaceStore(); err != nil {
@@ -220,8 +220,8 @@ func (in *Importer) Load(c kv.Contents) (err error) {
 	return err
 }
 
-// replaceStore deletes the store, and opens an empty one. The old files go first, so that the volume needs no room for
-// both. A crash leaves an unfinished import, as at any other moment.
+// replaceStore deletes the store, and opens an empty store. It deletes the old files first, so that the volume does not
+// need room for both. A crash leaves an unfinished import, as at any other point.
 func (in *Importer) replaceStore() error {
 	if err := in.closeStore(); err != nil {
 		return err
@@ -232,8 +232,8 @@ func (in *Importer) replaceStore() error {
 	return in.openStore()
 }
 
-// Commit is kv.Loader.Commit, and returns its errors. It gives up the history while the volume is low on space, because
-// the source may have needed less room by compacting more often.
+// Commit calls kv.Loader.Commit. If the volume is low on space, it also compacts the history, because the source may
+// have used less space by compacting more often.
 func (in *Importer) Commit() error {
 	if err := in.Loader.Commit(); err != nil || !in.volume.isLow() {
 		return err
@@ -241,7 +241,7 @@ func (in *Importer) Commit() error {
 	return in.Compact(in.Revision())
 }
 
-// Finish is kv.Loader.Finish, and returns its errors. The Target decides whether the store is open to clients.
+// Finish calls kv.Loader.Finish. Target.Closed determines whether the store is open to clients.
 func (in *Importer) Finish(c kv.Completion) error {
 	c.Open = !in.target.Closed
 	err := in.Loader.Finish(c)
@@ -249,11 +249,11 @@ func (in *Importer) Finish(c kv.Completion) error {
 	return err
 }
 
-// Require returns a *SpaceError unless the volume has room for that many bytes, and a reserve. Another error says that
-// the free space cannot be measured, or that the store has failed.
+// Require returns a *SpaceError unless the volume has room for the given number of bytes, plus a safety margin. It
+// returns other errors if the free space cannot be measured, or if the store has failed.
 func (in *Importer) Require(bytes int64) error { return in.volume.makeRoom(bytes) }
 
-// appliedAt returns the position of a store that holds everything before the start of a log.
+// appliedAt returns the applied position of a store that contains everything before start.
 func appliedAt(start raft.LogStart) kv.Applied {
 	return kv.Applied{
 		Index:       uint64(start.Position.Index),
@@ -263,7 +263,7 @@ func appliedAt(start raft.LogStart) kv.Applied {
 	}
 }
 
-// createLog creates an empty log that begins at start.
+// createLog creates an empty log that begins after start.
 func createLog(dir *datadir.Dir, start raft.LogStart) error {
 	_, volumeBytes, err := vfs.OS().Free(filepath.Dir(dir.Log()))
 	if err != nil {
@@ -278,7 +278,7 @@ func createLog(dir *datadir.Dir, start raft.LogStart) error {
 	return errors.Join(restartLog(log, start), log.Close())
 }
 
-// restartLog empties the log of a cluster's only member, which has voted for itself.
+// restartLog resets the log to begin after start, and records that the cluster's only member has voted for itself.
 func restartLog(log *wal.Log, start raft.LogStart) error {
 	hard := raft.HardState{
 		Term:   start.Position.Term,

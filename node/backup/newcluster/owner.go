@@ -9,16 +9,18 @@ import (
 	"raftsman.dev/node/disk/datadir"
 )
 
-// checkOwner refuses to run as root on Linux in the data directory of another user, who could not read the files that
-// root creates there. Every start writes the identity, so its owner runs the member; the directory itself may belong
-// to an earlier user, and counts only if there is no identity.
+// checkOwner returns an error if the process runs as root on Linux, and the data directory belongs to another user.
+// That user's member could not read the files that root would create.
+//
+// The owner is taken from the identity file, which the member rewrites at every start. The directory itself may belong
+// to an earlier user, so it is only used if there is no identity file.
 func checkOwner(dataDir string) error {
 	info, err := os.Stat(filepath.Join(datadir.MemberDir(dataDir), "identity"))
 	if err != nil {
 		info, err = os.Stat(dataDir)
 	}
 	if err != nil || os.Geteuid() != 0 {
-		return nil // opening the directory reports what is wrong with it
+		return nil // any error is reported when the directory is opened
 	}
 
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {

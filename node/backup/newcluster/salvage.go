@@ -17,15 +17,20 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Salvage is OpenStopped for a data directory that may be damaged in any part. It applies the log up to the first gap,
-// and calls report for everything that the result lacks; see kv.Salvager. Stopped.Salvage sums up these reports.
-// scratch needs space for the log and the store.
+// Salvaging is the last resort if a damaged data directory holds the only copy of the data. If the write-ahead log is
+// complete from its first entry, the state is rebuilt from the log alone. Otherwise, all readable data is copied from
+// the store, and the readable log entries are applied up to the first gap. Every loss is reported to the user, and
+// summarized for the backup manifest.
+
+// Salvage is like OpenStopped for a data directory that may be damaged anywhere. It applies the log up to the first
+// gap, and calls report for everything that the result lacks (see kv.Salvager). Stopped.Salvage summarizes these
+// reports. scratch must have space for the log and the store.
 //
-// If the store is damaged, the result may be a state that the cluster never had. So its Identity has a new cluster ID
-// and no ancestors: no restore prefers it to the old cluster's backups or replays that cluster's archive on it, and it
-// causes none of them to be pruned.
+// If the store is damaged, the result may be a state that the cluster never had. The result's Identity therefore has a
+// new cluster ID and no ancestors. As a consequence, a restore never prefers it to the old cluster's backups, never
+// replays that cluster's archive on it, and never prunes that cluster's backups because of it.
 //
-// The error matches kv.ErrCorrupt if the store cannot be opened at all. Others come from OpenStopped.
+// The error wraps kv.ErrCorrupt if the store cannot be opened at all. Other errors are the same as for OpenStopped.
 func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
 	dir, err := datadir.OpenDamaged(vfs.ReadOnlyOS(), dataDir)
 	if err != nil {
@@ -50,8 +55,8 @@ func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
 	return s, nil
 }
 
-// lossCounter records the losses of the store for the manifest, and passes all losses on. It only counts the lost keys,
-// because their number has no bound and their names may be secret.
+// lossCounter records the store's losses for the manifest, and forwards every loss to next. It only counts the lost
+// keys, because their number is unbounded and their names may be secret.
 type lossCounter struct {
 	record *format.Salvage
 	next   func(kv.Loss)
@@ -72,7 +77,7 @@ func (c *lossCounter) report(loss kv.Loss) {
 	c.next(loss)
 }
 
-// finish puts the losses of the store before the losses of the log, because they are the more serious ones.
+// finish adds the store's losses to the record. They go before the log's losses, because they are more serious.
 func (c *lossCounter) finish() {
 	var lacks []string
 	if c.values > 0 {
@@ -87,7 +92,7 @@ func (c *lossCounter) finish() {
 	c.record.Lacks = append(lacks, c.record.Lacks...)
 }
 
-// lack records for the manifest that later writes are missing.
+// recordLostWrites records for the manifest that later writes are missing.
 func (s *Stopped) lack(text string, args ...any) {
 	s.Salvage.Lacks = append(s.Salvage.Lacks, fmt.Sprintf(text, args...))
 }
@@ -105,11 +110,12 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return err
 	}
 	salt := dir.LogSalt()
-	if salt == 0 { // the identity is lost
+	if salt == 0 { // the identity file is lost
 		salt = wal.RecoverSalt(vfs.OS(), logDir)
 	}
 
-	// A log whose end was zeroed looks whole, so a store that has more entries takes precedence.
+	// If the log is complete, rebuild the store from the log alone. A log whose end was zeroed also looks complete, so
+	// this is only valid if the store has not applied any later entries.
 	end, tornBytes, whole := checkWholeLog(logDir, salt)
 	if copied && whole && uint64(end) >= readablePosition(dir) {
 		s.warnOfTornEnd(tornBytes)
@@ -120,6 +126,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return s.catchUp(logDir, salt)
 	}
 
+	// Otherwise, copy the readable data from the store, and apply the readable log entries on top.
 	from, err := s.chooseStore(dir, report)
 	if err != nil {
 		return err
@@ -149,7 +156,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	return nil
 }
 
-// copyDamagedLog copies each segment up to its first unreadable block, and reports whether the copy is complete.
+// copyDamagedLog copies each log segment up to its first unreadable block, and reports whether the copy is complete.
 func (s *Stopped) copyDamagedLog(from, to string) (complete bool, err error) {
 	complete = true
 	tolerate := func(err error) error {
@@ -164,7 +171,7 @@ func (s *Stopped) copyDamagedLog(from, to string) (complete bool, err error) {
 	return complete, err
 }
 
-// warnOfTornEnd reports unreadable bytes after the last valid write of the log, if there are any.
+// warnOfTornEnd warns about unreadable bytes after the log's last valid write, if there are any.
 func (s *Stopped) warnOfTornEnd(bytes int64) {
 	if bytes > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the log ends with %d unreadable bytes: this is harmless if a "+
@@ -173,8 +180,8 @@ func (s *Stopped) warnOfTornEnd(bytes int64) {
 	}
 }
 
-// checkWholeLog reports whether a log has all entries from the first one on. It also returns its last index, and how
-// many bytes it has dropped at its end.
+// checkWholeLog reports whether the log contains all entries from the first index on. It also returns the last index,
+// and the number of unreadable bytes that were dropped from the end.
 func checkWholeLog(logDir string, salt uint64) (end raft.Index, tornBytes int64, whole bool) {
 	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Salt: salt})
 	if err != nil {
@@ -185,17 +192,18 @@ func checkWholeLog(logDir string, salt uint64) (end raft.Index, tornBytes int64,
 	return restored.Last().Index, tornBytes, log.Close() == nil && storage.IsWhole(restored)
 }
 
-// readablePosition returns the last index that the member's store or its quarantined store has applied; 0 if neither
-// can tell.
+// readablePosition returns the last index that the member's store or its quarantined store has applied, or 0 if neither
+// is readable.
 func readablePosition(dir *datadir.Dir) uint64 {
 	current := kv.SalvagePosition(dir.Store(), smallStore())
 	quarantined := kv.SalvagePosition(dir.QuarantinedStore(), smallStore())
 	return max(current.Index, quarantined.Index)
 }
 
-// chooseStore returns the directory of the store that has the member's data: the quarantined one, if there is one.
+// chooseStore returns the directory of the store that holds the member's data. This is the quarantined store if there
+// is one.
 func (s *Stopped) chooseStore(dir *datadir.Dir, report func(kv.Loss)) (path string, err error) {
-	// A store whose state differs from the majority's is readable, so only its mark tells.
+	// A store that has diverged from the majority is still readable, so only the member's damage marker reveals that.
 	reason, err := dir.StoreDamage()
 	if err != nil {
 		return "", err
@@ -218,7 +226,8 @@ func (s *Stopped) chooseStore(dir *datadir.Dir, report func(kv.Loss)) (path stri
 	return path, s.noteTimeOfStore(path)
 }
 
-// salvageLog passes the readable entries that the store lacks to the salvager, and records which were not applied.
+// salvageLog passes the readable log entries that the store lacks to the salvager, and records which entries were not
+// applied.
 func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report func(kv.Loss)) (err error) {
 	stored, known := to.Position()
 	storeEnd := raft.Position{Index: raft.Index(stored.Index), Term: raft.Term(stored.Term)}
@@ -229,7 +238,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	defer func() { err = errors.Join(err, log.Close()) }()
 	s.warnOfTornEnd(log.TornBytes)
 
-	// The store applies only entries that are in the log, so a log that ends earlier has lost its end.
+	// The store only applies entries from the log, so a log that ends before the store has lost its end.
 	if max(log.LastIndex, log.Restored.LogStart.Position.Index) < storeEnd.Index {
 		log.EndUnknown = true
 	}
@@ -243,7 +252,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	applied, _ := to.Position()
 	last := raft.Index(applied.Index)
 	switch {
-	case !known: // the salvager has reported that it applies no entry
+	case !known: // the salvager has already reported that it applies no entries
 	case log.EndUnknown:
 		s.lack("any later writes (the log after entry %d)", last)
 	case last < end:
@@ -258,8 +267,8 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	return errors.Join(readErr, err)
 }
 
-// readRemains passes the readable entries after an index to the salvager, and reports the gaps between them. It returns
-// the last index that the log is known to have had.
+// applyReadableEntries passes the readable entries after the index after to the salvager, and reports the gaps between
+// them. It returns the last index that the log is known to have had.
 func readRemains(log *wal.Remains, after raft.Index, to *kv.Salvager, report func(kv.Loss)) (raft.Index, error) {
 	reportLost := func(entries string) {
 		report(kv.Loss{Kind: kv.LostEntries, Text: entries + " of the log; they " + lostEntryEffects})

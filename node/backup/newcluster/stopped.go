@@ -20,32 +20,34 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Stopped is the state of a stopped member after its whole log.
+// Stopped is the state of a stopped member after its whole log has been applied.
 type Stopped struct {
-	// Store is a private copy. Its views must be closed before Close.
+	// Store is a private copy of the member's store. Its views must be closed before Close.
 	Store    *kv.Store
 	Identity datadir.Identity
-	// LastWrite is when the files of the log were last modified. In a copy of the directory that has not kept the times
-	// of its files, it is the time of that copy.
+	// LastWrite is the latest modification time of the log files. If the directory was copied without preserving file
+	// times, it is the time of that copy.
 	LastWrite time.Time
 	// Uncommitted is the number of commands in Store that the member had not recorded as committed. They may be
-	// acknowledged writes, or writes that the cluster has dropped. It is 0 for the only voter of a cluster.
+	// acknowledged writes, or writes that the cluster discarded. It is 0 if the member was the only voter.
 	Uncommitted int
-	// Warnings say what else Store may lack.
+	// Warnings describes anything else that Store may lack.
 	Warnings []string
-	// Salvage is set only by the function Salvage. A backup of Store must record it.
+	// Salvage is only set by the Salvage function. A backup of Store must record it.
 	Salvage *format.Salvage
 
 	copyDir string
 }
 
-// OpenStopped returns the state that FromSurvivor would give a new cluster, but changes nothing in dataDir, which may
-// be read-only. It works on a copy in the existing directory scratch. If both are in one file system, the copy needs
-// space only for the log; otherwise also for the store. The member cannot start until OpenStopped returns.
-// Without a log, the result has the state of the store and a warning.
+// OpenStopped returns the state that FromSurvivor would give a new cluster, but does not modify dataDir, which may be
+// read-only. The member cannot start until OpenStopped returns. If the log is missing, the result has the store's state
+// and a warning.
 //
-// The error matches vfs.ErrLocked if the member runs, datadir.ErrForeign if the directory holds no member of a cluster,
-// kv.ErrCorrupt or wal.ErrCorrupt if its data is damaged or incomplete, and syscall.ENOSPC if scratch is too small.
+// OpenStopped works on a copy in the existing directory scratch. If both directories are on the same file system, the
+// copy needs space only for the log. Otherwise it also needs space for the store.
+//
+// The error wraps vfs.ErrLocked if the member is running, datadir.ErrForeign if the directory holds no cluster member,
+// kv.ErrCorrupt or wal.ErrCorrupt if the data is damaged or incomplete, and syscall.ENOSPC if scratch is too small.
 func OpenStopped(dataDir, scratch string) (*Stopped, error) {
 	dir, err := datadir.OpenStopped(vfs.ReadOnlyOS(), dataDir)
 	if errors.Is(err, vfs.ErrLocked) {
@@ -68,28 +70,28 @@ func OpenStopped(dataDir, scratch string) (*Stopped, error) {
 	return s, nil
 }
 
-// SalvageAdvice says what to do with a damaged data directory that may hold the last copy of the data.
+// SalvageAdvice returns the advice for a damaged data directory that may hold the last copy of the data.
 func SalvageAdvice(program, dataDir string) string {
 	return fmt.Sprintf("if no other member has intact data, restore a backup, or stop this member and export the "+
 		"readable data with `%s backup create --data-dir %s --salvage --to LOCATION`", program, dataDir)
 }
 
-// IsDamage reports whether an error means that the identity, the log or the store is damaged.
+// IsDamage reports whether err means that the identity file, the log or the store is damaged.
 func IsDamage(err error) bool {
 	causes := []error{datadir.ErrCorrupt, kv.ErrCorrupt, wal.ErrCorrupt, raft.ErrMalformed}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
-// lostEntryEffects tells a user what unreadable entries of the log may have done.
+// lostEntryEffects explains to the user what unreadable log entries may have done.
 const lostEntryEffects = "may have created, changed or deleted any key, lease, user or role, or enabled authentication"
 
-// withoutLog says what a state lacks that comes from the store alone.
+// withoutLog describes what is missing from a state that comes from the store alone.
 func withoutLog(logDir string) string {
 	return fmt.Sprintf("the log %s, with any writes that the store had not flushed: "+
 		"usually none after a regular stop, but after a crash these %s", logDir, lostEntryEffects)
 }
 
-// explainStopped adds the directory and the remedy to an error. forDamage is the remedy if data is damaged.
+// explainStopped adds the directory and advice to err. forDamage is the advice for damaged data.
 func explainStopped(err error, dataDir, scratch, forDamage string) error {
 	err = fmt.Errorf("read data directory %s: %w", dataDir, err)
 	switch {
@@ -103,7 +105,7 @@ func explainStopped(err error, dataDir, scratch, forDamage string) error {
 	return err
 }
 
-// Close closes the store and removes the copy. Errors come from the file system.
+// Close closes the store and deletes the copy.
 func (s *Stopped) Close() error {
 	var closeErr error
 	if s.Store != nil {
@@ -155,12 +157,13 @@ func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 	return s.noteTimeOfStore(dir.Store())
 }
 
-// missingLogOfEmptyStore returns the error for a member whose data was only in its lost log. It matches wal.ErrMissing.
+// missingLogOfEmptyStore returns the error for a member whose data existed only in its lost log. It wraps
+// wal.ErrMissing.
 func missingLogOfEmptyStore(logDir string) error {
 	return fmt.Errorf("log %s: %w, and the store has no data because it was never flushed", logDir, wal.ErrMissing)
 }
 
-// noteTimeOfStore sets LastWrite from the files of a store, if there was no log to take it from.
+// noteTimeOfStore sets LastWrite from the store's files, unless it was already set from the log.
 func (s *Stopped) noteTimeOfStore(storeDir string) error {
 	if !s.LastWrite.IsZero() {
 		return nil
@@ -173,7 +176,7 @@ func (s *Stopped) noteTimeOfStore(storeDir string) error {
 	})
 }
 
-// noteTime raises LastWrite to the time at which a file was modified.
+// noteTime advances LastWrite to the file's modification time.
 func (s *Stopped) noteTime(path string) error {
 	info, err := os.Stat(path)
 	if err == nil && info.ModTime().After(s.LastWrite) {
@@ -182,7 +185,7 @@ func (s *Stopped) noteTime(path string) error {
 	return err
 }
 
-// catchUp applies the entries of the log that the store lacks.
+// catchUp applies the log entries that the store lacks.
 func (s *Stopped) catchUp(logDir string, salt uint64) (err error) {
 	covered, err := storage.CoveredBy(s.Store)
 	if err != nil {
@@ -199,7 +202,7 @@ func (s *Stopped) catchUp(logDir string, salt uint64) (err error) {
 		return err
 	}
 	if !restored.Holds(storeEnd) {
-		return nil // a snapshot has replaced the store, and the member stopped before it restarted its log
+		return nil // the member installed a snapshot, but stopped before it reset its log
 	}
 	if storeEnd.Index == 0 && len(restored.Entries) == 0 {
 		return fmt.Errorf("the member has not received any data yet: %w", kv.ErrCorrupt)
@@ -215,8 +218,8 @@ func (s *Stopped) catchUp(logDir string, salt uint64) (err error) {
 	return applyLog(s.Store, log)
 }
 
-// countUncommitted returns the number of commands after the last entry that is known to be committed. That is also an
-// entry of a member that is the only voter, because no other member can replace it.
+// countUncommitted returns the number of commands after the last entry that is known to be committed. While the member
+// is the only voter, all of its entries count as committed, because no other member can overwrite them.
 func countUncommitted(log raft.Restored, applied raft.Index, self raft.MemberID) (count int, err error) {
 	committed := max(applied, log.Hard.Commit)
 	alone := isOnlyVoter(log.LogStart.Membership, self)
@@ -245,7 +248,8 @@ func isOnlyVoter(m raft.Membership, id raft.MemberID) bool {
 	return !m.Joint() && slices.Equal(voters, []raft.MemberID{id})
 }
 
-// copyTree creates the directories below from, and calls copyOne for the files. It does nothing if from is missing.
+// copyTree recreates the directory tree from at the path to, and calls copyOne for each file. It does nothing if from
+// does not exist.
 func copyTree(from, to string, copyOne func(from, to string) error) error {
 	return fs.WalkDir(os.DirFS(from), ".", func(path string, entry fs.DirEntry, err error) error {
 		switch {
@@ -260,7 +264,7 @@ func copyTree(from, to string, copyOne func(from, to string) error) error {
 	})
 }
 
-// copyStoreFile links the files that the store never changes, if that is possible, and copies all others.
+// copyStoreFile hard-links the store's immutable files if possible, and copies all other files.
 func copyStoreFile(from, to string) error {
 	immutable := slices.Contains([]string{".sst", ".blob"}, filepath.Ext(from))
 	if immutable && os.Link(from, to) == nil {
@@ -269,7 +273,8 @@ func copyStoreFile(from, to string) error {
 	return copyFile(from, to)
 }
 
-// copyLogFile copies a segment, and notes its time. It skips the preallocated file for the next one.
+// copyLogFile copies a log segment, and records its modification time. It skips the file that is preallocated for the
+// next segment.
 func (s *Stopped) copyLogFile(from, to string) error {
 	if filepath.Ext(from) != ".log" {
 		return nil

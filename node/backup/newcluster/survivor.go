@@ -17,33 +17,33 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Survivor describes the stopped member from which FromSurvivor makes a cluster.
+// Survivor describes the stopped member from which FromSurvivor creates a new cluster after a quorum loss.
 type Survivor struct {
 	DataDir string
-	// PeerAddress is the host:port at which new members reach it.
+	// PeerAddress is the host:port at which new members reach this member.
 	PeerAddress string
-	// Member is the ID that the member must have; 0 accepts any.
+	// Member is the ID that the member must have. 0 accepts any ID.
 	Member raft.MemberID
-	// Cluster is the ID of the new cluster; 0 draws a random one.
+	// Cluster is the ID of the new cluster. 0 generates a random ID.
 	Cluster raft.ClusterID
-	// Bump says how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
-	// write that only other members had, and the leases become non-renewable.
+	// Bump determines how far the revision is raised. The store is then compacted at the new revision, so that no
+	// watcher or cache keeps a write that only other members had, and all leases become non-renewable.
 	Bump Bump
-	// Warn, if not nil, receives what the new cluster may lack besides the writes of other members.
+	// Warn, if not nil, is called for anything that the new cluster may lack in addition to the other members' writes.
 	Warn func(text string)
 }
 
-// FromSurvivor makes the stopped member of a data directory the only voter of a new cluster. It applies the member's
-// whole log, whose last entries may be acknowledged writes even if they are not known to be committed. The member gets
-// a new member ID and a new cluster ID, so that it and the members of the old cluster always reject each other.
-// If the log is missing, the new cluster has the state of the store.
+// FromSurvivor turns the stopped member in s.DataDir into the only voter of a new cluster. It applies the member's
+// whole log, because the last entries may be acknowledged writes even if they are not known to be committed. If the log
+// is missing, the new cluster has the store's state. The member gets a new member ID and a new cluster ID, so that it
+// and the old cluster's members always reject each other.
 //
-// An interrupted call can be repeated. So can a successful one for the same Cluster, which then changes nothing. If the
-// checks before the first change fail, the directory is unchanged.
+// An interrupted call can be repeated. Repeating a successful call with the same Cluster changes nothing. If one of the
+// initial checks fails, the directory is unchanged.
 //
-// The error matches kv.ErrCorrupt if the store is damaged, or lacks entries that the log no longer has. Other errors
-// say that the directory is in use, is another user's or holds another member, that Cluster is the old ID, or that the
-// disk fails.
+// The error wraps kv.ErrCorrupt if the store is damaged, or lacks entries that are no longer in the log. FromSurvivor
+// also fails if the directory is in use, belongs to another user or holds another member, if Cluster is the old
+// cluster's ID, or if the disk fails.
 func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	if err := checkPeerAddress(s.PeerAddress); err != nil {
 		return datadir.Identity{}, err
@@ -65,7 +65,7 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	return dir.Identity(), nil
 }
 
-// convertSurvivor checks the identity of the directory, and rewrites it unless an earlier call has.
+// convertSurvivor checks the directory's identity, and converts the directory unless an earlier call has done so.
 func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 	unfinished, err := dir.NewClusterUnfinished()
 	if err != nil {
@@ -80,7 +80,7 @@ func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 		return nil // an earlier call has succeeded
 	}
 
-	// An interrupted call has already replaced the IDs.
+	// An interrupted call may already have replaced the member ID, so do not check it in that case.
 	resumed := unfinished && (s.Cluster == 0 || s.Cluster == id.Cluster)
 	wrongMember := s.Member != 0 && id.Member != s.Member
 	if wrongMember && !resumed {
@@ -98,7 +98,8 @@ func checkPeerAddress(address string) error {
 	return nil
 }
 
-// leaveCluster opens and checks store and log, and rewrites them. unfinished says that an earlier call was interrupted.
+// leaveCluster checks the store and the log, and then rewrites them for the new cluster. unfinished is true if an
+// earlier call was interrupted.
 func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err := checkNoDamage(dir); err != nil {
 		return err
@@ -119,8 +120,8 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	// A missing log is created only once the old identity is gone. With an empty log the old member could start, and
-	// would have forgotten its votes.
+	// Create a missing log only after the old identity has been replaced. With an empty log, the old member could
+	// start, and would have forgotten its votes.
 	options := wal.Options{Covered: covered, Create: unfinished, Salt: dir.LogSalt()}
 	log, restored, err := wal.Open(vfs.OS(), dir.Log(), options)
 	switch {
@@ -140,10 +141,10 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	// The log lacks the position of the store if the member has stopped between the switch to a snapshot and the
-	// restart of its log, or if FromSurvivor was interrupted after Detach. No entry of such a log may be applied.
+	// The log does not contain the store's position if the member stopped between installing a snapshot and resetting
+	// its log, or if FromSurvivor was interrupted after Detach. No entry from such a log may be applied.
 	continues := restored.Holds(storeEnd)
-	if !continues { // the new log begins after both
+	if !continues { // start the new log after both the old log and the store
 		logEnd := restored.Last().Index
 		restored.Entries = nil
 		restored.LogStart.Position = raft.Position{Index: max(logEnd, storeEnd.Index), Term: storeEnd.Term}
@@ -161,7 +162,8 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	// All checks have passed. The store records the old cluster ID before the directory loses it.
+	// All checks have passed. Record the old cluster ID in the store before it is removed from the directory's
+	// identity.
 	if err := store.AddAncestor(uint64(dir.Identity().Cluster)); err != nil {
 		return err
 	}
@@ -175,7 +177,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		}
 	}
 
-	// New members receive the state as a snapshot, because no entry raises the revision.
+	// No log entry raises the revision, so new members must receive the state as a snapshot.
 	raised, err := s.Bump.Raise(int64(store.Revision()), time.Now())
 	if err != nil {
 		return err
@@ -204,8 +206,9 @@ func checkNoDamage(dir *datadir.Dir) error {
 	return fmt.Errorf("the member has marked its store as damaged: %s: %w", reason, kv.ErrCorrupt)
 }
 
-// checkVersions returns an error if this program could not apply an entry. The store may be from before an upgrade was
-// finalized. Only the newest entries have their payload, but versions rise along the log.
+// checkVersions returns an error if this release cannot apply one of the entries. The store's version is not
+// sufficient, because the store may predate the finalization of an upgrade. Only the newest entries include their
+// payload, which is enough, because versions never decrease along the log.
 func checkVersions(entries []raft.Entry) error {
 	for _, e := range entries {
 		if err := command.CheckVersion(storeEntry(e).Command, version.Supported()); err != nil {
@@ -215,7 +218,7 @@ func checkVersions(entries []raft.Entry) error {
 	return nil
 }
 
-// checkNoGap returns an error if entries are neither in the store nor in the log.
+// checkNoGap returns an error if some entries are in neither the store nor the log.
 func checkNoGap(storeEnd, logStart raft.Position) error {
 	if storeEnd.Index < logStart.Index {
 		return fmt.Errorf("the store ends at entry %d and the log begins after entry %d: "+
@@ -224,10 +227,10 @@ func checkNoGap(storeEnd, logStart raft.Position) error {
 	return nil
 }
 
-// spanBytes is about how much of the log is read at once.
+// spanBytes is the approximate amount of the log that is read at a time.
 const spanBytes = 4 << 20
 
-// storeEntry returns an entry of the log as the store applies it.
+// storeEntry converts a log entry to the form that the store applies.
 func storeEntry(e raft.Entry) kv.Entry {
 	entry := kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term), NoAnswer: true}
 	if e.Kind == raft.EntryCommand {
@@ -236,7 +239,7 @@ func storeEntry(e raft.Entry) kv.Entry {
 	return entry
 }
 
-// applyLog applies all entries that the store lacks. It ignores their changes of the membership.
+// applyLog applies all log entries that the store lacks. It ignores membership changes.
 func applyLog(store *kv.Store, log *wal.Log) error {
 	for {
 		span, err := log.Read(raft.Index(store.Applied().Index+1), spanBytes)

@@ -16,40 +16,42 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// volume is the store of an import, within the free space of its volume.
+// volume manages the store of an import, and keeps it within the volume's free space.
 //
-// What a member has held must fit on an equal volume. So the store is opened as a member's is, with tables and
-// memtables of a size that suits the volume, and the import uses the bounds of package storage:
+// Data that fitted on a member's volume must be importable onto a volume of the same size. The store is therefore
+// opened like a member's store, with table and memtable sizes that suit the volume, and the import uses the free-space
+// thresholds of package storage:
 //
-//	below  1/8   a member accepts no more data. An import continues
-//	below  1/16  the import frees the space of replaced versions, and fails if that is not enough
-//	below  1/32  flushes would wait for space, without a time limit
+//	free space below 1/8   a member would reject more data, but an import continues
+//	free space below 1/16  the import reclaims the space of replaced versions, and fails if that is not enough
+//	free space below 1/32  flushes would wait for space indefinitely
 //
-// An import writes faster than the store compacts. If the compaction that is due no longer fitted, the store would stop
-// all writes until it had succeeded, that is forever. So makeRoom lets the store catch up in time.
+// An import writes faster than Pebble compacts. If a pending compaction no longer fitted, Pebble would stall all writes
+// until the compaction succeeded, which would be never. makeRoom therefore lets compactions catch up in time.
 //
-// Invariant: the unflushed writes fit above the second bound, and after them the largest compaction above the third.
+// Invariant: the unflushed writes fit above the second threshold, and after them, the largest compaction fits above the
+// third threshold.
 //
-// These sizes are estimates, and other programs may use the volume too. For example, with keys of several kilobytes
-// the store's manifest can outgrow the bounds. The store would then wait for space indefinitely, so the import fails
-// after a time limit (noteWait).
+// These sizes are estimates, and other programs may use the volume too. For example, with keys of several kilobytes,
+// Pebble's manifest can outgrow the thresholds. The store would then wait for space indefinitely, so the import fails
+// after a time limit (see noteWait).
 type volume struct {
 	dataDir string
 	space   *storage.Space
 	store   *kv.Store
 
-	// running ends when the store fails, with that cause, or is closed.
+	// running is canceled when the store is closed, or when it fails, with the failure as the cause.
 	running context.Context
 	stop    context.CancelCauseFunc
 
-	// waits counts the store's waits for space since the import last made progress.
+	// waits counts how often the store has waited for space since the import last made progress.
 	waits atomic.Int64
-	// stuck receives the error of an import whose store has waited too long.
+	// stuck receives an error if the store has waited too long.
 	stuck chan<- error
 }
 
-// maxWaits is how many times in a row the store may wait for space. Each wait takes a second. A few are normal, because
-// a compaction that does not fit is tried again after others have freed space.
+// maxWaits is the number of consecutive one-second waits for space after which the import fails. A few waits are
+// normal, because a compaction that does not fit is retried after other compactions have freed space.
 const maxWaits = 20
 
 // noteWait is called whenever the store waits for space.
@@ -58,7 +60,7 @@ func (v *volume) noteWait() {
 		return
 	}
 
-	free, _, _ := vfs.OS().Free(v.dataDir) // only for the message; the last measurement is outdated
+	free, _, _ := vfs.OS().Free(v.dataDir) // only for the message, because v.space is outdated
 	select {
 	case v.stuck <- &SpaceError{
 		DataDir:     v.dataDir,
@@ -70,7 +72,7 @@ func (v *volume) noteWait() {
 	}
 }
 
-// openVolume creates the store in a directory below the data directory. stuck must have a buffer.
+// openVolume creates the store in storeDir, which is below the data directory. stuck must be buffered.
 func openVolume(t Target, storeDir string, stuck chan<- error) (*volume, error) {
 	v := &volume{
 		dataDir: t.DataDir,
@@ -102,17 +104,18 @@ func (v *volume) close() error {
 	return v.store.Close()
 }
 
-// isLow reports whether a member would have refused more data at the last measurement.
+// isLow reports whether a member would have rejected more data at the last measurement.
 func (v *volume) isLow() bool { return v.space.State().Low }
 
-// Pebble deletes replaced tables in the background, and some file systems free their space still later. So makeRoom
-// measures again after these pauses, which double. They add up to about 2.5 s.
+// Pebble deletes obsolete tables in the background, and some file systems free the space even later. makeRoom therefore
+// measures repeatedly, with pauses that double between these values, and add up to about 2.5 s.
 const (
 	firstRoomPause = 5 * time.Millisecond
 	lastRoomPause  = 256 * firstRoomPause
 )
 
-// makeRoom returns once that many bytes can be written. The error is a *SpaceError if they cannot.
+// makeRoom waits until the given number of bytes can be written, and reclaims space if necessary. It returns a
+// *SpaceError if the bytes do not fit.
 func (v *volume) makeRoom(bytes int64) error {
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
@@ -124,7 +127,8 @@ func (v *volume) makeRoom(bytes int64) error {
 		return err
 	}
 	for pause := firstRoomPause; ; pause *= 2 {
-		// A range that finds no space is tried again in the next round, after the others have freed some.
+		// A key range that cannot be compacted for lack of space is retried in the next round, after other ranges have
+		// freed some.
 		if err := v.store.Reclaim(v.running); err != nil && !errors.Is(err, syscall.ENOSPC) {
 			return err
 		}
@@ -136,11 +140,12 @@ func (v *volume) makeRoom(bytes int64) error {
 		case pause > lastRoomPause:
 			return lack
 		}
-		_ = wait.Sleep(v.running, pause) // the next round returns the cause
+		_ = wait.Sleep(v.running, pause) // the next round reports the cancellation
 	}
 }
 
-// lack measures the free space. It returns nil if that many bytes fit.
+// shortfall measures the free space. It returns a SpaceError if the given number of bytes does not fit, and nil
+// otherwise.
 func (v *volume) lack(bytes int64) (*SpaceError, error) {
 	if err := context.Cause(v.running); err != nil {
 		return nil, err
@@ -162,7 +167,7 @@ func (v *volume) lack(bytes int64) (*SpaceError, error) {
 	}, nil
 }
 
-// SpaceError says that the volume of the data directory is too small for an import. It matches syscall.ENOSPC.
+// SpaceError means that the data directory's volume is too small for an import. It wraps syscall.ENOSPC.
 type SpaceError struct {
 	DataDir              string
 	SizeBytes, FreeBytes int64
@@ -170,7 +175,7 @@ type SpaceError struct {
 	NeededBytes int64
 }
 
-// Error returns the message.
+// Error implements error.
 func (e *SpaceError) Error() string {
 	missingMiB := (e.NeededBytes-e.FreeBytes)>>20 + 1
 	return fmt.Sprintf("the volume of %s has %d MiB free, and the import needs at least %d MiB more: "+
