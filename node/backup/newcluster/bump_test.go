@@ -13,7 +13,7 @@ func TestBumpByClock(t *testing.T) {
 	raise := func(known int64, now time.Time) int64 {
 		raised, err := BumpByClock.Raise(known, now)
 		if err != nil || raised <= known {
-			t.Fatalf("revision %d is raised to %d: %v", known, raised, err)
+			t.Fatalf("Raise(%d) = %d, %v, want a higher revision", known, raised, err)
 		}
 		return raised
 	}
@@ -27,20 +27,21 @@ func TestBumpByClock(t *testing.T) {
 			sameSnapshot := raise(known, later)
 			ownSnapshot := raise(first+1, later)
 			if min(sameSnapshot, ownSnapshot) <= used {
-				t.Errorf("%d s after %d became %d: %d and %d", seconds, known, first, sameSnapshot, ownSnapshot)
+				t.Errorf("%d s after raising %d to %d: Raise = %d and %d, want both above %d",
+					seconds, known, first, sameSnapshot, ownSnapshot, used)
 			}
 		}
 	}
 
 	if raised := raise(7, time.Unix(0, 0)); raised < margin {
-		t.Errorf("with a clock that is not set: %d", raised)
+		t.Errorf("with an unset clock: Raise = %d, want at least %d", raised, margin)
 	}
 }
 
 func TestBumpLimit(t *testing.T) {
 	for _, bump := range []Bump{BumpByClock, 2, 1<<63 - 1} {
 		if raised, err := bump.Raise(MaxRevision-1, time.Now()); err == nil {
-			t.Errorf("by %d: %d", bump, raised)
+			t.Errorf("Bump(%d).Raise(MaxRevision-1) = %d, want an error", bump, raised)
 		}
 	}
 }
