@@ -10,25 +10,28 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// hasAuthBypass reports whether a version of etcd applies requests without a check of their permissions while it has an
-// alarm. A caller without credentials can then disable authentication. The cut-over raises an alarm, and leaves it.
+// The cut-over freezes the source cluster by raising a CORRUPT alarm, which stays active afterwards. However, etcd
+// before 3.5.36 skips its permission checks while an alarm is active, so anyone could then disable authentication and
+// read all keys. This file detects sources with that authentication bypass.
+
+// hasAuthBypass reports whether the given etcd version has the bypass.
 func hasAuthBypass(version string) bool { return !atLeast(version, 3, 5, 36) }
 
-// excludesOldMembers reports whether a member shows that all others run 3.6 or later. etcd has a storage version only
-// once they do, and accepts members of at most two neighboring minor versions.
+// excludesOldMembers reports whether the member's status proves that all members run etcd 3.6 or later. etcd only
+// reports a storage version once that is the case, and a cluster can only mix two adjacent minor versions.
 func excludesOldMembers(member etcdclient.Member) bool {
 	return atLeast(member.Status.GetStorageVersion(), 3, 6, 0) || atLeast(member.Status.GetVersion(), 3, 7, 0)
 }
 
-// atLeast is false for a version that cannot be parsed.
+// atLeast reports whether version is at least major.minor.patch. It returns false if version cannot be parsed.
 func atLeast(version string, major, minor, patch int) bool {
 	parts := make([]int, 3)
 	_, err := fmt.Sscanf(version, "%d.%d.%d", &parts[0], &parts[1], &parts[2])
 	return err == nil && slices.Compare(parts, []int{major, minor, patch}) >= 0
 }
 
-// checkAuthBypass rejects a source whose authentication the alarm may switch off, unless the user accepts that. members
-// are the current answers of the endpoints.
+// checkAuthBypass returns an error if the source may have the bypass, unless the user has accepted the risk. members
+// holds the endpoints' current status.
 func (m *migration) checkAuthBypass(ctx context.Context, members []etcdclient.Member) error {
 	risk, err := m.findAuthBypass(ctx, members)
 	if err != nil || risk == "" {
@@ -46,8 +49,8 @@ func (m *migration) checkAuthBypass(ctx context.Context, members []etcdclient.Me
 		risk, consequence)
 }
 
-// findAuthBypass describes a member that has the bypass or may have it, or returns "". A member that does not answer
-// now counts with the version that it has reported before.
+// findAuthBypass describes a member that has or may have the bypass, or returns "" if there is none. For a member that
+// does not respond now, it uses the last reported version.
 func (m *migration) findAuthBypass(ctx context.Context, members []etcdclient.Member) (risk string, err error) {
 	if slices.ContainsFunc(members, excludesOldMembers) {
 		return "", nil
@@ -61,7 +64,7 @@ func (m *migration) findAuthBypass(ctx context.Context, members []etcdclient.Mem
 
 	for _, member := range r.Members {
 		name := fmt.Sprintf("member %x", member.GetID())
-		if member.GetName() != "" { // it has none until it has started
+		if member.GetName() != "" { // a member has no name before its first start
 			name = "member " + member.GetName()
 		}
 
@@ -76,8 +79,8 @@ func (m *migration) findAuthBypass(ctx context.Context, members []etcdclient.Mem
 	return "", nil
 }
 
-// recheckAuthBypass repeats the check before the cut-over. Authentication may have been enabled since the pre-flight
-// check, and members may have been replaced.
+// recheckAuthBypass repeats the check before the cut-over, because authentication may have been enabled or members may
+// have been replaced since the preflight check.
 func (m *migration) recheckAuthBypass(ctx context.Context) error {
 	if !m.authStatus.enabled {
 		return nil
@@ -90,7 +93,7 @@ func (m *migration) recheckAuthBypass(ctx context.Context) error {
 	return m.checkAuthBypass(ctx, members)
 }
 
-// readMembers requests the status of all endpoints, and notes the versions of those that answer.
+// readMembers requests the status of all endpoints, and records the versions of the members that respond.
 func (m *migration) readMembers(ctx context.Context) ([]etcdclient.Member, error) {
 	members, err := m.Source.Members(ctx)
 	if err != nil {

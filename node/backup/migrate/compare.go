@@ -14,21 +14,22 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// A page of the comparison ends after this many keys or bytes.
+// The comparison reads at most this many keys, or roughly this many bytes, per page.
 const (
 	pageKeys  = 2000
 	pageBytes = 4 << 20
 )
 
-// comparison is the progress of the comparison. A page that was equal stays so, because both sides apply the same
-// events.
+// comparison tracks the comparison of the local copy with the source cluster, which proceeds one page of keys at a time
+// while the source keeps changing. Once a page is equal it stays equal, because both sides apply the same events.
 type comparison struct {
 	next  []byte // the first key of the next page; nil for the first page
 	done  bool
 	meter *progress.Meter
 }
 
-// estimateKeys returns the number of keys to compare, for the meter. It is 0 if there is no meter or no answer.
+// estimateKeys returns the number of keys to compare, for the progress meter. It returns 0 if progress is not shown, or
+// if the request fails.
 func (m *migration) estimateKeys(ctx context.Context) int64 {
 	if m.Progress == nil {
 		return 0
@@ -37,14 +38,15 @@ func (m *migration) estimateKeys(ctx context.Context) int64 {
 	r, err := request(ctx, "count the keys of the source", func(ctx context.Context) (*clientv3.GetResponse, error) {
 		return m.client.Get(ctx, everything, clientv3.WithRange(everything), clientv3.WithCountOnly())
 	})
-	if err != nil { // the comparison reports it
+	if err != nil { // the comparison will report the error
 		return 0
 	}
 	return r.Count
 }
 
-// comparePage compares the next keys with their values and metadata. The copy decides where the page ends: without an
-// end, etcd would count all remaining keys for every page.
+// comparePage compares the next page of keys, with their values and metadata, at the copy's current revision. The
+// page's end key is taken from the copy, because without an end key, etcd would count all remaining keys for every
+// page.
 func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 	view := m.in.Store.View()
 	defer view.Close()
@@ -61,7 +63,7 @@ func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 		return m.client.Get(ctx, string(c.next),
 			clientv3.WithRange(string(end)),
 			clientv3.WithRev(int64(view.Revision())),
-			clientv3.WithLimit(int64(len(own)+1)), // one more shows a key that the copy lacks
+			clientv3.WithLimit(int64(len(own)+1)), // one extra, to detect a key that the copy lacks
 		)
 	})
 	if err != nil {
@@ -83,7 +85,8 @@ func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 	return nil
 }
 
-// readPage returns the keys of the copy from a key on, and the end of their range; everything for the last page.
+// readPage returns a page of the copy's keys starting at from, and the exclusive end of the page's range. For the last
+// page, end is allKeys.
 func readPage(view *kv.View, from []byte) (page []*mvccpb.KeyValue, end []byte, err error) {
 	end = []byte(everything)
 	size := 0
@@ -101,7 +104,8 @@ func readPage(view *kv.View, from []byte) (page []*mvccpb.KeyValue, end []byte, 
 	return page, end, err
 }
 
-// firstDifference returns the key at the first position at which two pages differ: the copy's key, if it has one.
+// firstDifference finds the first position at which the pages differ. It returns the copy's key at that position, or
+// the source's key if the copy has none.
 func firstDifference(own, source []*mvccpb.KeyValue) (key []byte, differs bool) {
 	for i, v := range own {
 		if i == len(source) || !proto.Equal(v, source[i]) {

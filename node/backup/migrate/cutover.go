@@ -18,15 +18,19 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// The cut-over is the last step of a migration. It freezes the source cluster with a CORRUPT alarm, copies the last
+// events and the leases, and finishes the new member. Clients cannot write while the source is frozen, so all slow work
+// happens before the freeze, and a failed attempt unfreezes the source again.
+
 const (
-	// maxFreeze is how long the source may be frozen before the attempt is given up.
+	// maxFreeze is how long the source may stay frozen before the attempt is abandoned.
 	maxFreeze = 10 * time.Second
-	// leaseRequests is how many leases are read at the same time.
+	// leaseRequests is the number of leases that are read concurrently.
 	leaseRequests = 16
 )
 
-// cutOver finishes the migration. If the source fails meanwhile, it is unfrozen, and the copy follows it until the next
-// try.
+// cutOver finishes the migration. If the source fails during an attempt, cutOver unfreezes it, keeps the copy up to
+// date, and tries again.
 func (m *migration) cutOver(ctx context.Context) error {
 	for {
 		err := m.tryCutOver(ctx)
@@ -35,7 +39,7 @@ func (m *migration) cutOver(ctx context.Context) error {
 		}
 		if m.frozen {
 			if unfreezeErr := m.unfreeze(ctx); unfreezeErr != nil {
-				return err // Run tries once more, and reports a source that stays frozen
+				return err // Run tries to unfreeze once more, and reports a failure
 			}
 		}
 
@@ -47,8 +51,8 @@ func (m *migration) cutOver(ctx context.Context) error {
 	}
 }
 
-// awaitNextTry follows the source until the cut-over is requested, but at least for maxFreeze. So repeated failures
-// leave the source writable for half of the time.
+// awaitNextTry keeps the copy up to date for at least maxFreeze, and until the cut-over is requested. Even with
+// repeated failures, the source is therefore writable at least half of the time.
 func (m *migration) awaitNextTry(ctx context.Context) error {
 	earliest := time.Now().Add(maxFreeze)
 	for time.Now().Before(earliest) || !m.CutOver() {
@@ -64,7 +68,8 @@ func (m *migration) awaitNextTry(ctx context.Context) error {
 	return nil
 }
 
-// tryCutOver does everything that takes long before it freezes the source. It does not unfreeze it after an error.
+// tryCutOver makes one attempt. It does all slow work before it freezes the source. It does not unfreeze the source
+// after an error.
 func (m *migration) tryCutOver(ctx context.Context) error {
 	m.enter(admin.MigrationCuttingOver)
 	if err := m.refreshAuth(ctx); err != nil {
@@ -87,7 +92,7 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 	if err := m.in.Store.Flush(); err != nil {
 		return err
 	}
-	if err := m.catchUp(ctx); err != nil { // the events that have arrived during the flush
+	if err := m.catchUp(ctx); err != nil { // the events that arrived during the flush
 		return err
 	}
 
@@ -97,7 +102,8 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 	return m.freezeAndFinish(ctx, ttls)
 }
 
-// refreshAuth reads the users and roles again if they have changed. Only a snapshot has the hashes of passwords.
+// refreshAuth reloads the users and roles if they have changed. This requires a new snapshot, because the API does not
+// expose password hashes.
 func (m *migration) refreshAuth(ctx context.Context) error {
 	status, err := m.readAuthStatus(ctx)
 	if err != nil {
@@ -109,15 +115,16 @@ func (m *migration) refreshAuth(ctx context.Context) error {
 	return m.withSnapshot(ctx, func(*etcdfile.File) error { return nil })
 }
 
-// freezeAndFinish freezes the source, takes its last changes, and finishes the member. known are the TTLs of the leases
-// that were read before.
+// freezeAndFinish freezes the source, copies its last changes, and finishes the new member. known holds the lease TTLs
+// that were read before the freeze.
 func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) error {
 	ctx, cancel := context.WithTimeout(ctx, maxFreeze)
 	defer cancel()
 
-	m.frozen = true // also if the request fails, because it may take effect
+	m.frozen = true // set first, because even a failed request may take effect
 
-	// An interruption waits for the answer. Otherwise the request that unfreezes the source could overtake this one.
+	// Wait for the response even if ctx is canceled. Otherwise, the request that unfreezes the source could overtake
+	// this request.
 	if err := m.setAlarm(context.WithoutCancel(ctx), pb.AlarmRequest_ACTIVATE); err != nil {
 		m.settled = time.Now().Add(etcdclient.RequestTimeout)
 		return err
@@ -142,12 +149,12 @@ func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) 
 		return err
 	}
 	if err := m.checkStillFrozen(ctx); err != nil {
-		return errors.New(err.Error()) // not errUnavailable: a finished copy cannot follow again
+		return errors.New(err.Error()) // hide errUnavailable, because a finished copy cannot be retried
 	}
 	return nil
 }
 
-// finish completes the copy with the users and roles, and with the leases that ttls names.
+// finish completes the copy with the users and roles, and with the leases in ttls.
 func (m *migration) finish(ttls map[int64]int64) error {
 	attached, err := m.in.AttachedLeases()
 	if err != nil {
@@ -161,8 +168,8 @@ func (m *migration) finish(ttls map[int64]int64) error {
 	return m.in.Finish(kv.Completion{Auth: m.auth, Leases: etcdfile.WithMissingLeases(leases, attached)})
 }
 
-// checkStillFrozen returns an error if a client has disarmed the alarm, or if another migration has frozen the source,
-// too. Of two migrations that cut over at the same time, at most one passes this check.
+// checkStillFrozen returns an error if a client has disarmed the alarm, or if another migration has also frozen the
+// source. If two migrations cut over at the same time, at most one passes this check.
 func (m *migration) checkStillFrozen(ctx context.Context) error {
 	frozen, err := m.readAlarms(ctx)
 	if err != nil {
@@ -180,9 +187,9 @@ func (m *migration) checkStillFrozen(ctx context.Context) error {
 	return nil
 }
 
-// setAlarm freezes or unfreezes the source. With the alarm CORRUPT, it rejects all writes and expires no lease, but
-// serves reads and watches. The alarm names the new member, so that another attempt on the same data directory
-// recognizes it.
+// setAlarm freezes or unfreezes the source. While the CORRUPT alarm is active, the source rejects all writes and
+// expires no leases, but still serves reads and watches. The alarm carries the new member's ID, so that another attempt
+// on the same data directory recognizes it.
 func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAction) error {
 	maintenance := pb.NewMaintenanceClient(m.client.ActiveConnection())
 	alarm := &pb.AlarmRequest{Action: action, MemberID: uint64(m.in.Member), Alarm: pb.AlarmType_CORRUPT}
@@ -194,7 +201,8 @@ func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAc
 	return err
 }
 
-// readLeases returns the granted TTLs of the source's leases, in seconds. It requests only those that are not known.
+// readLeases returns the granted TTL in seconds of each of the source's leases. It requests only the TTLs that are not
+// in known.
 func (m *migration) readLeases(ctx context.Context, known map[int64]int64) (map[int64]int64, error) {
 	member, err := m.currentMember(ctx)
 	if err != nil {
@@ -233,7 +241,7 @@ func (m *migration) readLeases(ctx context.Context, known map[int64]int64) (map[
 	return ttls, nil
 }
 
-// grantedTTL returns the TTL with which a lease was granted. It is not positive if the lease has just ended.
+// grantedTTL returns the TTL that the lease was granted with. The result is not positive if the lease has just ended.
 func grantedTTL(ctx context.Context, member *clientv3.Client, id clientv3.LeaseID) (int64, error) {
 	timeToLive := func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
 		return member.TimeToLive(ctx, id)

@@ -1,18 +1,20 @@
-// Package migrate copies a running etcd or Raftsman into the first member of a new cluster, at the same revisions.
+// Package migrate copies a running etcd or Raftsman cluster, called the source, into the first member of a new cluster.
+// It preserves all revisions. A migration has these steps:
 //
 //  1. Check the source's members (preflight.go, bypass.go).
-//  2. Watch all keys from the current revision on, and write the events to a file. An open watch needs no history, so
-//     no compaction of the source can overtake a long copy.
-//  3. Load a snapshot with its history, and then the events in the file. A snapshot of Raftsman has no history.
-//  4. Follow the watch. Compare all keys with the source, a page at a time, each at the revision that is current then.
-//  5. On request, cut over: freeze the source, take its last events and its leases, and finish the member (cutover.go).
+//  2. Watch all keys from the current revision on, and spool the events to a file. An open watch needs no history, so
+//     compactions on the source cannot break a long copy.
+//  3. Load a snapshot with its history, and then the spooled events. A snapshot from Raftsman has no history.
+//  4. Keep applying the watch events. Compare all keys with the source, one page at a time, each at the then current
+//     revision.
+//  5. On request, cut over: freeze the source, copy its last events and its leases, and finish the member (cutover.go).
 //
-// The member does not run before that, so none of its leases expires: the source's expiry arrives as deletions. The
-// only change to the source is the alarm that freezes it. After a failure Run removes that alarm, and the next Run
-// begins again. If the process dies instead, Release or the next Run removes it (unfreeze.go).
+// The new member does not run before the cut-over, so it expires no leases. Leases that expire on the source arrive as
+// deletions. The only change to the source is the alarm that freezes it. After a failure, Run removes that alarm, and
+// the next Run starts over. If the process dies instead, Release or the next Run removes the alarm (unfreeze.go).
 //
-// A Raftsman source may have non-renewable leases from a recent restore. Its snapshot marks them, and kv.Loader keeps
-// the marks.
+// A Raftsman source may have non-renewable leases from a recent restore. Its snapshot flags them, and kv.Loader
+// preserves the flags.
 package migrate
 
 import (
@@ -47,55 +49,58 @@ import (
 type Config struct {
 	Source etcdclient.Config
 	Target newcluster.Target
-	// AcceptAuthBypass permits a source that stops checking permissions once it is frozen: etcd before 3.5.36 with
-	// authentication enabled.
+	// AcceptAuthBypass allows a source that stops checking permissions once it is frozen, which is etcd before 3.5.36
+	// with authentication enabled.
 	AcceptAuthBypass bool
-	// CutOver reports whether the user has requested the cut-over. It takes place once all keys have been compared.
+	// CutOver reports whether the user has requested the cut-over. The cut-over waits until all keys have been
+	// compared.
 	CutOver func() bool
-	// Report receives the state whenever it may have changed.
+	// Report is called with the status whenever it may have changed.
 	Report func(admin.Migration)
-	// Progress shows the steps that take long. It may be nil.
+	// Progress shows the progress of long steps. It may be nil.
 	Progress *progress.Reporter
 }
 
 const (
 	// followInterval is the pause after the copy has caught up with the source.
 	followInterval = 100 * time.Millisecond
-	// historyPeriod is how long the copy keeps its history, at least, for watchers that resume after the cut-over.
+	// historyPeriod is the minimum time for which the copy keeps its history, for watchers that resume after the
+	// cut-over.
 	historyPeriod = time.Hour
 )
 
-// migration is one attempt.
+// migration holds the state of one call to Run.
 type migration struct {
 	Config
 	// client is connected to all endpoints of the source.
 	client *clientv3.Client
-	// reachable are the endpoints that have passed the pre-flight checks.
+	// reachable lists the endpoints that passed the preflight checks.
 	reachable []string
-	// versions are those that the members have last reported, by member ID.
+	// versions maps each source member's ID to the etcd version that it last reported.
 	versions map[uint64]string
 	in       *newcluster.Importer
 	watch    *watch
 	status   admin.Migration
-	// frozen says that the source may have the alarm of this migration.
+	// frozen is set if this migration's alarm may be active on the source.
 	frozen bool
-	// settled is the time until which a request for that alarm, which has not been answered, may still take effect.
+	// settled is the time until which an unanswered request to raise the alarm may still take effect.
 	settled time.Time
-	// withoutHistory says that only the keys of the snapshot are loaded.
+	// withoutHistory is set if only the snapshot's current keys are loaded.
 	withoutHistory bool
-	// auth are the users and roles of the newest snapshot.
+	// auth holds the users and roles from the latest snapshot.
 	auth *auth.State
-	// authStatus is what the source reported before that snapshot.
+	// authStatus is the status that the source reported just before that snapshot.
 	authStatus authStatus
 }
 
-// Run makes one attempt, and returns the revision at which the source is frozen and the new cluster continues. It waits
-// for a source that is temporarily unavailable once the snapshot is loaded, also to unfreeze it after a failure.
+// Run makes one migration attempt. It returns the revision at which the source is frozen and the new cluster continues.
+// Once the snapshot is loaded, Run waits for a temporarily unavailable source, including when it has to unfreeze the
+// source after a failure.
 //
-// The error matches datadir.ErrImported if an earlier Run has finished, and syscall.ENOSPC if the volume is too small.
-// Other errors say that the source fails a pre-flight check, is unavailable before the snapshot is loaded, has
-// compacted events that were not yet copied or differs from the copy, or that ctx has ended. An error says so if the
-// source is still frozen.
+// The error wraps datadir.ErrImported if an earlier Run has finished, and syscall.ENOSPC if the volume is too small.
+// Run also fails if ctx is done, or if the source fails a preflight check, is unavailable before the snapshot is
+// loaded, compacts events before they are copied, or differs from the copy. If the source is still frozen, the error
+// message states that.
 func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	cfg.Target.Cluster = cmp.Or(cfg.Target.Cluster, raft.ClusterID(datadir.RandomID()))
 	m := &migration{Config: cfg, versions: map[uint64]string{}}
@@ -103,7 +108,7 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 
 	err = m.run(ctx)
 	if errors.Is(err, errHistory) {
-		cause, _, _ := strings.Cut(err.Error(), "\n") // the rest is a remedy that is not needed
+		cause, _, _ := strings.Cut(err.Error(), "\n") // the remaining lines are advice that does not apply
 		m.addFinding("watchers cannot resume from before the copy, because %.500s", cause)
 		m.withoutHistory = true
 		m.reachable = nil
@@ -112,7 +117,7 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	return m.status.Revision, err
 }
 
-// run fills the data directory from the beginning.
+// run fills the data directory from scratch, and unfreezes the source after a failure.
 func (m *migration) run(ctx context.Context) error {
 	_, err := newcluster.Import(m.Target, func(in *newcluster.Importer) error {
 		m.in = in
@@ -151,7 +156,7 @@ func (m *migration) enter(phase admin.MigrationPhase) {
 	m.Report(m.status)
 }
 
-// copy loads the snapshot, and the events that have arrived meanwhile.
+// copy loads a snapshot, and then the events that arrived in the meantime.
 func (m *migration) copy(ctx context.Context) error {
 	m.enter(admin.MigrationCopying)
 	m.watch = &watch{ctx: ctx, client: m.client}
@@ -175,13 +180,13 @@ func (m *migration) copy(ctx context.Context) error {
 	return m.replay(ctx, etcdfile.ReadEvents(bufio.NewReader(spool)))
 }
 
-// loadWhileSpooling loads a snapshot, and meanwhile writes the events of the watch to spool.
+// loadWhileSpooling loads a snapshot, and concurrently writes the watch events to spool.
 func (m *migration) loadWhileSpooling(ctx context.Context, spool io.Writer) error {
 	loading, stop := context.WithCancelCause(ctx)
 	spooled := make(chan error, 1)
 	go func() {
 		err := m.watch.spool(loading, spool)
-		stop(err) // an error ends the snapshot, too
+		stop(err) // an error also aborts the snapshot
 		spooled <- err
 	}()
 
@@ -191,11 +196,11 @@ func (m *migration) loadWhileSpooling(ctx context.Context, spool io.Writer) erro
 	return cmp.Or(spoolErr, loadErr)
 }
 
-// errHistory matches the error for a snapshot whose keys may be usable without their history. That history may have a
-// key that is too long, or lack events, as after some faults of etcd.
+// errHistory is wrapped by the error for a snapshot whose history cannot be imported, although its current keys may be.
+// The history may contain a key that is too long, or may lack events, which some etcd faults cause.
 var errHistory = errors.New("the history of the source cannot be copied")
 
-// loadSnapshot loads the keys and the history in a new snapshot of the source.
+// loadSnapshot downloads a new snapshot from the source, and loads its keys and history.
 func (m *migration) loadSnapshot(ctx context.Context) error {
 	return m.withSnapshot(ctx, func(file *etcdfile.File) error {
 		err := m.loadFile(ctx, file)
@@ -223,7 +228,7 @@ func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
 	}
 
 	lacksHistory := file.Head > 1 && file.Head == file.Contents.Revision
-	if lacksHistory && !m.withoutHistory { // otherwise Run has reported it, with the cause
+	if lacksHistory && !m.withoutHistory { // otherwise Run has already reported it, with the cause
 		m.addFinding("watchers cannot resume from before revision %d, because the snapshot has no history", file.Head)
 	}
 	return nil
@@ -231,7 +236,8 @@ func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
 
 // loadKeys loads the keys as they were at the file's compacted revision.
 func (m *migration) loadKeys(file *etcdfile.File) error {
-	// A source that was never compacted has all its keys in the history, and "0 keys" would look like a loss.
+	// Show no meter if all keys are in the history, as for a source that was never compacted. "0 keys" would look like
+	// data loss.
 	if file.Keys == 0 {
 		return m.in.Load(file.Contents)
 	}
@@ -260,7 +266,7 @@ func (m *migration) loadHistory(ctx context.Context, file *etcdfile.File) error 
 	}))
 }
 
-// withSnapshot downloads a snapshot, takes its users and roles, and passes it to use.
+// withSnapshot downloads a snapshot, records its users and roles, and passes it to use.
 func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) error) error {
 	status, err := m.readAuthStatus(ctx)
 	if err != nil {
@@ -291,7 +297,7 @@ func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) e
 	return use(file)
 }
 
-// download saves a snapshot of the source in a file. The error matches errUnavailable unless the disk is its cause.
+// download saves a snapshot of the source at path. The error wraps errUnavailable unless the local disk caused it.
 func (m *migration) download(ctx context.Context, path string) error {
 	member, err := m.currentMember(ctx)
 	if err != nil {
@@ -314,7 +320,7 @@ func (m *migration) download(ctx context.Context, path string) error {
 	return errors.Join(m.receive(snapshot, file), file.Close())
 }
 
-// receive copies a snapshot to a file, and reports the progress.
+// receive copies the snapshot to file, and reports the progress.
 func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error {
 	const reportBytes = 4 << 20
 	m.status.SnapshotBytes = snapshot.Bytes()
@@ -329,7 +335,7 @@ func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error 
 
 		_, diskFailed := errors.AsType[*os.PathError](err)
 		switch {
-		case err == io.EOF: //nolint:errorlint // a wrapped one would be a failure of the stream
+		case err == io.EOF: //nolint:errorlint // a wrapped io.EOF would be a stream failure
 			return nil
 		case diskFailed:
 			return err
@@ -339,7 +345,7 @@ func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error 
 	}
 }
 
-// replay applies events that end with a complete revision.
+// replay applies and commits the events, which must end with a complete revision.
 func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, error]) error {
 	for e, err := range events {
 		if err := errors.Join(err, ctx.Err()); err != nil {
@@ -355,7 +361,8 @@ func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, er
 	return err
 }
 
-// follow applies the source's events and compares the keys, until both are done and the cut-over is requested.
+// follow applies the source's events and compares the keys, until the comparison is complete and the cut-over has been
+// requested.
 func (m *migration) follow(ctx context.Context) error {
 	m.enter(admin.MigrationComparing)
 	c := comparison{meter: m.Progress.Count("comparing", "keys", m.estimateKeys(ctx))}
@@ -386,13 +393,14 @@ func (m *migration) follow(ctx context.Context) error {
 	}
 }
 
-// retention is the revision at which the copy is compacted next, and since when it has that revision.
+// retention holds the revision at which the copy will be compacted next, and the time at which the copy reached that
+// revision.
 type retention struct {
 	revision kv.Revision
 	since    time.Time
 }
 
-// followOnce applies the new events, compares the next page of keys, and drops history that is older than
+// followOnce applies the new events, compares the next page of keys, and compacts history that is older than
 // historyPeriod.
 func (m *migration) followOnce(ctx context.Context, c *comparison, history *retention) error {
 	if err := m.catchUp(ctx); err != nil {
@@ -432,7 +440,7 @@ func (m *migration) catchUp(ctx context.Context) error {
 			return err
 		}
 
-		// The watch does not deliver these events again, so a time limit must not interrupt them.
+		// The watch does not deliver these events again, so a timeout must not interrupt applying them.
 		if err := m.replay(context.WithoutCancel(ctx), events); err != nil {
 			return err
 		}

@@ -13,11 +13,11 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// hashTimeout is the time limit for a member's checksum, for which it reads all its data.
+// hashTimeout is the time limit for a HashKV request, which reads all of a member's data.
 const hashTimeout = 5 * time.Minute
 
-// preflight returns an error if the source cannot be migrated. It reports as findings what the user should know before
-// the cut-over.
+// preflight returns an error if the source cluster cannot be migrated. It adds a finding to the status for anything
+// else that the user should know before the cut-over.
 func (m *migration) preflight(ctx context.Context) error {
 	members, err := m.readMembers(ctx)
 	if err != nil {
@@ -35,7 +35,7 @@ func (m *migration) preflight(ctx context.Context) error {
 	if err := m.checkAlarms(ctx); err != nil {
 		return err
 	}
-	if err := m.in.Require(2 * size); err != nil { // for the snapshot and the store
+	if err := m.in.Require(2 * size); err != nil { // room for both the snapshot file and the store
 		return fmt.Errorf("the source has %d MiB: %w", size>>20, err)
 	}
 
@@ -53,7 +53,8 @@ func (m *migration) preflight(ctx context.Context) error {
 	return m.checkHashes(ctx)
 }
 
-// checkMembers finds the reachable members of the source, and returns the size of their largest database.
+// checkMembers validates and records the source's reachable members, and returns the size of the largest database among
+// them.
 func (m *migration) checkMembers(members []etcdclient.Member) (size int64, err error) {
 	var answered []etcdclient.Member
 	for _, member := range members {
@@ -74,7 +75,7 @@ func (m *migration) checkMembers(members []etcdclient.Member) (size int64, err e
 	return size, nil
 }
 
-// addFinding adds a line to the status, unless it is there.
+// addFinding adds a line to the status, unless the status already contains it.
 func (m *migration) addFinding(format string, args ...any) {
 	finding := fmt.Sprintf(format, args...)
 	if !slices.Contains(m.status.Findings, finding) {
@@ -83,7 +84,8 @@ func (m *migration) addFinding(format string, args ...any) {
 	}
 }
 
-// checkMember rejects a member whose version is not supported, or that belongs to another cluster than the first one.
+// checkMember returns an error if the member's version is not supported, or if it belongs to a different cluster than
+// first.
 func checkMember(member, first etcdclient.Member) error {
 	version := member.Status.GetVersion()
 	var major, minor int
@@ -101,10 +103,11 @@ func checkMember(member, first etcdclient.Member) error {
 	return nil
 }
 
-// checkAlarms is readAlarms. It also unfreezes a source that an interrupted attempt of this member has frozen.
+// checkAlarms calls readAlarms, and unfreezes the source if an interrupted earlier attempt on this data directory left
+// it frozen.
 func (m *migration) checkAlarms(ctx context.Context) error {
 	frozen, err := m.readAlarms(ctx)
-	m.frozen = frozen // also after an error, so that Run removes the alarm
+	m.frozen = frozen // even after an error, so that Run removes the alarm
 	if err != nil {
 		return err
 	}
@@ -114,8 +117,9 @@ func (m *migration) checkAlarms(ctx context.Context) error {
 	return nil
 }
 
-// readAlarms reports whether this migration has frozen the source. It rejects a source that is corrupt, or frozen by
-// another migration, whose cluster may already accept writes.
+// readAlarms reports whether this migration has frozen the source, which it does by raising a CORRUPT alarm. It returns
+// an error if the source really is corrupt, or was frozen by another migration, whose new cluster may already be
+// accepting writes.
 func (m *migration) readAlarms(ctx context.Context) (frozen bool, err error) {
 	r, err := request(ctx, "list the alarms of the source", m.client.AlarmList)
 	if err != nil {
@@ -139,7 +143,8 @@ func (m *migration) readAlarms(ctx context.Context) (frozen bool, err error) {
 	return frozen, foreign
 }
 
-// checkHashes rejects a source whose members differ, because it is unknown which of them would be copied.
+// checkHashes returns an error if the source's members have different data, because it would be unpredictable which
+// member's data is copied.
 func (m *migration) checkHashes(ctx context.Context) error {
 	head, err := m.head(ctx)
 	if err != nil {
@@ -149,7 +154,7 @@ func (m *migration) checkHashes(ctx context.Context) error {
 		return nil
 	}
 
-	hashes := map[int64]uint32{} // by compacted revision, on which the checksum depends
+	hashes := map[int64]uint32{} // by compacted revision, because the hash depends on it
 	for _, endpoint := range m.reachable {
 		r, err := m.hash(ctx, endpoint, head)
 		if err != nil {
@@ -168,9 +173,9 @@ func (m *migration) checkHashes(ctx context.Context) error {
 	return nil
 }
 
-// hash returns one member's checksum of its keys up to a revision.
+// hash returns one member's hash of its keys up to the given revision.
 func (m *migration) hash(ctx context.Context, endpoint string, revision int64) (*clientv3.HashKVResponse, error) {
-	c, err := m.dialCurrent(ctx, endpoint) // the member has applied the revision then
+	c, err := m.dialCurrent(ctx, endpoint) // ensures that the member has applied the revision
 	if err != nil {
 		return nil, err
 	}

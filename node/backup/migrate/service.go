@@ -16,15 +16,15 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// A failed attempt is repeated after firstRetry. The pause doubles up to lastRetry, because each attempt loads the
-// source.
+// A failed attempt is retried after firstRetry. The pause doubles up to lastRetry, because each attempt puts load on
+// the source.
 const (
 	firstRetry = 2 * time.Second
 	lastRetry  = 5 * time.Minute
 )
 
-// Service runs the migration that the operator requests, until it has finished or is canceled. It is safe for
-// concurrent use.
+// Service runs the migration that the operator has requested, and retries until it has finished or is canceled. It is
+// safe for concurrent use.
 type Service struct {
 	target newcluster.Target
 	log    logr.Logger
@@ -33,11 +33,11 @@ type Service struct {
 		sync.Mutex
 		request admin.MigrateRequest
 		status  admin.Migration
-		restart context.CancelFunc // ends the attempts with the current source
+		restart context.CancelFunc // cancels the attempts for the current source
 	}
 }
 
-// NewService returns the service for a request with a source.
+// NewService returns a Service for the request, which must specify a source.
 func NewService(target newcluster.Target, request admin.MigrateRequest, log logr.Logger) *Service {
 	s := &Service{target: target, log: log}
 	s.mu.request = request
@@ -46,8 +46,7 @@ func NewService(target newcluster.Target, request admin.MigrateRequest, log logr
 	return s
 }
 
-// Update replaces the request. A request with another source restarts the migration, and one without a source cancels
-// it.
+// Update replaces the request. A different source restarts the migration, and a request without a source cancels it.
 func (s *Service) Update(request admin.MigrateRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,7 +58,7 @@ func (s *Service) Update(request admin.MigrateRequest) {
 	s.mu.request = request
 }
 
-// Status returns the state of the migration.
+// Status returns the migration's status.
 func (s *Service) Status() *admin.Migration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +70,7 @@ func (s *Service) Status() *admin.Migration {
 	return &status
 }
 
-// Run returns when the migration has finished or is canceled, or when ctx ends.
+// Run returns when the migration has finished or is canceled, or when ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if s.runRequest(ctx) {
@@ -80,7 +79,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// runRequest migrates the source of the current request. done is false if Update has replaced it, or ctx has ended.
+// runRequest migrates from the current request's source. done is false if Update has replaced the source, or if ctx is
+// done.
 func (s *Service) runRequest(ctx context.Context) (done bool) {
 	ctx, restart := context.WithCancel(ctx)
 	defer restart()
@@ -96,9 +96,9 @@ func (s *Service) runRequest(ctx context.Context) (done bool) {
 	return s.attempt(ctx, *source)
 }
 
-// attempt repeats the migration until it succeeds or ctx ends.
+// attempt retries the migration until it succeeds or ctx is done.
 func (s *Service) attempt(ctx context.Context, source admin.Source) (done bool) {
-	failure := "" // of the previous attempt
+	failure := "" // the previous attempt's error message
 	cfg := Config{
 		Source: etcdclient.Config{
 			Endpoints: source.Endpoints,
@@ -130,8 +130,8 @@ func (s *Service) attempt(ctx context.Context, source admin.Source) (done bool) 
 	return false
 }
 
-// report publishes the state of an attempt, unless its ctx has ended. The failure of the previous attempt stays in the
-// status until this one has loaded its snapshot.
+// report publishes an attempt's status, unless the attempt's ctx is done. The previous attempt's failure stays in the
+// status until the current attempt has loaded its snapshot.
 func (s *Service) report(ctx context.Context, status admin.Migration, failure string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

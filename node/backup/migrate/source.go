@@ -18,13 +18,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// errUnavailable matches the errors of requests to the source. The copy is still valid after them.
+// errUnavailable is wrapped by the errors of requests to the source cluster. The local copy remains valid after such an
+// error, so the request can be retried.
 var errUnavailable = errors.New("check that the source has a leader, and that the credentials have the root role")
 
-// everything is the key and the range end that select all keys.
+// allKeys selects all keys if it is used as both the key and the range end.
 const everything = "\x00"
 
-// request sends one request to the source, with a time limit. Every error matches errUnavailable.
+// request sends one request to the source, with a timeout. Every error wraps errUnavailable.
 func request[T any](ctx context.Context, what string, send func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 	defer cancel()
@@ -36,7 +37,7 @@ func request[T any](ctx context.Context, what string, send func(context.Context)
 	return response, nil
 }
 
-// head returns the source's revision, by a linearizable read.
+// head returns the source's current revision, using a linearizable read.
 func (m *migration) head(ctx context.Context) (int64, error) { return headOf(ctx, m.client) }
 
 func headOf(ctx context.Context, c *clientv3.Client) (int64, error) {
@@ -50,8 +51,8 @@ func headOf(ctx context.Context, c *clientv3.Client) (int64, error) {
 	return r.Header.GetRevision(), nil
 }
 
-// currentMember returns a client for one member that has applied everything so far. etcd answers requests for snapshots
-// and leases from the state of a member that may lag behind.
+// currentMember returns a client for a single member that has applied all writes so far. This is needed because etcd
+// serves snapshot and lease requests from the member's local state, which may be stale.
 func (m *migration) currentMember(ctx context.Context) (*clientv3.Client, error) {
 	var lastErr error
 	for i, endpoint := range m.reachable {
@@ -60,14 +61,14 @@ func (m *migration) currentMember(ctx context.Context) (*clientv3.Client, error)
 			lastErr = err
 			continue
 		}
-		// The next call must not wait for the endpoints that have failed.
+		// Move the failed endpoints to the end, so that the next call does not wait for them.
 		m.reachable = slices.Concat(m.reachable[i:], m.reachable[:i])
 		return c, nil
 	}
 	return nil, lastErr
 }
 
-// dialCurrent returns a client for one member, after a linearizable read has shown that it is up to date.
+// dialCurrent returns a client for one member, after a linearizable read has confirmed that the member is up to date.
 func (m *migration) dialCurrent(ctx context.Context, endpoint string) (*clientv3.Client, error) {
 	c, err := m.Source.Dial(endpoint)
 	if err != nil {
@@ -80,7 +81,7 @@ func (m *migration) dialCurrent(ctx context.Context, endpoint string) (*clientv3
 	return c, nil
 }
 
-// authStatus changes with every change of the source's users and roles.
+// authStatus identifies a version of the source's users and roles.
 type authStatus struct {
 	enabled  bool
 	revision uint64
@@ -94,16 +95,16 @@ func (m *migration) readAuthStatus(ctx context.Context) (authStatus, error) {
 	return authStatus{enabled: r.Enabled, revision: r.AuthRevision}, nil
 }
 
-// watch receives all events of the source. etcd's client buffers what is not read yet, and joins the fragments of a
-// response.
+// watch receives all events from the source. etcd's client buffers unread responses, and reassembles fragmented
+// responses.
 type watch struct {
-	ctx       context.Context // of the whole migration
+	ctx       context.Context // the context of the whole migration
 	client    *clientv3.Client
-	received  int64 // the newest revision; 0 until the watch is created
+	received  int64 // the latest revision received, or 0 until the watch is created
 	responses clientv3.WatchChan
 }
 
-// begin creates the watch at the source's current revision. Such a watch needs no history, whereas one that names a
+// begin creates the watch at the source's current revision. Such a watch needs no history, whereas a watch with a start
 // revision fails if the source is compacted before the watch has caught up.
 func (w *watch) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
@@ -112,7 +113,7 @@ func (w *watch) begin(ctx context.Context) error {
 	return err
 }
 
-// next waits for the events of one or more complete revisions. It opens the watch again if that has ended.
+// next waits for the events of one or more complete revisions. It reopens the watch if the watch has ended.
 func (w *watch) next(ctx context.Context) (iter.Seq2[kv.KeyValue, error], error) {
 	if w.responses == nil {
 		w.responses = w.open()
@@ -132,7 +133,7 @@ func (w *watch) next(ctx context.Context) (iter.Seq2[kv.KeyValue, error], error)
 	}
 	if !open || r.Err() != nil {
 		w.responses = nil
-		reason := fmt.Sprint(r.Err()) // it may be nil, which cannot be wrapped
+		reason := fmt.Sprint(r.Err()) // the error may be nil, which cannot be wrapped
 		return nil, fmt.Errorf("the watch has ended (%s): %w", reason, errUnavailable)
 	}
 
@@ -171,7 +172,7 @@ func (w *watch) open() clientv3.WatchChan {
 	return responses
 }
 
-// eventsOf converts etcd's events. A deletion has only its key and its revision.
+// eventsOf converts etcd's events. A deletion keeps only its key and its revision.
 func eventsOf(events []*mvccpb.Event) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		for _, e := range events {
@@ -186,7 +187,7 @@ func eventsOf(events []*mvccpb.Event) iter.Seq2[kv.KeyValue, error] {
 	}
 }
 
-// spool writes the events to a file until ctx ends.
+// spool writes the events to file until ctx is done.
 func (w *watch) spool(ctx context.Context, file io.Writer) error {
 	out := bufio.NewWriter(file)
 	for ctx.Err() == nil {

@@ -17,23 +17,25 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// The alarm has no time limit, so every way in which a cut-over can end must remove it, unless the member can start:
-// two clusters would accept writes then. Only the data directory shows that, because a write that has failed may have
-// taken effect.
+// The cut-over freezes the source cluster with a CORRUPT alarm, which never expires. If the cut-over fails in any way,
+// the alarm must be removed, unless the new member is able to start. In that case, removing it would let two clusters
+// accept writes. Only the data directory shows whether the member can start, because a disk write that reported an
+// error may still have taken effect.
 //
-// Invariant: a process that waits to unfreeze the source holds the lock of the data directory. Otherwise another
-// attempt could finish meanwhile, and then lose its alarm, which names the same member.
+// Invariant: a process holds the data directory's lock while it waits to unfreeze the source. Otherwise, another
+// attempt could finish in the meantime, and then lose its alarm, which carries the same member ID.
 
-// unfreezeTimeout is how long unfreezing is retried after an interruption.
+// unfreezeTimeout is how long unfreezing is retried after the context has been canceled.
 const unfreezeTimeout = 20 * time.Second
 
 // Release unfreezes the source of a migration whose process has died, and deletes the unfinished copy. It waits for the
-// source and for the lock of the data directory until ctx ends.
+// source and for the data directory's lock until ctx is done.
 //
-// The error matches datadir.ErrImported if the migration to the target's cluster had finished. The source stays frozen
-// then. After any other error it may still be frozen.
+// The error wraps datadir.ErrImported if the migration to the target cluster had finished, in which case the source
+// stays frozen. After any other error, the source may still be frozen.
 func Release(ctx context.Context, source etcdclient.Config, target newcluster.Target) error {
-	if _, err := os.Stat(target.DataDir); err != nil { // the member may have been moved, and may run
+	if _, err := os.Stat(target.DataDir); err != nil {
+		// The directory may have been moved, and its member may be running.
 		return err
 	}
 	m := &migration{Config: Config{Source: source, Target: target, Report: func(admin.Migration) {}}}
@@ -54,14 +56,15 @@ func Release(ctx context.Context, source etcdclient.Config, target newcluster.Ta
 	}
 }
 
-// whileUnfinished calls f with the lock of the data directory, on which no member can start, and returns its error.
-// If it cannot call f, it returns the error of newcluster.Import.
+// whileUnfinished calls f while it holds the data directory's lock, provided that the import is unfinished, so that no
+// member can start on the directory. It returns f's error. If it cannot call f, it returns the error from
+// newcluster.Import.
 func (m *migration) whileUnfinished(f func() error) (called bool, err error) {
 	_, importErr := newcluster.Import(m.Target, func(in *newcluster.Importer) error {
 		m.in = in
 		called = true
 		err = f()
-		return nil // the import fails, because it is not finished
+		return nil // the import then aborts, because Finish was not called
 	})
 
 	if !called {
@@ -70,14 +73,14 @@ func (m *migration) whileUnfinished(f func() error) (called bool, err error) {
 	return true, err
 }
 
-// abort unfreezes the source after a failure, unless the member can start.
+// abort unfreezes the source after a failure, unless the new member is able to start.
 func (m *migration) abort(ctx context.Context, cause error) error {
 	called, err := m.whileUnfinished(func() error { return m.unfreeze(ctx) })
 	if errors.Is(err, datadir.ErrImported) {
 		return fmt.Errorf("%w; the copy is nevertheless complete, and the source is frozen: "+
 			"check the disk, and start the member", cause)
 	}
-	if !called { // the disk has failed, and without the lock this must not take long
+	if !called { // The disk has failed. Without the lock, limit the retries to unfreezeTimeout.
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
 		err = m.unfreeze(ended)
@@ -89,8 +92,9 @@ func (m *migration) abort(ctx context.Context, cause error) error {
 	return cause
 }
 
-// unfreeze lets the source accept writes again. It retries until unfreezeTimeout after ctx has ended, and reports that
-// as a problem. Its error does not match errUnavailable, because the migration must not go on with a frozen source.
+// unfreeze makes the source accept writes again. It retries until unfreezeTimeout after ctx is done, and reports failed
+// attempts in the status. Its error does not wrap errUnavailable, because the migration must not continue with a frozen
+// source.
 func (m *migration) unfreeze(ctx context.Context) error {
 	retrying, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -98,6 +102,7 @@ func (m *migration) unfreeze(ctx context.Context) error {
 	defer stop()
 
 	for {
+		// An earlier request to raise the alarm may still arrive until m.settled, so only a later removal is final.
 		isFinal := time.Now().After(m.settled)
 		err := m.setAlarm(retrying, pb.AlarmRequest_DEACTIVATE)
 		if err == nil && isFinal {
