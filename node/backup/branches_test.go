@@ -25,7 +25,7 @@ import (
 
 // The cluster has three times as many branches as a catalog can hold. Each further backup must become the newest state,
 // including the first backup with a new signing key.
-func TestManyRollbacks(t *testing.T) {
+func TestNewestBackupIsFoundAfterManyRollbacks(t *testing.T) {
 	t.Parallel()
 	const oldBranches = 3 * 256
 	sameCluster := func(int) uint64 { return 1 }
@@ -50,7 +50,7 @@ func TestManyRollbacks(t *testing.T) {
 
 // There are more earlier clusters than Manifest.Replaces can record. The next backup must still become the newest
 // state.
-func TestManyRestores(t *testing.T) {
+func TestNewestBackupIsFoundAfterManyRestores(t *testing.T) {
 	t.Parallel()
 	const oldBranches = format.MaxReplaced + 8
 	newCluster := func(branch int) uint64 { return uint64(branch) }
@@ -62,7 +62,7 @@ func TestManyRestores(t *testing.T) {
 }
 
 // A cluster that has been restored more often than Manifest.Ancestors can record is still backed up and restored.
-func TestManyAncestors(t *testing.T) {
+func TestBackupSucceedsWithManyAncestors(t *testing.T) {
 	t.Parallel()
 	const restores = 15_000
 	ancestors := make([]uint64, restores)

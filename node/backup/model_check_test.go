@@ -32,7 +32,7 @@ func (w *world) requireFault(format string, args ...any) {
 }
 
 // recordPruned removes the pruned backups from the model, and checks that exactly the expired backups were pruned.
-func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Keep) {
+func (w *world) recordPruned(pruned []string, newest format.Manifest, keep catalog.Keep) {
 	inSchedule := func(m format.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
 	want := slices.DeleteFunc(slices.Clone(w.backups), func(m format.Manifest) bool { return !inSchedule(m) })
 	want = want[:max(len(want)-keep.Count, 0)]
@@ -54,8 +54,8 @@ func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Kee
 func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	into := w.newLoader()
 	from := w.repository(w.readerKeys)
-	if way, err := from.FindRoute(w.t.Context(), p); err == nil { // errors are checked below
-		nodetest.NoError(w.t, way.CheckInvariants())
+	if route, err := from.FindRoute(w.t.Context(), p); err == nil { // errors are checked below
+		nodetest.NoError(w.t, route.CheckInvariants())
 	}
 
 	done, err := restore.Into(w.t.Context(), from, into, restore.Request{Point: p, Scratch: noRoom})
@@ -71,7 +71,7 @@ func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	got.revision = done.Revision
 	w.logf("restore of %+v has branch %s as of %s, %v", p, done.Branch, done.Time.Format("04:05.000"), got)
 
-	if problem := w.judge(p, done, got); problem != "" {
+	if problem := w.findRestoreError(p, done, got); problem != "" {
 		w.t.Fatalf("the restore of %+v %s\nresult %+v\nstate %v", p, problem, done, got)
 	}
 	w.totals.exact.Add(1)
@@ -79,7 +79,7 @@ func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 }
 
 // findRestoreError describes what is wrong with the restored state got, or returns "" if it is correct.
-func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
+func (w *world) findRestoreError(p catalog.Point, done restore.Result, got *state) string {
 	cluster, _, _ := strings.Cut(done.Branch, "-")
 	switch {
 	case w.neighbor != nil && cluster == w.neighbor.cluster:
@@ -90,7 +90,7 @@ func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 		return "reports a different branch than requested"
 	case done.SignaturesVerified != (w.signingKeyFile != ""):
 		return "misreports its signatures"
-	case !got.hasLeasesOfKeys():
+	case !got.hasValidLeases():
 		return "has the wrong leases"
 	case len(got.nonRenewable) != len(got.leases):
 		return "has a lease that can be renewed"
@@ -101,7 +101,7 @@ func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 		if h.cluster != cluster || !slices.ContainsFunc(h.states, got.hasKeysOf) {
 			continue
 		}
-		if problem = w.judgeIn(h, p, done.Time, got); problem == "" {
+		if problem = w.compareWithHistory(h, p, done.Time, got); problem == "" {
 			break
 		}
 	}
@@ -110,7 +110,7 @@ func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 
 // compareWithHistory checks the roles and the time of a restored state against h, a history that contains the restored
 // keys. It returns "" if they are correct.
-func (w *world) judgeIn(h *history, p catalog.Point, reported time.Time, got *state) string {
+func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Time, got *state) string {
 	// Role changes do not create revisions, so a restore to a revision may return the roles from a little later.
 	fits := func(s *state) bool { return got.hasKeysOf(s) && slices.Equal(got.roles, s.roles) }
 	if p.Revision != 0 {
@@ -140,7 +140,7 @@ func (s *state) hasKeysOf(other *state) bool {
 
 // hasValidLeases reports whether every lease that a key refers to exists, and every lease has its original TTL. A lease
 // that ended before it was archived gets a TTL of 60 seconds instead.
-func (s *state) hasLeasesOfKeys() bool {
+func (s *state) hasValidLeases() bool {
 	for id, ttl := range s.leases {
 		if ttl != ttlOf(id) && ttl != 60 {
 			return false

@@ -19,17 +19,17 @@ import (
 
 // checkPruningWithDamage damages objects in ways that a listing does not reveal, and then lets a schedule or the leader
 // prune. Regardless of earlier faults, pruning must not make any state within the retention period unrestorable.
-func (w *world) checkPruningBesideDamage() {
+func (w *world) checkPruningWithDamage() {
 	w.logf("objects are damaged before pruning")
 	if len(w.schedules) > 1 {
-		w.checkScheduleBesideDamage()
+		w.checkSchedulePruningWithDamage()
 	} else {
-		w.checkLeaderBesideDamage()
+		w.checkLeaderPruningWithDamage()
 	}
 }
 
 // checkSchedulePruningWithDamage takes five backups, damages some of them, and prunes the schedule "often".
-func (w *world) checkScheduleBesideDamage() {
+func (w *world) checkSchedulePruningWithDamage() {
 	var backups []format.Manifest
 	for _, schedule := range []string{pick(w, w.schedules), "often", pick(w, w.schedules), "often", "often"} {
 		w.write(w.cluster)
@@ -77,7 +77,7 @@ func (w *world) checkScheduleBesideDamage() {
 
 // checkLeaderPruningWithDamage damages the leader's newest automatic backup, and waits until that backup is the last
 // one before the retention period.
-func (w *world) checkLeaderBesideDamage() {
+func (w *world) checkLeaderPruningWithDamage() {
 	c, err := w.repository(w.readerKeys).Catalog(w.t.Context(), w.cluster.cluster)
 	nodetest.NoError(w.t, err)
 	b := c.Branches[len(c.Branches)-1]

@@ -97,15 +97,15 @@ func (w *world) checkPolicy() {
 // only learns about the other copy from its next listing. The policy therefore bounds only the shortest path.
 func shortestReplayBytes(b *catalog.Branch) int64 {
 	bytesUpTo := map[int64]int64{b.Replay().Base.Revision: 0}
-	for _, s := range b.Deltas {
+	for _, delta := range b.Deltas {
 		for revision, bytes := range maps.Clone(bytesUpTo) {
-			if revision < s.Start.Revision || revision >= s.End.Revision {
+			if revision < delta.Start.Revision || revision >= delta.End.Revision {
 				continue
 			}
 
-			bytes += int64(s.EventBytes)
-			if known, ok := bytesUpTo[s.End.Revision]; !ok || bytes < known {
-				bytesUpTo[s.End.Revision] = bytes
+			bytes += int64(delta.EventBytes)
+			if known, ok := bytesUpTo[delta.End.Revision]; !ok || bytes < known {
+				bytesUpTo[delta.End.Revision] = bytes
 			}
 		}
 	}

@@ -243,7 +243,7 @@ func (w *world) run() {
 		w.checkRandomRestore()
 	}
 	w.checkPolicy()
-	w.checkPruningBesideDamage()
+	w.checkPruningWithDamage()
 }
 
 // finish stops all clusters. It prints the steps if the test has failed.
@@ -387,7 +387,7 @@ func (w *world) takeBackup() {
 	if err != nil {
 		w.requireFault("pruning failed: %v", err)
 	}
-	w.forget(pruned.Backups, created.Manifest, keep)
+	w.recordPruned(pruned.Backups, created.Manifest, keep)
 }
 
 // disaster destroys the cluster, and continues with a new cluster that is restored from the newest state in the bucket.

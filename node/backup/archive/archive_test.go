@@ -251,24 +251,24 @@ func (m *soloMember) deltas() []storedDelta {
 	nodetest.NoError(m.t, err)
 
 	var all []storedDelta
-	for _, s := range c.Branches[0].Deltas {
-		prefix := fmt.Sprintf("1-%016d-%016d-%d-%d-", s.Start.Revision+1, s.End.Revision, s.From, s.Until)
+	for _, d := range c.Branches[0].Deltas {
+		prefix := fmt.Sprintf("1-%016d-%016d-%d-%d-", d.Start.Revision+1, d.End.Revision, d.From, d.Until)
 		for _, path := range m.repository.Files("archive") {
 			if strings.HasPrefix(filepath.Base(path), prefix) {
-				all = append(all, readDelta(m.t, s, path))
+				all = append(all, readDelta(m.t, d, path))
 			}
 		}
 	}
 	return all
 }
 
-func readDelta(t *testing.T, s format.Delta, path string) storedDelta {
+func readDelta(t *testing.T, d format.Delta, path string) storedDelta {
 	t.Helper()
 	file, err := os.Open(path)
 	nodetest.NoError(t, err)
 	defer file.Close()
 	const magicBytes, digestBytes = 19, 8
-	nodetest.Expect(t, nil)(file.Seek(magicBytes+digestBytes*(s.End.Revision-s.Start.Revision), io.SeekStart))
+	nodetest.Expect(t, nil)(file.Seek(magicBytes+digestBytes*(d.End.Revision-d.Start.Revision), io.SeekStart))
 	content, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1))
 	nodetest.NoError(t, err)
 	defer content.Close()
@@ -279,7 +279,7 @@ func readDelta(t *testing.T, s format.Delta, path string) storedDelta {
 	var header format.DeltaHeader
 	nodetest.NoError(t, json.Unmarshal(line, &header))
 
-	stored := storedDelta{Delta: s, marks: header.Marks}
+	stored := storedDelta{Delta: d, marks: header.Marks}
 	for event, err := range etcdfile.ReadEvents(in) {
 		nodetest.NoError(t, err)
 		stored.revisions = append(stored.revisions, int64(event.ModRevision))
@@ -291,8 +291,8 @@ func readDelta(t *testing.T, s format.Delta, path string) storedDelta {
 func (m *soloMember) wantEvents(want ...int64) {
 	m.t.Helper()
 	var got []int64
-	for _, s := range m.deltas() {
-		got = append(got, s.revisions...)
+	for _, d := range m.deltas() {
+		got = append(got, d.revisions...)
 	}
 	if !slices.Equal(got, want) {
 		m.t.Errorf("the archive has events of the revisions %v, want %v", got, want)
@@ -303,8 +303,8 @@ func (m *soloMember) wantEvents(want ...int64) {
 func (m *soloMember) marks(start time.Time) map[int64]int64 {
 	m.t.Helper()
 	revisions := map[int64]int64{}
-	for _, s := range m.deltas() {
-		for _, mark := range s.marks {
+	for _, d := range m.deltas() {
+		for _, mark := range d.marks {
 			revisions[mark.Time-start.Unix()] = mark.Revision
 		}
 	}
@@ -367,15 +367,15 @@ func TestDeltasEndBetweenTransactions(t *testing.T) {
 		m.wantEvents(want...)
 
 		withEvents := 0
-		for _, s := range m.deltas() {
-			if int64(len(s.revisions)) != (s.End.Revision-s.Start.Revision)*int64(len(keys)) {
+		for _, d := range m.deltas() {
+			if int64(len(d.revisions)) != (d.End.Revision-d.Start.Revision)*int64(len(keys)) {
 				t.Errorf("delta up to %d: event revisions = %v, want %d events for each revision",
-					s.End.Revision, s.revisions, len(keys))
+					d.End.Revision, d.revisions, len(keys))
 			}
-			if slices.ContainsFunc(s.marks, func(mark format.Mark) bool { return mark.Revision > s.End.Revision }) {
-				t.Errorf("delta up to %d: marks = %+v, want none with a later revision", s.End.Revision, s.marks)
+			if slices.ContainsFunc(d.marks, func(mark format.Mark) bool { return mark.Revision > d.End.Revision }) {
+				t.Errorf("delta up to %d: marks = %+v, want none with a later revision", d.End.Revision, d.marks)
 			}
-			if len(s.revisions) > 0 {
+			if len(d.revisions) > 0 {
 				withEvents++
 			}
 		}
@@ -425,7 +425,7 @@ func TestMarksFollowABarrier(t *testing.T) {
 
 // Followers upload nothing. A leader that steps down uploads its last changes. The next leader continues from there,
 // and also uploads the marks that it recorded as a follower.
-func TestChangeOfLeader(t *testing.T) {
+func TestNewLeaderContinuesTheArchive(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
@@ -473,7 +473,7 @@ func TestChangeOfLeader(t *testing.T) {
 }
 
 // Without writes, the leader uploads one delta per minute, which contains the marks for that minute.
-func TestIdleCluster(t *testing.T) {
+func TestIdleClusterUploadsOncePerMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
@@ -509,7 +509,7 @@ func (m *soloMember) writeEachSecond(seconds, wrongFrom, wrongUntil int, step ti
 
 // Even with a wrong clock, a point-in-time restore either returns the exact state or fails. From second exactFrom on,
 // it must succeed.
-func TestWrongClock(t *testing.T) {
+func TestWrongClockNeverRestoresAWrongState(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		from, until int
@@ -550,7 +550,7 @@ func (m *soloMember) restoredRevision(at time.Time) (int64, error) {
 }
 
 // A permanent jump of the clock is accepted after at most a minute.
-func TestClockIsCorrected(t *testing.T) {
+func TestPermanentClockJumpIsAccepted(t *testing.T) {
 	t.Parallel()
 	for _, step := range []time.Duration{time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -569,7 +569,7 @@ func TestClockIsCorrected(t *testing.T) {
 }
 
 // The status reports a request that neither completes nor fails.
-func TestLocationHangs(t *testing.T) {
+func TestUnresponsiveLocationIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
@@ -623,7 +623,7 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 
 // If the retained history exceeds its limit, it is purged and the archive has a gap. The status then shows what can
 // actually be restored, until the leader has taken a new backup.
-func TestGap(t *testing.T) {
+func TestGapIsReportedUntilANewBackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
@@ -697,7 +697,7 @@ func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 }
 
 // If the manifest, the snapshot or an earlier delta disappears, the leader notices and takes a new backup.
-func TestLostObjects(t *testing.T) {
+func TestLostObjectTriggersANewBackup(t *testing.T) {
 	t.Parallel()
 	for dir, index := range map[string]int{"backups": 0, "data": 0, "archive": 2} {
 		synctest.Test(t, func(t *testing.T) {
@@ -738,7 +738,7 @@ func TestLastUploadAfterALoss(t *testing.T) {
 }
 
 // A rollback starts a new branch even if it loses only a change to the users or roles.
-func TestRollbackOfUsers(t *testing.T) {
+func TestRollbackOfUsersStartsANewBranch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		repository := nodetest.NewRepository(t)
@@ -764,7 +764,7 @@ func TestRollbackOfUsers(t *testing.T) {
 
 // Two running clusters with the same ID do not keep starting new branches. After the copy stops, the original starts
 // one more branch, which becomes the newest.
-func TestRunningCopy(t *testing.T) {
+func TestRunningCopyIsDetected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		repository := nodetest.NewRepository(t)
@@ -796,7 +796,7 @@ func TestRunningCopy(t *testing.T) {
 
 // A panic in Run propagates immediately. It does not wait for the archiver's other goroutines, which run until the
 // member stops.
-func TestPanicLeavesRun(t *testing.T) {
+func TestPanicInRunPropagatesImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
@@ -820,7 +820,7 @@ func TestPanicLeavesRun(t *testing.T) {
 }
 
 // The methods of a nil Archiver are safe to call, because a member calls them even if it has no backup location.
-func TestDisabledArchive(t *testing.T) {
+func TestDisabledArchiveDoesNothing(t *testing.T) {
 	t.Parallel()
 	archiver := archive.New(archive.Config{}, archive.Member{})
 

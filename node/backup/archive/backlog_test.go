@@ -49,7 +49,7 @@ func (m *soloMember) writeFor(d time.Duration) {
 
 // The location can only absorb half of the write rate. The archive reports that before it gets a gap, and then restarts
 // from a new backup while the writes continue.
-func TestArchiveFallsBehind(t *testing.T) {
+func TestArchiveReportsFallingBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startLoaded(t, uploadInterval, 8*time.Second)
@@ -80,7 +80,7 @@ func TestArchiveFallsBehind(t *testing.T) {
 }
 
 // A temporary backlog causes neither a reported problem nor a gap.
-func TestHarmlessBacklog(t *testing.T) {
+func TestTemporaryBacklogCausesNoProblem(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		interval, uploadTime time.Duration

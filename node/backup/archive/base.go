@@ -23,7 +23,7 @@ const (
 )
 
 // baseState tracks the archive's base backup, and the attempts to take a new one.
-type base struct {
+type baseState struct {
 	// missing is set if the uploader's deltas do not connect to any backup.
 	missing bool
 	// replay measures the deltas between the newest backup and the upload position. It is only valid if missing is
@@ -53,14 +53,14 @@ type backupResult struct {
 }
 
 // addDelta accounts for a delta that the uploader has stored.
-func (b *base) addDelta(s format.Delta) {
-	b.replay.Add(s)
+func (b *baseState) addDelta(d format.Delta) {
+	b.replay.Add(d)
 	if b.result != nil {
-		b.meanwhile = append(b.meanwhile, s)
+		b.meanwhile = append(b.meanwhile, d)
 	}
 }
 
-func (b *base) forgetAttempts() {
+func (b *baseState) forgetAttempts() {
 	b.problem = nil
 	b.pause = 0
 	b.nextAttempt = time.Time{}
@@ -71,7 +71,7 @@ func (u *uploader) wantsBackup() bool {
 }
 
 // await waits for the running attempt, if any. It cancels the attempt when ctx is done.
-func (b *base) await(ctx context.Context) {
+func (b *baseState) await(ctx context.Context) {
 	if b.result == nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (b *base) await(ctx context.Context) {
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
 	// If a copy of this cluster is archiving to the same location, a backup would start a new branch.
-	if !u.wantsBackup() || b.result != nil || time.Now().Before(b.nextAttempt) || u.rivals.problem != nil {
+	if !u.wantsBackup() || b.result != nil || time.Now().Before(b.nextAttempt) || u.duplicates.problem != nil {
 		return
 	}
 

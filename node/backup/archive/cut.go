@@ -26,7 +26,7 @@ const maxCompressedBytes = 16 << 20
 var errTooLarge = errors.New("a revision deletes too many keys for the archive")
 
 // pendingDelta is a delta that has not been uploaded yet.
-type delta struct {
+type pendingDelta struct {
 	*format.Draft
 	// marks are the (time, revision) pairs that were added to the draft.
 	marks []mark
@@ -78,7 +78,7 @@ func (b *boundary) deltaEnd(after kv.Revision, view *kv.View) (kv.Revision, *aut
 
 // cut builds the next delta. It closes the store view before it returns, because the upload may take a long time. The
 // error wraps kv.ErrCompacted if the store has purged the next events, and errTooLarge if they do not fit in a delta.
-func (u *uploader) cut() (*delta, error) {
+func (u *uploader) cut() (*pendingDelta, error) {
 	if u.revision+1 == u.tooLarge {
 		return nil, fmt.Errorf("revision %d: %w", u.tooLarge, errTooLarge)
 	}
@@ -88,56 +88,56 @@ func (u *uploader) cut() (*delta, error) {
 	defer view.Close()
 
 	until, backupUsers := u.boundary.deltaEnd(u.revision, view)
-	s, err := u.collect(view, until)
+	d, err := u.collect(view, until)
 	if errors.Is(err, errTooLarge) {
 		// Archive everything before the large deletion, because that is the state that a user is likely to want back.
-		tooLarge, _ := s.End()
-		s, err = u.collect(view, tooLarge-1)
-		s.beforeGap = true
+		tooLarge, _ := d.End()
+		d, err = u.collect(view, tooLarge-1)
+		d.beforeGap = true
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	last, sum := s.End()
-	if !s.more && (last != view.Revision() || sum != view.HistorySum()) {
+	last, sum := d.End()
+	if !d.more && (last != view.Revision() || sum != view.HistorySum()) {
 		return nil, fmt.Errorf("the events up to revision %d do not add up to the history of revision %d: %w",
 			last, view.Revision(), kv.ErrCorrupt)
 	}
 
 	if last == until {
-		s.backupUsers = backupUsers
+		d.backupUsers = backupUsers
 	}
-	return s, s.addMarks(view, marks)
+	return d, d.addMarks(view, marks)
 }
 
 // collect returns a delta with the next events, up to the revision until at most. After an error, it returns the
 // incomplete delta as well.
-func (u *uploader) collect(view *kv.View, until kv.Revision) (*delta, error) {
-	s := &delta{Draft: format.NewDraft(view.Version(), u.revision, u.historySum, u.member.Clock())}
-	return s, s.addEvents(view, until)
+func (u *uploader) collect(view *kv.View, until kv.Revision) (*pendingDelta, error) {
+	d := &pendingDelta{Draft: format.NewDraft(view.Version(), u.revision, u.historySum, u.member.Clock())}
+	return d, d.addEvents(view, until)
 }
 
 // addEvents adds the next events, up to the revision until at most, and the TTLs of their leases.
-func (s *delta) addEvents(view *kv.View, until kv.Revision) error {
+func (d *pendingDelta) addEvents(view *kv.View, until kv.Revision) error {
 	leases := map[int64]bool{}
 	var addErr error
 
-	after, _ := s.End()
+	after, _ := d.End()
 	err := view.RetainedEvents(after, func(e kv.Event) bool {
 		// End the delta only between two revisions, so that it never contains part of a transaction.
-		last, _ := s.End()
-		full := s.EventBytes() >= deltaBytes && e.KV.ModRevision > last
+		last, _ := d.End()
+		full := d.EventBytes() >= deltaBytes && e.KV.ModRevision > last
 		if full || e.KV.ModRevision > until {
-			s.more = true
+			d.more = true
 			return false
 		}
 
 		if e.KV.Lease != 0 {
 			leases[e.KV.Lease] = true
 		}
-		addErr = s.AddEvent(e.KV)
-		if s.CompressedBytes() > maxCompressedBytes {
+		addErr = d.AddEvent(e.KV)
+		if d.CompressedBytes() > maxCompressedBytes {
 			addErr = errTooLarge
 		}
 		return addErr == nil
@@ -148,7 +148,7 @@ func (s *delta) addEvents(view *kv.View, until kv.Revision) error {
 
 	return view.Leases(func(l kv.Lease) bool {
 		if leases[l.ID] {
-			s.AddLease(l)
+			d.AddLease(l)
 		}
 		return true
 	})
@@ -156,34 +156,34 @@ func (s *delta) addEvents(view *kv.View, until kv.Revision) error {
 
 // addMarks adds the marks up to the delta's last revision. It then sets the users and roles at the end of the delta,
 // which it takes from the first later mark, or from the view if there is no later mark.
-func (s *delta) addMarks(view *kv.View, marks []mark) error {
-	last, _ := s.End()
+func (d *pendingDelta) addMarks(view *kv.View, marks []mark) error {
+	last, _ := d.End()
 	for _, m := range marks {
 		if m.revision > last {
-			return s.endWith(m.auth)
+			return d.endWith(m.auth)
 		}
 		stored := format.Mark{Time: m.time, Revision: int64(m.revision), Repeated: m.repeated}
-		if err := s.AddMark(stored, m.auth); err != nil {
+		if err := d.AddMark(stored, m.auth); err != nil {
 			return err
 		}
-		s.marks = append(s.marks, m)
+		d.marks = append(d.marks, m)
 	}
 
 	users, err := view.Auth()
 	if err != nil {
 		return err
 	}
-	return s.endWith(users)
+	return d.endWith(users)
 }
 
 // endWith sets the users and roles at the end of the delta. If the delta ends at a backup, the backup's users and roles
 // take precedence over later, because the cluster may never have had later at that revision.
-func (s *delta) endWith(later *auth.State) error {
+func (d *pendingDelta) endWith(later *auth.State) error {
 	switch {
-	case s.backupUsers == nil:
-		return s.SetAuth(later)
-	case s.backupUsers.Version() < s.AuthVersion(): // a mark at the same revision is newer than the backup
+	case d.backupUsers == nil:
+		return d.SetAuth(later)
+	case d.backupUsers.Version() < d.AuthVersion(): // a mark at the same revision is newer than the backup
 		return nil
 	}
-	return s.SetAuth(s.backupUsers)
+	return d.SetAuth(d.backupUsers)
 }

@@ -44,8 +44,8 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	if err := u.repository.ProbeNewest(ctx, c); err != nil {
 		return err
 	}
-	for _, s := range u.distrusted {
-		c.Distrust(s)
+	for _, d := range u.distrusted {
+		c.Distrust(d)
 	}
 
 	// After the barrier, the store has every revision that an earlier leader could have uploaded.
@@ -58,9 +58,9 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	checked := u.checkDefaultRestore(ctx, c)
 
 	pause := min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
-	if u.rivals.problem != nil {
+	if u.duplicates.problem != nil {
 		// A restore cannot choose the newest state until we notice that the copy has stopped, so check again soon.
-		pause = min(pause, rivalTimeout)
+		pause = min(pause, duplicateWriterTimeout)
 	}
 	if !checked {
 		pause = minListingPause
@@ -76,7 +76,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) (checked bool) {
 	before := u.status.RestoreProblem
 	u.status.RestoreProblem = ""
-	if u.base.missing || u.rivals.problem != nil {
+	if u.base.missing || u.duplicates.problem != nil {
 		// The status already reports these problems, and another listing will follow.
 		return true
 	}
@@ -111,8 +111,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	}
 	placement := c.Place(head)
 
-	u.rivals.problem = nil
-	if own := u.ownBranch(c); placement.Diverged && own != nil && u.rivals.stillWrite(c, own) {
+	u.duplicates.problem = nil
+	if own := u.ownBranch(c); placement.Diverged && own != nil && u.duplicates.stillActive(c, own) {
 		// A copy of this cluster is still writing, so stay in our branch. If both copies started new branches, they
 		// would replace each other forever.
 		placement = catalog.Placement{Number: own.Number, Branch: own}
@@ -128,7 +128,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	}
 
 	u.status.Schedule = c.Schedule()
-	u.enter(placement, next)
+	u.switchTo(placement, next)
 	u.verification.start(ctx, u.repository, placement.Branch)
 	return nil
 }
@@ -148,7 +148,7 @@ func (u *uploader) ownBranch(c *catalog.Catalog) *catalog.Branch {
 }
 
 // switchTo makes the uploader continue in the given branch at the cursor next.
-func (u *uploader) enter(placement catalog.Placement, next cursor) {
+func (u *uploader) switchTo(placement catalog.Placement, next cursor) {
 	b := placement.Branch
 	// runStart is the earliest revision from which deltas lead to the cursor without a gap.
 	runStart := int64(next.revision)
@@ -247,9 +247,9 @@ func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, oldest kv.Revision) (cursor, error) {
 	var deltas, backups []candidate
 	for _, b := range branches {
-		for i, s := range b.Deltas {
-			if s.Intact() && s.End.Revision >= int64(oldest) {
-				deltas = append(deltas, candidate{position: s.End, delta: &b.Deltas[i]})
+		for i, d := range b.Deltas {
+			if d.Intact() && d.End.Revision >= int64(oldest) {
+				deltas = append(deltas, candidate{position: d.End, delta: &b.Deltas[i]})
 			}
 		}
 		for _, m := range b.Backups {
@@ -299,10 +299,10 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 
 // duplicateWriterTimeout is how long the other branches must remain unchanged before their writer counts as stopped.
 // Even an idle writer uploads a delta every idleInterval.
-const rivalTimeout = 3 * idleInterval
+const duplicateWriterTimeout = 3 * idleInterval
 
 // duplicateWriters detects a running copy of this cluster, which has the same ID and archives to the same location.
-type rivals struct {
+type duplicateWriters struct {
 	// ends holds the ends of the other branches, and changed is the time at which they were last seen to change.
 	ends    []format.End
 	changed time.Time
@@ -312,7 +312,7 @@ type rivals struct {
 
 // stillActive reports whether a branch other than own has grown recently, or has not been observed for long enough to
 // rule that out. If so, it sets problem.
-func (r *rivals) stillWrite(c *catalog.Catalog, own *catalog.Branch) bool {
+func (w *duplicateWriters) stillActive(c *catalog.Catalog, own *catalog.Branch) bool {
 	var ends []format.End
 	for _, b := range c.Branches {
 		if b != own {
@@ -320,15 +320,15 @@ func (r *rivals) stillWrite(c *catalog.Catalog, own *catalog.Branch) bool {
 		}
 	}
 
-	if !slices.EqualFunc(ends, r.ends, format.End.Equal) {
-		r.ends = ends
-		r.changed = time.Now()
+	if !slices.EqualFunc(ends, w.ends, format.End.Equal) {
+		w.ends = ends
+		w.changed = time.Now()
 	}
-	if time.Since(r.changed) >= rivalTimeout {
+	if time.Since(w.changed) >= duplicateWriterTimeout {
 		return false
 	}
 
-	r.problem = fmt.Errorf("a copy of cluster %s writes to the same location, so a restore needs the branch %s: "+
+	w.problem = fmt.Errorf("a copy of cluster %s writes to the same location, so a restore needs the branch %s: "+
 		"stop the copy, or give it an ID of its own with `raftsman new-cluster`", c.Cluster, own.ID)
 	return true
 }

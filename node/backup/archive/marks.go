@@ -92,7 +92,7 @@ func (l *markLog) from(number int) []mark {
 }
 
 // clockSettleTime is how long a forward jump of the wall clock must persist before it is accepted.
-const doubtTime = time.Minute
+const clockSettleTime = time.Minute
 
 // clockWatch detects jumps of the wall clock by comparing it with the monotonic clock.
 //
@@ -102,33 +102,33 @@ const doubtTime = time.Minute
 type clockWatch struct {
 	clock func() time.Time
 	// accepted is the last accepted reading, and beforeStep is the last reading before a backward jump.
-	believed, beforeStep reading
+	accepted, beforeStep reading
 }
 
 // reading is one moment, as seen by the wall clock and by the monotonic clock.
-type reading struct{ day, monotonic time.Time }
+type reading struct{ wall, monotonic time.Time }
 
 // stepSince returns how far the wall clock has jumped since the earlier reading.
 func (r reading) stepSince(earlier reading) time.Duration {
-	return r.day.Sub(earlier.day) - r.monotonic.Sub(earlier.monotonic)
+	return r.wall.Sub(earlier.wall) - r.monotonic.Sub(earlier.monotonic)
 }
 
 // steady reads the clocks, and reports whether the wall clock can be trusted.
 func (w *clockWatch) steady() bool {
-	now := reading{day: w.clock().Round(0), monotonic: time.Now()}
-	step := now.stepSince(w.believed)
-	isRecent := func(r reading) bool { return now.monotonic.Sub(r.monotonic) < doubtTime }
+	now := reading{wall: w.clock().Round(0), monotonic: time.Now()}
+	step := now.stepSince(w.accepted)
+	isRecent := func(r reading) bool { return now.monotonic.Sub(r.monotonic) < clockSettleTime }
 	// A forward jump that undoes a recent backward jump needs no waiting.
 	hasReturned := isRecent(w.beforeStep) && now.stepSince(w.beforeStep).Abs() <= format.MarkTolerance
 
 	switch {
 	case step < -format.MarkTolerance:
-		w.beforeStep = w.believed
-	case step > format.MarkTolerance && isRecent(w.believed) && !hasReturned:
+		w.beforeStep = w.accepted
+	case step > format.MarkTolerance && isRecent(w.accepted) && !hasReturned:
 		return false
 	}
 
-	w.believed = now
+	w.accepted = now
 	return true
 }
 

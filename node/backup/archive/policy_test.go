@@ -220,7 +220,7 @@ func (s slowSnapshots) Put(ctx context.Context, name string, content io.Reader, 
 }
 
 // Writes during a backup count toward the next backup. A delta ends at exactly the state that the backup contains.
-func TestWritesDuringABackup(t *testing.T) {
+func TestWritesDuringABackupCountTowardTheNext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		repository := nodetest.NewRepository(t)
@@ -243,8 +243,8 @@ func TestWritesDuringABackup(t *testing.T) {
 			t.Errorf("ReplayBytes = %d, want %d, which must not be 0", got, replay.Bytes)
 		}
 
-		endsAtBase := func(s format.Delta) bool {
-			return s.End == replay.Base.Position && s.AuthVersion == replay.Base.AuthVersion
+		endsAtBase := func(d format.Delta) bool {
+			return d.End == replay.Base.Position && d.AuthVersion == replay.Base.AuthVersion
 		}
 		if !slices.ContainsFunc(b.Deltas, endsAtBase) {
 			t.Errorf("no delta ends with the state of revision %d", replay.Base.Revision)
@@ -328,7 +328,7 @@ func TestLeaderPrunes(t *testing.T) {
 
 // A large number of deltas makes a backup due even if their total size does not. Each new leader continues the previous
 // leader's count.
-func TestManySmallDeltas(t *testing.T) {
+func TestManySmallDeltasTriggerABackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		policy := archive.DefaultPolicy()
 		policy.MaxReplayDeltas = 10

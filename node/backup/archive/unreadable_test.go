@@ -53,7 +53,7 @@ func (m *soloMember) writeSlowlyFor(d time.Duration) {
 }
 
 // If the only backup or the last delta becomes unreadable, the leader recovers, and all writes can be restored.
-func TestUnreadableObjects(t *testing.T) {
+func TestLeaderRecoversFromUnreadableObjects(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{"backups", "data", "archive"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -73,7 +73,7 @@ func TestUnreadableObjects(t *testing.T) {
 
 // If the location accepts writes but denies reads, the leader reports the problem, does not accumulate backups, and
 // recovers once reads work again.
-func TestLocationReturnsNothing(t *testing.T) {
+func TestLeaderReportsALocationThatDeniesReads(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{clusterID, "/data/", "/archive/"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -41,13 +41,13 @@ type uploader struct {
 	// readsBack is set after a delta could not be read back. New deltas are then verified immediately after their
 	// upload, until one succeeds.
 	readsBack    bool
-	rivals       rivals
+	duplicates   duplicateWriters
 	verification verification
 
 	// branch is the number of the branch (history) that the uploader writes to, or 0 before the first listing.
 	branch int
 	cursor
-	base base
+	base baseState
 	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after that revision.
 	tooLarge kv.Revision
 
@@ -95,7 +95,7 @@ func (u *uploader) reportStatus(uploadErr error) {
 	}
 
 	u.status.Problem = ""
-	if err := cmp.Or(uploadErr, u.rivals.problem, u.base.problem, u.verification.problem); err != nil {
+	if err := cmp.Or(uploadErr, u.duplicates.problem, u.base.problem, u.verification.problem); err != nil {
 		u.status.Problem = err.Error()
 	}
 	u.publish(u.term, u.status)
@@ -180,18 +180,18 @@ func (u *uploader) uploadRest(ctx context.Context) error {
 
 // uploadNext builds the next delta, and uploads it if it is due. more is true if further events remain.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
-	s, err := u.cut()
+	d, err := u.cut()
 	if err != nil {
 		return false, err
 	}
 
-	if u.due(s) {
-		if err := u.upload(ctx, s); err != nil {
+	if u.due(d) {
+		if err := u.upload(ctx, d); err != nil {
 			return false, err
 		}
 	}
 
-	if s.beforeGap {
+	if d.beforeGap {
 		u.tooLarge = u.revision + 1
 		logging.Warn(u.member.Log, "a revision deletes too many keys for the archive, continuing from a new backup",
 			"revision", int64(u.tooLarge))
@@ -202,42 +202,42 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 
 	// Advance the status even if the marks have not been uploaded yet, because the archive already contains their
 	// state.
-	if n := len(s.marks); n > 0 && !u.base.missing {
-		u.status.Until = time.Unix(s.marks[n-1].time, 0).UTC()
-		u.status.untilRecorded = s.marks[n-1].recorded
+	if n := len(d.marks); n > 0 && !u.base.missing {
+		u.status.Until = time.Unix(d.marks[n-1].time, 0).UTC()
+		u.status.untilRecorded = d.marks[n-1].recorded
 	}
-	return s.more, nil
+	return d.more, nil
 }
 
 // due reports whether the delta must be uploaded now.
-func (u *uploader) due(s *delta) bool {
+func (u *uploader) due(d *pendingDelta) bool {
 	if u.previous == nil {
 		return true
 	}
 
-	last, _ := s.End()
-	hasChanges := last > u.revision || s.AuthVersion() != u.previous.AuthVersion
-	marksAreDue := len(s.marks) > 0 && (s.beforeGap || time.Since(u.uploaded) >= idleInterval)
-	return hasChanges || marksAreDue || u.lastMarkedRevision(s) > u.status.RestorableRevision
+	last, _ := d.End()
+	hasChanges := last > u.revision || d.AuthVersion() != u.previous.AuthVersion
+	marksAreDue := len(d.marks) > 0 && (d.beforeGap || time.Since(u.uploaded) >= idleInterval)
+	return hasChanges || marksAreDue || u.lastMarkedRevision(d) > u.status.RestorableRevision
 }
 
 // lastMarkedRevision returns the revision of the delta's last mark, or 0 if the delta has no mark at or after the base
 // backup. due uses it to upload the first mark after a write immediately, so that the latest restorable time of an idle
 // cluster covers every write.
-func (u *uploader) lastMarkedRevision(s *delta) int64 {
-	n := len(s.marks)
-	if n == 0 || u.base.missing || int64(s.marks[n-1].revision) < u.base.replay.Base.Revision {
+func (u *uploader) lastMarkedRevision(d *pendingDelta) int64 {
+	n := len(d.marks)
+	if n == 0 || u.base.missing || int64(d.marks[n-1].revision) < u.base.replay.Base.Revision {
 		return 0
 	}
-	return int64(s.marks[n-1].revision)
+	return int64(d.marks[n-1].revision)
 }
 
 // upload stores the delta, and advances the cursor to its end.
-func (u *uploader) upload(ctx context.Context, s *delta) error {
+func (u *uploader) upload(ctx context.Context, d *pendingDelta) error {
 	if err := u.checkDelta(ctx, u.previous); err != nil {
 		return err
 	}
-	stored, err := u.repository.PutDelta(ctx, u.member.Cluster(), u.branch, u.previous, s.Draft)
+	stored, err := u.repository.PutDelta(ctx, u.member.Cluster(), u.branch, u.previous, d.Draft)
 	if err == nil && u.readsBack { // A location that accepts writes but cannot return them must not appear healthy.
 		err = u.checkDelta(ctx, &stored)
 		u.readsBack = err != nil
@@ -246,15 +246,15 @@ func (u *uploader) upload(ctx context.Context, s *delta) error {
 		return err
 	}
 
-	u.revision, u.historySum = s.End()
+	u.revision, u.historySum = d.End()
 	u.previous = &stored
 	u.base.addDelta(stored)
 	u.uploaded = time.Now()
-	if n := len(s.marks); n > 0 {
-		u.nextMark = s.marks[n-1].number + 1
+	if n := len(d.marks); n > 0 {
+		u.nextMark = d.marks[n-1].number + 1
 	}
-	if revision := u.lastMarkedRevision(s); revision != 0 {
-		u.status.RestorableTime = format.Second(s.marks[len(s.marks)-1].time)
+	if revision := u.lastMarkedRevision(d); revision != 0 {
+		u.status.RestorableTime = format.Second(d.marks[len(d.marks)-1].time)
 		u.status.RestorableRevision = revision
 	}
 	return nil
@@ -269,20 +269,20 @@ const maxDistrusted = 100
 // checkDelta reads an uploaded delta back, and does nothing for nil. The delta may be damaged, inaccessible or missing,
 // for example because a volume was unmounted or the bucket was emptied. Without this check, the next upload would
 // succeed and silently leave a gap.
-func (u *uploader) checkDelta(ctx context.Context, s *format.Delta) error {
-	if s == nil {
+func (u *uploader) checkDelta(ctx context.Context, d *format.Delta) error {
+	if d == nil {
 		return nil
 	}
 
-	lost, err := u.repository.CheckDelta(ctx, *s)
+	lost, err := u.repository.CheckDelta(ctx, *d)
 	if lost == nil {
 		return err
 	}
 
-	u.distrusted = append(u.distrusted[max(len(u.distrusted)+1-maxDistrusted, 0):], *s)
+	u.distrusted = append(u.distrusted[max(len(u.distrusted)+1-maxDistrusted, 0):], *d)
 	u.readsBack = true
 	err = fmt.Errorf("the archive in %s has lost its delta up to revision %d: %w: %w",
-		u.repository.Store, s.End.Revision, errLostDelta, lost)
+		u.repository.Store, d.End.Revision, errLostDelta, lost)
 	u.member.Log.Error(err, "a delta of the archive is missing or damaged")
 	return err
 }

@@ -24,7 +24,7 @@ const untilVerified = time.Minute + 5*uploadInterval
 
 // A flipped bit in the only backup or in an old delta makes the archive unhealthy until the leader has taken another
 // backup.
-func TestDamagedObjects(t *testing.T) {
+func TestDamagedObjectTriggersANewBackup(t *testing.T) {
 	t.Parallel()
 	for dir, index := range map[string]int{"data": 0, "archive": 2} {
 		synctest.Test(t, func(t *testing.T) {
@@ -103,7 +103,7 @@ func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, er
 }
 
 // This test follows the verification of a backup through damaged, failed and slow downloads.
-func TestVerification(t *testing.T) {
+func TestVerificationHandlesBadDownloads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		repository := nodetest.NewRepository(t)

@@ -37,7 +37,7 @@ func TestFallbackInALongArchive(t *testing.T) {
 }
 
 // A revision that is large enough to be compressed in several zstd frames is archived completely.
-func TestLargeRevision(t *testing.T) {
+func TestLargeRevisionIsArchivedCompletely(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
@@ -58,7 +58,7 @@ func TestLargeRevision(t *testing.T) {
 
 // If a revision does not fit in a delta, the last second before it remains restorable, and the archive continues from a
 // new backup.
-func TestTooLargeRevision(t *testing.T) {
+func TestTooLargeRevisionLeavesAGap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))

@@ -29,9 +29,9 @@ type Branch struct {
 // findEnd computes End from the branch's own objects.
 func (b *Branch) findEnd() format.End {
 	var end format.End
-	for _, s := range b.OwnDeltas() {
+	for _, d := range b.OwnDeltas() {
 		earlier := end.Time
-		end = s.BranchEnd()
+		end = d.BranchEnd()
 		if end.Time.IsZero() {
 			end.Time = earlier
 		}
@@ -52,7 +52,7 @@ func (b *Branch) OwnBackups() []format.Manifest {
 
 // OwnDeltas returns the deltas that were written to this branch, without the inherited deltas.
 func (b *Branch) OwnDeltas() []format.Delta {
-	return slices.DeleteFunc(slices.Clone(b.Deltas), func(s format.Delta) bool { return s.Branch != b.Number })
+	return slices.DeleteFunc(slices.Clone(b.Deltas), func(d format.Delta) bool { return d.Branch != b.Number })
 }
 
 // Beginning returns the earliest revision and the earliest time that the branch's own objects record.
@@ -65,10 +65,10 @@ func (b *Branch) Beginning() (revision int64, began time.Time) {
 		}
 	}
 
-	for _, s := range b.OwnDeltas() {
-		revision = min(revision, s.Start.Revision)
-		if s.From != 0 && format.Second(s.From).Before(began) {
-			began = format.Second(s.From)
+	for _, d := range b.OwnDeltas() {
+		revision = min(revision, d.Start.Revision)
+		if d.From != 0 && format.Second(d.From).Before(began) {
+			began = format.Second(d.From)
 		}
 	}
 
@@ -81,8 +81,8 @@ func (b *Branch) lastStored() time.Time {
 	for _, m := range b.OwnBackups() {
 		times = append(times, m.Stored)
 	}
-	for _, s := range b.OwnDeltas() {
-		times = append(times, s.Stored)
+	for _, d := range b.OwnDeltas() {
+		times = append(times, d.Stored)
 	}
 	return slices.MaxFunc(times, time.Time.Compare)
 }
@@ -139,8 +139,8 @@ func (b *Branch) recordEnd(ends map[string]format.End) {
 	for _, m := range b.OwnBackups() {
 		times = append(times, m.Started)
 	}
-	for _, s := range b.OwnDeltas() {
-		times = append(times, s.BranchEnd().Time)
+	for _, d := range b.OwnDeltas() {
+		times = append(times, d.BranchEnd().Time)
 	}
 
 	if b.End.Exceeds(end) {
@@ -165,13 +165,13 @@ type Replay struct {
 // Add counts the next deltas of Base's branch. Like Chain, it skips the events of a delta that does not extend beyond
 // the earlier deltas.
 func (r *Replay) Add(deltas ...format.Delta) {
-	for _, s := range deltas {
-		if !s.Precedes(r.Base) {
+	for _, d := range deltas {
+		if !d.Precedes(r.Base) {
 			r.Deltas++
 		}
-		if s.End.Revision > max(r.Base.Revision, r.reached) {
-			r.Bytes += int64(s.EventBytes)
-			r.reached = s.End.Revision
+		if d.End.Revision > max(r.Base.Revision, r.reached) {
+			r.Bytes += int64(d.EventBytes)
+			r.reached = d.End.Revision
 		}
 	}
 }
@@ -208,11 +208,11 @@ func unreplaced(branches []*Branch) []*Branch {
 // in those deltas, which is less than to if the archive has a gap or ends too early.
 func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached int64) {
 	reached = from
-	for _, s := range deltas {
-		continues := s.Start.Revision <= reached && s.End.Revision > reached
+	for _, d := range deltas {
+		continues := d.Start.Revision <= reached && d.End.Revision > reached
 		if continues && reached < to {
-			chain = append(chain, s)
-			reached = s.End.Revision
+			chain = append(chain, d)
+			reached = d.End.Revision
 		}
 	}
 	return chain, reached
@@ -220,7 +220,7 @@ func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached
 
 // intactDeltas returns the deltas that have no known damage.
 func (b *Branch) intactDeltas() []format.Delta {
-	return slices.DeleteFunc(slices.Clone(b.Deltas), func(s format.Delta) bool { return s.Suspect })
+	return slices.DeleteFunc(slices.Clone(b.Deltas), func(d format.Delta) bool { return d.Suspect })
 }
 
 // Range is a contiguous range of restorable states: a backup, and the deltas that continue it without a gap.
@@ -255,10 +255,10 @@ func (b *Branch) Ranges() []Range {
 // LastMark returns the latest time in r that a point-in-time restore accepts, or zero if the listing shows no such
 // time. It can differ from r.Until, which may be the time of a backup rather than a mark.
 func (b *Branch) LastMark(r Range) time.Time {
-	for _, s := range slices.Backward(b.OwnDeltas()) {
-		isInRange := r.First <= s.Start.Revision && s.End.Revision <= r.Last
-		if isInRange && s.Intact() && format.Second(s.Until).After(r.From) {
-			return format.Second(s.Until)
+	for _, d := range slices.Backward(b.OwnDeltas()) {
+		isInRange := r.First <= d.Start.Revision && d.End.Revision <= r.Last
+		if isInRange && d.Intact() && format.Second(d.Until).After(r.From) {
+			return format.Second(d.Until)
 		}
 	}
 	return time.Time{}
@@ -267,16 +267,16 @@ func (b *Branch) LastMark(r Range) time.Time {
 // rangeFrom returns the range that starts at the backup m.
 func rangeFrom(m format.Manifest, deltas []format.Delta) Range {
 	r := Range{First: m.Revision, Last: m.Revision, From: m.Started, Until: m.Started}
-	for _, s := range deltas {
-		if !s.Covers(r.Last) {
+	for _, d := range deltas {
+		if !d.Covers(r.Last) {
 			continue
 		}
-		r.Last = s.End.Revision
+		r.Last = d.End.Revision
 
 		// A delta that ends at the backup's revision may be older than the backup.
-		isLater := r.Last > m.Revision || format.Second(s.Until).After(m.Started)
-		if s.Until != 0 && isLater {
-			r.Until = format.Second(s.Until)
+		isLater := r.Last > m.Revision || format.Second(d.Until).After(m.Started)
+		if d.Until != 0 && isLater {
+			r.Until = format.Second(d.Until)
 		}
 	}
 	return r
@@ -300,8 +300,8 @@ func (b *Branch) String() string {
 	}
 
 	text := fmt.Sprintf("branch %s has %s", b.ID, strings.Join(texts, " and "))
-	if s := b.Salvage(); s != nil {
-		text += ", salvaged with " + s.Summary()
+	if salvage := b.Salvage(); salvage != nil {
+		text += ", salvaged with " + salvage.Summary()
 	}
 	return text
 }
@@ -328,9 +328,9 @@ func (r Range) String() string {
 func (r Repository) RunStart(b *Branch, to int64) int64 {
 	recipients := format.RecipientsSum(r.Keys.Recipients)
 	start := to
-	for _, s := range slices.Backward(b.intactDeltas()) {
-		if s.Covers(start) && s.RecipientsSum == recipients {
-			start = s.Start.Revision
+	for _, d := range slices.Backward(b.intactDeltas()) {
+		if d.Covers(start) && d.RecipientsSum == recipients {
+			start = d.Start.Revision
 		}
 	}
 	return start

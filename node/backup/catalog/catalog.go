@@ -41,7 +41,7 @@ type Catalog struct {
 	unverified *Catalog
 
 	// listErr is set if the cluster's directories cannot be listed. The catalog is empty in that case.
-	unlisted error
+	listErr error
 	// unreadable lists the backups whose manifests cannot be read or decoded.
 	unreadable []unreadableBackup
 	// damaged lists the names of the backups in which verifyBackup found a checksum mismatch.
@@ -50,7 +50,7 @@ type Catalog struct {
 	unknownDelta objectstore.Object
 	// laterDeltasErr is set if the archive contains deltas that only a later release can read. The error specifies that
 	// release.
-	laterDeltas error
+	laterDeltasErr error
 	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
 	untrusted       []format.Manifest
 	untrustedDeltas int
@@ -76,10 +76,10 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 		c, err := r.catalog(ctx, id, earlierDeltas)
 		switch {
 		case isInaccessible(err):
-			all = append(all, &Catalog{Cluster: id, unlisted: err})
+			all = append(all, &Catalog{Cluster: id, listErr: err})
 		case err != nil:
 			return nil, err
-		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.ignored() > 0, c.unknownDelta.Name != "":
+		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount() > 0, c.unknownDelta.Name != "":
 			all = append(all, c)
 		}
 	}
@@ -104,7 +104,7 @@ const RecentDeltas = 2000
 // backup, so its memory usage does not grow with the length of the archive.
 func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog, error) {
 	c, err := r.catalog(ctx, cluster, RecentDeltas)
-	if err != nil || len(c.Branches) > 0 || c.ignored() == 0 {
+	if err != nil || len(c.Branches) > 0 || c.untrustedCount() == 0 {
 		return c, err
 	}
 
@@ -235,9 +235,9 @@ func (r Repository) listDeltas(
 	}
 
 	var all []format.Delta
-	addIfTrusted := func(s format.Delta) {
-		if r.Keys.TrustsDelta(s) {
-			all = append(all, s)
+	addIfTrusted := func(d format.Delta) {
+		if r.Keys.TrustsDelta(d) {
+			all = append(all, d)
 		} else {
 			c.untrustedDeltas++
 		}
@@ -247,21 +247,21 @@ func (r Repository) listDeltas(
 	// has grown to twice the limit, which bounds the memory without sorting after every delta.
 	earlier := map[int][]format.Delta{}
 	c.firstDeltas = map[int]format.Delta{}
-	err := r.eachDelta(ctx, c, func(s format.Delta) {
-		first, found := c.firstDeltas[s.Branch]
-		isFirst := !found || format.CompareDeltas(s, first) < 0
-		if isFirst && r.Keys.TrustsDelta(s) {
-			c.firstDeltas[s.Branch] = s
+	err := r.eachDelta(ctx, c, func(d format.Delta) {
+		first, found := c.firstDeltas[d.Branch]
+		isFirst := !found || format.CompareDeltas(d, first) < 0
+		if isFirst && r.Keys.TrustsDelta(d) {
+			c.firstDeltas[d.Branch] = d
 		}
 
-		if !s.Precedes(newest[s.Branch]) {
-			addIfTrusted(s)
+		if !d.Precedes(newest[d.Branch]) {
+			addIfTrusted(d)
 			return
 		}
-		earlier[s.Branch] = append(earlier[s.Branch], s)
-		c.partial = c.partial || len(earlier[s.Branch]) > keep
-		if len(earlier[s.Branch])/2 > keep {
-			earlier[s.Branch] = lastDeltas(earlier[s.Branch], keep)
+		earlier[d.Branch] = append(earlier[d.Branch], d)
+		c.partial = c.partial || len(earlier[d.Branch]) > keep
+		if len(earlier[d.Branch])/2 > keep {
+			earlier[d.Branch] = lastDeltas(earlier[d.Branch], keep)
 		}
 	})
 	if err != nil {
@@ -269,8 +269,8 @@ func (r Repository) listDeltas(
 	}
 
 	for _, deltas := range earlier {
-		for _, s := range lastDeltas(deltas, keep) {
-			addIfTrusted(s)
+		for _, d := range lastDeltas(deltas, keep) {
+			addIfTrusted(d)
 		}
 	}
 	slices.SortFunc(all, format.CompareDeltas)
@@ -281,9 +281,9 @@ func (r Repository) listDeltas(
 // names that it cannot decode in c.
 func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format.Delta)) error {
 	return r.Store.Each(ctx, path.Join(c.Cluster, format.ArchiveDir), func(o objectstore.Object) {
-		s, err := format.ParseDeltaName(c.Cluster, o.Name)
+		d, err := format.ParseDeltaName(c.Cluster, o.Name)
 		if version.IsUnsupported(err) {
-			c.laterDeltas = fmt.Errorf("the archive of cluster %s has deltas of a later release: %w",
+			c.laterDeltasErr = fmt.Errorf("the archive of cluster %s has deltas of a later release: %w",
 				c.Cluster, err)
 		}
 		if err != nil {
@@ -293,9 +293,9 @@ func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format
 			return
 		}
 
-		s.Stored = o.Modified
-		s.Suspect = o.Bytes != int64(s.Bytes)
-		visit(s)
+		d.Stored = o.Modified
+		d.Suspect = o.Bytes != int64(d.Bytes)
+		visit(d)
 	})
 }
 
@@ -306,7 +306,7 @@ func lastDeltas(deltas []format.Delta, count int) []format.Delta {
 }
 
 // untrustedCount returns the number of objects that are not signed by a trusted key.
-func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedDeltas }
+func (c *Catalog) untrustedCount() int { return len(c.untrusted) + c.untrustedDeltas }
 
 // Ancestors returns the clusters that this cluster was restored or recovered from, nearest first. Only backups record
 // this information.
@@ -333,7 +333,7 @@ func (c *Catalog) NewestEnd() []int64 {
 }
 
 // Distrust treats the delta as damaged, even if its listed size is correct.
-func (c *Catalog) Distrust(s format.Delta) { c.setSuspect(map[string]bool{s.Path: true}) }
+func (c *Catalog) Distrust(d format.Delta) { c.setSuspect(map[string]bool{d.Path: true}) }
 
 // setSuspect sets the Suspect flag of each snapshot and delta whose path is a key of lost to the value in the map.
 func (c *Catalog) setSuspect(lost map[string]bool) {
@@ -343,8 +343,8 @@ func (c *Catalog) setSuspect(lost map[string]bool) {
 				b.Backups[i].Suspect = suspect
 			}
 		}
-		for i, s := range b.Deltas {
-			if suspect, checked := lost[s.Path]; checked {
+		for i, d := range b.Deltas {
+			if suspect, checked := lost[d.Path]; checked {
 				b.Deltas[i].Suspect = suspect
 			}
 		}

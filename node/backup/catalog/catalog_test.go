@@ -10,12 +10,12 @@ import (
 
 // A partial catalog keeps a limited number of the deltas before the newest backup, and all later deltas. It has the
 // same end as the full catalog.
-func TestCatalogOfAWriter(t *testing.T) {
+func TestPartialCatalogOmitsOldDeltas(t *testing.T) {
 	f := newFixture(t)
-	f.add("old", "", 3, day)
-	f.add("new", "", 25, 0)
+	f.addBackup("old", "", 3, day)
+	f.addBackup("new", "", 25, 0)
 	for revision := int64(2); revision <= 30; revision++ {
-		f.delta(revision, revision, at(revision, revision))
+		f.addDelta(revision, revision, markAt(revision, revision))
 	}
 
 	// Keep 4 earlier deltas (revisions 21 to 24). The deltas 25 to 30 do not precede the backup.
@@ -37,14 +37,14 @@ func TestCatalogOfAWriter(t *testing.T) {
 }
 
 // The replay starts at the newest intact backup. Revisions that two leaders both uploaded are counted once.
-func TestReplay(t *testing.T) {
+func TestReplayCountsOverlappingDeltasOnce(t *testing.T) {
 	f := newFixture(t)
-	f.delta(2, 10)
-	f.add("intact", "", 10, day)
-	f.delta(11, 20)
-	f.delta(11, 20, at(20, 20))
-	must(t, os.Remove(f.file(f.add("lost", "", 20, 0).DataPath())))
-	f.delta(21, 30)
+	f.addDelta(2, 10)
+	f.addBackup("intact", "", 10, day)
+	f.addDelta(11, 20)
+	f.addDelta(11, 20, markAt(20, 20))
+	must(t, os.Remove(f.file(f.addBackup("lost", "", 20, 0).DataPath())))
+	f.addDelta(21, 30)
 
 	got := f.catalog().Branches[0].Replay()
 	if got.Base.Name != "intact" {

@@ -84,8 +84,8 @@ const manifestDelay = time.Hour
 
 // addFindings adds the problems and warnings that are evident from the listing alone.
 func (c *Catalog) addFindings(f *Findings, now time.Time) {
-	if c.unlisted != nil {
-		f.Problems = append(f.Problems, fmt.Sprintf("cluster %s: %v", c.Cluster, c.unlisted))
+	if c.listErr != nil {
+		f.Problems = append(f.Problems, fmt.Sprintf("cluster %s: %v", c.Cluster, c.listErr))
 	}
 	for _, u := range c.unreadable {
 		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", u.name, u.err))
@@ -126,8 +126,8 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 // not pruned.
 func (b *Branch) missingDeltas() []string {
 	listed := map[uint32]bool{}
-	for _, s := range b.Deltas {
-		listed[s.ID()] = true
+	for _, d := range b.Deltas {
+		listed[d.ID()] = true
 	}
 	// Pruning deletes the start of the archive, up to the oldest backup that belongs to a schedule.
 	prunedUpTo := int64(0)
@@ -136,11 +136,11 @@ func (b *Branch) missingDeltas() []string {
 	}
 
 	var missing []string
-	for _, s := range b.OwnDeltas() {
-		if s.Previous != 0 && !listed[s.Previous] && s.Start.Revision > prunedUpTo {
+	for _, d := range b.OwnDeltas() {
+		if d.Previous != 0 && !listed[d.Previous] && d.Start.Revision > prunedUpTo {
 			missing = append(missing, fmt.Sprintf(
 				"archive of branch %s: the delta that ends at revision %d is missing",
-				b.ID, s.Start.Revision))
+				b.ID, d.Start.Revision))
 		}
 	}
 	return missing
@@ -166,8 +166,8 @@ func (r Repository) objectsOf(c *Catalog) []checkedObject {
 		for _, m := range b.Backups {
 			all = append(all, r.snapshotObject(m))
 		}
-		for _, s := range b.Deltas {
-			all = append(all, r.deltaObject(s))
+		for _, d := range b.Deltas {
+			all = append(all, r.deltaObject(d))
 		}
 	}
 
@@ -208,20 +208,20 @@ type interrupter struct{ ctx context.Context }
 
 func (i interrupter) Write(p []byte) (int, error) { return len(p), i.ctx.Err() }
 
-func (r Repository) deltaObject(s format.Delta) checkedObject {
+func (r Repository) deltaObject(d format.Delta) checkedObject {
 	read := func(ctx context.Context, meter *progress.Meter) error {
-		defer meter.Add(int64(s.Bytes))
-		_, err := r.fetch(ctx, s)
+		defer meter.Add(int64(d.Bytes))
+		_, err := r.fetch(ctx, d)
 		return err
 	}
 
 	return checkedObject{
-		path:        s.Path,
-		description: fmt.Sprintf("delta that ends at revision %d", s.End.Revision),
-		bytes:       int64(s.Bytes),
-		stored:      s.Stored,
-		suspect:     s.Suspect,
-		memoryBytes: int64(s.Bytes),
+		path:        d.Path,
+		description: fmt.Sprintf("delta that ends at revision %d", d.End.Revision),
+		bytes:       int64(d.Bytes),
+		stored:      d.Stored,
+		suspect:     d.Suspect,
+		memoryBytes: int64(d.Bytes),
 		read:        read,
 	}
 }

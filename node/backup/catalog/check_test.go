@@ -13,17 +13,17 @@ import (
 
 // newArchiveFixture returns a repository with a backup at revision 5, and three consecutive deltas that end at the
 // revisions 11, 21 and 31.
-func archived(t *testing.T) (fixture, format.Manifest, []format.Delta) {
+func newArchiveFixture(t *testing.T) (fixture, format.Manifest, []format.Delta) {
 	f := newFixture(t)
-	m := f.add("base", "daily", 5, day)
+	m := f.addBackup("base", "daily", 5, day)
 
 	var deltas []format.Delta
 	var previous *format.Delta
 	for first := int64(2); first < 30; first += 10 {
-		s, err := f.PutDelta(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
+		d, err := f.PutDelta(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
 		must(t, err)
-		deltas = append(deltas, s)
-		previous = &s
+		deltas = append(deltas, d)
+		previous = &d
 	}
 	return f, m, deltas
 }
@@ -46,7 +46,7 @@ func (f fixture) flipLastBit(object string) {
 
 // Check reports each kind of object if it is missing or damaged. States that depend on the object no longer count as
 // restorable.
-func TestCheck(t *testing.T) {
+func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
 	remove := func(f fixture, object string) { must(t, os.Remove(f.file(object))) }
 	truncate := func(f fixture, object string) { must(t, os.Truncate(f.file(object), 3)) }
 
@@ -73,7 +73,7 @@ func TestCheck(t *testing.T) {
 			lastState: 11,
 		},
 	} {
-		f, m, deltas := archived(t)
+		f, m, deltas := newArchiveFixture(t)
 		findings, _ := f.check(ReadEverything)
 		if len(findings.Problems)+len(findings.Warnings) > 0 {
 			t.Fatalf("before the damage: findings = %+v, want no problems or warnings", findings)
@@ -114,8 +114,8 @@ func (s versionedStore) GetOriginal(ctx context.Context, name string) (io.ReadCl
 }
 
 // If a manifest, a snapshot or a delta is overwritten with junk, its original version is used.
-func TestJunkOverVersionedObjects(t *testing.T) {
-	f, m, deltas := archived(t)
+func TestOverwrittenObjectsUseTheirOriginalVersions(t *testing.T) {
+	f, m, deltas := newArchiveFixture(t)
 	originals := newFixture(t)
 	must(t, os.CopyFS(originals.Store.String(), os.DirFS(f.Store.String())))
 	f.Store = versionedStore{Store: f.Store, originals: originals.Store}
@@ -134,9 +134,9 @@ func TestJunkOverVersionedObjects(t *testing.T) {
 }
 
 // Deltas that were pruned are not reported as missing.
-func TestCheckAfterPrune(t *testing.T) {
-	f, _, _ := archived(t)
-	pruned, err := f.Prune(t.Context(), f.add("next", "daily", 25, 0), Keep{Count: 1})
+func TestCheckIgnoresPrunedDeltas(t *testing.T) {
+	f, _, _ := newArchiveFixture(t)
+	pruned, err := f.Prune(t.Context(), f.addBackup("next", "daily", 25, 0), Keep{Count: 1})
 	must(t, err)
 
 	if pruned.Deltas != 2 {

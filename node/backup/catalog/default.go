@@ -25,11 +25,11 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 
 		other, err := r.unverified().catalog(ctx, id, RecentDeltas)
 		if isInaccessible(err) {
-			other = &Catalog{Cluster: id, unlisted: err}
+			other = &Catalog{Cluster: id, listErr: err}
 		} else if err != nil {
 			return "", err
 		}
-		if !r.isDefaultBeside(own, other) {
+		if !r.isDefaultChoice(own, other) {
 			return id, nil
 		}
 	}
@@ -38,7 +38,7 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 
 // isDefaultChoice reports whether a restore with default settings would choose own if the repository contained only own
 // and other.
-func (r Repository) isDefaultBeside(own, other *Catalog) bool {
+func (r Repository) isDefaultChoice(own, other *Catalog) bool {
 	pair := []*Catalog{own, other}
 	linkLineages(pair)
 	chosen, err := r.choose(pair, Point{})
@@ -46,6 +46,6 @@ func (r Repository) isDefaultBeside(own, other *Catalog) bool {
 		return false
 	}
 
-	way := Route{catalog: own, Branch: chosen}
-	return way.unreadableIn(other) == nil
+	route := Route{catalog: own, Branch: chosen}
+	return route.unreadableIn(other) == nil
 }

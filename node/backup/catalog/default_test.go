@@ -25,14 +25,14 @@ func (f fixture) wantConflict(want string) {
 
 // An abandoned cluster keeps uploading. Its later writes are only restored if the request specifies its branch, and a
 // default restore warns about them.
-func TestAbandonedClusterGoesOn(t *testing.T) {
+func TestAbandonedClusterStaysReplacedAfterLateUploads(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "", 10, 2*day)
-	old.delta(11, 12, at(20, 12))
+	old.addBackup("a", "", 10, 2*day)
+	old.addDelta(11, 12, markAt(20, 12))
 	live := old.abandonedFor(otherCluster)
-	live.add("b", "", 100, day)
-	live.delta(101, 105, at(110, 105))
-	old.delta(13, 14, at(110, 13), at(120, 14))
+	live.addBackup("b", "", 100, day)
+	live.addDelta(101, 105, markAt(110, 105))
+	old.addDelta(13, 14, markAt(110, 13), markAt(120, 14))
 
 	old.wantRoutes(map[Point]string{
 		{}:                           "c2-1: b+1=105",
@@ -48,40 +48,40 @@ func TestAbandonedClusterGoesOn(t *testing.T) {
 	live.wantConflict("")
 	old.wantConflict(otherCluster)
 
-	way, err := live.FindRoute(t.Context(), Point{})
+	route, err := live.FindRoute(t.Context(), Point{})
 	must(t, err)
-	wantText(t, strings.Join(way.Unused(way.Time, way.AuthVersion), "; "), "c1-1 has another history")
+	wantContains(t, strings.Join(route.Unused(route.Time, route.AuthVersion), "; "), "c1-1 has another history")
 }
 
 // After two in-place restores, restoring an old backup warns only about the newer data of the live cluster, and not
 // about the abandoned clusters.
-func TestUnusedDataOfAbandonedClusters(t *testing.T) {
+func TestUnusedIgnoresAbandonedClusters(t *testing.T) {
 	first := newFixture(t)
-	first.add("a", "", 10, 3*day)
+	first.addBackup("a", "", 10, 3*day)
 	second := first.abandonedFor(otherCluster)
-	second.add("b", "", 100, 2*day)
-	second.abandonedFor(thirdCluster).add("c", "", 200, day)
+	second.addBackup("b", "", 100, 2*day)
+	second.abandonedFor(thirdCluster).addBackup("c", "", 200, day)
 
 	for backup, wantWarnings := range map[string]int{"a": 1, "b": 1, "c": 0} {
-		way, err := first.FindRoute(t.Context(), Point{Backup: backup})
+		route, err := first.FindRoute(t.Context(), Point{Backup: backup})
 		must(t, err)
-		unused := way.Unused(way.Time, way.AuthVersion)
+		unused := route.Unused(route.Time, route.AuthVersion)
 		if len(unused) != wantWarnings {
 			t.Errorf("restore of backup %s: Unused = %q, want %d warnings", backup, unused, wantWarnings)
 		} else if wantWarnings > 0 {
-			wantText(t, unused[0], thirdCluster)
+			wantContains(t, unused[0], thirdCluster)
 		}
 	}
 }
 
 // The first and the third cluster remain related after the second cluster, which linked them, has been deleted.
-func TestLineageOutlastsItsLink(t *testing.T) {
+func TestLineageSurvivesADeletedIntermediateCluster(t *testing.T) {
 	first := newFixture(t)
-	first.add("a", "", 10, 3*day)
+	first.addBackup("a", "", 10, 3*day)
 	link := first.abandonedFor(otherCluster)
-	link.add("b", "", 100, 2*day)
+	link.addBackup("b", "", 100, 2*day)
 	last := link.restoredAs(thirdCluster)
-	last.add("c", "", 200, day)
+	last.addBackup("c", "", 200, day)
 	must(t, os.RemoveAll(first.file(otherCluster)))
 
 	last.wantRoutes(map[Point]string{{}: "c3-1: c+0=200", {Cluster: testCluster}: "c3-1: c+0=200"})
@@ -92,10 +92,10 @@ func TestLineageOutlastsItsLink(t *testing.T) {
 // any key.
 func TestConflictWithAnotherKey(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "", 10, day)
+	old.addBackup("a", "", 10, day)
 	empty := old.unrelated(otherCluster)
 	_, empty.Keys.SigningKey = newSigningKey(t)
-	empty.add("b", "", 1, 0)
+	empty.addBackup("b", "", 1, 0)
 
 	empty.wantConflict(testCluster)
 }
@@ -104,15 +104,15 @@ func TestConflictWithAnotherKey(t *testing.T) {
 // has been silent for a whole period of the schedule.
 func TestPruneAnAbandonedCluster(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "own", 10, 9*day)
+	old.addBackup("a", "own", 10, 9*day)
 	live := old.abandonedFor(otherCluster)
-	live.add("x", "own", 100, 3*day)
-	old.add("late", format.AnySchedule, 20, 2*day)
+	live.addBackup("x", "own", 100, 3*day)
+	old.addBackup("late", format.AnySchedule, 20, 2*day)
 
-	live.prune(live.add("y", "own", 110, day), 1)
+	live.prune(live.addBackup("y", "own", 110, day), 1)
 	old.wantBackups("a late")
 
-	live.prune(live.add("z", "own", 120, 0), 1)
+	live.prune(live.addBackup("z", "own", 120, 0), 1)
 	old.wantBackups("")
 }
 
@@ -132,15 +132,15 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 		{"of another cluster", format.Salvage{Cluster: thirdCluster}, 11, 0},
 	} {
 		damaged := newFixture(t)
-		damaged.add("a", "", 10, day)
-		damaged.delta(11, 12, at(20, 12))
+		damaged.addBackup("a", "", 10, day)
+		damaged.addDelta(11, 12, markAt(20, 12))
 		salvaged := damaged.unrelated(otherCluster)
 		salvaged.salvage = &c.salvage
-		salvaged.add("s", "", c.revision, 0)
+		salvaged.addBackup("s", "", c.revision, 0)
 
-		way, err := damaged.FindRoute(t.Context(), Point{Backup: "s"})
+		route, err := damaged.FindRoute(t.Context(), Point{Backup: "s"})
 		must(t, err)
-		if unused := way.Unused(way.Time, way.AuthVersion); len(unused) != c.want {
+		if unused := route.Unused(route.Time, route.AuthVersion); len(unused) != c.want {
 			t.Errorf("%s: Unused = %q, want %d warnings", c.name, unused, c.want)
 		}
 	}
@@ -149,16 +149,16 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 // Neither a salvaged backup nor a cluster that is restored from it replaces the damaged cluster, or prunes its backups.
 func TestSalvagedBackupReplacesNothing(t *testing.T) {
 	damaged := newFixture(t)
-	damaged.add("a", "own", 10, 9*day)
+	damaged.addBackup("a", "own", 10, 9*day)
 	salvaged := damaged.unrelated(otherCluster)
 	salvaged.salvage = &format.Salvage{Cluster: testCluster, Inconsistent: true}
-	salvaged.add("s", "", 20, 3*day)
+	salvaged.addBackup("s", "", 20, 3*day)
 	damaged.wantRoutes(map[Point]string{{}: "salvaged with", {Cluster: testCluster}: "c1-1: a+0=10"})
 
 	restored := salvaged.restoredAs(thirdCluster)
 	restored.salvage = nil
-	restored.add("x", "own", 100, day)
-	restored.prune(restored.add("y", "own", 110, 0), 1)
+	restored.addBackup("x", "own", 100, day)
+	restored.prune(restored.addBackup("y", "own", 110, 0), 1)
 	damaged.wantBackups("a")
 	salvaged.wantBackups("s")
 }

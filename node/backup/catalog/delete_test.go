@@ -10,13 +10,13 @@ import (
 
 // Delete removes a backup by name, even if it is damaged. It rejects unknown and ambiguous names, and never deletes the
 // last intact backup.
-func TestDelete(t *testing.T) {
+func TestDeleteByName(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 10, 3*day)
-	f.add("a-b", "", 20, 2*day)
-	f.add("damaged", "", 30, day)
+	f.addBackup("a", "", 10, 3*day)
+	f.addBackup("a-b", "", 20, 2*day)
+	f.addBackup("damaged", "", 30, day)
 	f.put(format.ManifestPath(testCluster, "damaged"), []byte("{"), day)
-	f.unrelated(otherCluster).add("a", "", 10, day)
+	f.unrelated(otherCluster).addBackup("a", "", 10, day)
 
 	for _, step := range []struct{ cluster, name, wantError string }{
 		{name: "none", wantError: "has no backup none: run `raftsman backup list --from " + f.Store.String()},

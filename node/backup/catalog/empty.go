@@ -64,7 +64,7 @@ func (r Repository) explainUnusable(c *Catalog) error {
 	case len(c.unreadable) > 0:
 		return fmt.Errorf("%s has no backup whose manifest can be read: %w", r.Store, c.unreadable[0].err)
 	}
-	return c.unlisted
+	return c.listErr
 }
 
 // CheckEmpty confirms that a repository without clusters is really new. It returns an error if it finds data that the
@@ -100,7 +100,7 @@ func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, err
 	}
 
 	for _, c := range all {
-		found = append(found, c.describeRemains()...)
+		found = append(found, c.describeLeftovers()...)
 	}
 	if len(found) > 0 {
 		return strings.Join(found, "; "), nil
@@ -115,7 +115,7 @@ func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, err
 }
 
 // describeLeftovers describes the remaining objects of a cluster that has no usable backup.
-func (c *Catalog) describeRemains() []string {
+func (c *Catalog) describeLeftovers() []string {
 	var found []string
 	isIncomplete := func(o objectstore.Object) bool { return !format.IsSnapshot(o.Name) }
 	snapshots := slices.DeleteFunc(slices.Clone(c.orphans), isIncomplete)

@@ -23,7 +23,7 @@ import (
 // a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
 
 // inDir returns a fixture for the directory dir, relative to f's location.
-func (f fixture) at(dir string) fixture {
+func (f fixture) inDir(dir string) fixture {
 	store, err := objectstore.Open(f.file(dir))
 	must(f.t, err)
 	f.Store = store
@@ -58,46 +58,46 @@ func (inAzure) String() string { return "azblob://backups/shop" }
 
 func TestSuggestedLocationKeepsItsScheme(t *testing.T) {
 	f := newFixture(t)
-	f.at("db").add("a", "", 10, day)
+	f.inDir("db").addBackup("a", "", 10, day)
 	f.Store = inAzure{f.Store}
 	f.wantNotEmpty("azblob://backups/shop/db has cluster")
 }
 
 // If the backups are just above or below the specified location, the error points to them. Backups in a sibling
 // directory are ignored.
-func TestLocationIsALevelOff(t *testing.T) {
+func TestErrorPointsToBackupsAboveOrBelowTheLocation(t *testing.T) {
 	top := newFixture(t)
-	f := top.at("prod/shop/db")
-	f.add("a", "", 10, day)
+	f := top.inDir("prod/shop/db")
+	f.addBackup("a", "", 10, day)
 	f.put("../0123456789abcdef/of another program", nil, 0)
 
 	for _, dir := range []string{"..", "../..", "../../..", testCluster, testCluster + "/backups", "more", "shop/db"} {
-		f.at(dir).wantNotEmpty(f.Store.String() + " has cluster")
+		f.inDir(dir).wantNotEmpty(f.Store.String() + " has cluster")
 	}
 
 	for _, dir := range []string{"../other", "../../other/db", "default/demo"} {
-		warnings, err := f.at(dir).CheckEmpty(t.Context())
+		warnings, err := f.inDir(dir).CheckEmpty(t.Context())
 		if err != nil || len(warnings) > 0 {
 			t.Errorf("CheckEmpty of %s: warnings %q, error %v, want none", dir, warnings, err)
 		}
-		f.at(dir).wantRoutes(map[Point]string{{}: "has no backup: check the location"})
+		f.inDir(dir).wantRoutes(map[Point]string{{}: "has no backup: check the location"})
 	}
 }
 
 // If a location has snapshots but no manifests, the error explains how to restore a snapshot as a file.
 func TestSnapshotsWithoutManifests(t *testing.T) {
 	f := newFixture(t)
-	f.add("z", "", 10, 2*day)
-	newest := f.add("a", "", 20, day)
+	f.addBackup("z", "", 10, 2*day)
+	newest := f.addBackup("a", "", 20, day)
 	must(t, os.RemoveAll(f.file(path.Join(testCluster, format.ManifestDir))))
 
 	remedy := "the file field) to " + newest.DataPath()
 	f.wantNotEmpty(remedy)
-	f.delta(21, 30)
+	f.addDelta(21, 30)
 	f.wantNotEmpty(remedy)
 
 	// The same applies to a directory with etcd's snapshot files, but not to unrelated files.
-	ofEtcd := newFixture(t).at("backups")
+	ofEtcd := newFixture(t).inDir("backups")
 	ofEtcd.put("README.txt", nil, 0)
 	_, err := ofEtcd.CheckEmpty(t.Context())
 	must(t, err)
@@ -133,7 +133,7 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 	f.Store = markerStore{Store: empty, err: objectstore.ErrInaccessible}
 	warnings, err := f.CheckEmpty(t.Context())
 	must(t, err)
-	wantText(t, warnings, "s3:ListBucketVersions")
+	wantContains(t, warnings, "s3:ListBucketVersions")
 
 	f.Store = markerStore{Store: empty, err: syscall.ECONNRESET}
 	if _, err := f.CheckEmpty(t.Context()); !errors.Is(err, ErrUnreachable) {
@@ -143,10 +143,10 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 
 // If no backup is trusted, the error shows the signer's public key in the form that the custom resources use. The same
 // text also works as a key file.
-func TestRefusalNamesAUsableKey(t *testing.T) {
+func TestUntrustedBackupErrorShowsAUsableKey(t *testing.T) {
 	f := newFixture(t)
 	_, f.Keys.SigningKey = newSigningKey(t)
-	f.add("a", "", 10, day)
+	f.addBackup("a", "", 10, day)
 
 	other, _ := newSigningKey(t)
 	f.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{other}}
@@ -160,7 +160,7 @@ func TestRefusalNamesAUsableKey(t *testing.T) {
 
 // A restore warns about an earlier cluster's branch, unless the restored cluster includes all of that branch's writes.
 // The branch ends at revision 30, and the test varies the revision that the next cluster started from.
-func TestUnusedDataOfEarlierClusters(t *testing.T) {
+func TestUnusedReportsWritesOfEarlierClusters(t *testing.T) {
 	for inherited, want := range map[int64]string{
 		10: "c1-1 has writes up to revision 30",
 		30: "",
@@ -168,17 +168,17 @@ func TestUnusedDataOfEarlierClusters(t *testing.T) {
 		0:  "c1-1 may have writes",
 	} {
 		first := newFixture(t)
-		first.add("a", "", 10, 3*day)
-		first.delta(11, 30)
+		first.addBackup("a", "", 10, 3*day)
+		first.addDelta(11, 30)
 
 		next := first.restoredAs(otherCluster)
 		next.inherited = inherited
-		next.add("b", "", 100, 2*day)
+		next.addBackup("b", "", 100, 2*day)
 		last := next.restoredAs(thirdCluster)
 		last.inherited = 100
-		last.add("c", "", 200, day)
+		last.addBackup("c", "", 200, day)
 
-		got := last.unused(Point{})
+		got := last.unusedWarnings(Point{})
 		if want == "" && got != "" {
 			t.Errorf("started from revision %d: warnings = %q, want none", inherited, got)
 		}
@@ -189,9 +189,9 @@ func TestUnusedDataOfEarlierClusters(t *testing.T) {
 
 	// If the same cluster is restored twice, the second restored cluster lacks the writes of the first.
 	first := newFixture(t)
-	first.add("a", "", 10, 3*day)
+	first.addBackup("a", "", 10, 3*day)
 	first.inherited = 10
-	first.restoredAs(otherCluster).add("b", "", 100, 2*day)
-	first.restoredAs(thirdCluster).add("c", "", 200, day)
-	wantText(t, first.unused(Point{}), "c2-1 has another history")
+	first.restoredAs(otherCluster).addBackup("b", "", 100, 2*day)
+	first.restoredAs(thirdCluster).addBackup("c", "", 200, day)
+	wantContains(t, first.unusedWarnings(Point{}), "c2-1 has another history")
 }

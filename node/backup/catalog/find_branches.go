@@ -27,8 +27,8 @@ import (
 // catalog contains only the maxBranches highest branch numbers, and at most maxHistoriesPerNumber histories for each
 // number.
 const (
-	maxBranches = 256
-	maxRivals   = 8
+	maxBranches           = 256
+	maxHistoriesPerNumber = 8
 )
 
 // object is a backup or a delta. Exactly one of the pointers is set.
@@ -54,8 +54,8 @@ func (r Repository) findBranches(
 	ctx context.Context, cluster string, backups []format.Manifest, deltas []format.Delta,
 ) ([]*Branch, error) {
 	f := branchFinder{repository: r, cluster: cluster}
-	for i, s := range deltas {
-		f.objects = append(f.objects, object{delta: &deltas[i], branch: s.Branch, end: s.End})
+	for i, d := range deltas {
+		f.objects = append(f.objects, object{delta: &deltas[i], branch: d.Branch, end: d.End})
 	}
 	for i, m := range backups {
 		f.objects = append(f.objects, object{backup: &backups[i], branch: m.Branch, end: m.Position})
@@ -85,21 +85,21 @@ func (r Repository) findBranches(
 func (f *branchFinder) split(ctx context.Context, number int, unplaced []object) ([]*Branch, error) {
 	var branches []*Branch
 	id := format.BranchID(f.cluster, number)
-	for len(unplaced) > 0 && len(branches) < maxRivals {
+	for len(unplaced) > 0 && len(branches) < maxHistoriesPerNumber {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 
 		b := &Branch{ID: id, Cluster: f.cluster, Number: number}
-		rivals, err := f.walkBack(ctx, b, unplaced)
+		conflicting, err := f.walkBack(ctx, b, unplaced)
 		if err != nil {
 			return nil, err
 		}
 		branches = append(branches, b)
 
-		unplaced = rivals
-		if len(rivals) > 0 {
-			id = fmt.Sprintf("%s.%.8s", format.BranchID(f.cluster, number), rivals[len(rivals)-1].end.Digest)
+		unplaced = conflicting
+		if len(conflicting) > 0 {
+			id = fmt.Sprintf("%s.%.8s", format.BranchID(f.cluster, number), conflicting[len(conflicting)-1].end.Digest)
 		}
 	}
 
@@ -111,7 +111,7 @@ func (f *branchFinder) split(ctx context.Context, number int, unplaced []object)
 //
 // Positions cannot be compared across a gap in the archive. In that case, objects in own are assumed to be part of the
 // history, and all other objects are assumed not to be.
-func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (rivals []object, err error) {
+func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (conflicting []object, err error) {
 	var h history
 	for _, o := range f.candidates(b.Number, own) {
 		position, known, err := f.positionIn(ctx, &h, o.end.Revision)
@@ -124,14 +124,14 @@ func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (r
 			h.add(o.object)
 			b.add(o.object)
 		case o.own:
-			rivals = append(rivals, o.object)
+			conflicting = append(conflicting, o.object)
 		}
 	}
 
 	slices.SortFunc(b.Deltas, format.CompareDeltas)
 	slices.SortFunc(b.Backups, compareBackups)
 	b.End = b.findEnd()
-	return rivals, nil
+	return conflicting, nil
 }
 
 // candidate is an object that may belong to the branch under construction.
@@ -205,16 +205,16 @@ func (f *branchFinder) positionIn(
 		return h.end, true, nil
 	}
 
-	h.open = slices.DeleteFunc(h.open, func(s format.Delta) bool { return s.Start.Revision > revision })
-	for _, s := range h.open {
-		if s.Start.Revision == revision {
-			return s.Start, true, nil
+	h.open = slices.DeleteFunc(h.open, func(d format.Delta) bool { return d.Start.Revision > revision })
+	for _, d := range h.open {
+		if d.Start.Revision == revision {
+			return d.Start, true, nil
 		}
 	}
 
-	for _, s := range h.open {
-		if f.last.Path != s.Path {
-			fetched, err := f.repository.fetch(ctx, s)
+	for _, d := range h.open {
+		if f.last.Path != d.Path {
+			fetched, err := f.repository.fetch(ctx, d)
 			if IsLost(err) {
 				continue
 			}

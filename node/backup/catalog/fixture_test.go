@@ -80,7 +80,7 @@ func (f fixture) copiedAt(revision int64) fixture {
 // rolledBackTo simulates a rollback to the given revision, which starts the next branch.
 func (f fixture) rolledBackTo(revision int64) fixture {
 	f.branch++
-	return f.copiedAt(revision).replacing()
+	return f.copiedAt(revision).withReplacedBranches()
 }
 
 // restoredAs simulates restoring f's cluster into a new cluster with the given ID.
@@ -89,7 +89,7 @@ func (f fixture) restoredAs(cluster string) fixture {
 	f.abandoned = nil
 	f.cluster = cluster
 	f.branch = 1
-	return f.replacing()
+	return f.withReplacedBranches()
 }
 
 // abandonedFor simulates an in-place restore from a snapshot file. The new cluster replaces f's cluster, but does not
@@ -99,7 +99,7 @@ func (f fixture) abandonedFor(cluster string) fixture {
 	f.ancestors = nil
 	f.cluster = cluster
 	f.branch = 1
-	return f.replacing()
+	return f.withReplacedBranches()
 }
 
 // unrelated returns the writer of an independent cluster with the given ID.
@@ -109,7 +109,7 @@ func (f fixture) unrelated(cluster string) fixture {
 }
 
 // withReplacedBranches records the current ends of the related branches, as the first backup of a new branch would.
-func (f fixture) replacing() fixture {
+func (f fixture) withReplacedBranches() fixture {
 	m := format.Manifest{
 		ClusterID: f.cluster,
 		Branch:    f.branch,
@@ -153,26 +153,26 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 
 // draft returns a draft with the revisions first to last, and the given marks.
 func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
-	d := format.NewDraft(f.version, kv.Revision(first-1), f.historySum(first-1), f.now)
+	draft := format.NewDraft(f.version, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
-		must(f.t, d.AddEvent(f.event(revision)))
+		must(f.t, draft.AddEvent(f.event(revision)))
 	}
 	for _, m := range marks {
-		must(f.t, d.AddMark(m, auth.New()))
+		must(f.t, draft.AddMark(m, auth.New()))
 	}
-	must(f.t, d.SetAuth(auth.New()))
-	return d
+	must(f.t, draft.SetAuth(auth.New()))
+	return draft
 }
 
 // addDelta stores a delta with the revisions first to last, and the given marks.
-func (f fixture) delta(first, last int64, marks ...format.Mark) format.Delta {
-	s, err := f.PutDelta(f.t.Context(), f.cluster, f.branch, nil, f.draft(first, last, marks...))
+func (f fixture) addDelta(first, last int64, marks ...format.Mark) format.Delta {
+	d, err := f.PutDelta(f.t.Context(), f.cluster, f.branch, nil, f.draft(first, last, marks...))
 	must(f.t, err)
-	return s
+	return d
 }
 
 // markAt returns a mark that maps the Unix time second to revision.
-func at(second, revision int64) format.Mark { return format.Mark{Time: second, Revision: revision} }
+func markAt(second, revision int64) format.Mark { return format.Mark{Time: second, Revision: revision} }
 
 func (f fixture) file(object string) string { return filepath.Join(f.Store.String(), object) }
 
@@ -185,7 +185,7 @@ func (f fixture) put(object string, content []byte, age time.Duration) {
 
 // addBackup stores a backup whose objects have the given age. For simplicity, the start time in the manifest is the
 // Unix time that equals the revision. An empty schedule means a manual backup.
-func (f fixture) add(name, schedule string, revision int64, age time.Duration) format.Manifest {
+func (f fixture) addBackup(name, schedule string, revision int64, age time.Duration) format.Manifest {
 	const data = "snapshot"
 	m := format.Manifest{
 		Version:      f.version,

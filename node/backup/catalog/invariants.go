@@ -10,26 +10,26 @@ import (
 
 // CheckInvariants verifies a result of FindRoute against the invariants in the package documentation, and returns the
 // first violation.
-func (way *Route) CheckInvariants() error {
-	return cmp.Or(way.checkPoint(), way.Branch.checkOneHistory(), way.checkBases())
+func (route *Route) CheckInvariants() error {
+	return cmp.Or(route.checkPoint(), route.Branch.checkOneHistory(), route.checkBases())
 }
 
 // checkPoint verifies that the route leads to exactly the requested state. For the newest state, it also verifies that
 // no other branch replaces the route's branch.
-func (way *Route) checkPoint() error {
-	p := way.point
-	b := way.Branch
+func (route *Route) checkPoint() error {
+	p := route.point
+	b := route.Branch
 	switch {
-	case !way.catalog.isInLineageOf(p.Cluster),
+	case !route.catalog.isInLineageOf(p.Cluster),
 		p.Branch != "" && p.Branch != b.ID,
-		p.Revision != 0 && p.Revision != way.Revision,
-		p.isNewest() && way.Revision != b.End.Revision:
-		return fmt.Errorf("revision %d of branch %s is not the requested point %+v", way.Revision, b.ID, p)
+		p.Revision != 0 && p.Revision != route.Revision,
+		p.isNewest() && route.Revision != b.End.Revision:
+		return fmt.Errorf("revision %d of branch %s is not the requested point %+v", route.Revision, b.ID, p)
 	case !p.isNewest() || p.Branch != "":
 		return nil
 	}
 
-	for _, c := range way.all {
+	for _, c := range route.all {
 		if later := replacementOf(b, c.Branches); later != nil && c.isInLineageOf(p.Cluster) {
 			return fmt.Errorf("branch %s is taken for the newest one, but branch %s replaces it", b.ID, later.ID)
 		}
@@ -44,10 +44,10 @@ func (b *Branch) checkOneHistory() error {
 		ends = append(ends, m.Position)
 	}
 	starts := map[int64][]format.Digest{}
-	for _, s := range b.Deltas {
-		ends = append(ends, s.End)
-		if s.Start.Revision < s.End.Revision {
-			starts[s.Start.Revision] = append(starts[s.Start.Revision], s.Start.Digest)
+	for _, d := range b.Deltas {
+		ends = append(ends, d.End)
+		if d.Start.Revision < d.End.Revision {
+			starts[d.Start.Revision] = append(starts[d.Start.Revision], d.Start.Digest)
 		}
 	}
 
@@ -67,27 +67,27 @@ func (b *Branch) checkOneHistory() error {
 
 // checkBases verifies that the route's bases are exactly the backups from which the deltas lead to the target revision
 // without a gap. It walks backwards from the target, so that it shares no code with findBases, which walks forwards.
-func (way *Route) checkBases() error {
-	earliest := way.Revision
-	for _, s := range slices.Backward(way.Branch.Deltas) {
-		if s.Covers(earliest) {
-			earliest = s.Start.Revision
+func (route *Route) checkBases() error {
+	earliest := route.Revision
+	for _, d := range slices.Backward(route.Branch.Deltas) {
+		if d.Covers(earliest) {
+			earliest = d.Start.Revision
 		}
 	}
 
 	var got, want []string
-	for _, m := range way.Bases {
+	for _, m := range route.Bases {
 		got = append(got, m.Name)
 	}
-	for _, m := range slices.Backward(way.Branch.Backups) {
-		admitted := way.point.Backup == "" || way.point.Backup == m.Name
-		if admitted && earliest <= m.Revision && m.Revision <= way.Revision {
+	for _, m := range slices.Backward(route.Branch.Backups) {
+		admitted := route.point.Backup == "" || route.point.Backup == m.Name
+		if admitted && earliest <= m.Revision && m.Revision <= route.Revision {
 			want = append(want, m.Name)
 		}
 	}
 
 	if len(got) == 0 || !slices.Equal(got, want) {
-		return fmt.Errorf("the bases are %q, but the backups %q lead to revision %d", got, want, way.Revision)
+		return fmt.Errorf("the bases are %q, but the backups %q lead to revision %d", got, want, route.Revision)
 	}
 	return nil
 }

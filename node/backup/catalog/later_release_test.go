@@ -27,11 +27,11 @@ func (f fixture) upgraded() fixture {
 }
 
 // States before the deltas of a later release can be restored, but are not mistaken for the newest state.
-func TestDeltasOfALaterRelease(t *testing.T) {
+func TestLaterReleaseDeltasBlockOnlyNewerStates(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 10, day)
-	f.delta(11, 20)
-	f.upgraded().delta(21, 30)
+	f.addBackup("a", "", 10, day)
+	f.addDelta(11, 20)
+	f.upgraded().addDelta(21, 30)
 
 	f.wantRoutes(map[Point]string{
 		{}:                           runLater,
@@ -41,7 +41,7 @@ func TestDeltasOfALaterRelease(t *testing.T) {
 	})
 
 	findings, _ := f.check(0)
-	wantText(t, findings.Warnings, runLater)
+	wantContains(t, findings.Warnings, runLater)
 	if len(findings.Problems) > 0 {
 		t.Errorf("Problems = %q, want only a warning", findings.Problems)
 	}
@@ -49,23 +49,23 @@ func TestDeltasOfALaterRelease(t *testing.T) {
 
 // Pruning deletes nothing from a cluster that has objects from a later release, because those objects may depend on any
 // older object, and may store data under any name.
-func TestPruneBesideALaterRelease(t *testing.T) {
+func TestPruneSkipsAClusterWithALaterRelease(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "own", 10, 30*day)
-	f.upgraded().add("b", "own", 20, 20*day)
+	f.addBackup("a", "own", 10, 30*day)
+	f.upgraded().addBackup("b", "own", 20, 20*day)
 	f.put(path.Join(testCluster, format.DataDir, "part.1"), nil, 20*day)
 
-	_, err := f.Prune(t.Context(), f.add("c", "own", 30, 10*day), Keep{Count: 1})
-	wantText(t, err, runLater)
+	_, err := f.Prune(t.Context(), f.addBackup("c", "own", 30, 10*day), Keep{Count: 1})
+	wantContains(t, err, runLater)
 
 	// A cluster that has returned to this release through a restore is pruned and restored as usual.
 	next := f.restoredAs(otherCluster)
 	next.now = f.now.Add(100 * day)
-	next.add("x", "own", 100, day)
-	next.prune(next.add("y", "own", 110, 0), 1)
+	next.addBackup("x", "own", 100, day)
+	next.prune(next.addBackup("y", "own", 110, 0), 1)
 	next.wantBackups("y")
 	next.wantRoutes(map[Point]string{{}: "y+0=110"})
 
-	wantText(t, f.names(format.ManifestDir), "a b c")
-	wantText(t, f.names(format.DataDir), "a b c part")
+	wantContains(t, f.names(format.ManifestDir), "a b c")
+	wantContains(t, f.names(format.DataDir), "a b c part")
 }

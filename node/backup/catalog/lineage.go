@@ -57,7 +57,7 @@ func linkLineages(all []*Catalog) {
 	namedBy := map[string]*Catalog{}
 	for i, c := range all {
 		c.lineage = c.Cluster
-		for _, id := range c.relatives() {
+		for _, id := range c.relatedClusters() {
 			if other := namedBy[id]; other != nil && other.lineage != c.lineage {
 				renameLineage(all[:i], other.lineage, c.lineage)
 			}
@@ -75,7 +75,7 @@ func renameLineage(all []*Catalog, from, to string) {
 }
 
 // relatedClusters returns the catalog's cluster, and all clusters that its backups refer to.
-func (c *Catalog) relatives() []string {
+func (c *Catalog) relatedClusters() []string {
 	ids := append(c.earlierClusters(), c.Cluster)
 	for _, b := range c.Branches {
 		for _, m := range b.Backups {
@@ -98,8 +98,8 @@ func (l Lineage) DescribeBranch(b *Branch) string {
 	if replacement := replacementOf(b, all); replacement != nil {
 		return "replaced by branch " + replacement.ID
 	}
-	if s := b.Salvage(); s != nil {
-		return "salvaged with " + s.Summary()
+	if salvage := b.Salvage(); salvage != nil {
+		return "salvaged with " + salvage.Summary()
 	}
 	if len(unreplaced(all)) > 1 {
 		return "one of several that were written at the same time"

@@ -22,7 +22,7 @@ import (
 
 // clockCheckWindow is the number of seconds before and after the requested time within which the marks must be in
 // order. It is limited so that a clock that was once wrong by a year does not make that whole year unrestorable.
-const disputeWindow = 60 * 60
+const clockCheckWindow = 60 * 60
 
 // markedState is a format.Mark with its decoded users and roles.
 type markedState struct {
@@ -43,11 +43,11 @@ func (s markedState) String() string {
 
 // stateAt returns the state of b at the Unix time at. b.hasTime(at) must be true.
 func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedState, error) {
-	deltas := slices.DeleteFunc(b.OwnDeltas(), func(s format.Delta) bool { return s.Until == 0 })
+	deltas := slices.DeleteFunc(b.OwnDeltas(), func(d format.Delta) bool { return d.Until == 0 })
 
 	var marks []markedState
-	for _, s := range around(deltas, at) {
-		more, err := r.marks(ctx, s)
+	for _, d := range deltasAround(deltas, at) {
+		more, err := r.marks(ctx, d)
 		if err != nil {
 			return markedState{}, err
 		}
@@ -58,15 +58,15 @@ func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedSta
 	if err != nil {
 		return markedState{}, err
 	}
-	return state, r.checkUndisputed(ctx, deltas, state)
+	return state, r.checkClocksAgree(ctx, deltas, state)
 }
 
 // marks downloads the delta and returns its marks.
-func (r Repository) marks(ctx context.Context, s format.Delta) ([]markedState, error) {
-	h, err := r.ReadHeader(ctx, s)
+func (r Repository) marks(ctx context.Context, d format.Delta) ([]markedState, error) {
+	h, err := r.ReadHeader(ctx, d)
 	if IsLost(err) {
 		return nil, fmt.Errorf("the timestamps up to %s cannot be read: %w; restore to another time, or to a revision",
-			format.Time(format.Second(s.Until)), err)
+			format.Time(format.Second(d.Until)), err)
 	}
 	if err != nil {
 		return nil, err
@@ -88,17 +88,17 @@ func (r Repository) marks(ctx context.Context, s format.Delta) ([]markedState, e
 
 // deltasAround returns the deltas whose marks span the Unix time at. If there are none, it returns the nearest delta on
 // each side.
-func around(deltas []format.Delta, at int64) []format.Delta {
+func deltasAround(deltas []format.Delta, at int64) []format.Delta {
 	var spanning []format.Delta
 	var before, after format.Delta
-	for _, s := range deltas {
+	for _, d := range deltas {
 		switch {
-		case s.From <= at && at <= s.Until:
-			spanning = append(spanning, s)
-		case s.Until < at && s.Until > before.Until:
-			before = s
-		case s.From > at && (after.From == 0 || s.From < after.From):
-			after = s
+		case d.From <= at && at <= d.Until:
+			spanning = append(spanning, d)
+		case d.Until < at && d.Until > before.Until:
+			before = d
+		case d.From > at && (after.From == 0 || d.From < after.From):
+			after = d
 		}
 	}
 
@@ -136,17 +136,17 @@ func nearestState(marks []markedState, at int64) (markedState, error) {
 
 // checkClocksAgree returns an error if a nearby mark has a later state but an earlier time than state, or vice versa.
 // One of the two marks then comes from a wrong clock, and there is no way to determine which.
-func (r Repository) checkUndisputed(ctx context.Context, deltas []format.Delta, state markedState) error {
-	for _, s := range deltas {
-		if !mayDispute(s, state) {
+func (r Repository) checkClocksAgree(ctx context.Context, deltas []format.Delta, state markedState) error {
+	for _, d := range deltas {
+		if !mayContradict(d, state) {
 			continue
 		}
-		marks, err := r.marks(ctx, s)
+		marks, err := r.marks(ctx, d)
 		if err != nil {
 			return err
 		}
 
-		if i := slices.IndexFunc(marks, state.disputedBy); i >= 0 {
+		if i := slices.IndexFunc(marks, state.contradicts); i >= 0 {
 			return fmt.Errorf("the state at %s is uncertain, because a member's clock was wrong: "+
 				"the archive has both %v and %v; restore to a revision",
 				format.Time(format.Second(state.time)), state, marks[i])
@@ -156,24 +156,24 @@ func (r Repository) checkUndisputed(ctx context.Context, deltas []format.Delta, 
 }
 
 // contradicts reports whether the two marks cannot both have a correct time.
-func (s markedState) disputedBy(other markedState) bool {
+func (s markedState) contradicts(other markedState) bool {
 	if other.time == s.time {
 		// Two members may differ by a few writes in the same second. That is only a contradiction if a member marked
 		// the second again because its clock was set back.
 		return (s.repeated || other.repeated) && s.compare(other) != 0
 	}
 
-	near := max(s.time-other.time, other.time-s.time) <= disputeWindow
+	near := max(s.time-other.time, other.time-s.time) <= clockCheckWindow
 	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
 }
 
 // mayContradict reports whether the delta could contain a mark that contradicts state. It uses only the delta's name,
 // which avoids downloading most deltas.
-func mayDispute(s format.Delta, state markedState) bool {
-	near := s.From <= state.time+disputeWindow && s.Until >= state.time-disputeWindow
-	laterState := s.End.Revision > state.revision || s.AuthVersion > state.users.Version()
-	earlierState := s.Start.Revision < state.revision ||
-		(s.Start.Revision == state.revision && s.AuthVersion < state.users.Version())
+func mayContradict(d format.Delta, state markedState) bool {
+	near := d.From <= state.time+clockCheckWindow && d.Until >= state.time-clockCheckWindow
+	laterState := d.End.Revision > state.revision || d.AuthVersion > state.users.Version()
+	earlierState := d.Start.Revision < state.revision ||
+		(d.Start.Revision == state.revision && d.AuthVersion < state.users.Version())
 
-	return near && ((s.From <= state.time && laterState) || (s.Until > state.time && earlierState))
+	return near && ((d.From <= state.time && laterState) || (d.Until > state.time && earlierState))
 }

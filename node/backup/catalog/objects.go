@@ -36,54 +36,54 @@ func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m f
 // continues, or nil. PutDelta returns an error if a recipient is invalid or the object store fails. Uploading the same
 // delta twice is not an error.
 func (r Repository) PutDelta(
-	ctx context.Context, cluster string, branch int, previous *format.Delta, d *format.Draft,
+	ctx context.Context, cluster string, branch int, previous *format.Delta, draft *format.Draft,
 ) (format.Delta, error) {
-	s, object, err := r.Keys.EncodeDelta(cluster, branch, previous, d)
+	d, object, err := r.Keys.EncodeDelta(cluster, branch, previous, draft)
 	if err != nil {
 		return format.Delta{}, err
 	}
 
 	// The name contains the checksum, so an existing object has the same content.
-	err = r.Store.PutIfAbsent(ctx, s.Path, object)
+	err = r.Store.PutIfAbsent(ctx, d.Path, object)
 	if err != nil && !errors.Is(err, objectstore.ErrExists) {
 		return format.Delta{}, err
 	}
-	return s, nil
+	return d, nil
 }
 
 // CheckDelta downloads the delta and verifies its checksum. lost is set if the delta is missing, damaged or
 // inaccessible, and err is set if the object store fails in any other way.
-func (r Repository) CheckDelta(ctx context.Context, s format.Delta) (lost, err error) {
-	_, err = r.fetch(ctx, s)
+func (r Repository) CheckDelta(ctx context.Context, d format.Delta) (lost, err error) {
+	_, err = r.fetch(ctx, d)
 	if IsLost(err) {
 		return err, nil
 	}
 	if err == nil {
-		r.Verdicts.record(s.Path, verdict{stored: r.Now()})
+		r.Verdicts.record(d.Path, verdict{stored: r.Now()})
 	}
 	return nil, err
 }
 
 // fetch downloads a whole delta and verifies its checksum, so that no part of a damaged delta is ever used. For errors,
 // see Read.
-func (r Repository) fetch(ctx context.Context, s format.Delta) (fetched format.FetchedDelta, err error) {
-	err = r.Read(ctx, s.Path, func(in io.Reader) error {
+func (r Repository) fetch(ctx context.Context, d format.Delta) (fetched format.FetchedDelta, err error) {
+	err = r.Read(ctx, d.Path, func(in io.Reader) error {
 		// Preallocate the buffer, because growing it would double the memory usage. Limit the allocation, because the
 		// size in the name may be forged.
-		object := bytes.NewBuffer(make([]byte, 0, min(s.Bytes, readAheadBytes)+bytes.MinRead))
-		_, err := object.ReadFrom(io.LimitReader(in, min(int64(s.Bytes)+1, format.MaxDeltaBytes)))
+		object := bytes.NewBuffer(make([]byte, 0, min(d.Bytes, readAheadBytes)+bytes.MinRead))
+		_, err := object.ReadFrom(io.LimitReader(in, min(int64(d.Bytes)+1, format.MaxDeltaBytes)))
 		if err != nil {
 			return err
 		}
-		fetched, err = format.SplitDelta(s, object.Bytes())
+		fetched, err = format.SplitDelta(d, object.Bytes())
 		return err
 	})
 	return fetched, err
 }
 
 // ReadHeader downloads the delta and returns its header.
-func (r Repository) ReadHeader(ctx context.Context, s format.Delta) (header format.DeltaHeader, err error) {
-	fetched, err := r.fetch(ctx, s)
+func (r Repository) ReadHeader(ctx context.Context, d format.Delta) (header format.DeltaHeader, err error) {
+	fetched, err := r.fetch(ctx, d)
 	if err != nil {
 		return format.DeltaHeader{}, err
 	}
@@ -131,7 +131,7 @@ func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Se
 		// started is the number of downloads that have been started. held is the size of the deltas that have been
 		// started but not yet consumed.
 		started, held := 0, int64(0)
-		for i, s := range deltas {
+		for i, d := range deltas {
 			for ; started < min(i+parallelReads, len(deltas)); started++ {
 				size := int64(deltas[started].Bytes)
 				if started > i && held+size > readAheadBytes {
@@ -144,7 +144,7 @@ func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Se
 			if next := <-results[i]; !yield(next.fetched, next.err) {
 				return
 			}
-			held -= int64(s.Bytes)
+			held -= int64(d.Bytes)
 		}
 	}
 }

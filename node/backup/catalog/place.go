@@ -234,7 +234,7 @@ func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End
 // unverifiedLineage lists the clusters of the lineage that the new backup m will join, without verifying signatures. It
 // returns nil if own already contains the whole lineage.
 func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m format.Manifest) ([]*Catalog, error) {
-	if len(m.EarlierClusters()) == 0 && own.ignored() == 0 {
+	if len(m.EarlierClusters()) == 0 && own.untrustedCount() == 0 {
 		return nil, nil
 	}
 	all, err := r.unverified().catalogs(ctx, RecentDeltas)

@@ -196,11 +196,11 @@ func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 
 		// Case 1: an untrusted backup lists b's cluster as a predecessor. Ignore the backup if it is older than the end
 		// of b according to both the cluster's clock and the object store's clock, because it then belongs to a copy.
-		claims := func(m format.Manifest) bool {
+		mayBeSuccessor := func(m format.Manifest) bool {
 			isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
 			return slices.Contains(m.EarlierClusters(), b.Cluster) && !isOlder
 		}
-		if i := slices.IndexFunc(c.untrusted, claims); i >= 0 && !c.hasBackups() {
+		if i := slices.IndexFunc(c.untrusted, mayBeSuccessor); i >= 0 && !c.hasBackups() {
 			return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+
 				"add the public key of that cluster, or, if the backup is forged, %s to %s",
 				c.Cluster, r.Store, b.Cluster, c.untrusted[i].Name, describeSigner(c.untrusted[i]), chooseBranch, b.ID)
@@ -240,10 +240,10 @@ func (b *Branch) fits(p Point) bool {
 func (b *Branch) hasTime(at int64) bool {
 	began := false
 	last := int64(0)
-	for _, s := range b.OwnDeltas() {
-		if s.Until != 0 {
-			began = began || s.From <= at
-			last = s.Until
+	for _, d := range b.OwnDeltas() {
+		if d.Until != 0 {
+			began = began || d.From <= at
+			last = d.Until
 		}
 	}
 	return began && at <= last
@@ -252,7 +252,7 @@ func (b *Branch) hasTime(at int64) bool {
 // hasRevision reports whether revision is within the part of the branch that was not inherited.
 func (b *Branch) hasRevision(revision int64) bool {
 	began := slices.ContainsFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Revision <= revision }) ||
-		slices.ContainsFunc(b.OwnDeltas(), func(s format.Delta) bool { return s.Start.Revision < revision })
+		slices.ContainsFunc(b.OwnDeltas(), func(d format.Delta) bool { return d.Start.Revision < revision })
 	return began && revision <= b.End.Revision
 }
 

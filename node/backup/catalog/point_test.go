@@ -20,14 +20,14 @@ import (
 func (f fixture) wantRoutes(want map[Point]string) {
 	f.t.Helper()
 	for p, text := range want {
-		way, err := f.FindRoute(f.t.Context(), p)
+		route, err := f.FindRoute(f.t.Context(), p)
 		got := fmt.Sprint(err)
 		if err == nil {
-			must(f.t, way.CheckInvariants())
-			base := way.Bases[0]
-			deltas, _ := Chain(way.Branch.Deltas, base.Revision, way.Revision)
+			must(f.t, route.CheckInvariants())
+			base := route.Bases[0]
+			deltas, _ := Chain(route.Branch.Deltas, base.Revision, route.Revision)
 			got = fmt.Sprintf("%s: %s+%d=%d",
-				strings.TrimLeft(way.Branch.ID, "0"), base.Name, len(deltas), way.Revision)
+				strings.TrimLeft(route.Branch.ID, "0"), base.Name, len(deltas), route.Revision)
 		}
 		if !strings.Contains(got, text) {
 			f.t.Errorf("FindRoute(%+v) = %q, want it to contain %q", p, got, text)
@@ -36,17 +36,17 @@ func (f fixture) wantRoutes(want map[Point]string) {
 }
 
 // The archive in this test has overlapping deltas, seconds without a mark, and a gap after revision 30.
-func TestRoute(t *testing.T) {
+func TestRouteWithOverlapsAndGaps(t *testing.T) {
 	f := newFixture(t)
-	f.add("old", "", 10, 2*day)
-	f.add("new", "", 50, day)
-	f.delta(5, 20, at(100, 8), at(101, 12), at(102, 20))
-	f.delta(15, 30, at(102, 19), at(104, 25), at(106, 25))
-	f.delta(41, 60, at(110, 45), at(111, 55))
+	f.addBackup("old", "", 10, 2*day)
+	f.addBackup("new", "", 50, day)
+	f.addDelta(5, 20, markAt(100, 8), markAt(101, 12), markAt(102, 20))
+	f.addDelta(15, 30, markAt(102, 19), markAt(104, 25), markAt(106, 25))
+	f.addDelta(41, 60, markAt(110, 45), markAt(111, 55))
 
 	summary := f.catalog().Branches[0].String()
-	wantText(t, summary, "revisions 10 to 30 (")
-	wantText(t, summary, "revisions 50 to 60 (")
+	wantContains(t, summary, "revisions 10 to 30 (")
+	wantContains(t, summary, "revisions 50 to 60 (")
 
 	f.wantRoutes(map[Point]string{
 		{}:                                       "new+1=60",
@@ -73,8 +73,8 @@ func TestRoute(t *testing.T) {
 // The error recommends waiting only if a future upload can still add the requested time.
 func TestRouteToARecentTime(t *testing.T) {
 	f := newFixture(t)
-	f.add("base", "", 100, time.Minute) // started at second 100
-	f.delta(101, 120, at(101, 110), at(102, 120))
+	f.addBackup("base", "", 100, time.Minute) // started at second 100
+	f.addDelta(101, 120, markAt(101, 110), markAt(102, 120))
 	f.Clock = func() time.Time { return format.Second(130) }
 
 	f.wantRoutes(map[Point]string{
@@ -86,13 +86,13 @@ func TestRouteToARecentTime(t *testing.T) {
 // After a rollback, the newest state is in the later branch, even though the earlier branch has higher revisions.
 func TestRouteAfterARollback(t *testing.T) {
 	f := newFixture(t)
-	f.add("base", "", 5, 3*day)
-	f.delta(2, 10, at(100, 10))
-	f.delta(11, 30, at(101, 20), at(102, 30))
-	f.add("abandoned", "", 15, 2*day)
+	f.addBackup("base", "", 5, 3*day)
+	f.addDelta(2, 10, markAt(100, 10))
+	f.addDelta(11, 30, markAt(101, 20), markAt(102, 30))
+	f.addBackup("abandoned", "", 15, 2*day)
 
 	next := f.rolledBackTo(10)
-	next.delta(11, 20, at(110, 12), at(111, 20))
+	next.addDelta(11, 20, markAt(110, 12), markAt(111, 20))
 	f.wantRoutes(map[Point]string{
 		{}:                           "c1-2: base+2=20",
 		{Time: format.Second(101)}:   "c1-1: abandoned+1=20",
@@ -107,26 +107,26 @@ func TestRouteAfterARollback(t *testing.T) {
 		{Branch: testCluster + "-2", Revision: 18}: "c1-2: base+2=18",
 	})
 
-	next.add("own", "", 19, day)
+	next.addBackup("own", "", 19, day)
 	f.wantRoutes(map[Point]string{{}: "c1-2: own+1=20"})
 
 	// If the earlier branch grows again, neither branch is clearly the newest.
-	f.delta(31, 31)
+	f.addDelta(31, 31)
 	f.wantRoutes(map[Point]string{{}: "none began after all others had ended"})
 }
 
 // Two copies of a cluster have written different data to the same branch. Neither history is the newest, and no route
 // mixes them.
-func TestRouteBetweenCopies(t *testing.T) {
+func TestRouteNeverMixesTwoCopies(t *testing.T) {
 	f := newFixture(t)
-	f.add("base", "", 5, day)
-	f.delta(2, 10)
-	f.delta(11, 20)
-	f.delta(21, 30)
-	rival := f.copiedAt(10)
-	rival.delta(11, 15)
-	rival.delta(16, 25)
-	rival.add("rival", "", 22, 0)
+	f.addBackup("base", "", 5, day)
+	f.addDelta(2, 10)
+	f.addDelta(11, 20)
+	f.addDelta(21, 30)
+	copied := f.copiedAt(10)
+	copied.addDelta(11, 15)
+	copied.addDelta(16, 25)
+	copied.addBackup("rival", "", 22, 0)
 
 	branches := f.catalog().Branches
 	if len(branches) != 2 {
@@ -142,13 +142,13 @@ func TestRouteBetweenCopies(t *testing.T) {
 }
 
 // A time or a revision does not select between unrelated clusters, even if only one of them contains it.
-func TestRouteBesideAnotherCluster(t *testing.T) {
+func TestRouteRequiresAChoiceBetweenUnrelatedClusters(t *testing.T) {
 	f := newFixture(t)
-	f.add("dead", "", 5, day)
-	f.delta(2, 10, at(100, 10))
+	f.addBackup("dead", "", 5, day)
+	f.addDelta(2, 10, markAt(100, 10))
 	other := f.unrelated(otherCluster)
-	other.add("alive", "", 5, day)
-	other.delta(2, 20, at(100, 10), at(101, 20))
+	other.addBackup("alive", "", 5, day)
+	other.addDelta(2, 20, markAt(100, 10), markAt(101, 20))
 
 	f.wantRoutes(map[Point]string{
 		{}:                         "unrelated: set the branch",
@@ -162,21 +162,21 @@ func TestRouteBesideAnotherCluster(t *testing.T) {
 }
 
 // A recovered cluster has deltas, but no backup yet. Its predecessor must not be mistaken for the newest state.
-func TestRouteBesideAnUnusableCluster(t *testing.T) {
+func TestRouteDetectsASuccessorWithoutABackup(t *testing.T) {
 	f := newFixture(t)
-	f.add("old", "", 10, day)
-	f.unrelated(otherCluster).delta(1000, 1005)
+	f.addBackup("old", "", 10, day)
+	f.unrelated(otherCluster).addDelta(1000, 1005)
 
 	f.wantRoutes(map[Point]string{
 		{}:                     "unrelated: set the branch",
 		{Cluster: testCluster}: "has a newer archive",
 	})
-	way, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})
+	route, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})
 	must(t, err)
-	if way.Revision != 10 {
-		t.Errorf("Revision = %d, want 10", way.Revision)
+	if route.Revision != 10 {
+		t.Errorf("Revision = %d, want 10", route.Revision)
 	}
-	if got := way.KnownRevision(); got != 1005 {
+	if got := route.KnownRevision(); got != 1005 {
 		t.Errorf("KnownRevision() = %d, want 1005", got)
 	}
 }
@@ -184,13 +184,13 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 // The ID of the original cluster selects the newest state of its successors, after any number of restores.
 func TestRouteFollowsTheLineage(t *testing.T) {
 	first := newFixture(t)
-	first.add("a", "", 10, 3*day)
-	first.delta(11, 12, at(20, 12))
+	first.addBackup("a", "", 10, 3*day)
+	first.addDelta(11, 12, markAt(20, 12))
 	next := first.restoredAs(otherCluster)
-	next.add("b", "", 100, 2*day)
+	next.addBackup("b", "", 100, 2*day)
 	last := next.restoredAs(thirdCluster)
-	last.add("c", "", 200, day)
-	last.delta(201, 205, at(210, 205))
+	last.addBackup("c", "", 200, day)
+	last.addDelta(201, 205, markAt(210, 205))
 
 	first.wantRoutes(map[Point]string{
 		{}:                           "c3-1: c+1=205",
@@ -202,29 +202,29 @@ func TestRouteFollowsTheLineage(t *testing.T) {
 		{Cluster: testCluster, Time: format.Second(210)}: "c3-1: c+1=205",
 	})
 
-	way, err := first.FindRoute(t.Context(), Point{Revision: 11})
+	route, err := first.FindRoute(t.Context(), Point{Revision: 11})
 	must(t, err)
-	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
-	wantText(t, unused, "c1-1 continues up to revision 12")
-	wantText(t, unused, "c3-1 has another")
+	unused := strings.Join(route.Unused(format.Second(10), 0), "; ")
+	wantContains(t, unused, "c1-1 continues up to revision 12")
+	wantContains(t, unused, "c3-1 has another")
 }
 
 // A restored copy does not replace an original cluster that keeps running, even if the original is idle.
-func TestRouteBesideACopy(t *testing.T) {
+func TestRestoredCopyDoesNotReplaceARunningOriginal(t *testing.T) {
 	original := newFixture(t)
-	original.add("a", "", 10, 3*day)
+	original.addBackup("a", "", 10, 3*day)
 	staging := original.restoredAs(otherCluster)
-	staging.add("b", "", 100, 2*day)
+	staging.addBackup("b", "", 100, 2*day)
 
 	// An idle cluster uploads deltas that have marks but no revisions.
-	original.delta(11, 10, at(50, 10))
+	original.addDelta(11, 10, markAt(50, 10))
 	original.wantRoutes(map[Point]string{
 		{}:                      "set the branch",
 		{Cluster: testCluster}:  "set the branch",
 		{Cluster: otherCluster}: "c2-1: b+0=100",
 	})
 
-	original.delta(11, 12, at(150, 12))
+	original.addDelta(11, 12, markAt(150, 12))
 	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: a+1=12"})
 }
 
@@ -240,10 +240,10 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 	nextPublic, nextKey := newSigningKey(t)
 	first := newFixture(t)
 	first.Keys.SigningKey = firstKey
-	first.add("a", "", 10, 2*day)
+	first.addBackup("a", "", 10, 2*day)
 	next := first
 	next.Keys.SigningKey = nextKey
-	next.restoredAs(otherCluster).add("b", "", 100, day)
+	next.restoredAs(otherCluster).addBackup("b", "", 100, day)
 
 	reader := first
 	reader.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{firstPublic}}
@@ -256,29 +256,29 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 	withBoth.Keys.PublicKeys = []ed25519.PublicKey{firstPublic, nextPublic}
 	withBoth.wantRoutes(map[Point]string{{Cluster: testCluster}: "c2-1: b+0=100"})
 
-	first.add("went-on", "", 200, 0)
+	first.addBackup("went-on", "", 200, 0)
 	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: went-on+0=200"})
 }
 
 // An unsigned delta with a time in the future does not hide that the original cluster has kept running.
-func TestRouteBesideAForgedEnd(t *testing.T) {
+func TestRouteIgnoresAForgedBranchEnd(t *testing.T) {
 	forger := newFixture(t)
 	forger.now = format.Second(50)
-	forger.delta(11, 900, at(4_000_000_000, 900))
+	forger.addDelta(11, 900, markAt(4_000_000_000, 900))
 	original := forger
 	_, original.Keys.SigningKey = newSigningKey(t)
-	original.add("a", "own", 10, 3*day)
+	original.addBackup("a", "own", 10, 3*day)
 
 	staging := original.restoredAs(otherCluster)
-	staging.add("x", "own", 55, 2*day)
-	original.add("b", "own", 60, day)
+	staging.addBackup("x", "own", 55, 2*day)
+	original.addBackup("b", "own", 60, day)
 	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: b+0=60"})
 }
 
 // Junk that looks like a damaged backup blocks the default restore, but not a restore that specifies the branch.
-func TestRouteBesideJunk(t *testing.T) {
+func TestJunkBackupBlocksOnlyTheDefaultRoute(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 10, day)
+	f.addBackup("a", "", 10, day)
 	f.put(format.ManifestPath(otherCluster, "x"), nil, 0)
 	f.put(path.Join(otherCluster, format.DataDir, "x-1"), nil, 0)
 
@@ -290,25 +290,25 @@ func TestRouteBesideJunk(t *testing.T) {
 
 // A restore warns about newer users and roles, and about a cluster that may have been imported from the restored
 // cluster.
-func TestUnusedData(t *testing.T) {
+func TestUnusedReportsNewerUsersAndImportedClusters(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 10, day)
-	f.unrelated(otherCluster).add("imported", "", 100, 0)
+	f.addBackup("a", "", 10, day)
+	f.unrelated(otherCluster).addBackup("imported", "", 100, 0)
 
-	way, err := f.FindRoute(t.Context(), Point{Cluster: testCluster})
+	route, err := f.FindRoute(t.Context(), Point{Cluster: testCluster})
 	must(t, err)
-	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
-	wantText(t, unused, "newer users and roles")
-	wantText(t, unused, otherCluster+" began")
+	unused := strings.Join(route.Unused(format.Second(10), 0), "; ")
+	wantContains(t, unused, "newer users and roles")
+	wantContains(t, unused, otherCluster+" began")
 }
 
 // A member whose clock was set back has marked second 140 twice, with different revisions. That second cannot be
 // restored.
 func TestRouteToARepeatedSecond(t *testing.T) {
 	f := newFixture(t)
-	f.add("base", "", 2, day)
-	f.delta(2, 10, at(140, 10))
-	f.delta(11, 11,
+	f.addBackup("base", "", 2, day)
+	f.addDelta(2, 10, markAt(140, 10))
+	f.addDelta(11, 11,
 		format.Mark{Time: 139, Revision: 10, Repeated: true},
 		format.Mark{Time: 140, Revision: 11, Repeated: true})
 
@@ -348,10 +348,10 @@ func TestRouteWithAWrongClock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			f.add("base", "", 2, day)
-			f.delta(2, 10, at(90, 5), at(91, 6), at(100, 10))
-			f.delta(11, 11, at(test.wrong, 11))
-			f.delta(12, 30, at(110, 15), at(140, 20), at(150, 30))
+			f.addBackup("base", "", 2, day)
+			f.addDelta(2, 10, markAt(90, 5), markAt(91, 6), markAt(100, 10))
+			f.addDelta(11, 11, markAt(test.wrong, 11))
+			f.addDelta(12, 30, markAt(110, 15), markAt(140, 20), markAt(150, 30))
 			f.wantRoutes(test.want)
 		})
 	}

@@ -100,7 +100,7 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
 	}
-	if err := catalogs[0].laterRelease(); err != nil {
+	if err := catalogs[0].laterReleaseError(); err != nil {
 		return Pruned{}, err
 	}
 	for _, c := range catalogs {
@@ -120,7 +120,7 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 
 	p.pruned.Locked = plan.locked
 	err = p.run(ctx, catalogs)
-	return p.pruned, cmp.Or(err, p.refused)
+	return p.pruned, cmp.Or(err, p.denied)
 }
 
 // planVerified returns a plan that relies only on verified backups. It returns an error if newest is unusable, or if
@@ -166,7 +166,7 @@ type pruner struct {
 	plan   *prunePlan
 	pruned Pruned
 	// denied is the error for the first deletion that the object store denied.
-	refused error
+	denied error
 }
 
 func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
@@ -182,7 +182,7 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 		}
 
 		// The revision of an unreadable backup is unknown, so the backup may need any of the deltas.
-		unreadable := c.returningBackups()
+		unreadable := c.inaccessibleBackups()
 		p.pruned.Unreadable = append(p.pruned.Unreadable, unreadable...)
 		if len(unreadable) > 0 {
 			continue
@@ -199,7 +199,7 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ error) {
 	err := p.Store.Delete(ctx, object)
 	if isInaccessible(err) {
-		p.refused = cmp.Or(p.refused, err)
+		p.denied = cmp.Or(p.denied, err)
 		return false, nil
 	}
 	return err == nil, err
@@ -231,7 +231,8 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 			if err != nil {
 				return nil, nil, err
 			}
-			if c.hasMissed(newest.Schedule, current.lastStored()) && !c.mayHaveGrown() && c.laterRelease() == nil {
+			hasStopped := c.hasMissedBackup(newest.Schedule, current.lastStored()) && !c.mayHaveGrown()
+			if hasStopped && c.laterReleaseError() == nil {
 				catalogs = append(catalogs, c)
 			}
 		}
@@ -257,7 +258,7 @@ func (c *Catalog) mayHaveGrown() bool {
 // hasMissedBackup reports whether the cluster's next scheduled backup is overdue at the time now. The period is
 // inferred from the last two backups. For example, after backups at 1:00 and 2:00, the next backup counts as missed
 // from 3:30.
-func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
+func (c *Catalog) hasMissedBackup(schedule string, now time.Time) bool {
 	var times []time.Time
 	for _, b := range c.Branches {
 		for _, m := range b.OwnBackups() {
@@ -454,19 +455,19 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 // needs reports whether the delta must be kept. Only the branch that the delta was written to is considered. A later
 // branch can use an inherited delta only together with a backup that the original branch keeps too. Branches outside
 // the series keep all of their deltas.
-func (p *prunePlan) needs(c *Catalog, s format.Delta) bool {
-	if p.age(s.Stored) < p.lockPeriod {
+func (p *prunePlan) needs(c *Catalog, d format.Delta) bool {
+	if p.age(d.Stored) < p.lockPeriod {
 		return true
 	}
 
 	known := false
 	for _, b := range c.Branches {
-		if b.Number != s.Branch {
+		if b.Number != d.Branch {
 			continue
 		}
 		known = true
-		isAtEnd := format.CompareDeltas(s, p.continued[b]) >= 0
-		if !p.ended[b] && (!s.Precedes(p.oldest[b]) || isAtEnd) {
+		isAtEnd := format.CompareDeltas(d, p.continued[b]) >= 0
+		if !p.ended[b] && (!d.Precedes(p.oldest[b]) || isAtEnd) {
 			return true
 		}
 	}
@@ -477,9 +478,9 @@ func (p *prunePlan) needs(c *Catalog, s format.Delta) bool {
 // because the catalog contains only the recent deltas.
 func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 	var unneeded []format.Delta
-	err := p.eachDelta(ctx, c, func(s format.Delta) {
-		if !p.plan.needs(c, s) && c.keys.TrustsDelta(s) {
-			unneeded = append(unneeded, s)
+	err := p.eachDelta(ctx, c, func(d format.Delta) {
+		if !p.plan.needs(c, d) && c.keys.TrustsDelta(d) {
+			unneeded = append(unneeded, d)
 		}
 	})
 	if err != nil {
@@ -487,8 +488,8 @@ func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 	}
 
 	slices.SortFunc(unneeded, format.CompareDeltas)
-	for _, s := range unneeded {
-		deleted, err := p.delete(ctx, s.Path)
+	for _, d := range unneeded {
+		deleted, err := p.delete(ctx, d.Path)
 		if err != nil {
 			return err
 		}
@@ -502,9 +503,9 @@ func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 // continuedDelta returns the delta that a writer would continue from. Of the deltas that end at the archive's last
 // position, this is the most recently stored delta.
 func (b *Branch) continuedDelta() (last format.Delta) {
-	for _, s := range b.Deltas {
-		if s.End != last.End || !s.Stored.Before(last.Stored) {
-			last = s
+	for _, d := range b.Deltas {
+		if d.End != last.End || !d.Stored.Before(last.Stored) {
+			last = d
 		}
 	}
 	return last

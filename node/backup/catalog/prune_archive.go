@@ -54,10 +54,10 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 		return Pruned{}, nil
 	}
 
-	if err := c.laterRelease(); err != nil {
+	if err := c.laterReleaseError(); err != nil {
 		return Pruned{}, err
 	}
-	if names := c.returningBackups(); len(names) > 0 {
+	if names := c.inaccessibleBackups(); len(names) > 0 {
 		return Pruned{}, fmt.Errorf("backup %.128s may belong to a schedule, but its manifest cannot be read: "+
 			"make it readable or delete it", names[0])
 	}
@@ -69,7 +69,7 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 
 	p := pruner{Repository: r, plan: plan, pruned: Pruned{Damaged: c.damaged}}
 	err = p.runWithoutSchedule(ctx, c)
-	return p.pruned, cmp.Or(err, p.refused)
+	return p.pruned, cmp.Or(err, p.denied)
 }
 
 // planArchivePrune returns the plan for PruneArchive, or nil if no usable backup precedes the period. It verifies the
@@ -129,8 +129,8 @@ func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
 
 	// If the credentials do not permit deletion, stop here. Otherwise every attempt would waste a request for each
 	// delta.
-	if p.refused != nil && len(p.pruned.Backups) == 0 {
-		return p.refused
+	if p.denied != nil && len(p.pruned.Backups) == 0 {
+		return p.denied
 	}
 
 	// Delete only orphans of automatic backups. Any other snapshot may be a manual backup that has lost its manifest.

@@ -20,9 +20,9 @@ func newUnscheduled(t *testing.T) fixture {
 		}
 
 		revision := int64(10 * (i + 1))
-		f.add(name, schedule, revision, time.Duration(4-i)*day)
-		f.delta(revision+1, revision+5)
-		f.delta(revision+6, revision+10, at(revision+9, revision+9))
+		f.addBackup(name, schedule, revision, time.Duration(4-i)*day)
+		f.addDelta(revision+1, revision+5)
+		f.addDelta(revision+6, revision+10, markAt(revision+9, revision+9))
 	}
 	return f
 }
@@ -33,7 +33,7 @@ func TestPruneArchive(t *testing.T) {
 	t.Parallel()
 	const all = "a b c d e"
 	refuse := func(prefix string) func(*fixture) {
-		return func(f *fixture) { f.Store = refusingStore{Store: f.Store, prefix: prefix, delErr: errCold} }
+		return func(f *fixture) { f.Store = faultyStore{Store: f.Store, prefix: prefix, delErr: errCold} }
 	}
 
 	for name, test := range map[string]struct {
@@ -49,23 +49,23 @@ func TestPruneArchive(t *testing.T) {
 		"a manual backup is no base":    {period: 25 * time.Second, want: all, from: 10},
 		"old only by the store's clock": {period: time.Hour, want: all, from: 10},
 		"old only by the writer's clock": {
-			change: func(f *fixture) { f.add("e", format.AnySchedule, 50, 9*day) },
+			change: func(f *fixture) { f.addBackup("e", format.AnySchedule, 50, 9*day) },
 			want:   all,
 			from:   10,
 		},
 		"a schedule": {
-			change: func(f *fixture) { f.add("b", "monthly", 20, 3*day) },
+			change: func(f *fixture) { f.addBackup("b", "monthly", 20, 3*day) },
 			want:   all,
 			from:   10,
 		},
 		"an unreadable manifest": {
-			change: func(f *fixture) { *f = f.without(format.ManifestPath(testCluster, "b")) },
+			change: func(f *fixture) { *f = f.withColdObjects(format.ManifestPath(testCluster, "b")) },
 			want:   all,
 			from:   10,
 			fails:  true,
 		},
 		"an unreadable snapshot": {
-			change: func(f *fixture) { *f = f.without(path.Join(testCluster, format.DataDir, "d")) },
+			change: func(f *fixture) { *f = f.withColdObjects(path.Join(testCluster, format.DataDir, "d")) },
 			want:   "b c d e",
 			from:   30,
 		},
@@ -80,7 +80,7 @@ func TestPruneArchive(t *testing.T) {
 			from:   10,
 		},
 		"an abandoned branch": {
-			change: func(f *fixture) { f.rolledBackTo(45).add("f", format.AnySchedule, 70, 0) },
+			change: func(f *fixture) { f.rolledBackTo(45).addBackup("f", format.AnySchedule, 70, 0) },
 			want:   all + " f",
 			from:   10,
 		},
@@ -115,7 +115,7 @@ func TestPruneArchive(t *testing.T) {
 }
 
 // PruneArchive deletes a snapshot without a manifest only if it comes from an automatic backup.
-func TestPruneArchiveOrphans(t *testing.T) {
+func TestPruneArchiveDeletesOnlyAutomaticOrphans(t *testing.T) {
 	f := newUnscheduled(t)
 	for _, name := range []string{format.ArchiveBackupPrefix + "1-x.db.zst", "manual-x.db.zst"} {
 		f.put(path.Join(testCluster, format.DataDir, name), nil, orphanAge+day)

@@ -52,9 +52,9 @@ type archiveRun struct{ first, last int64 }
 // catalog contains only the recent deltas.
 func (r Repository) listRuns(ctx context.Context, c *Catalog, b *Branch) ([]archiveRun, error) {
 	var deltas []archiveRun
-	err := r.eachDelta(ctx, c, func(s format.Delta) {
-		if s.Branch == b.Number && s.Intact() && c.keys.TrustsDelta(s) {
-			deltas = append(deltas, archiveRun{first: s.Start.Revision, last: s.End.Revision})
+	err := r.eachDelta(ctx, c, func(d format.Delta) {
+		if d.Branch == b.Number && d.Intact() && c.keys.TrustsDelta(d) {
+			deltas = append(deltas, archiveRun{first: d.Start.Revision, last: d.End.Revision})
 		}
 	})
 	if err != nil {
@@ -63,11 +63,11 @@ func (r Repository) listRuns(ctx context.Context, c *Catalog, b *Branch) ([]arch
 	slices.SortFunc(deltas, func(a, b archiveRun) int { return cmp.Compare(a.first, b.first) })
 
 	var runs []archiveRun
-	for _, s := range deltas {
-		if n := len(runs); n > 0 && s.first <= runs[n-1].last {
-			runs[n-1].last = max(runs[n-1].last, s.last)
+	for _, d := range deltas {
+		if n := len(runs); n > 0 && d.first <= runs[n-1].last {
+			runs[n-1].last = max(runs[n-1].last, d.last)
 		} else {
-			runs = append(runs, s)
+			runs = append(runs, d)
 		}
 	}
 	return runs, nil

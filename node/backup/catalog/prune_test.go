@@ -25,7 +25,7 @@ type lockedStore struct{ objectstore.Store }
 func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }
 
 // Each case stores four backups, a to d, and then prunes the schedule of d.
-func TestPrune(t *testing.T) {
+func TestPruneAppliesTheRetentionPolicy(t *testing.T) {
 	daily := [4]time.Duration{3 * day, 2 * day, day, 0}
 	for name, test := range map[string]struct {
 		schedules [4]string // of the backups a to d; "" is the schedule of d
@@ -88,7 +88,7 @@ func TestPrune(t *testing.T) {
 			case "manual":
 				schedule = ""
 			}
-			newest = f.add(string(rune('a'+i)), schedule, int64(10+i), test.ages[i])
+			newest = f.addBackup(string(rune('a'+i)), schedule, int64(10+i), test.ages[i])
 		}
 
 		if test.locked {
@@ -117,8 +117,9 @@ func TestPrune(t *testing.T) {
 // depend on it.
 func TestPruneKeepsALaterState(t *testing.T) {
 	f := newFixture(t)
-	f.add("later", format.AnySchedule, 20, time.Minute)
-	if p, err := f.Prune(t.Context(), f.add("slow", "own", 10, 0), Keep{Count: 1}); err != nil || len(p.Backups) > 0 {
+	f.addBackup("later", format.AnySchedule, 20, time.Minute)
+	slow := f.addBackup("slow", "own", 10, 0)
+	if p, err := f.Prune(t.Context(), slow, Keep{Count: 1}); err != nil || len(p.Backups) > 0 {
 		t.Errorf("pruned %+v (error %v), want no backup", p, err)
 	}
 }
@@ -127,23 +128,23 @@ func TestPruneKeepsALaterState(t *testing.T) {
 // recent uploads, and snapshots whose manifests are damaged.
 func TestPruneOrphansAndDeltas(t *testing.T) {
 	f := newFixture(t)
-	f.add("expired", "own", 5, 20*day)
-	f.add("other", "other", 21, 10*day)
-	f.put(f.add("damaged", "own", 25, 9*day).DataPath(), nil, 9*day)
+	f.addBackup("expired", "own", 5, 20*day)
+	f.addBackup("other", "other", 21, 10*day)
+	f.put(f.addBackup("damaged", "own", 25, 9*day).DataPath(), nil, 9*day)
 	f.put(format.ManifestPath(testCluster, "damaged"), []byte("{"), 9*day)
 	f.put(path.Join(testCluster, format.DataDir, "failed-x.db.zst.tmp1"), nil, 8*day)
 	f.put(path.Join(testCluster, format.DataDir, "running-x.db.zst.tmp1"), nil, day)
 	for first := int64(2); first < 40; first += 10 {
-		f.delta(first, first+9)
+		f.addDelta(first, first+9)
 	}
 
-	f.prune(f.add("own", "own", 50, 0), 1)
+	f.prune(f.addBackup("own", "own", 50, 0), 1)
 	f.wantDeltas(31, 41)
 	if got, want := f.names(format.DataDir), "damaged other own running"; got != want {
 		t.Errorf("remaining snapshots = %q, want %q", got, want)
 	}
 
-	f.prune(f.add("other2", "other", 60, 0), 1)
+	f.prune(f.addBackup("other2", "other", 60, 0), 1)
 	f.wantDeltas(41) // the last delta is kept, because the writer continues from it
 }
 
@@ -159,8 +160,8 @@ func (f fixture) wantDeltas(want ...int64) {
 	must(f.t, err)
 
 	var got []int64
-	for _, s := range deltas {
-		got = append(got, s.End.Revision)
+	for _, d := range deltas {
+		got = append(got, d.End.Revision)
 	}
 	if !slices.Equal(got, want) {
 		f.t.Errorf("the deltas end at the revisions %v, want %v", got, want)
@@ -179,21 +180,21 @@ func (f fixture) wantBackups(want string) {
 func TestPruneAnIdleCluster(t *testing.T) {
 	f := newFixture(t)
 	for _, second := range []int64{30, 40, 50, 60} {
-		f.delta(51, 50, at(second, 50))
+		f.addDelta(51, 50, markAt(second, 50))
 	}
 
-	f.prune(f.add("a", "own", 50, 0), 1)
+	f.prune(f.addBackup("a", "own", 50, 0), 1)
 	f.wantDeltas(50, 50)
 }
 
 // The delta that the leader continues from is kept. It may have no marks, which makes it sort before older deltas.
 func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 	f := newFixture(t)
-	earlier := f.delta(2, 10, at(5, 10))
+	earlier := f.addDelta(2, 10, markAt(5, 10))
 	must(t, os.Chtimes(f.file(earlier.Path), f.now, f.now.Add(-time.Minute)))
-	last := f.delta(11, 10)
+	last := f.addDelta(11, 10)
 
-	f.prune(f.add("a", "own", 20, 0), 1)
+	f.prune(f.addBackup("a", "own", 20, 0), 1)
 	if lost, err := f.CheckDelta(t.Context(), last); lost != nil || err != nil {
 		t.Errorf("CheckDelta of the last delta = %v, %v, want no errors", lost, err)
 	}
@@ -202,10 +203,10 @@ func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 // A backup whose snapshot is missing does not displace an intact backup.
 func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "own", 10, 2*day)
-	must(t, os.Remove(f.file(f.add("b", "own", 20, day).DataPath())))
+	f.addBackup("a", "own", 10, 2*day)
+	must(t, os.Remove(f.file(f.addBackup("b", "own", 20, day).DataPath())))
 
-	f.prune(f.add("c", "own", 30, 0), 2)
+	f.prune(f.addBackup("c", "own", 30, 0), 2)
 	f.wantBackups("a b c")
 }
 
@@ -213,22 +214,22 @@ func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 // revisions. Inherited objects are kept for as long as the new branch needs them.
 func TestPruneAnAbandonedBranch(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "other", 5, 5*day)
-	f.delta(2, 10)
-	f.delta(11, 50)
-	f.add("b", "own", 40, 4*day)
-	f.add("c", "own", 50, 3*day)
+	f.addBackup("a", "other", 5, 5*day)
+	f.addDelta(2, 10)
+	f.addDelta(11, 50)
+	f.addBackup("b", "own", 40, 4*day)
+	f.addBackup("c", "own", 50, 3*day)
 
 	next := f.rolledBackTo(10)
-	next.delta(11, 20)
-	f.prune(next.add("d", "own", 15, 2*day), 2)
+	next.addDelta(11, 20)
+	f.prune(next.addBackup("d", "own", 15, 2*day), 2)
 	f.wantBackups("a c d")
 
-	f.prune(next.add("e", "own", 18, day), 2)
+	f.prune(next.addBackup("e", "own", 18, day), 2)
 	f.wantBackups("a d e")
 	f.wantDeltas(10, 20, 50)
 
-	f.prune(next.add("f", "other", 20, 0), 1)
+	f.prune(next.addBackup("f", "other", 20, 0), 1)
 	f.wantBackups("d e f")
 	f.wantDeltas(20)
 }
@@ -237,42 +238,42 @@ func TestPruneAnAbandonedBranch(t *testing.T) {
 // which can therefore end later than a branch with a newer backup.
 func TestPruneKeepsANewerBackupOfABranchThatEndedEarlier(t *testing.T) {
 	first := newFixture(t)
-	first.add("a", "own", 10, 5*day)
-	first.add("b", "own", 20, 4*day)
+	first.addBackup("a", "own", 10, 5*day)
+	first.addBackup("b", "own", 20, 4*day)
 
 	second := first.rolledBackTo(0)
-	second.add("c", "own", 30, 3*day)
-	first.delta(21, 40, at(first.now.Add(-2*day).Unix(), 40))
+	second.addBackup("c", "own", 30, 3*day)
+	first.addDelta(21, 40, markAt(first.now.Add(-2*day).Unix(), 40))
 
 	third := second.rolledBackTo(0)
-	third.prune(third.add("d", "own", 40, day), 2)
+	third.prune(third.addBackup("d", "own", 40, day), 2)
 	first.wantBackups("b c d") // b is the base for the archive between c and d
 
-	third.prune(third.add("e", "own", 50, 0), 2)
+	third.prune(third.addBackup("e", "own", 50, 0), 2)
 	first.wantBackups("d e")
 }
 
 // The backups and deltas of a replaced cluster expire under the new cluster's schedule.
 func TestPruneEarlierClusters(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "own", 10, 5*day)
-	old.add("b", "own", 20, 4*day)
-	old.add("manual", "", 20, 4*day)
-	old.delta(11, 15)
-	old.delta(16, 30)
+	old.addBackup("a", "own", 10, 5*day)
+	old.addBackup("b", "own", 20, 4*day)
+	old.addBackup("manual", "", 20, 4*day)
+	old.addDelta(11, 15)
+	old.addDelta(16, 30)
 	unrelated := old.unrelated(thirdCluster)
-	unrelated.add("x", "own", 10, 9*day)
+	unrelated.addBackup("x", "own", 10, 9*day)
 
 	next := old.restoredAs(otherCluster)
 	_, next.Keys.SigningKey = newSigningKey(t)
-	next.prune(next.add("c", "own", 100, 3*day), 1)
+	next.prune(next.addBackup("c", "own", 100, 3*day), 1)
 	old.wantBackups("a b manual") // the old cluster may still be running
 
-	next.prune(next.add("d", "own", 110, 2*day), 3)
+	next.prune(next.addBackup("d", "own", 110, 2*day), 3)
 	old.wantBackups("b manual")
 	old.wantDeltas(30)
 
-	next.prune(next.add("e", "own", 120, day), 3)
+	next.prune(next.addBackup("e", "own", 120, day), 3)
 	old.wantBackups("manual")
 	old.wantDeltas()
 	unrelated.wantBackups("x")
@@ -281,13 +282,13 @@ func TestPruneEarlierClusters(t *testing.T) {
 // An earlier cluster keeps its last backup for as long as its deltas are kept.
 func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "own", 10, 9*day)
-	old.add("b", "own", 20, 8*day)
-	old.delta(21, 30)
+	old.addBackup("a", "own", 10, 9*day)
+	old.addBackup("b", "own", 20, 8*day)
+	old.addDelta(21, 30)
 
 	next := old.restoredAs(otherCluster)
-	next.add("c", "own", 100, day)
-	_, err := next.Prune(t.Context(), next.add("d", "own", 110, 0), Keep{MaxAge: 3 * day})
+	next.addBackup("c", "own", 100, day)
+	_, err := next.Prune(t.Context(), next.addBackup("d", "own", 110, 0), Keep{MaxAge: 3 * day})
 	must(t, err)
 	old.wantBackups("b")
 
@@ -298,40 +299,40 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 
 // A restored copy with a more frequent schedule does not prune the original cluster until the original has missed a
 // backup.
-func TestPruneBetweenTwoBackupsOfTheOriginal(t *testing.T) {
+func TestPruneWaitsUntilTheOriginalMissesABackup(t *testing.T) {
 	original := newFixture(t)
-	original.add("a", "own", 10, day+3*time.Hour)
-	original.add("b", "own", 20, 3*time.Hour)
+	original.addBackup("a", "own", 10, day+3*time.Hour)
+	original.addBackup("b", "own", 20, 3*time.Hour)
 	staging := original.restoredAs(otherCluster)
-	staging.add("x", "own", 100, time.Hour)
+	staging.addBackup("x", "own", 100, time.Hour)
 
-	staging.prune(staging.add("y", "own", 110, 0), 1)
+	staging.prune(staging.addBackup("y", "own", 110, 0), 1)
 	original.wantBackups("a b")
 }
 
 // A restored copy deletes nothing from an original cluster that has taken another backup since the restore.
-func TestPruneBesideTheOriginal(t *testing.T) {
+func TestPruneSparesAnOriginalWithANewBackup(t *testing.T) {
 	original := newFixture(t)
-	original.add("a", "own", 10, 3*day)
+	original.addBackup("a", "own", 10, 3*day)
 	staging := original.restoredAs(otherCluster)
-	staging.add("x", "own", 100, 2*day)
-	original.add("b", "own", 20, day)
+	staging.addBackup("x", "own", 100, 2*day)
+	original.addBackup("b", "own", 20, day)
 
-	staging.prune(staging.add("y", "own", 110, 0), 1)
+	staging.prune(staging.addBackup("y", "own", 110, 0), 1)
 	staging.wantBackups("y")
 	original.wantBackups("a b")
 }
 
 // A restored copy deletes nothing from an original cluster that has uploaded another delta since the restore.
-func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
+func TestPruneSparesAnOriginalWithANewDelta(t *testing.T) {
 	original := newFixture(t)
-	original.add("a", "own", 10, 9*day)
-	original.add("b", "own", 20, 8*day)
+	original.addBackup("a", "own", 10, 9*day)
+	original.addBackup("b", "own", 20, 8*day)
 	staging := original.restoredAs(otherCluster)
-	staging.add("x", "own", 100, 2*day)
-	original.delta(21, 30)
+	staging.addBackup("x", "own", 100, 2*day)
+	original.addDelta(21, 30)
 
-	staging.prune(staging.add("y", "own", 110, 0), 1)
+	staging.prune(staging.addBackup("y", "own", 110, 0), 1)
 	original.wantBackups("a b")
 	original.wantDeltas(30)
 }
@@ -339,20 +340,20 @@ func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
 // The first backup after a gap is kept for as long as another schedule keeps the deltas that follow it.
 func TestPruneKeepsABridge(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "other", 10, 5*day)
-	f.add("b", "own", 20, 4*day)
-	f.add("c", "own", 30, 3*day)
-	f.add("d", "own", 40, 2*day)
-	f.delta(11, 20)
-	f.delta(31, 40)
-	f.delta(41, 60)
+	f.addBackup("a", "other", 10, 5*day)
+	f.addBackup("b", "own", 20, 4*day)
+	f.addBackup("c", "own", 30, 3*day)
+	f.addBackup("d", "own", 40, 2*day)
+	f.addDelta(11, 20)
+	f.addDelta(31, 40)
+	f.addDelta(41, 60)
 
-	f.prune(f.add("e", "own", 50, day), 1)
+	f.prune(f.addBackup("e", "own", 50, day), 1)
 	f.wantBackups("a c e")
 	f.wantRoutes(map[Point]string{{Revision: 45}: "c+2=45"})
 
-	f.prune(f.add("f", "other", 55, 0), 1)
-	f.prune(f.add("g", "own", 60, 0), 1)
+	f.prune(f.addBackup("f", "other", 55, 0), 1)
+	f.prune(f.addBackup("g", "own", 60, 0), 1)
 	f.wantBackups("f g")
 }
 
@@ -361,15 +362,15 @@ func TestPruneKeepsABridge(t *testing.T) {
 func TestPruneMoreBranchesThanACatalogHas(t *testing.T) {
 	f := newFixture(t)
 	for i := range int64(maxBranches + 3) {
-		f.add(fmt.Sprint("old", i), "own", 10+i, 2*day)
+		f.addBackup(fmt.Sprint("old", i), "own", 10+i, 2*day)
 		f = f.copiedAt(1)
 		f.branch++
 	}
-	f = f.replacing()
+	f = f.withReplacedBranches()
 
 	for i := range int64(3) {
 		name := fmt.Sprint("new", i)
-		f.prune(f.add(name, "own", 1000+i, 0), 1)
+		f.prune(f.addBackup(name, "own", 1000+i, 0), 1)
 		f.wantRoutes(map[Point]string{{}: name + "+0="})
 	}
 	f.wantBackups("new2")

@@ -84,7 +84,7 @@ func (p *prunePlan) retainsUnreadableBefore(c *Catalog, m format.Manifest) bool 
 		return p.keep.MaxAge > 0 && stored.Before(m.Stored) && p.age(stored) <= p.keep.MaxAge
 	}
 	for _, u := range c.unreadable {
-		if !u.isJunk() && isRetained(u.stored) {
+		if !u.isStrayManifest() && isRetained(u.stored) {
 			return true
 		}
 	}

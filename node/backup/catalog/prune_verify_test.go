@@ -27,15 +27,15 @@ func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manif
 	f = newFixture(t)
 	for i, name := range strings.Split("abcde", "") {
 		revision := int64(10 * (i + 1))
-		newest = f.add(name, schedule, revision, time.Duration(4-i)*day)
-		f.delta(revision+1, revision+10)
+		newest = f.addBackup(name, schedule, revision, time.Duration(4-i)*day)
+		f.addDelta(revision+1, revision+10)
 		schedule = "own"
 	}
 	return f, newest
 }
 
 // If a backup that the policy keeps is damaged, pruning keeps the nearest intact backup in its place.
-func TestPruneBesideDamagedSnapshots(t *testing.T) {
+func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		scheduleOfA string
@@ -58,7 +58,7 @@ func TestPruneBesideDamagedSnapshots(t *testing.T) {
 		}
 
 		pruned, err := f.Prune(t.Context(), newest, test.keep)
-		wantText(t, pruned.Describe(f.Repository, err), "damaged")
+		wantContains(t, pruned.Describe(f.Repository, err), "damaged")
 		f.wantBackups(test.want)
 		if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
 			t.Errorf("%+v: the archive starts after revision %d, want %d", test, from, test.from)
@@ -95,7 +95,7 @@ func (s *watchedStore) Get(ctx context.Context, name string) (io.ReadCloser, err
 
 // Pruning deletes nothing if a download fails. It downloads only the backup that becomes the start of the archive, and
 // does so only once.
-func TestPruneDownloads(t *testing.T) {
+func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
 	scheduled, newest := newScheduled(t, "own")
 	scheduled.Verdicts = &Verdicts{}
 	must(t, scheduled.CheckReadBack(t.Context(), newest))
@@ -126,14 +126,14 @@ func TestPruneDownloads(t *testing.T) {
 }
 
 // Delete protects the last intact backup, but deletes a damaged backup.
-func TestDeleteBesideADamagedSnapshot(t *testing.T) {
+func TestDeleteProtectsTheLastIntactBackup(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 10, 2*day)
-	f.add("b", "", 20, day)
+	f.addBackup("a", "", 10, 2*day)
+	f.addBackup("b", "", 20, day)
 	f.damageSnapshot("b")
 
 	_, err := f.Delete(t.Context(), "", "a")
-	wantText(t, err, "no other intact backup")
+	wantContains(t, err, "no other intact backup")
 	_, err = f.Delete(t.Context(), "", "b")
 	must(t, err)
 }

@@ -67,143 +67,143 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int)
 		return Route{}, NoStateError{withLaterRelease(err, all)}
 	}
 
-	way := Route{point: p, all: all, Branch: b}
-	way.catalog = all[slices.IndexFunc(all, func(c *Catalog) bool { return c.Cluster == b.Cluster })]
-	if err := r.findState(ctx, &way, p); err != nil {
-		return way, err
+	route := Route{point: p, all: all, Branch: b}
+	route.catalog = all[slices.IndexFunc(all, func(c *Catalog) bool { return c.Cluster == b.Cluster })]
+	if err := r.findState(ctx, &route, p); err != nil {
+		return route, err
 	}
-	if err := way.findBases(p); err != nil {
-		return way, err
+	if err := route.findBases(p); err != nil {
+		return route, err
 	}
 
-	invariants.Check(way.CheckInvariants)
-	return way, nil
+	invariants.Check(route.CheckInvariants)
+	return route, nil
 }
 
 // findState sets the route's target state from p.
-func (r Repository) findState(ctx context.Context, way *Route, p Point) error {
+func (r Repository) findState(ctx context.Context, route *Route, p Point) error {
 	switch {
 	case !p.Time.IsZero():
-		state, err := r.stateAt(ctx, way.Branch, p.Time.Unix())
-		way.Revision = state.revision
-		way.Time = p.Time.UTC()
-		way.Users = state.users
+		state, err := r.stateAt(ctx, route.Branch, p.Time.Unix())
+		route.Revision = state.revision
+		route.Time = p.Time.UTC()
+		route.Users = state.users
 		return err
 
 	case p.Revision != 0:
-		way.Revision = p.Revision
+		route.Revision = p.Revision
 		return nil
 
 	case p.Backup != "":
-		backups := way.Branch.Backups
+		backups := route.Branch.Backups
 		named := backups[slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Name == p.Backup })]
-		way.setEnd(named.BranchEnd(), named.Branch)
+		route.setEnd(named.BranchEnd(), named.Branch)
 		return nil
 	}
 
-	way.setEnd(way.Branch.End, way.Branch.Number)
+	route.setEnd(route.Branch.End, route.Branch.Number)
 	if p.Branch != "" {
 		return nil
 	}
-	return way.checkUnreadable()
+	return route.checkUnreadable()
 }
 
-func (way *Route) setEnd(e format.End, branch int) {
-	way.Revision = e.Revision
-	way.Time = e.Time
-	way.AuthVersion = e.AuthVersion
-	way.AuthBranch = branch
+func (route *Route) setEnd(e format.End, branch int) {
+	route.Revision = e.Revision
+	route.Time = e.Time
+	route.AuthVersion = e.AuthVersion
+	route.AuthBranch = branch
 }
 
 // checkUnreadable returns an error if the lineage has an unreadable backup that may be newer than the end of the
 // route's branch. The restore would otherwise silently return an older state instead of the newest state.
-func (way *Route) checkUnreadable() error {
-	for _, c := range way.all {
-		if err := way.unreadableIn(c); err != nil {
+func (route *Route) checkUnreadable() error {
+	for _, c := range route.all {
+		if err := route.unreadableIn(c); err != nil {
 			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to restore without it, %s: %s",
-				err, chooseBranch, way.Branch)
+				err, chooseBranch, route.Branch)
 		}
 	}
 	return nil
 }
 
 // unreadableIn performs the check of checkUnreadable for one catalog, and returns the unreadable object's error.
-func (way *Route) unreadableIn(c *Catalog) error {
-	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == way.catalog.lineage
-	isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // Route.Unused reports this case
-	if !mayBeOfLineage || isUnlistedAncestor || way.Branch.hasAbandoned(c.Cluster) {
+func (route *Route) unreadableIn(c *Catalog) error {
+	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == route.catalog.lineage
+	isUnlistedAncestor := c.listErr != nil && route.descendsFrom(c.Cluster) // Route.Unused reports this case
+	if !mayBeOfLineage || isUnlistedAncestor || route.Branch.hasAbandoned(c.Cluster) {
 		return nil
 	}
-	return c.unreadableSince(way.Branch.lastStored())
+	return c.unreadableSince(route.Branch.lastStored())
 }
 
-func (way *Route) descendsFrom(cluster string) bool {
-	return slices.Contains(way.catalog.ancestors, cluster)
+func (route *Route) descendsFrom(cluster string) bool {
+	return slices.Contains(route.catalog.ancestors, cluster)
 }
 
 // findBases sets Bases, or returns an error if no backup leads to the target state.
-func (way *Route) findBases(p Point) error {
+func (route *Route) findBases(p Point) error {
 	preceded := false
-	for _, m := range slices.Backward(way.Branch.Backups) {
+	for _, m := range slices.Backward(route.Branch.Backups) {
 		// If the point specifies a backup, never fall back to another backup.
-		if m.Revision > way.Revision || (p.Backup != "" && m.Name != p.Backup) {
+		if m.Revision > route.Revision || (p.Backup != "" && m.Name != p.Backup) {
 			continue
 		}
 
 		// A suspect backup remains a base, because the bucket may have kept its original version.
 		preceded = true
-		if _, reached := Chain(way.Branch.Deltas, m.Revision, way.Revision); reached >= way.Revision {
-			way.Bases = append(way.Bases, m)
+		if _, reached := Chain(route.Branch.Deltas, m.Revision, route.Revision); reached >= route.Revision {
+			route.Bases = append(route.Bases, m)
 		}
 	}
 
 	switch {
-	case len(way.Bases) > 0:
+	case len(route.Bases) > 0:
 		return nil
 	case !preceded:
-		choices := slices.Concat([]string{describe(way.lineage())}, way.catalog.describeRemains())
-		if err := way.catalog.unreadableSince(time.Time{}); err != nil {
+		choices := slices.Concat([]string{describe(route.lineage())}, route.catalog.describeLeftovers())
+		if err := route.catalog.unreadableSince(time.Time{}); err != nil {
 			choices = append(choices, err.Error())
 		}
 		return fmt.Errorf("revision %d cannot be restored, because no backup precedes it: "+
-			"choose a later state, an older backup or another branch: %s", way.Revision, strings.Join(choices, "; "))
+			"choose a later state, an older backup or another branch: %s", route.Revision, strings.Join(choices, "; "))
 	}
-	return way.Refuse(errors.New("the archive has a gap before it"))
+	return route.Refuse(errors.New("the archive has a gap before it"))
 }
 
 // lineage returns all branches of the route's cluster and its related clusters.
-func (way *Route) lineage() []*Branch {
-	return branchesOf(slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.lineage != way.catalog.lineage
+func (route *Route) lineage() []*Branch {
+	return branchesOf(slices.DeleteFunc(slices.Clone(route.all), func(c *Catalog) bool {
+		return c.lineage != route.catalog.lineage
 	}))
 }
 
 // Refuse returns an error that explains that the target state cannot be restored because of cause, and suggests an
 // alternative.
-func (way *Route) Refuse(cause error) error {
+func (route *Route) Refuse(cause error) error {
 	return fmt.Errorf("revision %d of branch %s cannot be restored: %w; %s",
-		way.Revision, way.Branch.ID, cause, way.advice(way.Revision))
+		route.Revision, route.Branch.ID, cause, route.advice(route.Revision))
 }
 
 // advice suggests the newest restorable state at or before the revision upTo, so that the user loses as little data as
 // possible.
-func (way *Route) advice(upTo int64) string {
-	for _, r := range slices.Backward(way.Branch.Ranges()) {
+func (route *Route) advice(upTo int64) string {
+	for _, r := range slices.Backward(route.Branch.Ranges()) {
 		if r.First <= upTo {
 			return fmt.Sprintf("branch %s can be restored to revision %d: "+
 				"set that branch and revision, and no backup, or choose another state: %s",
-				way.Branch.ID, min(r.Last, upTo), way.Branch)
+				route.Branch.ID, min(r.Last, upTo), route.Branch)
 		}
 	}
-	return "choose another state: " + describe(way.lineage())
+	return "choose another state: " + describe(route.lineage())
 }
 
 // MarkLost records that the object is unusable, so that Refuse does not suggest a state that depends on it.
-func (way *Route) MarkLost(object string) { way.catalog.setSuspect(map[string]bool{object: true}) }
+func (route *Route) MarkLost(object string) { route.catalog.setSuspect(map[string]bool{object: true}) }
 
 // KnownRevision returns the highest revision of any cluster in the repository.
-func (way *Route) KnownRevision() (known int64) {
-	for _, b := range branchesOf(way.all) {
+func (route *Route) KnownRevision() (known int64) {
+	for _, b := range branchesOf(route.all) {
 		known = max(known, b.End.Revision)
 	}
 	return known
@@ -213,14 +213,14 @@ func (way *Route) KnownRevision() (known int64) {
 var ErrUnreachable = errors.New("cannot list the backups")
 
 // CatalogsFor returns the catalogs in the route's lineage that p could refer to.
-func (way *Route) CatalogsFor(p Point) []*Catalog {
+func (route *Route) CatalogsFor(p Point) []*Catalog {
 	if p.Branch != "" {
-		return []*Catalog{way.catalog}
+		return []*Catalog{route.catalog}
 	}
-	return slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.lineage != way.catalog.lineage || !c.isInLineageOf(p.Cluster)
+	return slices.DeleteFunc(slices.Clone(route.all), func(c *Catalog) bool {
+		return c.lineage != route.catalog.lineage || !c.isInLineageOf(p.Cluster)
 	})
 }
 
 // IsPartial reports whether the listing omitted old deltas. If so, a full listing may find additional, older bases.
-func (way *Route) IsPartial() bool { return way.catalog.partial }
+func (route *Route) IsPartial() bool { return route.catalog.partial }

@@ -40,15 +40,15 @@ func (u *unreadableBackup) addData(o objectstore.Object) {
 
 // isStrayManifest reports whether the manifest has no snapshot, so that it can be ignored. A manifest from a later
 // release is never stray, because that release may store its snapshot elsewhere.
-func (u unreadableBackup) isJunk() bool {
+func (u unreadableBackup) isStrayManifest() bool {
 	return !u.hasData && !version.IsUnsupported(u.err)
 }
 
 // inaccessibleBackups returns the names of the unreadable backups that will become restorable once the user restores
 // access to them, for example by retrieving them from cold storage.
-func (c *Catalog) returningBackups() (names []string) {
+func (c *Catalog) inaccessibleBackups() (names []string) {
 	for _, u := range c.unreadable {
-		if !u.isJunk() && isInaccessible(u.err) {
+		if !u.isStrayManifest() && isInaccessible(u.err) {
 			names = append(names, u.name)
 		}
 	}
@@ -59,31 +59,31 @@ func (c *Catalog) returningBackups() (names []string) {
 // or after since according to the object store's clock. It also returns an error if the cluster could not be listed.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
-		if !u.isJunk() && !u.stored.Before(since) {
+		if !u.isStrayManifest() && !u.stored.Before(since) {
 			return u.err
 		}
 	}
-	if c.laterDeltas != nil && !c.unknownDelta.Modified.Before(since) {
-		return c.laterDeltas
+	if c.laterDeltasErr != nil && !c.unknownDelta.Modified.Before(since) {
+		return c.laterDeltasErr
 	}
-	return c.unlisted
+	return c.listErr
 }
 
 // laterReleaseError returns an error if the cluster has a backup or a delta that only a later release can read.
-func (c *Catalog) laterRelease() error {
+func (c *Catalog) laterReleaseError() error {
 	for _, u := range c.unreadable {
 		if version.IsUnsupported(u.err) {
 			return u.err
 		}
 	}
-	return c.laterDeltas
+	return c.laterDeltasErr
 }
 
 // withLaterRelease takes the error for a point that was not found. If the repository has objects from a later release,
 // it adds that those objects were not searched.
 func withLaterRelease(err error, all []*Catalog) error {
 	for _, c := range all {
-		if later := c.laterRelease(); later != nil && !version.IsUnsupported(err) {
+		if later := c.laterReleaseError(); later != nil && !version.IsUnsupported(err) {
 			return fmt.Errorf("%w; not searched: %w", err, later)
 		}
 	}
@@ -153,8 +153,8 @@ func (b *Branch) intactBackups() []format.Manifest {
 }
 
 func (c *Catalog) describeUnknownDelta() string {
-	if c.laterDeltas != nil {
-		return c.laterDeltas.Error()
+	if c.laterDeltasErr != nil {
+		return c.laterDeltasErr.Error()
 	}
 	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest written at %s",
 		c.Cluster, format.Time(c.unknownDelta.Modified))

@@ -26,27 +26,27 @@ import (
 var errCold = fmt.Errorf("in cold storage: %w", objectstore.ErrInaccessible)
 
 // faultyStore fails Get, List or Delete with the corresponding error for all names that start with prefix.
-type refusingStore struct {
+type faultyStore struct {
 	objectstore.Store
 	prefix                  string
 	getErr, listErr, delErr error
 }
 
-func (s refusingStore) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+func (s faultyStore) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	if s.getErr != nil && strings.HasPrefix(name, s.prefix) {
 		return nil, s.getErr
 	}
 	return s.Store.Get(ctx, name)
 }
 
-func (s refusingStore) List(ctx context.Context, dir string) ([]objectstore.Object, error) {
+func (s faultyStore) List(ctx context.Context, dir string) ([]objectstore.Object, error) {
 	if s.listErr != nil && strings.HasPrefix(dir, s.prefix) {
 		return nil, s.listErr
 	}
 	return s.Store.List(ctx, dir)
 }
 
-func (s refusingStore) Delete(ctx context.Context, name string) error {
+func (s faultyStore) Delete(ctx context.Context, name string) error {
 	if s.delErr != nil && strings.HasPrefix(name, s.prefix) {
 		return s.delErr
 	}
@@ -54,23 +54,23 @@ func (s refusingStore) Delete(ctx context.Context, name string) error {
 }
 
 // withColdObjects returns a fixture in which the given objects are listed but cannot be read, as in cold storage.
-func (f fixture) without(objects ...string) fixture {
+func (f fixture) withColdObjects(objects ...string) fixture {
 	for _, object := range objects {
-		f.Store = refusingStore{Store: f.Store, prefix: object, getErr: errCold}
+		f.Store = faultyStore{Store: f.Store, prefix: object, getErr: errCold}
 	}
 	return f
 }
 
 // unusedWarnings returns the warnings about newer data that a restore to p would print.
-func (f fixture) unused(p Point) string {
+func (f fixture) unusedWarnings(p Point) string {
 	f.t.Helper()
-	way, err := f.FindRoute(f.t.Context(), p)
+	route, err := f.FindRoute(f.t.Context(), p)
 	must(f.t, err)
-	return strings.Join(way.Unused(f.now, way.Branch.End.AuthVersion), "; ")
+	return strings.Join(route.Unused(f.now, route.Branch.End.AuthVersion), "; ")
 }
 
 // wantContains checks that the printed form of got contains want.
-func wantText(t *testing.T, got any, want string) {
+func wantContains(t *testing.T, got any, want string) {
 	t.Helper()
 	if !strings.Contains(fmt.Sprint(got), want) {
 		t.Errorf("got %q, want it to contain %q", fmt.Sprint(got), want)
@@ -79,9 +79,9 @@ func wantText(t *testing.T, got any, want string) {
 
 // An old unreadable manifest blocks no restore of another backup. If the newest manifest is unreadable, the default
 // restore fails, but older states can still be requested explicitly.
-func TestUnreadableManifest(t *testing.T) {
+func TestUnreadableManifestBlocksOnlyAffectedRestores(t *testing.T) {
 	for cause, harm := range map[string]func(f fixture, manifest string) fixture{
-		"in cold storage": func(f fixture, manifest string) fixture { return f.without(manifest) },
+		"in cold storage": func(f fixture, manifest string) fixture { return f.withColdObjects(manifest) },
 		"is damaged": func(f fixture, manifest string) fixture {
 			f.put(manifest, []byte("written just now"), 0)
 			return f
@@ -94,14 +94,14 @@ func TestUnreadableManifest(t *testing.T) {
 		},
 	} {
 		f := newFixture(t)
-		f.add("a", "", 10, 3*day)
-		f.add("b", "", 20, 2*day)
-		f.add("c", "", 30, day)
+		f.addBackup("a", "", 10, 3*day)
+		f.addBackup("b", "", 20, 2*day)
+		f.addBackup("c", "", 30, day)
 
 		f = harm(f, format.ManifestPath(testCluster, "a"))
 		f.wantRoutes(map[Point]string{{}: "c+0=30"})
 		findings, _ := f.check(0)
-		wantText(t, findings.Problems, cause)
+		wantContains(t, findings.Problems, cause)
 		_, err := f.Delete(t.Context(), "", "a")
 		must(t, err)
 		f.wantBackups("b c")
@@ -118,90 +118,90 @@ func TestUnreadableManifest(t *testing.T) {
 
 // A transient object store error does not make an object count as unusable. The operation fails without restoring or
 // deleting anything.
-func TestFailingStore(t *testing.T) {
+func TestTransientErrorFailsWithoutDeleting(t *testing.T) {
 	f := newFixture(t)
-	old := f.add("a", "own", 10, 2*day)
-	f.add("b", "own", 20, day)
-	newest := f.add("c", "own", 30, 0)
+	old := f.addBackup("a", "own", 10, 2*day)
+	f.addBackup("b", "own", 20, day)
+	newest := f.addBackup("c", "own", 30, 0)
 
 	for _, object := range []string{format.ManifestPath(testCluster, "a"), old.DataPath()} {
 		failing := f
-		failing.Store = refusingStore{Store: f.Store, prefix: object, getErr: syscall.ECONNRESET}
+		failing.Store = faultyStore{Store: f.Store, prefix: object, getErr: syscall.ECONNRESET}
 		if _, err := failing.Prune(t.Context(), newest, Keep{Count: 1}); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("Prune while %s fails: error = %v, want ECONNRESET", object, err)
 		}
 		f.wantBackups("a b c")
 	}
 
-	f.Store = refusingStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "c"), getErr: syscall.ECONNRESET}
+	f.Store = faultyStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "c"), getErr: syscall.ECONNRESET}
 	if _, err := f.FindRoute(t.Context(), Point{}); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("FindRoute: error = %v, want ErrUnreachable, so that the restore is retried", err)
 	}
 }
 
 // A cluster directory that cannot be listed blocks the default restore only if that cluster may be the newest.
-func TestUnlistedCluster(t *testing.T) {
+func TestUnlistedClusterMattersOnlyIfItMayBeNewest(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "own", 10, 3*day)
+	old.addBackup("a", "own", 10, 3*day)
 	next := old.restoredAs(otherCluster)
-	next.add("b", "own", 100, 2*day)
+	next.addBackup("b", "own", 100, 2*day)
 
-	next.Store = refusingStore{Store: next.Store, prefix: testCluster, listErr: errCold}
+	next.Store = faultyStore{Store: next.Store, prefix: testCluster, listErr: errCold}
 	next.wantRoutes(map[Point]string{{}: "b+0=100"})
-	wantText(t, next.unused(Point{}), testCluster+" cannot be listed")
-	next.prune(next.add("c", "own", 110, day), 1)
+	wantContains(t, next.unusedWarnings(Point{}), testCluster+" cannot be listed")
+	next.prune(next.addBackup("c", "own", 110, day), 1)
 	next.wantBackups("c")
 
-	old.Store = refusingStore{Store: old.Store, prefix: otherCluster, listErr: errCold}
+	old.Store = faultyStore{Store: old.Store, prefix: otherCluster, listErr: errCold}
 	old.wantRoutes(map[Point]string{{}: "may be the newest one", {Branch: testCluster + "-1"}: "a+0=10"})
 }
 
 // A restore warns about newer objects that it cannot interpret, but not about temporary files.
-func TestNewerDataOfAnUnknownKind(t *testing.T) {
+func TestUnusedReportsUnknownObjects(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 30, day)
+	f.addBackup("a", "", 30, day)
 	f.put(path.Join(testCluster, format.ArchiveDir, "upload.delta.tmp1"), nil, 0)
-	if unused := f.unused(Point{}); unused != "" {
+	if unused := f.unusedWarnings(Point{}); unused != "" {
 		t.Errorf("warnings with a temporary file = %q, want none", unused)
 	}
 
 	f.put(path.Join(testCluster, format.ArchiveDir, "version4.delta"), nil, 0)
-	wantText(t, f.unused(Point{}), "unknown format")
+	wantContains(t, f.unusedWarnings(Point{}), "unknown format")
 
 	// Backup b was taken after a rollback, at a time when backup a could not be read. It is newer, but has a lower
 	// revision.
-	later := f.add("b", "", 20, 0)
+	later := f.addBackup("b", "", 20, 0)
 	later.Started = format.Second(40)
 	text, err := f.Keys.EncodeManifest(later)
 	must(t, err)
 	f.put(format.ManifestPath(testCluster, "b"), text, 0)
-	wantText(t, f.unused(Point{}), "backup b was taken at")
+	wantContains(t, f.unusedWarnings(Point{}), "backup b was taken at")
 }
 
 // A snapshot in cold storage is listed with the right size, but does not count as a usable backup.
-func TestUnreadableSnapshot(t *testing.T) {
+func TestUnreadableSnapshotIsNotAUsableBackup(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "", 10, 2*day)
-	f = f.without(f.add("b", "", 20, day).DataPath())
+	f.addBackup("a", "", 10, 2*day)
+	f = f.withColdObjects(f.addBackup("b", "", 20, day).DataPath())
 
 	findings, branch := f.check(0)
-	wantText(t, findings.Problems, "in cold storage")
+	wantContains(t, findings.Problems, "in cold storage")
 	if ranges := branch.Ranges(); len(ranges) != 1 || ranges[0].Last != 10 {
 		t.Errorf("Ranges = %v, want one range up to revision 10", ranges)
 	}
 
 	_, err := f.Delete(t.Context(), "", "a")
-	wantText(t, err, "no other intact backup")
+	wantContains(t, err, "no other intact backup")
 	_, err = f.Delete(t.Context(), "", "b")
 	must(t, err)
 
-	_, err = f.without(testCluster+"/data").Delete(t.Context(), "", "a")
-	wantText(t, err, "no other intact backup")
+	_, err = f.withColdObjects(testCluster+"/data").Delete(t.Context(), "", "a")
+	wantContains(t, err, "no other intact backup")
 }
 
 // Backups with unreadable snapshots never displace a readable backup, but they do expire. The table maps the backups in
 // cold storage to the backups that remain.
-func TestPruneBesideUnreadableSnapshots(t *testing.T) {
+func TestPruneDoesNotCountUnreadableSnapshots(t *testing.T) {
 	for cold, want := range map[string]string{
 		"":    "c d e",
 		"cd":  "a b c d e",
@@ -212,9 +212,9 @@ func TestPruneBesideUnreadableSnapshots(t *testing.T) {
 		f := newFixture(t)
 		var newest format.Manifest
 		for i, name := range strings.Split("abcde", "") {
-			newest = f.add(name, "own", int64(10+i), 0)
+			newest = f.addBackup(name, "own", int64(10+i), 0)
 			if strings.Contains(cold, name) {
-				f = f.without(newest.DataPath())
+				f = f.withColdObjects(newest.DataPath())
 			}
 		}
 
@@ -226,19 +226,19 @@ func TestPruneBesideUnreadableSnapshots(t *testing.T) {
 }
 
 // While a manifest is unreadable, other backups still expire, but the deltas are kept until the manifest can be read.
-func TestPruneBesideAnUnreadableManifest(t *testing.T) {
+func TestPruneKeepsDeltasWhileAManifestIsUnreadable(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "own", 5, 30*day)
-	f.add("b", "own", 15, 20*day)
-	f.delta(2, 10)
-	f.delta(11, 30)
-	newest := f.add("c", "own", 20, 0)
+	f.addBackup("a", "own", 5, 30*day)
+	f.addBackup("b", "own", 15, 20*day)
+	f.addDelta(2, 10)
+	f.addDelta(11, 30)
+	newest := f.addBackup("c", "own", 20, 0)
 
-	pruned, err := f.without(format.ManifestPath(testCluster, "a")).Prune(t.Context(), newest, Keep{Count: 1})
-	wantText(t, pruned.Describe(f.Repository, err), "kept 1 backups whose manifests cannot be read, such as a,")
+	pruned, err := f.withColdObjects(format.ManifestPath(testCluster, "a")).Prune(t.Context(), newest, Keep{Count: 1})
+	wantContains(t, pruned.Describe(f.Repository, err), "kept 1 backups whose manifests cannot be read, such as a,")
 	f.wantBackups("a c")
 	f.wantRoutes(map[Point]string{{Revision: 8}: "a+1=8"})
-	wantText(t, f.names(format.DataDir), "a c")
+	wantContains(t, f.names(format.DataDir), "a c")
 
 	f.prune(newest, 1)
 	f.wantBackups("c")
@@ -247,40 +247,40 @@ func TestPruneBesideAnUnreadableManifest(t *testing.T) {
 
 // A restored copy does not prune the original cluster if the only sign that the original still runs is an unreadable
 // backup.
-func TestPruneBesideAnUnreadableOriginal(t *testing.T) {
+func TestPruneSparesAnOriginalWithAnUnreadableBackup(t *testing.T) {
 	original := newFixture(t)
-	original.add("a", "own", 10, 3*day)
-	staging := original.restoredAs(otherCluster).without(format.ManifestPath(testCluster, "b"))
-	staging.add("x", "own", 100, 2*day)
-	original.add("b", "own", 20, day)
+	original.addBackup("a", "own", 10, 3*day)
+	staging := original.restoredAs(otherCluster).withColdObjects(format.ManifestPath(testCluster, "b"))
+	staging.addBackup("x", "own", 100, 2*day)
+	original.addBackup("b", "own", 20, day)
 
-	staging.prune(staging.add("y", "own", 110, 0), 1)
+	staging.prune(staging.addBackup("y", "own", 110, 0), 1)
 	original.wantBackups("a b")
 }
 
 // The backup that is kept as the base for an earlier cluster's deltas must be readable.
 func TestPruneKeepsAReadableBase(t *testing.T) {
 	old := newFixture(t)
-	old.add("a", "own", 10, 9*day)
-	cold := old.add("b", "own", 20, 8*day)
-	old.delta(11, 30)
+	old.addBackup("a", "own", 10, 9*day)
+	cold := old.addBackup("b", "own", 20, 8*day)
+	old.addDelta(11, 30)
 
-	next := old.restoredAs(otherCluster).without(cold.DataPath())
-	next.add("c", "own", 100, day)
-	_, err := next.Prune(t.Context(), next.add("d", "own", 110, 0), Keep{MaxAge: 3 * day})
+	next := old.restoredAs(otherCluster).withColdObjects(cold.DataPath())
+	next.addBackup("c", "own", 100, day)
+	_, err := next.Prune(t.Context(), next.addBackup("d", "own", 110, 0), Keep{MaxAge: 3 * day})
 	must(t, err)
 	old.wantBackups("a")
 }
 
 // If a manifest cannot be deleted, its snapshot is kept too, but other backups are still pruned.
-func TestPruneGoesOnAfterARefusal(t *testing.T) {
+func TestPruneContinuesAfterADeniedDeletion(t *testing.T) {
 	f := newFixture(t)
-	f.add("a", "own", 10, 2*day)
-	held := f.add("b", "own", 20, day)
-	f.Store = refusingStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "b"), delErr: errCold}
+	f.addBackup("a", "own", 10, 2*day)
+	held := f.addBackup("b", "own", 20, day)
+	f.Store = faultyStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "b"), delErr: errCold}
 
-	_, err := f.Prune(t.Context(), f.add("c", "own", 30, 0), Keep{Count: 1})
-	wantText(t, err, errCold.Error())
+	_, err := f.Prune(t.Context(), f.addBackup("c", "own", 30, 0), Keep{Count: 1})
+	wantContains(t, err, errCold.Error())
 	f.wantBackups("b c")
 	_, err = os.Stat(f.file(held.DataPath()))
 	must(t, err)
@@ -289,7 +289,7 @@ func TestPruneGoesOnAfterARefusal(t *testing.T) {
 // A backup with a later time but a lower revision indicates a rollback only if it was stored after the deltas. A
 // delta's last writes are later than its last mark, so a backup that starts between the two looks the same without any
 // rollback.
-func TestBackupWithALowerRevision(t *testing.T) {
+func TestUnusedDetectsARollbackFromALowerRevision(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		age      time.Duration
@@ -299,11 +299,12 @@ func TestBackupWithALowerRevision(t *testing.T) {
 		{"stored after the delta", -day, true},
 	} {
 		f := newFixture(t)
-		f.add("first", "", 10, 2*day)
-		f.delta(11, 20, at(11, 11))
-		f.add("second", "", 15, test.age)
+		f.addBackup("first", "", 10, 2*day)
+		f.addDelta(11, 20, markAt(11, 11))
+		f.addBackup("second", "", 15, test.age)
 
-		if notes := f.unused(Point{}); strings.Contains(notes, "for example after a rollback") != test.rollback {
+		notes := f.unusedWarnings(Point{})
+		if strings.Contains(notes, "for example after a rollback") != test.rollback {
 			t.Errorf("%s: warnings = %q, want a rollback warning: %t", test.name, notes, test.rollback)
 		}
 	}

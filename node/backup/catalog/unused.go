@@ -14,56 +14,56 @@ import (
 
 // Unused returns a warning for each piece of data that the restore does not use, and that is or may be newer than the
 // restored state. restored and authVersion are the time of that state and the version of its users and roles.
-func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
-	notes := way.alternativesToSalvage()
+func (route *Route) Unused(restored time.Time, authVersion uint64) []string {
+	notes := route.alternativesToSalvage()
 	// Report later states of the same branch.
-	end := way.Branch.End
+	end := route.Branch.End
 	switch {
-	case end.Revision > way.Revision:
+	case end.Revision > route.Revision:
 		notes = append(notes, fmt.Sprintf("branch %s continues up to revision %d of %s",
-			way.Branch.ID, end.Revision, format.Time(end.Time)))
+			route.Branch.ID, end.Revision, format.Time(end.Time)))
 	case end.AuthVersion > authVersion:
 		notes = append(notes,
-			fmt.Sprintf("branch %s has newer users and roles, as of %s", way.Branch.ID, format.Time(end.Time)))
+			fmt.Sprintf("branch %s has newer users and roles, as of %s", route.Branch.ID, format.Time(end.Time)))
 	}
 
 	// Report a backup that is newer but has a lower revision. This happens if a writer cannot read the newest backup,
 	// misses a rollback, and continues the branch. The backup's start time alone is no evidence, because a delta's last
 	// writes follow its last mark, and a backup may start between the two. The backup must also have been stored after
 	// all deltas.
-	deltas := way.Branch.OwnDeltas()
+	deltas := route.Branch.OwnDeltas()
 	isLater := func(m format.Manifest) bool {
-		storedLater := func(s format.Delta) bool { return s.Stored.After(m.Stored) }
-		return m.Revision < way.Revision && m.Started.After(end.Time) && !slices.ContainsFunc(deltas, storedLater)
+		storedLater := func(d format.Delta) bool { return d.Stored.After(m.Stored) }
+		return m.Revision < route.Revision && m.Started.After(end.Time) && !slices.ContainsFunc(deltas, storedLater)
 	}
-	if i := slices.IndexFunc(way.Branch.Backups, isLater); i >= 0 {
-		m := way.Branch.Backups[i]
+	if i := slices.IndexFunc(route.Branch.Backups, isLater); i >= 0 {
+		m := route.Branch.Backups[i]
 		notes = append(notes, fmt.Sprintf("backup %s was taken at %s, but has the lower revision %d, "+
 			"for example after a rollback",
 			m.Name, format.Time(m.Started), m.Revision))
 	}
 
 	// Report the other branches of this cluster and its related clusters.
-	for _, b := range way.lineage() {
-		if note := way.describeOther(b); note != "" && !way.isGivenUp(b, restored) {
+	for _, b := range route.lineage() {
+		if note := route.describeOther(b); note != "" && !route.wasDiscarded(b, restored) {
 			notes = append(notes, note)
 		}
 	}
 
 	// Report unusable objects, and unrelated clusters that may be successors.
-	for _, c := range way.all {
-		if c.lineage == way.catalog.lineage {
-			notes = append(notes, c.unusable(restored)...)
+	for _, c := range route.all {
+		if c.lineage == route.catalog.lineage {
+			notes = append(notes, c.describeUnusable(restored)...)
 			continue
 		}
 		if len(c.Branches) == 0 { // the user may have meant this cluster, no matter how old it is
-			notes = append(notes, c.unusable(time.Time{})...)
+			notes = append(notes, c.describeUnusable(time.Time{})...)
 			continue
 		}
 
 		// A cluster that was imported from a snapshot file has no recorded ancestor, because the file contains no
 		// cluster ID.
-		if revision, began := c.Branches[0].Beginning(); revision >= way.Revision && began.After(end.Time) {
+		if revision, began := c.Branches[0].Beginning(); revision >= route.Revision && began.After(end.Time) {
 			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this cluster",
 				c.Cluster, format.Time(began)))
 		}
@@ -77,17 +77,17 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 //
 // Those branches are in a different lineage, so no other check reports them. The user must learn about them before an
 // in-place restore, because afterwards they expire like any other replaced branch.
-func (way *Route) alternativesToSalvage() (notes []string) {
-	salvage := way.Branch.Salvage()
+func (route *Route) alternativesToSalvage() (notes []string) {
+	salvage := route.Branch.Salvage()
 	if salvage == nil {
 		return nil
 	}
 
-	related := slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.lineage == way.catalog.lineage || !c.isInLineageOf(salvage.Cluster)
+	related := slices.DeleteFunc(slices.Clone(route.all), func(c *Catalog) bool {
+		return c.lineage == route.catalog.lineage || !c.isInLineageOf(salvage.Cluster)
 	})
 	for _, b := range unreplaced(branchesOf(related)) {
-		if salvage.Inconsistent || b.End.Revision > way.Revision {
+		if salvage.Inconsistent || b.End.Revision > route.Revision {
 			notes = append(notes, fmt.Sprintf("%v, and may have data that the salvaged backup lacks", b))
 		}
 	}
@@ -97,20 +97,20 @@ func (way *Route) alternativesToSalvage() (notes []string) {
 // wasDiscarded reports whether b belongs to another cluster whose data the user has already chosen to discard. Every
 // in-place restore leaves such a branch behind. It only deserves a warning if it received writes afterwards, and is
 // newer than the restored state.
-func (way *Route) isGivenUp(b *Branch, restored time.Time) bool {
-	if b.Cluster == way.Branch.Cluster {
+func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
+	if b.Cluster == route.Branch.Cluster {
 		return false
 	}
-	if isAbandoned(b.Cluster, way.all) && !b.End.Time.After(restored) {
+	if isAbandoned(b.Cluster, route.all) && !b.End.Time.After(restored) {
 		return true
 	}
 
-	givesUp := func(m format.Manifest) bool {
+	discards := func(m format.Manifest) bool {
 		end := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 		return m.ClusterID != b.Cluster && len(m.Abandoned) > 0 && end.Revision >= b.End.Revision
 	}
-	return slices.ContainsFunc(way.lineage(), func(other *Branch) bool {
-		return slices.ContainsFunc(other.Backups, givesUp)
+	return slices.ContainsFunc(route.lineage(), func(other *Branch) bool {
+		return slices.ContainsFunc(other.Backups, discards)
 	})
 }
 
@@ -123,28 +123,28 @@ func (way *Route) isGivenUp(b *Branch, restored time.Time) bool {
 //	branch A-1 ends at  B started from  a restore of B warns about
 //	100                 100 or 105      nothing
 //	100                 10              A-1
-func (way *Route) describeOther(b *Branch) string {
-	if b == way.Branch {
+func (route *Route) describeOther(b *Branch) string {
+	if b == route.Branch {
 		return ""
 	}
 	end := fmt.Sprintf("up to revision %d of %s", b.End.Revision, format.Time(b.End.Time))
-	if !way.descendsFrom(b.Cluster) || !way.Branch.Replaces(b) {
+	if !route.descendsFrom(b.Cluster) || !route.Branch.Replaces(b) {
 		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
 	}
 
 	// Manifests record only the revision that the successor started from, and not the branch. Assume that it was b only
 	// if no other branch of the same cluster could be meant.
-	successor, inherited := way.successorOf(b.Cluster)
-	siblings := slices.DeleteFunc(way.lineage(), func(other *Branch) bool {
+	successor, inherited := route.successorOf(b.Cluster)
+	siblings := slices.DeleteFunc(route.lineage(), func(other *Branch) bool {
 		return other.Cluster != b.Cluster || other == b
 	})
-	endsAlike := func(other *Branch) bool { return other.End.Revision == inherited }
+	endsAtSameRevision := func(other *Branch) bool { return other.End.Revision == inherited }
 	fitsBetter := func(other *Branch) bool { return other.End.Revision >= inherited || other.Number > b.Number }
 
 	switch {
 	case inherited == 0:
 		return fmt.Sprintf("branch %s may have writes that are missing from cluster %s, %s", b.ID, successor, end)
-	case b.End.Revision == inherited && !slices.ContainsFunc(siblings, endsAlike):
+	case b.End.Revision == inherited && !slices.ContainsFunc(siblings, endsAtSameRevision):
 		return ""
 	case b.End.Revision < inherited && !slices.ContainsFunc(siblings, fitsBetter):
 		return ""
@@ -155,11 +155,11 @@ func (way *Route) describeOther(b *Branch) string {
 
 // successorOf returns the cluster that directly followed the given ancestor of the route's cluster, and the revision
 // that it started from (Manifest.Inherited). The revision is 0 if the successor has no usable backup.
-func (way *Route) successorOf(ancestor string) (successor string, inherited int64) {
-	lineage := slices.Concat([]string{way.catalog.Cluster}, way.catalog.ancestors)
-	successor = lineage[slices.Index(way.catalog.ancestors, ancestor)]
+func (route *Route) successorOf(ancestor string) (successor string, inherited int64) {
+	lineage := slices.Concat([]string{route.catalog.Cluster}, route.catalog.ancestors)
+	successor = lineage[slices.Index(route.catalog.ancestors, ancestor)]
 
-	for _, b := range branchesOf(way.all) {
+	for _, b := range branchesOf(route.all) {
 		if b.Cluster == successor && len(b.Backups) > 0 {
 			return successor, b.Backups[0].Inherited
 		}
@@ -168,15 +168,15 @@ func (way *Route) successorOf(ancestor string) (successor string, inherited int6
 }
 
 // describeUnusable describes the objects that cannot be read or trusted, and that may hold a state later than after.
-func (c *Catalog) unusable(after time.Time) []string {
+func (c *Catalog) describeUnusable(after time.Time) []string {
 	var notes []string
-	if c.ignored() > 0 {
+	if c.untrustedCount() > 0 {
 		notes = append(notes, fmt.Sprintf("%d backups and %d deltas of cluster %s are not signed by the given keys",
 			len(c.untrusted), c.untrustedDeltas, c.Cluster))
 	}
 
-	if c.unlisted != nil {
-		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.unlisted))
+	if c.listErr != nil {
+		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.listErr))
 	}
 
 	after = after.Truncate(time.Second) // the object store's times may be whole seconds

@@ -84,8 +84,8 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 		for _, m := range b.Backups {
 			note(m.DataPath(), m.DataStored)
 		}
-		for _, s := range b.Deltas {
-			note(s.Path, s.Stored)
+		for _, d := range b.Deltas {
+			note(d.Path, d.Stored)
 		}
 	}
 	c.setSuspect(lost)
@@ -144,14 +144,14 @@ func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err erro
 	}
 
 	// Verify the newest deltas first, because the last gap determines whether a new backup is needed.
-	for _, s := range slices.Backward(b.Deltas) {
-		if s.Suspect || s.Precedes(base) {
+	for _, d := range slices.Backward(b.Deltas) {
+		if d.Suspect || d.Precedes(base) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if lost, err := r.verify(ctx, r.deltaObject(s)); lost != nil || err != nil {
+		if lost, err := r.verify(ctx, r.deltaObject(d)); lost != nil || err != nil {
 			return lost, err
 		}
 	}

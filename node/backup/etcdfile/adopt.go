@@ -13,11 +13,11 @@ import (
 // unsupportedEntries records the data in a snapshot that etcd accepts, but that a Raftsman store cannot hold unchanged.
 // Such entries are adjusted or omitted, so that the rest can still be imported. Package auth handles the corresponding
 // cases for users and roles.
-type oddities struct {
+type unsupportedEntries struct {
 	// notes describes individual users, roles and leases that were changed.
 	notes []string
 	// repaired counts the key versions with impossible metadata, and emptyKeys counts the versions with an empty key.
-	repaired, nameless int
+	repaired, emptyKeys int
 	// longKeys describes the keys that exceed limit.KeyBytes. skipsLongKeys is set if Contents omits them.
 	longKeys      []string
 	skipsLongKeys bool
@@ -34,9 +34,9 @@ func (f *File) Notes() []string {
 			notes = append(notes, key+" is left out")
 		}
 	}
-	if f.nameless > 0 {
+	if f.emptyKeys > 0 {
 		notes = append(notes, fmt.Sprintf("%d values with an empty key are left out: no request can read them",
-			f.nameless))
+			f.emptyKeys))
 	}
 	if f.repaired > 0 {
 		notes = append(notes, fmt.Sprintf("%d values have an impossible version or create revision: "+
@@ -57,10 +57,10 @@ func (f *File) SkipLongKeys() {
 	f.importCheck.ForgetLongKeys()
 }
 
-func (o *oddities) countOddities(v kv.KeyValue) {
+func (o *unsupportedEntries) countUnsupported(v kv.KeyValue) {
 	switch {
 	case len(v.Key) == 0 && v.Version > 0:
-		o.nameless++
+		o.emptyKeys++
 	case lacksCreateRevision(v):
 		o.repaired++
 	}
@@ -81,7 +81,7 @@ const (
 
 // normalizeLease clamps the lease's TTLs to the valid range. etcd similarly raises a TTL at startup, and ignores a
 // remaining TTL that is not positive.
-func (o *oddities) adoptLease(l kv.Lease) kv.Lease {
+func (o *unsupportedEntries) normalizeLease(l kv.Lease) kv.Lease {
 	if l.TTL < 1 || l.TTL > maxTTL {
 		adopted := min(max(l.TTL, defaultMinTTL), maxTTL)
 		o.notes = append(o.notes, fmt.Sprintf("lease %016x gets a TTL of %d s instead of %d s",

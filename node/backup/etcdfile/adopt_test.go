@@ -78,7 +78,7 @@ func accessOf(s *auth.State) (allowed string) {
 
 // Each case adds data that etcd has accepted but Raftsman does not. The import must succeed with the expected note,
 // must not grant additional permissions, and must produce a state that can be exported again.
-func TestWhatEtcdHasAccepted(t *testing.T) {
+func TestUnsupportedEntriesAreImportedWithANote(t *testing.T) {
 	const both = auth.Read | auth.Write
 	good := export(t, sample(t, 0, 1))
 	long := strings.Repeat("z", limit.BoundBytes+1)
@@ -146,7 +146,7 @@ func TestWhatEtcdHasAccepted(t *testing.T) {
 
 // In etcd, a role can have two permissions for the same keys. After the import, both apply, and one revocation removes
 // both.
-func TestRepeatedPermission(t *testing.T) {
+func TestRepeatedPermissionsBothApply(t *testing.T) {
 	role := storedRole(t, "shop",
 		auth.Permission{Access: auth.Read, Key: "m"},
 		auth.Permission{Access: auth.Write, Key: "m"},
@@ -165,7 +165,7 @@ func TestRepeatedPermission(t *testing.T) {
 }
 
 // An overlong key is user data, so it fails the import unless the user asks to skip it.
-func TestLongKey(t *testing.T) {
+func TestLongKeyIsSkippedOnlyOnRequest(t *testing.T) {
 	var records []stored
 	for i, size := range []int{limit.KeyBytes, limit.KeyBytes + 1} {
 		v := kv.KeyValue{Key: make([]byte, size), CreateRevision: 2, ModRevision: kv.Revision(8 + i), Version: 1}

@@ -237,7 +237,7 @@ func TestPlannedPagesSuffice(t *testing.T) {
 }
 
 // The bytes of a leaf are a stored format that must not change.
-func TestGolden(t *testing.T) {
+func TestGoldenLeaf(t *testing.T) {
 	var out bytes.Buffer
 	w := &pageWriter{out: &out, next: 2}
 
@@ -266,7 +266,7 @@ func TestGolden(t *testing.T) {
 
 // The last record always has the file's revision, even if no key has it, because etcdutl raises the revision from
 // there.
-func TestRevisionWithoutVersion(t *testing.T) {
+func TestLastRecordHasTheFileRevision(t *testing.T) {
 	s := sample(t, 3, 10)
 	s.versions, s.Revision = s.versions[:3], 1000
 	file := edit(t, export(t, s), func(tx *bbolt.Tx) error {
@@ -284,7 +284,7 @@ func TestRevisionWithoutVersion(t *testing.T) {
 	}
 }
 
-func TestKeyOfMissingLease(t *testing.T) {
+func TestKeyWithMissingLeaseIsDetached(t *testing.T) {
 	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {
 		return tx.DeleteBucket([]byte(bucketLeases))
 	})
@@ -301,7 +301,7 @@ func TestKeyOfMissingLease(t *testing.T) {
 }
 
 // CheckLimits reports a file that has more leases than a member can hold.
-func TestTooManyLeases(t *testing.T) {
+func TestCheckLimitsReportsTooManyLeases(t *testing.T) {
 	f, _ := read(t, export(t, sample(t, 0, 1)))
 	must(t, f.CheckLimits())
 
@@ -311,7 +311,7 @@ func TestTooManyLeases(t *testing.T) {
 	}
 }
 
-func TestInvalidFiles(t *testing.T) {
+func TestOpenRejectsInvalidFiles(t *testing.T) {
 	good := export(t, sample(t, 5000, 100))
 	database := good[:len(good)-sha256.Size]
 	with := func(bucket string, key []byte, value string) []byte {

@@ -33,8 +33,8 @@ const (
 
 // revisionBytes is the size of an encoded revision. For a deletion, the revision is followed by tombstoneSuffix.
 const (
-	revisionBytes = 17
-	deletionMark  = 't'
+	revisionBytes   = 17
+	tombstoneSuffix = 't'
 )
 
 // encodeRevision returns the bbolt key for change number sub within the revision main. The slice has spare capacity for
@@ -47,7 +47,7 @@ func encodeRevision(main kv.Revision, sub uint64) []byte {
 }
 
 func decodeRevision(b []byte) (main kv.Revision, deletion, ok bool) {
-	deletion = len(b) == revisionBytes+1 && b[revisionBytes] == deletionMark
+	deletion = len(b) == revisionBytes+1 && b[revisionBytes] == tombstoneSuffix
 	validLength := len(b) == revisionBytes || deletion
 	if !validLength || b[8] != '_' {
 		return 0, false, false
@@ -62,7 +62,7 @@ func decodeRevision(b []byte) (main kv.Revision, deletion, ok bool) {
 func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
 	key := encodeRevision(v.ModRevision, sub)
 	if v.Version == 0 {
-		key = append(key, deletionMark)
+		key = append(key, tombstoneSuffix)
 		v = kv.KeyValue{Key: v.Key}
 	}
 

@@ -57,7 +57,7 @@ func FuzzOpen(f *testing.F) {
 }
 
 // Open rejects a branch node that is its own child. bbolt would descend into it until it runs out of memory.
-func TestCycleOfPages(t *testing.T) {
+func TestOpenRejectsAPageCycle(t *testing.T) {
 	database, nodes := fuzzDatabase(t)
 	branch := nodes[slices.IndexFunc(nodes, func(offset int) bool { return database[offset+8] == flagBranch })]
 
@@ -74,7 +74,7 @@ func TestCycleOfPages(t *testing.T) {
 
 // bbolt stores a small bucket inline, as a leaf that it addresses as page 0. This test turns that leaf into a branch
 // whose child is page 0, which is a cycle.
-func TestCycleInASmallBucket(t *testing.T) {
+func TestOpenRejectsACycleInAnInlineBucket(t *testing.T) {
 	const marker = "the only key"
 	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {
 		must(t, tx.DeleteBucket([]byte(bucketRoles)))

@@ -83,7 +83,7 @@ func TestOpenWithHistory(t *testing.T) {
 }
 
 // Input that ends between two events is valid, but input that ends within an event is an error.
-func TestEventsAreCutOnlyBetweenTwo(t *testing.T) {
+func TestReadEventsRejectsATruncatedEvent(t *testing.T) {
 	var encoded bytes.Buffer
 	complete := map[int]int{} // maps each valid input length to its number of events
 	for i, event := range history {

@@ -10,7 +10,7 @@ import (
 // These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
 // and read opens such a file.
 
-func TestOpenKeepsNoKeys(t *testing.T) {
+func TestOpenKeepsNoKeysInMemory(t *testing.T) {
 	const keys = 20_000
 	path := save(t, export(t, sample(t, keys, 1)))
 	liveBytes := func() int64 {

@@ -66,7 +66,7 @@ type File struct {
 	// decompressor is set if a streamed file is compressed.
 	decompressor io.Closer
 
-	oddities
+	unsupportedEntries
 	// keepsLeases is set if keys keep their lease IDs even if the lease is not in the file.
 	keepsLeases bool
 
@@ -347,7 +347,7 @@ func (f *File) addLease(r record) error {
 	if !ok || f.leases[l.ID] {
 		return invalidRecord(bucketLeases, r.key)
 	}
-	l = f.adoptLease(l)
+	l = f.normalizeLease(l)
 
 	f.leases[l.ID] = true
 	f.Contents.Leases = append(f.Contents.Leases, l)
@@ -479,7 +479,7 @@ func (f *File) findHead(tx buckets) error {
 		if !f.inContents(v) {
 			f.importCheck.AddKey(v.Key) // the key belongs to Events
 		}
-		f.countOddities(v)
+		f.countUnsupported(v)
 		return nil
 	})
 }

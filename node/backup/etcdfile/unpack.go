@@ -129,9 +129,9 @@ func (u unpacker) unpack(path string, format packing, layers int) (plain string,
 // classify wraps decompression errors with ErrInvalid. It does not wrap file system errors or cancellation, which do
 // not indicate a damaged file.
 func (u unpacker) classify(err error) error {
-	_, ofFile := errors.AsType[*fs.PathError](err)
+	_, isFileError := errors.AsType[*fs.PathError](err)
 	switch {
-	case err == nil || ofFile || errors.Is(err, ErrInvalid):
+	case err == nil || isFileError || errors.Is(err, ErrInvalid):
 		return err
 	case u.ctx.Err() != nil:
 		return u.ctx.Err()

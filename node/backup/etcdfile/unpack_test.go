@@ -26,7 +26,7 @@ func gzipped(t testing.TB, content []byte) []byte {
 	return packed.Bytes()
 }
 
-func zstded(t testing.TB, content []byte) []byte {
+func zstdCompressed(t testing.TB, content []byte) []byte {
 	w, err := zstd.NewWriter(nil)
 	must(t, err)
 	return w.EncodeAll(content, nil)
@@ -64,12 +64,12 @@ func TestUnpack(t *testing.T) {
 	for name, packed := range map[string][]byte{
 		"gzip":               gzipped(t, snapshot),
 		"gzip in two parts":  slices.Concat(gzipped(t, snapshot[:half]), gzipped(t, snapshot[half:])),
-		"zstd":               zstded(t, snapshot),
-		"zstd with metadata": slices.Concat([]byte(zstdMetadata), zstded(t, snapshot)),
+		"zstd":               zstdCompressed(t, snapshot),
+		"zstd with metadata": slices.Concat([]byte(zstdMetadata), zstdCompressed(t, snapshot)),
 		"zip":                zipped(t, snapshot),
 		"zip with others":    zipped(t, []byte(`{"state": 1}`), gzipped(t, []byte("certificates")), snapshot, nil),
 		"gzip in zip":        zipped(t, gzipped(t, []byte("certificates")), gzipped(t, snapshot)),
-		"three layers":       zstded(t, zipped(t, gzipped(t, snapshot))),
+		"three layers":       zstdCompressed(t, zipped(t, gzipped(t, snapshot))),
 	} {
 		scratch := t.TempDir()
 		plain, err := Unpack(t.Context(), save(t, packed), scratch, nil)
@@ -108,7 +108,7 @@ func TestUnpackRejectsDamage(t *testing.T) {
 	}
 	for name, pack := range map[string]func(testing.TB, []byte) []byte{
 		"gzip": gzipped,
-		"zstd": zstded,
+		"zstd": zstdCompressed,
 		"zip":  func(t testing.TB, content []byte) []byte { return zipped(t, content) },
 	} {
 		packed := pack(t, database)
@@ -142,7 +142,7 @@ func TestUnpackDoesNotBlameTheFile(t *testing.T) {
 
 	for format, packed := range map[packing][]byte{
 		packingGzip: gzipped(t, snapshot),
-		packingZstd: zstded(t, snapshot),
+		packingZstd: zstdCompressed(t, snapshot),
 		packingZip:  zipped(t, snapshot),
 	} {
 		path := save(t, packed)

@@ -230,7 +230,7 @@ func keyBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) error
 
 // measureKeys returns the size of the records that eachKey will produce, and the checksum of the keys.
 func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysSum, err error) {
-	size.add(revisionMark(v.Revision()))
+	size.add(revisionPlaceholder(v.Revision()))
 
 	table := crc64.MakeTable(crc64.ECMA)
 	var buf []byte
@@ -275,11 +275,13 @@ func eachKey(v *kv.View, sorting extsort.Resources, pace func(bytes int) error, 
 	if encoder.revision == v.Revision() {
 		return nil
 	}
-	return add(revisionMark(v.Revision()))
+	return add(revisionPlaceholder(v.Revision()))
 }
 
 // revisionPlaceholder returns an empty record for the revision, like the record that etcdutl itself adds.
-func revisionMark(revision kv.Revision) record { return record{key: encodeRevision(revision, 0)} }
+func revisionPlaceholder(revision kv.Revision) record {
+	return record{key: encodeRevision(revision, 0)}
+}
 
 // versionEncoder converts key versions to records, and numbers the records within each revision.
 type versionEncoder struct {

@@ -118,7 +118,7 @@ func WithTokenKey(s *auth.State, revision uint64, key string) (*auth.State, erro
 //
 // A revision can have several events, so its digest is final only when the next revision begins. For example, after the
 // events a@5, b@5 and c@6, completed holds the digest at revision 5, while revision and sum describe revision 6.
-type chainer struct {
+type digestChain struct {
 	// revision and sum are the revision and the history sum after the last event.
 	revision kv.Revision
 	sum      uint64
@@ -129,7 +129,7 @@ type chainer struct {
 
 // add adds the next event. The error wraps kv.ErrMalformed unless the event belongs to the current revision or to the
 // next revision.
-func (c *chainer) add(event *kv.KeyValue) error {
+func (c *digestChain) add(event *kv.KeyValue) error {
 	sameRevision := c.hasEvents && event.ModRevision == c.revision
 	if !sameRevision && event.ModRevision != c.revision+1 {
 		return fmt.Errorf("an event of revision %d follows revision %d: %w",
@@ -146,10 +146,10 @@ func (c *chainer) add(event *kv.KeyValue) error {
 }
 
 // position returns the position after the last event.
-func (c *chainer) position() Position { return PositionAt(c.revision, c.sum) }
+func (c *digestChain) position() Position { return PositionAt(c.revision, c.sum) }
 
 // digests returns the encoded digests of all revisions that were added, including the current revision.
-func (c *chainer) digests() []byte {
+func (c *digestChain) digests() []byte {
 	if !c.hasEvents {
 		return nil
 	}
@@ -165,7 +165,7 @@ type Draft struct {
 	version version.Version
 	start   Position
 	header  DeltaHeader
-	chain   chainer
+	chain   digestChain
 	// frames holds the events that are already compressed, and events buffers the events that follow them. eventBytes
 	// is the uncompressed size of all events.
 	frames     [][]byte
@@ -183,7 +183,7 @@ func NewDraft(v version.Version, after kv.Revision, historySum uint64, now time.
 		version: v,
 		start:   PositionAt(after, historySum),
 		header:  DeltaHeader{Cut: now.UTC(), HistorySum: historySum, LeaseTTLs: map[int64]int64{}},
-		chain:   chainer{revision: after, sum: historySum},
+		chain:   digestChain{revision: after, sum: historySum},
 	}
 }
 
@@ -274,37 +274,37 @@ func (d *Draft) AuthVersion() uint64 { return d.authVersion }
 
 // EncodeDelta encodes the draft for the given cluster and branch, and returns the delta's metadata and content.
 // previous is the delta that the draft continues, or nil. EncodeDelta returns an error if a recipient is invalid.
-func (k Keys) EncodeDelta(cluster string, branch int, previous *Delta, d *Draft) (Delta, []byte, error) {
-	object, err := k.encodeDraft(d)
+func (k Keys) EncodeDelta(cluster string, branch int, previous *Delta, draft *Draft) (Delta, []byte, error) {
+	object, err := k.encodeDraft(draft)
 	if err != nil {
 		return Delta{}, nil, err
 	}
 
-	s := Delta{
-		Version:       d.version,
+	delta := Delta{
+		Version:       draft.version,
 		Branch:        branch,
-		Start:         d.start,
-		End:           d.chain.position(),
-		AuthVersion:   d.authVersion,
+		Start:         draft.start,
+		End:           draft.chain.position(),
+		AuthVersion:   draft.authVersion,
 		RecipientsSum: RecipientsSum(k.Recipients),
-		EventBytes:    uint32(min(int64(d.eventBytes), math.MaxUint32)),
+		EventBytes:    uint32(min(int64(draft.eventBytes), math.MaxUint32)),
 		Bytes:         uint32(len(object)),
 		sum:           deltaSum(object),
 	}
-	s.From, s.Until = timesOf(d.header.Marks)
+	delta.From, delta.Until = markTimeRange(draft.header.Marks)
 	if previous != nil {
-		s.Previous = previous.ID()
+		delta.Previous = previous.ID()
 	}
-	if s.Path, err = k.deltaPath(cluster, s); err != nil {
+	if delta.Path, err = k.deltaPath(cluster, delta); err != nil {
 		return Delta{}, nil, err
 	}
 
-	return s, object, nil
+	return delta, object, nil
 }
 
 // markTimeRange returns the earliest and the latest time of the marks. The marks are not sorted by time if the clock
 // was set back.
-func timesOf(marks []Mark) (from, until int64) {
+func markTimeRange(marks []Mark) (from, until int64) {
 	for i, m := range marks {
 		if i == 0 || m.Time < from {
 			from = m.Time
@@ -315,19 +315,20 @@ func timesOf(marks []Mark) (from, until int64) {
 }
 
 // encodeDraft returns the content of a delta: the magic string, the digests and the body.
-func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
+func (k Keys) encodeDraft(draft *Draft) ([]byte, error) {
 	object := bytes.NewBufferString(deltaMagic)
-	object.Write(d.chain.digests())
-	object.Grow(d.CompressedBytes() + d.CompressedBytes()/8) // the extra eighth is for the header and the buffer
+	object.Write(draft.chain.digests())
+	compressed := draft.CompressedBytes()
+	object.Grow(compressed + compressed/8) // the extra eighth is for the header and the buffer
 
-	writeHeader := func(out io.Writer) error { return json.NewEncoder(out).Encode(d.header) }
+	writeHeader := func(out io.Writer) error { return json.NewEncoder(out).Encode(draft.header) }
 	writeEvents := func(out io.Writer) error {
-		_, err := out.Write(d.events.Bytes())
+		_, err := out.Write(draft.events.Bytes())
 		return err
 	}
 
 	err := k.encrypt(object, func(out io.Writer) error {
-		if len(d.frames) == 0 {
+		if len(draft.frames) == 0 {
 			return compress(out, func(out io.Writer) error { return errors.Join(writeHeader(out), writeEvents(out)) })
 		}
 
@@ -335,7 +336,7 @@ func (k Keys) encodeDraft(d *Draft) ([]byte, error) {
 		if err := compress(out, writeHeader); err != nil {
 			return err
 		}
-		for _, frame := range d.frames {
+		for _, frame := range draft.frames {
 			if _, err := out.Write(frame); err != nil {
 				return err
 			}
@@ -362,13 +363,13 @@ type FetchedDelta struct {
 
 // SplitDelta verifies a downloaded object against the checksum in the delta's name, and splits it into the digests and
 // the body. The only possible error is ErrDamaged.
-func SplitDelta(s Delta, object []byte) (FetchedDelta, error) {
+func SplitDelta(delta Delta, object []byte) (FetchedDelta, error) {
 	rest, hasMagic := bytes.CutPrefix(object, []byte(deltaMagic))
-	revisions := s.End.Revision - s.Start.Revision
-	if deltaSum(object) != s.sum || !hasMagic || revisions > int64(len(rest)/digestBytes) {
+	revisions := delta.End.Revision - delta.Start.Revision
+	if deltaSum(object) != delta.sum || !hasMagic || revisions > int64(len(rest)/digestBytes) {
 		return FetchedDelta{}, ErrDamaged
 	}
-	return FetchedDelta{Delta: s, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil
+	return FetchedDelta{Delta: delta, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil
 }
 
 // PositionAt returns the position at the given revision, which the delta must cover.
@@ -393,15 +394,17 @@ func (k Keys) OpenDelta(f FetchedDelta, visit DeltaVisitor) error {
 		if err != nil {
 			return err
 		}
-		return visit(h, f.checked(h, etcdfile.ReadEvents(in)))
+		return visit(h, f.verifiedEvents(h, etcdfile.ReadEvents(in)))
 	})
 }
 
 // verifiedEvents wraps events in an iterator that recomputes the digests. After the last event, the iterator yields an
 // error if the result differs from the positions in the delta's name, or from the stored digests.
-func (f FetchedDelta) checked(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) iter.Seq2[kv.KeyValue, error] {
+func (f FetchedDelta) verifiedEvents(
+	h DeltaHeader, events iter.Seq2[kv.KeyValue, error],
+) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
-		chain := chainer{revision: kv.Revision(f.Start.Revision), sum: h.HistorySum}
+		chain := digestChain{revision: kv.Revision(f.Start.Revision), sum: h.HistorySum}
 		startsRight := chain.position() == f.Start
 
 		for event, err := range events {

@@ -70,26 +70,26 @@ type packedFields struct {
 }
 
 // Is reports whether d and other are the same object.
-func (s Delta) Is(other Delta) bool { return s.Path == other.Path }
+func (d Delta) Is(other Delta) bool { return d.Path == other.Path }
 
 // Intact reports whether the delta has no known damage.
-func (s Delta) Intact() bool { return !s.Suspect }
+func (d Delta) Intact() bool { return !d.Suspect }
 
 // ID returns the value that the following delta stores in Previous.
-func (s Delta) ID() uint32 { return binary.BigEndian.Uint32(s.sum[:]) }
+func (d Delta) ID() uint32 { return binary.BigEndian.Uint32(d.sum[:]) }
 
 // Covers reports whether revision is between the delta's start and end, inclusive.
-func (s Delta) Covers(revision int64) bool {
-	return s.Start.Revision <= revision && revision <= s.End.Revision
+func (d Delta) Covers(revision int64) bool {
+	return d.Start.Revision <= revision && revision <= d.End.Revision
 }
 
 // Precedes reports whether the delta contains nothing newer than the backup m. A restore that starts from m never needs
 // such a delta.
-func (s Delta) Precedes(m Manifest) bool {
-	if s.End.Revision != m.Revision {
-		return s.End.Revision < m.Revision
+func (d Delta) Precedes(m Manifest) bool {
+	if d.End.Revision != m.Revision {
+		return d.End.Revision < m.Revision
 	}
-	return s.AuthVersion <= m.AuthVersion && s.Until < m.Started.Unix()
+	return d.AuthVersion <= m.AuthVersion && d.Until < m.Started.Unix()
 }
 
 // CompareDeltas orders deltas by the state at their end, oldest first.
@@ -104,23 +104,23 @@ func CompareDeltas(a, b Delta) int {
 }
 
 // deltaPath encodes and signs the delta's name, and returns its path in the backup location.
-func (k Keys) deltaPath(cluster string, s Delta) (string, error) {
-	prefix := fmt.Sprintf(deltaPrefix, s.Branch, s.Start.Revision+1, s.End.Revision, s.From, s.Until)
+func (k Keys) deltaPath(cluster string, d Delta) (string, error) {
+	prefix := fmt.Sprintf(deltaPrefix, d.Branch, d.Start.Revision+1, d.End.Revision, d.From, d.Until)
 	fields, err := binary.Append(nil, binary.BigEndian, packedFields{
-		Start:       s.Start.Digest,
-		End:         s.End.Digest,
-		AuthVersion: s.AuthVersion,
-		Recipients:  s.RecipientsSum,
-		EventBytes:  s.EventBytes,
-		Bytes:       s.Bytes,
-		Previous:    s.Previous,
-		Sum:         s.sum,
+		Start:       d.Start.Digest,
+		End:         d.End.Digest,
+		AuthVersion: d.AuthVersion,
+		Recipients:  d.RecipientsSum,
+		EventBytes:  d.EventBytes,
+		Bytes:       d.Bytes,
+		Previous:    d.Previous,
+		Sum:         d.sum,
 	})
 	if err != nil {
 		return "", err
 	}
 
-	suffix := versionPrefix + s.Version.String() + deltaSuffix
+	suffix := versionPrefix + d.Version.String() + deltaSuffix
 	if len(k.Recipients) > 0 {
 		suffix += encryptedSuffix
 	}
@@ -172,9 +172,9 @@ func splitName(name string) (nameParts, error) {
 
 // TrustsDelta reports whether the signature in the delta's name was made by a trusted key. Without keys, every
 // well-formed name is trusted.
-func (k Keys) TrustsDelta(s Delta) bool {
-	cluster, _, _ := strings.Cut(s.Path, "/")
-	parts, err := splitName(path.Base(s.Path))
+func (k Keys) TrustsDelta(d Delta) bool {
+	cluster, _, _ := strings.Cut(d.Path, "/")
+	parts, err := splitName(path.Base(d.Path))
 	signed := signedName(cluster, parts.prefix, parts.fields, parts.suffix)
 	return err == nil && k.trusts(signedDelta, signed, parts.signature)
 }
@@ -192,7 +192,7 @@ func ParseDeltaName(cluster, name string) (Delta, error) {
 		return Delta{}, ErrDamaged
 	}
 
-	s := Delta{
+	d := Delta{
 		Version:       parts.version,
 		Start:         Position{Digest: packed.Start},
 		End:           Position{Digest: packed.End},
@@ -205,16 +205,16 @@ func ParseDeltaName(cluster, name string) (Delta, error) {
 		Path:          path.Join(cluster, ArchiveDir, name),
 	}
 	var first int64
-	_, err = fmt.Sscanf(parts.prefix, deltaPrefix, &s.Branch, &first, &s.End.Revision, &s.From, &s.Until)
-	s.Start.Revision = first - 1
-	if err != nil || !s.valid() {
+	_, err = fmt.Sscanf(parts.prefix, deltaPrefix, &d.Branch, &first, &d.End.Revision, &d.From, &d.Until)
+	d.Start.Revision = first - 1
+	if err != nil || !d.valid() {
 		return Delta{}, ErrDamaged
 	}
-	return s, nil
+	return d, nil
 }
 
 // valid reports whether the numbers in the human-readable part of the name are in range.
-func (s Delta) valid() bool {
-	revisionsInOrder := 1 <= s.Start.Revision && s.Start.Revision <= s.End.Revision
-	return s.Branch >= 1 && revisionsInOrder && 0 <= s.From && s.From <= s.Until
+func (d Delta) valid() bool {
+	revisionsInOrder := 1 <= d.Start.Revision && d.Start.Revision <= d.End.Revision
+	return d.Branch >= 1 && revisionsInOrder && 0 <= d.From && d.From <= d.Until
 }

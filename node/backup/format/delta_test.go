@@ -15,8 +15,8 @@ import (
 )
 
 // readEvents encodes the draft, and then reads all of its events as a restore would.
-func (f fixture) readEvents(d *Draft) error {
-	fetched, err := SplitDelta(f.encode(d))
+func (f fixture) readEvents(draft *Draft) error {
+	fetched, err := SplitDelta(f.encode(draft))
 	if err != nil {
 		return err
 	}
@@ -34,12 +34,12 @@ func (f fixture) readEvents(d *Draft) error {
 func TestGoldenDelta(t *testing.T) {
 	f := fixture{t: t}
 	f.now = time.Unix(100, 0)
-	s, object := f.encode(f.draft(2, 3, at(100, 2), at(101, 3)))
+	delta, object := f.encode(f.draft(2, 3, markAt(100, 2), markAt(101, 3)))
 
 	// The rest of the name is not compared, because the size and the checksum depend on the compressor.
 	const wantName = "1-0000000000000002-0000000000000003-100-101-eDglgipvnmKROeYFSYF4oAAAAAAAAAACAAAA"
 	const wantStart = "72616674736d616e2d6172636869766520320a3f7ddcaaa2649b4f9139e605498178a0"
-	if name := path.Base(s.Path); !strings.HasPrefix(name, wantName) {
+	if name := path.Base(delta.Path); !strings.HasPrefix(name, wantName) {
 		t.Errorf("name = %s, want the prefix %s (the format is frozen)", name, wantName)
 	}
 	if start := hex.EncodeToString(object[:len(deltaMagic)+2*digestBytes]); start != wantStart {
@@ -48,11 +48,11 @@ func TestGoldenDelta(t *testing.T) {
 }
 
 // The longest possible delta name must fit into the 255 bytes that file systems allow.
-func TestLongestDeltaName(t *testing.T) {
+func TestLongestDeltaNameFitsInAFileName(t *testing.T) {
 	_, key := newSigningKey(t)
 	keys := Keys{Recipients: []string{"any"}, SigningKey: key}
 	last := Position{Revision: 1 << 53}
-	s := Delta{
+	delta := Delta{
 		Version: 0xff_ff,
 		Branch:  1 << 30,
 		Start:   last,
@@ -61,7 +61,7 @@ func TestLongestDeltaName(t *testing.T) {
 		Until:   1 << 36,
 	}
 
-	stored, err := keys.deltaPath(testCluster, s)
+	stored, err := keys.deltaPath(testCluster, delta)
 	must(t, err)
 	if n := len(path.Base(stored)); n > 255 {
 		t.Errorf("name length = %d bytes, want at most 255", n)
@@ -69,7 +69,7 @@ func TestLongestDeltaName(t *testing.T) {
 }
 
 // Even with a correct checksum, a delta is rejected if its events do not match the positions in its name.
-func TestIncompleteDelta(t *testing.T) {
+func TestIncompleteDeltaIsRejected(t *testing.T) {
 	f := fixture{t: t}
 	must(t, f.readEvents(f.draft(2, 5)))
 
@@ -79,33 +79,33 @@ func TestIncompleteDelta(t *testing.T) {
 		"late":          f.draft(3, 5),
 		"other history": fixture{t: t, divergedAt: 3}.draft(2, 5),
 	} {
-		d := f.draft(2, 5)
-		d.events = events.events
+		draft := f.draft(2, 5)
+		draft.events = events.events
 
-		if err := f.readEvents(d); !errors.Is(err, kv.ErrMalformed) {
+		if err := f.readEvents(draft); !errors.Is(err, kv.ErrMalformed) {
 			t.Errorf("reading %s events: error = %v, want ErrMalformed", name, err)
 		}
 	}
 }
 
 // A small object can decompress to any size, so the reader must give up on a header that never ends.
-func TestHeaderWithoutAnEnd(t *testing.T) {
+func TestEndlessHeaderIsRejected(t *testing.T) {
 	t.Parallel()
-	if _, err := readDeltaHeader(bufio.NewReader(endless{})); !errors.Is(err, ErrDamaged) {
+	if _, err := readDeltaHeader(bufio.NewReader(endlessZeros{})); !errors.Is(err, ErrDamaged) {
 		t.Errorf("readDeltaHeader: error = %v, want ErrDamaged", err)
 	}
 }
 
 // endlessZeros is a reader that returns zero bytes forever.
-type endless struct{}
+type endlessZeros struct{}
 
-func (endless) Read(p []byte) (int, error) {
+func (endlessZeros) Read(p []byte) (int, error) {
 	clear(p)
 	return len(p), nil
 }
 
 // A signature is only valid for the name and the cluster that it was made for.
-func TestSignedNames(t *testing.T) {
+func TestSignatureCoversTheWholeName(t *testing.T) {
 	public, private := newSigningKey(t)
 	otherPublic, _ := newSigningKey(t)
 	f := fixture{t: t}
@@ -115,9 +115,9 @@ func TestSignedNames(t *testing.T) {
 
 	reader := Keys{PublicKeys: []ed25519.PublicKey{otherPublic, public}}
 	trusts := func(cluster, name string) bool {
-		s, err := ParseDeltaName(cluster, name)
+		delta, err := ParseDeltaName(cluster, name)
 		must(t, err)
-		return reader.TrustsDelta(s)
+		return reader.TrustsDelta(delta)
 	}
 	if !trusts(testCluster, signed) {
 		t.Fatal("the correctly signed name is rejected, want it to be trusted")

@@ -64,28 +64,28 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 
 // draft returns a draft with the revisions first to last, and the given marks.
 func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
-	d := NewDraft(version.First, kv.Revision(first-1), f.historySum(first-1), f.now)
+	draft := NewDraft(version.First, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
-		must(f.t, d.AddEvent(f.event(revision)))
+		must(f.t, draft.AddEvent(f.event(revision)))
 	}
 	for _, m := range marks {
-		must(f.t, d.AddMark(m, auth.New()))
+		must(f.t, draft.AddMark(m, auth.New()))
 	}
-	must(f.t, d.SetAuth(auth.New()))
-	return d
+	must(f.t, draft.SetAuth(auth.New()))
+	return draft
 }
 
 // markAt returns a mark that maps the Unix time second to revision.
-func at(second, revision int64) Mark { return Mark{Time: second, Revision: revision} }
+func markAt(second, revision int64) Mark { return Mark{Time: second, Revision: revision} }
 
-func (f fixture) encode(d *Draft) (Delta, []byte) {
-	s, object, err := f.keys.EncodeDelta(testCluster, 1, nil, d)
+func (f fixture) encode(draft *Draft) (Delta, []byte) {
+	delta, object, err := f.keys.EncodeDelta(testCluster, 1, nil, draft)
 	must(f.t, err)
-	return s, object
+	return delta, object
 }
 
 // delta returns the metadata of a delta with the revisions first to last.
 func (f fixture) delta(first, last int64, marks ...Mark) Delta {
-	s, _ := f.encode(f.draft(first, last, marks...))
-	return s
+	delta, _ := f.encode(f.draft(first, last, marks...))
+	return delta
 }

@@ -48,22 +48,22 @@ func FuzzManifest(f *testing.F) {
 
 // FuzzDeltaName checks that any accepted name describes a delta whose digests can be looked up without a panic.
 func FuzzDeltaName(f *testing.F) {
-	name := path.Base(fixture{t: f}.delta(2, 3, at(100, 2)).Path)
+	name := path.Base(fixture{t: f}.delta(2, 3, markAt(100, 2)).Path)
 	f.Add(name)
 	f.Add(name + ".tmp1")
 	f.Add(strings.Replace(name, "0002-", "0009-", 1))
 
 	f.Fuzz(func(t *testing.T, name string) {
-		s, err := ParseDeltaName(testCluster, name)
+		delta, err := ParseDeltaName(testCluster, name)
 		if err != nil {
 			return
 		}
 
 		object := append([]byte(deltaMagic), make([]byte, 4*digestBytes)...)
-		s.sum = deltaSum(object)
-		if fetched, err := SplitDelta(s, object); err == nil {
-			fetched.PositionAt(s.Start.Revision)
-			fetched.PositionAt(s.End.Revision)
+		delta.sum = deltaSum(object)
+		if fetched, err := SplitDelta(delta, object); err == nil {
+			fetched.PositionAt(delta.Start.Revision)
+			fetched.PositionAt(delta.End.Revision)
 		}
 	})
 }
@@ -72,23 +72,23 @@ func FuzzDeltaName(f *testing.F) {
 // not panic.
 func FuzzDelta(f *testing.F) {
 	fixture := fixture{t: f}
-	d := fixture.draft(2, 3, at(100, 2))
-	template := fixture.delta(2, 3, at(100, 2))
+	draft := fixture.draft(2, 3, markAt(100, 2))
+	template := fixture.delta(2, 3, markAt(100, 2))
 
 	for _, h := range []DeltaHeader{
-		d.header,
-		{Marks: []Mark{{Time: 100, Revision: 2, Auth: 1}}, Auth: d.header.Auth},
-		{Marks: []Mark{{Time: 100, Revision: 2, Auth: -1}}, Auth: d.header.Auth},
+		draft.header,
+		{Marks: []Mark{{Time: 100, Revision: 2, Auth: 1}}, Auth: draft.header.Auth},
+		{Marks: []Mark{{Time: 100, Revision: 2, Auth: -1}}, Auth: draft.header.Auth},
 		{},
 	} {
 		line, err := json.Marshal(h)
 		must(f, err)
-		f.Add(fmt.Appendf(nil, "%s\n%s", line, d.events.Bytes()))
+		f.Add(fmt.Appendf(nil, "%s\n%s", line, draft.events.Bytes()))
 	}
 
 	f.Fuzz(func(t *testing.T, content []byte) {
 		object := bytes.NewBufferString(deltaMagic)
-		object.Write(d.chain.digests())
+		object.Write(draft.chain.digests())
 		must(t, compress(object, func(out io.Writer) error {
 			_, err := out.Write(content)
 			return err
@@ -98,16 +98,16 @@ func FuzzDelta(f *testing.F) {
 			t.Errorf("SplitDelta with a wrong checksum: error = %v, want ErrDamaged", err)
 		}
 
-		s := template
-		s.sum = deltaSum(object.Bytes())
-		fetched, err := SplitDelta(s, object.Bytes())
+		delta := template
+		delta.sum = deltaSum(object.Bytes())
+		fetched, err := SplitDelta(delta, object.Bytes())
 		must(t, err)
-		_ = Keys{}.OpenDelta(fetched, useDelta) // most inputs are rejected
+		_ = Keys{}.OpenDelta(fetched, decodeEverything) // most inputs are rejected
 	})
 }
 
 // decodeEverything decodes all events of a delta, and the users and roles at each mark and at the end.
-func useDelta(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
+func decodeEverything(h DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
 	_, all := DecodeAuth(h.LastAuth())
 	for _, m := range h.Marks {
 		_, err := DecodeAuth(h.Auth[m.Auth])

@@ -33,7 +33,7 @@ func signedManifestText(t testing.TB) (Manifest, []byte, Keys) {
 }
 
 // After any single bit flip, a manifest is either rejected or decoded unchanged, with or without the public key.
-func TestEveryBitOfAManifest(t *testing.T) {
+func TestFlippedBitNeverChangesAManifest(t *testing.T) {
 	t.Parallel()
 	want, text, verifying := signedManifestText(t)
 	if !json.Valid(text) {
@@ -57,7 +57,7 @@ func TestEveryBitOfAManifest(t *testing.T) {
 	}
 }
 
-func TestForgedManifest(t *testing.T) {
+func TestForgedManifestIsRejected(t *testing.T) {
 	m, text, keys := signedManifestText(t)
 	if _, err := keys.DecodeManifest(text, otherCluster, "b"); !errors.Is(err, ErrDamaged) {
 		t.Errorf("DecodeManifest in another cluster's directory: error = %v, want ErrDamaged", err)
@@ -83,7 +83,7 @@ func TestForgedManifest(t *testing.T) {
 
 // A manifest from a later release is reported as unsupported and not as damaged, even if its other fields have changed
 // their types.
-func TestManifestOfALaterRelease(t *testing.T) {
+func TestManifestFromALaterReleaseIsUnsupported(t *testing.T) {
 	const fields = `{"revision": ["of another type"], "clusterVersion": "9.1"`
 	text := fields + sealPrefix + `{"sha256": "` + hexSum([]byte(fields)) + `"}` + sealSuffix
 

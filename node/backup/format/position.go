@@ -78,10 +78,10 @@ func (m Manifest) BranchEnd() End {
 }
 
 // BranchEnd returns the end of a branch whose newest object is the delta d.
-func (s Delta) BranchEnd() End {
-	e := End{Position: s.End, AuthVersion: s.AuthVersion}
-	if s.Until != 0 {
-		e.Time = Second(s.Until)
+func (d Delta) BranchEnd() End {
+	e := End{Position: d.End, AuthVersion: d.AuthVersion}
+	if d.Until != 0 {
+		e.Time = Second(d.Until)
 	}
 	return e
 }

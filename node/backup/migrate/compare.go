@@ -36,7 +36,7 @@ func (m *migration) estimateKeys(ctx context.Context) int64 {
 	}
 
 	r, err := request(ctx, "count the keys of the source", func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return m.client.Get(ctx, everything, clientv3.WithRange(everything), clientv3.WithCountOnly())
+		return m.client.Get(ctx, allKeys, clientv3.WithRange(allKeys), clientv3.WithCountOnly())
 	})
 	if err != nil { // the comparison will report the error
 		return 0
@@ -52,7 +52,7 @@ func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 	defer view.Close()
 
 	if c.next == nil {
-		c.next = []byte(everything)
+		c.next = []byte(allKeys)
 	}
 	own, end, err := readPage(view, c.next)
 	if err != nil {
@@ -75,7 +75,7 @@ func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 	}
 
 	c.next = end
-	c.done = string(end) == everything
+	c.done = string(end) == allKeys
 	m.status.ComparedKeys += int64(len(own))
 
 	c.meter.Add(int64(len(own)))
@@ -88,7 +88,7 @@ func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 // readPage returns a page of the copy's keys starting at from, and the exclusive end of the page's range. For the last
 // page, end is allKeys.
 func readPage(view *kv.View, from []byte) (page []*mvccpb.KeyValue, end []byte, err error) {
-	end = []byte(everything)
+	end = []byte(allKeys)
 	size := 0
 
 	err = view.CurrentFrom(from, func(v kv.KeyValue) bool {

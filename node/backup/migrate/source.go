@@ -23,7 +23,7 @@ import (
 var errUnavailable = errors.New("check that the source has a leader, and that the credentials have the root role")
 
 // allKeys selects all keys if it is used as both the key and the range end.
-const everything = "\x00"
+const allKeys = "\x00"
 
 // request sends one request to the source, with a timeout. Every error wraps errUnavailable.
 func request[T any](ctx context.Context, what string, send func(context.Context) (T, error)) (T, error) {
@@ -42,7 +42,7 @@ func (m *migration) head(ctx context.Context) (int64, error) { return headOf(ctx
 
 func headOf(ctx context.Context, c *clientv3.Client) (int64, error) {
 	count := func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return c.Get(ctx, everything, clientv3.WithCountOnly())
+		return c.Get(ctx, allKeys, clientv3.WithCountOnly())
 	}
 	r, err := request(ctx, "read the revision of the source", count)
 	if err != nil {
@@ -159,7 +159,7 @@ func (w *watch) open() clientv3.WatchChan {
 		ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(w.ctx))
 		defer cancel()
 
-		for r := range w.client.Watch(ctx, everything, clientv3.WithRange(everything), start, clientv3.WithFragment()) {
+		for r := range w.client.Watch(ctx, allKeys, clientv3.WithRange(allKeys), start, clientv3.WithFragment()) {
 			select {
 			case responses <- r:
 			case <-ctx.Done():

@@ -49,8 +49,8 @@ func Release(ctx context.Context, source etcdclient.Config, target newcluster.Ta
 			return m.unfreeze(ctx)
 		})
 
-		canPass := errors.Is(err, errUnavailable) || errors.Is(err, vfs.ErrLocked)
-		if !canPass || wait.Sleep(ctx, followInterval) != nil {
+		isTransient := errors.Is(err, errUnavailable) || errors.Is(err, vfs.ErrLocked)
+		if !isTransient || wait.Sleep(ctx, followInterval) != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 // A restored cluster starts above every revision that an earlier restored cluster can have reached by then, regardless
 // of which snapshots the two clusters started from.
-func TestBumpByClock(t *testing.T) {
+func TestBumpByClockExceedsEarlierClusters(t *testing.T) {
 	const writesPerSecond = 500_000
 	start := time.Date(2027, time.March, 1, 0, 0, 0, 0, time.UTC)
 	raise := func(known int64, now time.Time) int64 {
@@ -38,7 +38,7 @@ func TestBumpByClock(t *testing.T) {
 	}
 }
 
-func TestBumpLimit(t *testing.T) {
+func TestBumpRejectsRevisionsAboveTheLimit(t *testing.T) {
 	for _, bump := range []Bump{BumpByClock, 2, 1<<63 - 1} {
 		if raised, err := bump.Raise(MaxRevision-1, time.Now()); err == nil {
 			t.Errorf("Bump(%d).Raise(MaxRevision-1) = %d, want an error", bump, raised)

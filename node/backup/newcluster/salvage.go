@@ -93,7 +93,7 @@ func (c *lossCounter) finish() {
 }
 
 // recordLostWrites records for the manifest that later writes are missing.
-func (s *Stopped) lack(text string, args ...any) {
+func (s *Stopped) recordLostWrites(text string, args ...any) {
 	s.Salvage.Lacks = append(s.Salvage.Lacks, fmt.Sprintf(text, args...))
 }
 
@@ -142,7 +142,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	}
 	if errors.Is(logErr, wal.ErrCorrupt) || errors.Is(logErr, wal.ErrMissing) || errors.Is(logErr, syscall.EIO) {
 		report(kv.Loss{Kind: kv.LostEntries, Text: withoutLog(dir.Log())})
-		s.lack("any writes that were only in the lost log")
+		s.recordLostWrites("any writes that were only in the lost log")
 		logErr = nil
 	}
 	if logErr != nil {
@@ -176,7 +176,7 @@ func (s *Stopped) warnOfTornEnd(bytes int64) {
 	if bytes > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the log ends with %d unreadable bytes: this is harmless if a "+
 			"crash interrupted a write, but if the disk damaged them, the latest writes are missing", bytes))
-		s.lack("any writes in the %d unreadable bytes at the end of the log", bytes)
+		s.recordLostWrites("any writes in the %d unreadable bytes at the end of the log", bytes)
 	}
 }
 
@@ -247,16 +247,16 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	if !known { // any entry of the log may be missing from the store
 		after = log.Restored.LogStart.Position.Index
 	}
-	end, readErr := readRemains(log, after, to, report)
+	end, readErr := applyReadableEntries(log, after, to, report)
 
 	applied, _ := to.Position()
 	last := raft.Index(applied.Index)
 	switch {
 	case !known: // the salvager has already reported that it applies no entries
 	case log.EndUnknown:
-		s.lack("any later writes (the log after entry %d)", last)
+		s.recordLostWrites("any later writes (the log after entry %d)", last)
 	case last < end:
-		s.lack("the later writes (log entries %d to %d)", last+1, end)
+		s.recordLostWrites("the later writes (log entries %d to %d)", last+1, end)
 	}
 
 	included := log.Restored
@@ -269,7 +269,9 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 
 // applyReadableEntries passes the readable entries after the index after to the salvager, and reports the gaps between
 // them. It returns the last index that the log is known to have had.
-func readRemains(log *wal.Remains, after raft.Index, to *kv.Salvager, report func(kv.Loss)) (raft.Index, error) {
+func applyReadableEntries(
+	log *wal.Remains, after raft.Index, to *kv.Salvager, report func(kv.Loss),
+) (raft.Index, error) {
 	reportLost := func(entries string) {
 		report(kv.Loss{Kind: kv.LostEntries, Text: entries + " of the log; they " + lostEntryEffects})
 	}

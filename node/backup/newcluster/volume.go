@@ -119,7 +119,8 @@ const (
 func (v *volume) makeRoom(bytes int64) error {
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
-	if lack, err := v.lack(unflushed + max(compaction-v.space.FlushBound(), 0)); err != nil || lack == nil {
+	needed := unflushed + max(compaction-v.space.FlushBound(), 0)
+	if spaceErr, err := v.shortfall(needed); err != nil || spaceErr == nil {
 		return err
 	}
 
@@ -133,12 +134,12 @@ func (v *volume) makeRoom(bytes int64) error {
 			return err
 		}
 
-		lack, err := v.lack(bytes)
+		spaceErr, err := v.shortfall(bytes)
 		switch {
-		case err != nil || lack == nil:
+		case err != nil || spaceErr == nil:
 			return err
 		case pause > lastRoomPause:
-			return lack
+			return spaceErr
 		}
 		_ = wait.Sleep(v.running, pause) // the next round reports the cancellation
 	}
@@ -146,7 +147,7 @@ func (v *volume) makeRoom(bytes int64) error {
 
 // shortfall measures the free space. It returns a SpaceError if the given number of bytes does not fit, and nil
 // otherwise.
-func (v *volume) lack(bytes int64) (*SpaceError, error) {
+func (v *volume) shortfall(bytes int64) (*SpaceError, error) {
 	if err := context.Cause(v.running); err != nil {
 		return nil, err
 	}

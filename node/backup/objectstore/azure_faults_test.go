@@ -41,7 +41,7 @@ func openAzureAt(t *testing.T, endpoint, credentials string) objectstore.Store {
 	t.Helper()
 	parameters := url.Values{"storageAccount": {"example"}, "endpoint": {endpoint}, "credentials": {credentials}}
 	store := open(t, "azblob://backups?"+parameters.Encode())
-	objectstore.Hurry(store, time.Minute)
+	objectstore.ShortenWaits(store, time.Minute)
 	return store
 }
 

@@ -91,7 +91,7 @@ func (c *azureContainer) blobs(
 	}
 }
 
-func (c *azureContainer) lists(ctx context.Context, name string) bool {
+func (c *azureContainer) isListed(ctx context.Context, name string) bool {
 	key := c.key(name)
 	for b, err := range c.blobs(ctx, key, container.ListBlobsInclude{}) {
 		if err != nil || valueOf(b.Name) == key {
@@ -113,7 +113,7 @@ func isLive(b *container.BlobItem) bool {
 
 // lacksVersions reports whether err means that this type of storage account cannot list versions.
 func lacksVersions(err error) bool {
-	_, code := answerOf(err)
+	_, code := statusAndCode(err)
 	return strings.HasPrefix(code, "FeatureNot")
 }
 

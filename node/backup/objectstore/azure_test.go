@@ -96,7 +96,7 @@ func (a *azurite) open(path string, changes url.Values) objectstore.Store {
 	maps.Copy(parameters, changes)
 
 	store := open(a.t, "azblob://"+path+"?"+parameters.Encode())
-	objectstore.Hurry(store, time.Minute)
+	objectstore.ShortenWaits(store, time.Minute)
 	return store
 }
 
@@ -179,7 +179,7 @@ func TestAzureRereadsCredentials(t *testing.T) {
 	put(t, store, "with a key", "v")
 }
 
-func TestAzureCredentialsOfTheEnvironment(t *testing.T) {
+func TestAzureCredentialsFromTheEnvironment(t *testing.T) {
 	server := startAzurite(t)
 	t.Setenv("AZURE_STORAGE_ACCOUNT", azuriteAccount)
 	t.Setenv(keyFile, azuriteKey)

@@ -112,7 +112,7 @@ func (u *blockUpload) abort(ctx context.Context, failure error) error {
 	// A server that rejects a block without reading it closes the connection, and its response may be lost. A missing
 	// container or a wrong key would then look like an unreachable server, so prefer the error from stat.
 	_, broken := errors.AsType[*url.Error](failure)
-	if broken && isFinal(err) {
+	if broken && isPermanent(err) {
 		return c.explain("write", u.name, err)
 	}
 	return failure

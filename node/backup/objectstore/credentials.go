@@ -23,7 +23,7 @@ func credentialsIn(dir string) *credentials.Credentials {
 		return credentials.New(credentialFiles(dir))
 	}
 
-	return credentials.New(&environment{providers: []credentials.Provider{
+	return credentials.New(&providerChain{providers: []credentials.Provider{
 		&credentials.EnvAWS{},
 		&credentials.FileAWSCredentials{},
 		&credentials.IAM{Client: identityClient()},
@@ -41,16 +41,16 @@ func identityClient() *http.Client {
 // providerChain returns the credentials from the first provider that has any. It replaces minio-go's own chain, which
 // would discard the providers' errors and send anonymous requests. It needs no lock, because minio-go serializes the
 // calls.
-type environment struct {
+type providerChain struct {
 	providers []credentials.Provider
 	current   credentials.Provider
 }
 
-func (e *environment) IsExpired() bool { return e.current == nil || e.current.IsExpired() }
+func (e *providerChain) IsExpired() bool { return e.current == nil || e.current.IsExpired() }
 
-func (e *environment) Retrieve() (credentials.Value, error) { return e.RetrieveWithCredContext(nil) }
+func (e *providerChain) Retrieve() (credentials.Value, error) { return e.RetrieveWithCredContext(nil) }
 
-func (e *environment) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+func (e *providerChain) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
 	var unusable error
 	for _, provider := range e.providers {
 		v, err := provider.RetrieveWithCredContext(c)
@@ -72,14 +72,14 @@ func explainProvider(provider credentials.Provider, err error) error {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile {
+	if _, isFileError := errors.AsType[*fs.PathError](err); isFileError {
 		return unreadable("credentials", err)
 	}
 
 	// Without a home directory, the profile provider fails even though there are no files to read.
-	_, ofProfile := provider.(*credentials.FileAWSCredentials)
+	_, isProfile := provider.(*credentials.FileAWSCredentials)
 	_, homeErr := os.UserHomeDir()
-	if ofProfile && homeErr == nil {
+	if isProfile && homeErr == nil {
 		// Cut off the details, because the parser quotes the rejected line, which may contain a secret.
 		reason, _, _ := strings.Cut(err.Error(), ": ")
 		return fmt.Errorf("the AWS profile has no usable credentials (%s): "+

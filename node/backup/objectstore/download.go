@@ -33,7 +33,7 @@ type objectServer interface {
 	request(ctx context.Context, name, version string, offset int64, etag string) (objectResponse, error)
 	stat(ctx context.Context, name, version string) (objectInfo, error)
 	// isListed reports whether a listing succeeds and contains the named object.
-	lists(ctx context.Context, name string) bool
+	isListed(ctx context.Context, name string) bool
 	// explain adds the operation, the object's URL and advice to a library error. It returns nil if err is nil.
 	explain(verb, name string, err error) error
 	url(name string) string
@@ -64,7 +64,7 @@ func (r *remote) pauseBeforeResume() time.Duration { return r.resumePause }
 // just ended, the second download succeeds.
 func get(ctx context.Context, s objectServer, name string) (io.ReadCloser, error) {
 	object, err := openVersion(ctx, s, name, "")
-	if !mayConcernObject(err) || !s.lists(ctx, name) {
+	if !mayConcernObject(err) || !s.isListed(ctx, name) {
 		return object, s.explain("read", name, err)
 	}
 
@@ -79,11 +79,11 @@ func get(ctx context.Context, s objectServer, name string) (io.ReadCloser, error
 // request for a reason other than a missing object, a timeout or throttling. Some servers return status 500 for an
 // object that they cannot decrypt or reassemble.
 func mayConcernObject(err error) bool {
-	status, code := answerOf(err)
-	passing := code == "RequestTimeout" || code == "OperationTimedOut" || strings.Contains(code, "Throttl")
+	status, code := statusAndCode(err)
+	transient := code == "RequestTimeout" || code == "OperationTimedOut" || strings.Contains(code, "Throttl")
 	missing := code == "NoSuchKey" || code == "BlobNotFound"
-	refused := isFinal(err) || status == http.StatusInternalServerError
-	return refused && !passing && !missing
+	refused := isPermanent(err) || status == http.StatusInternalServerError
+	return refused && !transient && !missing
 }
 
 // openVersion opens the given version of an object. "" selects the current version. It returns library errors
@@ -161,7 +161,7 @@ func (d *download) resume(p []byte, cause error) (n int, err error) {
 		if cause == nil {
 			return n, nil
 		}
-		if isFinal(cause) {
+		if isPermanent(cause) {
 			return 0, d.server.explain("read", d.name, cause)
 		}
 	}
@@ -172,8 +172,8 @@ func (d *download) resume(p []byte, cause error) (n int, err error) {
 }
 
 // isPermanent reports whether retrying the request would produce the same error.
-func isFinal(err error) bool {
-	status, _ := answerOf(err)
+func isPermanent(err error) bool {
+	status, _ := statusAndCode(err)
 	temporary := status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
 	rejected := status/100 == 4 && !temporary
 	return rejected || errors.Is(err, errReplaced)
@@ -187,7 +187,7 @@ func (d *download) readRest(p []byte) (int, error) {
 	}
 
 	rest, err := d.server.request(d.ctx, d.name, d.version, d.offset, d.info.etag)
-	if status, _ := answerOf(err); status == http.StatusPreconditionFailed {
+	if status, _ := statusAndCode(err); status == http.StatusPreconditionFailed {
 		return 0, errReplaced
 	}
 	if err != nil {

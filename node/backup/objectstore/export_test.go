@@ -10,11 +10,11 @@ const MaxResumes = maxResumes
 
 // ShortenWaits sets the stall timeout and removes the retry pauses of an S3 or Azure store. Call it before the store is
 // used.
-func Hurry(store Store, stallTimeout time.Duration) {
-	store.(interface{ hurry(time.Duration) }).hurry(stallTimeout)
+func ShortenWaits(store Store, stallTimeout time.Duration) {
+	store.(interface{ shortenWaits(time.Duration) }).shortenWaits(stallTimeout)
 }
 
-func (r *remote) hurry(stallTimeout time.Duration) {
+func (r *remote) shortenWaits(stallTimeout time.Duration) {
 	r.stallTimeout = stallTimeout
 	r.resumePause = time.Microsecond
 }

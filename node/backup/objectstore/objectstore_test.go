@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-func TestOpen(t *testing.T) {
+func TestOpenParsesLocations(t *testing.T) {
 	for _, test := range []struct {
 		location   string
 		name       string
@@ -32,7 +32,7 @@ func TestOpen(t *testing.T) {
 
 // Each invalid location produces a helpful error. The error never repeats a password ("hunter2"), because errors end up
 // in logs and in the cluster's status.
-func TestInvalidLocations(t *testing.T) {
+func TestOpenRejectsInvalidLocations(t *testing.T) {
 	t.Setenv("AZURE_STORAGE_ACCOUNT", "")
 	const azure = "azblob://backups?storageAccount=example"
 

@@ -156,7 +156,7 @@ func (c deadlineConn) Write(p []byte) (int, error) {
 
 // statusAndCode extracts the HTTP status and the error code from an Azure SDK or minio-go error. The status is 0 if the
 // server did not respond.
-func answerOf(err error) (status int, code string) {
+func statusAndCode(err error) (status int, code string) {
 	if response, ok := errors.AsType[*azcore.ResponseError](err); ok {
 		return response.StatusCode, response.ErrorCode
 	}
@@ -169,12 +169,12 @@ func answerOf(err error) (status int, code string) {
 func explainUnanswered(what string, err error) error {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, unreachable := errors.AsType[net.Error](err)
-	_, ofFile := errors.AsType[*fs.PathError](err) // a PathError wraps an errno, which also implements net.Error
+	_, isFileError := errors.AsType[*fs.PathError](err) // a PathError wraps an errno, which also implements net.Error
 
 	switch {
 	case untrusted:
 		return fmt.Errorf("%s: %w; specify the server's CA certificate", what, err)
-	case unreachable && !ofFile && !errors.Is(err, context.Canceled):
+	case unreachable && !isFileError && !errors.Is(err, context.Canceled):
 		return fmt.Errorf("%s: %w; check the endpoint, and that the server is running and reachable", what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)

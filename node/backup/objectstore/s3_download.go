@@ -34,7 +34,7 @@ func s3Info(info minio.ObjectInfo) objectInfo {
 	return objectInfo{size: info.Size, etag: info.ETag, modified: info.LastModified}
 }
 
-func (b *bucket) lists(ctx context.Context, name string) bool {
+func (b *bucket) isListed(ctx context.Context, name string) bool {
 	key := b.key(name)
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: key}) {
 		if o.Err != nil || o.Key == key {

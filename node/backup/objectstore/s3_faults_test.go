@@ -63,7 +63,7 @@ func openFakeWith(t *testing.T, further url.Values, handler http.HandlerFunc) ob
 	}
 	maps.Copy(parameters, further)
 	store := open(t, "s3://bucket?"+parameters.Encode())
-	objectstore.Hurry(store, time.Minute)
+	objectstore.ShortenWaits(store, time.Minute)
 	return store
 }
 
@@ -71,7 +71,7 @@ func openFakeWith(t *testing.T, further url.Values, handler http.HandlerFunc) ob
 type fakeOpener func(*testing.T, http.HandlerFunc) objectstore.Store
 
 // forS3AndAzure runs test once with an S3 store and once with an Azure store.
-func withFakes(t *testing.T, test func(*testing.T, fakeOpener)) {
+func forS3AndAzure(t *testing.T, test func(*testing.T, fakeOpener)) {
 	t.Parallel()
 	t.Run("S3", func(t *testing.T) { test(t, openFake) })
 	t.Run("Azure", func(t *testing.T) { test(t, openFakeAzure) })
@@ -146,7 +146,7 @@ func download(ctx context.Context, store objectstore.Store) ([]byte, error) {
 }
 
 // A download resumes as long as it makes progress, even if it needs more than MaxResumes requests in total.
-func TestDownloadContinues(t *testing.T) { withFakes(t, testDownloadContinues) }
+func TestDownloadContinues(t *testing.T) { forS3AndAzure(t, testDownloadContinues) }
 
 func testDownloadContinues(t *testing.T, open fakeOpener) {
 	t.Parallel()
@@ -193,7 +193,9 @@ func testDownloadContinues(t *testing.T, open fakeOpener) {
 	}
 }
 
-func TestDownloadContinuesAfterAStall(t *testing.T) { withFakes(t, testDownloadContinuesAfterAStall) }
+func TestDownloadContinuesAfterAStall(t *testing.T) {
+	forS3AndAzure(t, testDownloadContinuesAfterAStall)
+}
 
 func testDownloadContinuesAfterAStall(t *testing.T, open fakeOpener) {
 	t.Parallel()
@@ -201,7 +203,7 @@ func testDownloadContinuesAfterAStall(t *testing.T, open fakeOpener) {
 		serve(&shortBody{ResponseWriter: w, left: 4}, r, "1", []byte("content"))
 		<-r.Context().Done()
 	})
-	objectstore.Hurry(store, 500*time.Millisecond)
+	objectstore.ShortenWaits(store, 500*time.Millisecond)
 
 	if got, err := download(t.Context(), store); err != nil || string(got) != "content" {
 		t.Errorf("download = %q, %v, want %q", got, err, "content")
@@ -209,7 +211,7 @@ func testDownloadContinuesAfterAStall(t *testing.T, open fakeOpener) {
 }
 
 // A download without progress eventually fails, with an error that cannot be mistaken for a truncated object.
-func TestDownloadGivesUp(t *testing.T) { withFakes(t, testDownloadGivesUp) }
+func TestDownloadGivesUp(t *testing.T) { forS3AndAzure(t, testDownloadGivesUp) }
 
 func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 	t.Parallel()
@@ -242,9 +244,11 @@ func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 	}
 }
 
-func TestDownloadOfAReplacedObject(t *testing.T) { withFakes(t, testDownloadOfAReplacedObject) }
+func TestDownloadDetectsAReplacedObject(t *testing.T) {
+	forS3AndAzure(t, testDownloadDetectsAReplacedObject)
+}
 
-func testDownloadOfAReplacedObject(t *testing.T, open fakeOpener) {
+func testDownloadDetectsAReplacedObject(t *testing.T, open fakeOpener) {
 	t.Parallel()
 	for _, ignoresCondition := range []bool{false, true} {
 		var requests atomic.Int64
@@ -263,7 +267,7 @@ func testDownloadOfAReplacedObject(t *testing.T, open fakeOpener) {
 
 // The server holds the requests of each round until all of them have arrived, so every round needs the same number of
 // connections.
-func TestDownloadsReuseConnections(t *testing.T) { withFakes(t, testDownloadsReuseConnections) }
+func TestDownloadsReuseConnections(t *testing.T) { forS3AndAzure(t, testDownloadsReuseConnections) }
 
 func testDownloadsReuseConnections(t *testing.T, open fakeOpener) {
 	t.Parallel()

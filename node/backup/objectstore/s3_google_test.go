@@ -52,7 +52,7 @@ func openGoogle(t *testing.T, further url.Values, handler http.HandlerFunc) obje
 	}
 	maps.Copy(parameters, further)
 	store := open(t, "s3://bucket?"+parameters.Encode())
-	objectstore.Hurry(store, time.Minute)
+	objectstore.ShortenWaits(store, time.Minute)
 	return store
 }
 
@@ -163,7 +163,7 @@ func TestRequestsToGoogle(t *testing.T) {
 
 // Google's version listing format is treated as "no versions". Any other error would prevent a new cluster from
 // starting with an empty bucket.
-func TestGoogleVersionsAreNoError(t *testing.T) {
+func TestGoogleVersionListingIsTreatedAsEmpty(t *testing.T) {
 	store := openGoogle(t, nil, answerAsGoogle)
 
 	_, err := store.FindDeleted(t.Context(), func(string) bool { return true })
@@ -172,7 +172,7 @@ func TestGoogleVersionsAreNoError(t *testing.T) {
 	}
 }
 
-func TestGoogleErrorsOfDelete(t *testing.T) {
+func TestGoogleDeleteErrors(t *testing.T) {
 	for _, c := range []struct {
 		status       int
 		code         string

@@ -145,7 +145,7 @@ func TestS3RereadsCredentials(t *testing.T) {
 	put(t, store, "name", "v")
 }
 
-func TestS3CredentialsOfTheEnvironment(t *testing.T) {
+func TestS3CredentialsFromTheEnvironment(t *testing.T) {
 	server := startS3(t)
 	server.makeBucket("backups", false)
 	t.Setenv("AWS_ACCESS_KEY_ID", accessKey)

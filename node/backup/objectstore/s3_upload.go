@@ -73,7 +73,7 @@ func (u *upload) request(send func(encrypt.ServerSide) error) error {
 	if mayLackHeaders && responseOf(err).Code == "AccessDenied" {
 		u.encryption = u.bucket.encryption
 		// If the server rejects the headers, the denial had another cause, so keep the original error.
-		if again := send(u.encryption); !isFinal(again) {
+		if again := send(u.encryption); !isPermanent(again) {
 			err = again
 		}
 	}

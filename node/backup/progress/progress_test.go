@@ -10,7 +10,7 @@ import (
 )
 
 // advance moves the simulated clock forward, and waits for the timers that are due.
-func pass(d time.Duration) {
+func advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
@@ -41,7 +41,7 @@ func wantOutput(t *testing.T, out *output, want ...string) {
 
 // Without a terminal, a line is printed every five seconds. The rate covers only the recent past, and a stalled step
 // shows no remaining time.
-func TestPlainLines(t *testing.T) {
+func TestPrintsLinesWithoutATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out output
 		r := New(&out)
@@ -49,15 +49,15 @@ func TestPlainLines(t *testing.T) {
 
 		for range 10 {
 			_, _ = m.Write(make([]byte, 1<<20))
-			pass(499 * time.Millisecond)
+			advance(499 * time.Millisecond)
 		}
 		wantOutput(t, &out)
 
-		pass(10 * time.Millisecond)
+		advance(10 * time.Millisecond)
 		r.Printf("note %d", 1)
 		wantOutput(t, &out, "downloading: 25% 10.0 MiB of 40.0 MiB, 2.0 MiB/s, 15s left", "note 1")
 
-		pass(15 * time.Second)
+		advance(15 * time.Second)
 		wantOutput(t, &out,
 			"downloading: 25% 10.0 MiB of 40.0 MiB, 1.0 MiB/s, 30s left",
 			"downloading: 25% 10.0 MiB of 40.0 MiB, 682.7 KiB/s, 45s left",
@@ -66,13 +66,13 @@ func TestPlainLines(t *testing.T) {
 
 		m.Done()
 		m.Done()
-		pass(time.Minute)
+		advance(time.Minute)
 		wantOutput(t, &out, "downloading: 10.0 MiB in 20s, 512.0 KiB/s")
 	})
 }
 
 // Of several running meters, the newest is shown. A total that is unknown or exceeded is omitted.
-func TestSeveralMeters(t *testing.T) {
+func TestNewestMeterIsShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out output
 		r := New(&out)
@@ -88,9 +88,9 @@ func TestSeveralMeters(t *testing.T) {
 		}
 		adders.Wait()
 
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		inner.Done()
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		outer.Done()
 		wantOutput(t, &out,
 			"replaying: 500 revisions, 100/s",
@@ -101,7 +101,7 @@ func TestSeveralMeters(t *testing.T) {
 	})
 }
 
-func TestNilReporter(t *testing.T) {
+func TestNilReporterDoesNothing(t *testing.T) {
 	var r *Reporter
 	r.Printf("nothing")
 

@@ -69,7 +69,7 @@ func (s *screen) await(pattern string) {
 	}
 }
 
-func TestTerminal(t *testing.T) {
+func TestTerminalShowsMessagesAboveTheBar(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	screen, terminal := openTerminal(t, 120)
 	r := New(terminal)
@@ -87,7 +87,7 @@ func TestTerminal(t *testing.T) {
 	screen.await("a note\ndownloading: 2.0 MiB in [^\n]+\nthe end\n")
 }
 
-func TestNarrowTerminal(t *testing.T) {
+func TestNarrowTerminalShowsOnlyText(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	screen, terminal := openTerminal(t, 21)
 

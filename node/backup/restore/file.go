@@ -289,18 +289,18 @@ func (r restorer) objectSource(ctx context.Context, object, dir string) (fileSou
 }
 
 // findFile looks up the object's size in a listing.
-func (r restorer) findFile(ctx context.Context, object string) (expectation, error) {
+func (r restorer) findFile(ctx context.Context, object string) (expectedObject, error) {
 	dir, name := path.Split(object)
 	objects, err := r.Store.List(ctx, strings.TrimSuffix(dir, "/"))
 	if err != nil {
-		return expectation{}, err
+		return expectedObject{}, err
 	}
 
 	i := slices.IndexFunc(objects, func(o objectstore.Object) bool { return o.Name == name && !o.IsDir })
 	if i < 0 {
-		return expectation{}, fmt.Errorf("%s has no file %s: check its name", r.Store, object)
+		return expectedObject{}, fmt.Errorf("%s has no file %s: check its name", r.Store, object)
 	}
-	return expectation{name: name, bytes: objects[i].Bytes}, nil
+	return expectedObject{name: name, bytes: objects[i].Bytes}, nil
 }
 
 func writeFile(path string, content io.Reader) error {

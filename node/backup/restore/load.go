@@ -49,7 +49,7 @@ func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest
 		return r.loadFile(ctx, into, file)
 	}
 
-	want := expectation{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
+	want := expectedObject{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
 	err = r.Read(ctx, m.DataPath(), func(stored io.Reader) error { return r.download(ctx, stored, want, load) })
 	if errors.Is(err, etcdfile.ErrInvalid) {
 		return nil, fmt.Errorf("%w: %w", format.ErrDamaged, err)
@@ -58,7 +58,7 @@ func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest
 }
 
 // expectedObject describes the snapshot object that a download must return.
-type expectation struct {
+type expectedObject struct {
 	name  string
 	bytes int64
 	// sha256 is the object's checksum, and decodedBytes is its size after decryption and decompression. Both are zero
@@ -69,7 +69,9 @@ type expectation struct {
 
 // download decrypts and decompresses stored, and passes the result to use. The error wraps format.ErrDamaged if the
 // object's checksum does not match want.
-func (r restorer) download(ctx context.Context, stored io.Reader, want expectation, use func(io.Reader) error) error {
+func (r restorer) download(
+	ctx context.Context, stored io.Reader, want expectedObject, use func(io.Reader) error,
+) error {
 	hash := sha256.New()
 	remaining := &io.LimitedReader{R: stored, N: want.bytes + 1}
 	in := io.TeeReader(remaining, io.MultiWriter(hash, catalog.Interrupter(ctx)))

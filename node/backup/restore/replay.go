@@ -31,7 +31,7 @@ const maxTTLs = limit.DefaultLeases + limit.DefaultLeases/4
 // and the users and roles from the delta headers, and applies them at the end.
 type replayer struct {
 	repository catalog.Repository
-	way        *catalog.Route
+	route      *catalog.Route
 	into       Loader
 	meter      *progress.Meter
 
@@ -52,11 +52,11 @@ type replayer struct {
 // replay advances the store from the loaded backup base to the route's target state. It returns the users and leases
 // for finishing the store, and the state that it reached.
 func (r restorer) replay(
-	ctx context.Context, into Loader, way *catalog.Route, base format.Manifest, contents kv.Contents,
+	ctx context.Context, into Loader, route *catalog.Route, base format.Manifest, contents kv.Contents,
 ) (kv.Completion, format.End, error) {
 	p := &replayer{
 		repository: r.Repository,
-		way:        way,
+		route:      route,
 		into:       into,
 		at:         base.Position,
 		time:       base.Started,
@@ -64,7 +64,7 @@ func (r restorer) replay(
 	p.setTTLs(contents.Leases)
 
 	completion := kv.Completion{Auth: contents.Auth, Leases: contents.Leases}
-	if base.Revision < way.Revision {
+	if base.Revision < route.Revision {
 		if err := p.replayDeltas(ctx); err != nil {
 			return kv.Completion{}, format.End{}, err
 		}
@@ -75,7 +75,7 @@ func (r restorer) replay(
 		}
 	}
 
-	reached := format.End{Position: p.at, AuthVersion: base.AuthVersion, Time: cmp.Or(way.Time, p.time)}
+	reached := format.End{Position: p.at, AuthVersion: base.AuthVersion, Time: cmp.Or(route.Time, p.time)}
 	users, err := p.finalUsers(ctx, base)
 	if err == nil && users != nil {
 		reached.AuthVersion = users.Version()
@@ -90,15 +90,15 @@ var errOtherHistory = errors.New("it belongs to a different history")
 // replayDeltas replays deltas up to the route's revision. If a delta is unusable, it tries to continue with other
 // deltas that cover the same revisions.
 func (p *replayer) replayDeltas(ctx context.Context) error {
-	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.way.Revision-p.at.Revision)
+	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.route.Revision-p.at.Revision)
 	defer p.meter.Done()
 
-	available := slices.Clone(p.way.Branch.Deltas)
+	available := slices.Clone(p.route.Branch.Deltas)
 	var lost error
-	for p.at.Revision < p.way.Revision {
-		deltas, reached := catalog.Chain(available, p.at.Revision, p.way.Revision)
-		if reached < p.way.Revision {
-			return p.way.Refuse(lost)
+	for p.at.Revision < p.route.Revision {
+		deltas, reached := catalog.Chain(available, p.at.Revision, p.route.Revision)
+		if reached < p.route.Revision {
+			return p.route.Refuse(lost)
 		}
 
 		failed, err := p.replayChain(ctx, deltas)
@@ -107,8 +107,8 @@ func (p *replayer) replayDeltas(ctx context.Context) error {
 		}
 		if err != nil {
 			lost = err
-			p.way.MarkLost(failed.Path)
-			available = slices.DeleteFunc(available, func(s format.Delta) bool { return s.Path == failed.Path })
+			p.route.MarkLost(failed.Path)
+			available = slices.DeleteFunc(available, func(delta format.Delta) bool { return delta.Path == failed.Path })
 		}
 	}
 	return nil
@@ -128,14 +128,14 @@ func (p *replayer) replayChain(ctx context.Context, deltas []format.Delta) (fail
 }
 
 // replayDelta applies the delta's events, up to the route's revision.
-func (p *replayer) replayDelta(s format.FetchedDelta) error {
-	if s.PositionAt(p.at.Revision) != p.at {
-		return fmt.Errorf("%s: %w", p.repository.URL(s.Path), errOtherHistory)
+func (p *replayer) replayDelta(delta format.FetchedDelta) error {
+	if delta.PositionAt(p.at.Revision) != p.at {
+		return fmt.Errorf("%s: %w", p.repository.URL(delta.Path), errOtherHistory)
 	}
-	last := min(s.End.Revision, p.way.Revision)
+	last := min(delta.End.Revision, p.route.Revision)
 
-	err := p.repository.OpenDelta(s, func(h format.DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
-		p.usersBranch = s.Branch
+	err := p.repository.OpenDelta(delta, func(h format.DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
+		p.usersBranch = delta.Branch
 		if err := p.applyHeader(h); err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (p *replayer) replayDelta(s format.FetchedDelta) error {
 	}
 
 	p.meter.Add(last - p.at.Revision)
-	p.at = s.PositionAt(last)
+	p.at = delta.PositionAt(last)
 	return p.forgetUnusedLeases()
 }
 
@@ -178,13 +178,13 @@ func (p *replayer) setTTLs(leases []kv.Lease) {
 func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	maps.Copy(p.ttls, h.LeaseTTLs)
 	for _, m := range h.Marks {
-		if p.at.Revision <= m.Revision && m.Revision <= p.way.Revision {
+		if p.at.Revision <= m.Revision && m.Revision <= p.route.Revision {
 			p.time = format.Second(m.Time)
 		}
 	}
 
 	users := h.LastAuth()
-	if i := slices.IndexFunc(h.Marks, func(m format.Mark) bool { return m.Revision >= p.way.Revision }); i >= 0 {
+	if i := slices.IndexFunc(h.Marks, func(m format.Mark) bool { return m.Revision >= p.route.Revision }); i >= 0 {
 		users = h.Auth[h.Marks[i].Auth]
 	}
 	p.users, err = format.DecodeAuth(users)
@@ -213,7 +213,7 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 
 // finalUsers returns the users and roles of the route's target state, or nil if the backup already contains them.
 func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.State, error) {
-	way := p.way
+	route := p.route
 	loadedVersion, loadedBranch := base.AuthVersion, base.Branch
 	if p.users != nil {
 		loadedVersion, loadedBranch = p.users.Version(), p.usersBranch
@@ -221,22 +221,22 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 
 	// Like a revision, an auth version identifies a state only within one branch (history). After a rollback, a
 	// different change to the users gets the same version, and the keys may be identical in both histories.
-	isLoaded := way.AuthVersion == loadedVersion && way.AuthBranch == loadedBranch
+	isLoaded := route.AuthVersion == loadedVersion && route.AuthBranch == loadedBranch
 	switch {
-	case way.Users != nil:
-		return way.Users, nil
-	case way.AuthVersion == 0 || isLoaded:
+	case route.Users != nil:
+		return route.Users, nil
+	case route.AuthVersion == 0 || isLoaded:
 		return p.users, nil
 	}
 
 	// The users and roles changed after the last event, so search the deltas, which may include deltas without events.
 	lost := errors.New("its newest users and roles are only in a backup that cannot be used")
-	for _, s := range slices.Backward(way.Branch.OwnDeltas()) {
-		if s.AuthVersion != way.AuthVersion {
+	for _, delta := range slices.Backward(route.Branch.OwnDeltas()) {
+		if delta.AuthVersion != route.AuthVersion {
 			continue
 		}
 
-		h, err := p.repository.ReadHeader(ctx, s)
+		h, err := p.repository.ReadHeader(ctx, delta)
 		if err == nil {
 			return format.DecodeAuth(h.LastAuth())
 		}
@@ -245,7 +245,7 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		}
 		lost = err
 	}
-	return nil, way.Refuse(lost)
+	return nil, route.Refuse(lost)
 }
 
 // attachedLeases returns the leases that have keys. Other leases are dropped, because the archive does not record

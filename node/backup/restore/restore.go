@@ -159,13 +159,13 @@ func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, ea
 	if !req.Point.Time.IsZero() || req.Point.Revision != 0 {
 		earlierDeltas = math.MaxInt
 	}
-	way, err := r.FindRouteIn(ctx, req.Point, earlierDeltas)
+	route, err := r.FindRouteIn(ctx, req.Point, earlierDeltas)
 	if err != nil {
 		return Result{}, err
 	}
 
-	done, err := r.restoreRoute(ctx, into, &way, req.bump())
-	if errors.Is(err, errNoBase) && way.IsPartial() {
+	done, err := r.restoreRoute(ctx, into, &route, req.bump())
+	if errors.Is(err, errNoBase) && route.IsPartial() {
 		return r.restorePoint(ctx, into, req, math.MaxInt)
 	}
 	return done, err
@@ -173,26 +173,26 @@ func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, ea
 
 // restoreRoute loads a backup, replays the archive up to the route's target state, and finishes the store.
 func (r restorer) restoreRoute(
-	ctx context.Context, into Loader, way *catalog.Route, bump newcluster.Bump,
+	ctx context.Context, into Loader, route *catalog.Route, bump newcluster.Bump,
 ) (Result, error) {
 	done := Result{
-		Branch:             way.Branch.ID,
-		Revision:           way.Revision,
-		NewRevision:        way.Revision,
+		Branch:             route.Branch.ID,
+		Revision:           route.Revision,
+		NewRevision:        route.Revision,
 		SignaturesVerified: r.Keys.Verifies(),
 	}
 	var err error
 	if bump != 0 {
-		if done.NewRevision, err = bump.Raise(way.KnownRevision(), r.Now()); err != nil {
+		if done.NewRevision, err = bump.Raise(route.KnownRevision(), r.Now()); err != nil {
 			return Result{}, err
 		}
 	}
 
-	base, contents, err := r.loadBase(ctx, into, way, &done)
+	base, contents, err := r.loadBase(ctx, into, route, &done)
 	if err != nil {
 		return Result{}, err
 	}
-	completion, reached, err := r.replay(ctx, into, way, base, contents)
+	completion, reached, err := r.replay(ctx, into, route, base, contents)
 	if err != nil {
 		return Result{}, err
 	}
@@ -200,7 +200,7 @@ func (r restorer) restoreRoute(
 	done.Source = r.Location(base)
 	done.Time = reached.Time
 	done.noteSalvage(base)
-	done.Unused = way.Unused(reached.Time, reached.AuthVersion)
+	done.Unused = route.Unused(reached.Time, reached.AuthVersion)
 	if !done.SignaturesVerified {
 		done.Warnings = append(done.Warnings, warnUnverified(base))
 	}
@@ -239,16 +239,16 @@ func clusterNumbers(ids []string) []uint64 {
 // loadBase loads the newest of the route's backups that can be read. It adds a warning to done for each backup that
 // fails.
 func (r restorer) loadBase(
-	ctx context.Context, into Loader, way *catalog.Route, done *Result,
+	ctx context.Context, into Loader, route *catalog.Route, done *Result,
 ) (format.Manifest, kv.Contents, error) {
 	var newestErr error
-	for _, m := range way.Bases {
+	for _, m := range route.Bases {
 		// If we lack the key for the newest backup, skip the backups that need the same key.
-		if errors.Is(newestErr, format.ErrKey) && slices.Equal(m.Recipients, way.Bases[0].Recipients) {
+		if errors.Is(newestErr, format.ErrKey) && slices.Equal(m.Recipients, route.Bases[0].Recipients) {
 			continue
 		}
 
-		r.Progress.Printf("restoring revision %d of branch %s from backup %s", way.Revision, way.Branch.ID, m.Name)
+		r.Progress.Printf("restoring revision %d of branch %s from backup %s", route.Revision, route.Branch.ID, m.Name)
 		file, err := r.loadBackup(ctx, into, m)
 		if err == nil {
 			return m, file.Contents, nil
@@ -260,7 +260,7 @@ func (r restorer) loadBase(
 		r.Progress.Printf("cannot use backup %s: %v", m.Name, err)
 		done.Warnings = append(done.Warnings,
 			fmt.Sprintf("backup %s cannot be used, so the archive was replayed on an older one: %v", m.Name, err))
-		way.MarkLost(m.DataPath())
+		route.MarkLost(m.DataPath())
 		if newestErr == nil {
 			newestErr = err
 		}
@@ -269,5 +269,5 @@ func (r restorer) loadBase(
 	if errors.Is(newestErr, format.ErrKey) {
 		return format.Manifest{}, kv.Contents{}, newestErr
 	}
-	return format.Manifest{}, kv.Contents{}, way.Refuse(fmt.Errorf("%w: %w", errNoBase, newestErr))
+	return format.Manifest{}, kv.Contents{}, route.Refuse(fmt.Errorf("%w: %w", errNoBase, newestErr))
 }

@@ -32,17 +32,17 @@ type Verified struct {
 // valid even after an error.
 func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scratch string) (Verified, error) {
 	r := restorer{from}
-	way, restoreErr := r.FindRoute(ctx, p)
+	route, restoreErr := r.FindRoute(ctx, p)
 
 	var v Verified
-	if p.Backup == "" && way.Branch != nil {
+	if p.Backup == "" && route.Branch != nil {
 		var err error
-		if v.Findings, err = r.Check(ctx, way.CatalogsFor(p), catalog.ReadEverything); err != nil {
+		if v.Findings, err = r.Check(ctx, route.CatalogsFor(p), catalog.ReadEverything); err != nil {
 			return v, err
 		}
 	}
 	if restoreErr == nil {
-		restoreErr = r.verifyRoute(ctx, &way, scratch, &v)
+		restoreErr = r.verifyRoute(ctx, &route, scratch, &v)
 	}
 
 	n := len(v.Problems)
@@ -56,29 +56,34 @@ func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scrat
 	}
 	return v, fmt.Errorf("revision %d can still be restored, but %s; "+
 		"remove a damaged backup with `raftsman backup delete`; "+
-		"damaged parts of the archive stay until they are pruned", way.Revision, problems)
+		"damaged parts of the archive stay until they are pruned", route.Revision, problems)
 }
 
 // verifyRoute verifies the route's newest intact backup, and replays the archive on top of it.
-func (r restorer) verifyRoute(ctx context.Context, way *catalog.Route, scratch string, v *Verified) error {
+func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch string, v *Verified) error {
 	isIntact := func(base format.Manifest) bool {
-		return slices.ContainsFunc(way.Branch.Backups, func(m format.Manifest) bool {
+		return slices.ContainsFunc(route.Branch.Backups, func(m format.Manifest) bool {
 			return m.Name == base.Name && m.Intact()
 		})
 	}
-	way.Bases = way.Bases[max(slices.IndexFunc(way.Bases, isIntact), 0):]
+	route.Bases = route.Bases[max(slices.IndexFunc(route.Bases, isIntact), 0):]
 
-	v.Backup = way.Bases[0]
+	v.Backup = route.Bases[0]
 	if err := VerifyBackup(ctx, r.Repository, v.Backup, scratch); err != nil {
 		return err
 	}
-	v.Restored = Result{Source: r.Location(v.Backup), Branch: way.Branch.ID, Revision: way.Revision, Time: way.Time}
-	if way.Revision == v.Backup.Revision {
+	v.Restored = Result{
+		Source:   r.Location(v.Backup),
+		Branch:   route.Branch.ID,
+		Revision: route.Revision,
+		Time:     route.Time,
+	}
+	if route.Revision == v.Backup.Revision {
 		return nil
 	}
 
 	return importInto(scratch, func(in *newcluster.Importer) (err error) {
-		v.Restored, err = r.restoreRoute(ctx, in, way, 0)
+		v.Restored, err = r.restoreRoute(ctx, in, route, 0)
 		return err
 	})
 }
