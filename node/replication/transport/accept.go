@@ -37,7 +37,7 @@ func (t *Transport) accept() {
 	}
 }
 
-// serveAndClose serves an accepted connection, and logs why it has failed.
+// serveAndClose serves an accepted connection, closes it, and logs any failure.
 func (t *Transport) serveAndClose(c net.Conn) {
 	defer t.untrack(c)
 	defer c.Close()
@@ -51,7 +51,7 @@ func (t *Transport) serveAndClose(c net.Conn) {
 	if tooNew, ok := errors.AsType[version.UnsupportedError](err); ok {
 		t.cfg.Warn("this member is too old for an entry that finalizes an upgrade",
 			"from", from, "error", tooNew.Error())
-		_ = wait.Sleep(t.ctx, maxBackoff) // the peer sends it again as soon as the connection is closed
+		_ = wait.Sleep(t.ctx, maxBackoff) // the peer resends the entry as soon as the connection is closed
 		return
 	}
 	if errors.Is(err, ErrFrame) {
@@ -61,7 +61,8 @@ func (t *Transport) serveAndClose(c net.Conn) {
 	t.cfg.Log("peer connection failed", "from", from, "error", err.Error())
 }
 
-// track adds an accepted connection, so that Isolate closes it. It returns false if that has happened already.
+// track registers an accepted connection so that Isolate can close it. It returns false if the transport is already
+// isolated.
 func (t *Transport) track(c net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,7 +74,7 @@ func (t *Transport) track(c net.Conn) bool {
 	return true
 }
 
-// untrack removes an accepted connection that is closed.
+// untrack unregisters an accepted connection after it was closed.
 func (t *Transport) untrack(c net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,7 +86,7 @@ func (t *Transport) untrack(c net.Conn) {
 	t.sweepLocked()
 }
 
-// serve answers the handshake of an accepted connection and reads it to its end.
+// serve performs the handshake on an accepted connection, and then serves the connection according to its kind.
 func (t *Transport) serve(c net.Conn) error {
 	in, err := t.acceptHandshake(c)
 	if err != nil {
@@ -108,8 +109,8 @@ func (t *Transport) serve(c net.Conn) error {
 	return nil
 }
 
-// acceptHandshake answers the handshake of a dialer and returns its hello. After an error nothing may be read from the
-// connection.
+// acceptHandshake performs the acceptor's side of the handshake and returns the dialer's hello. After an error, the
+// caller must not read from the connection.
 func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return hello{}, err
@@ -143,15 +144,16 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	return in, c.SetDeadline(time.Time{})
 }
 
-// checkIncarnation verifies the incarnation of a dialer, unless it is the recorded incarnation. A restarted member and a copy of a running
-// member send the same hello: a known ID with a later incarnation. They differ in who answers at the member's known address:
+// checkIncarnation verifies a dialer whose incarnation differs from the recorded one. A restarted member and a copy of
+// a running member send the same hello: a known ID with a later incarnation. To tell them apart, it checks which
+// incarnation answers at the member's known address:
 //
-//	dialer   answers there
-//	incarnation 6   incarnation 6          a restart: accepted
-//	incarnation 6   incarnation 5          a copy, and the original still runs: refusedDuplicate
-//	incarnation 6   no member       the member has moved: accepted, unless the incarnation is too far ahead (ErrFrame)
+//	dialer   at the known address   conclusion
+//	6        6                      a restart: accepted
+//	6        5                      a copy while the original still runs: refusedDuplicate
+//	6        no answer              the member has moved: accepted, unless 6 is too far in the future (ErrFrame)
 //
-// Accepting the copy would lock out the original, because the core drops messages of an earlier incarnation.
+// Accepting the copy would lock out the original, because the Raft core drops messages from an earlier incarnation.
 func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 	if t.handshaker.records.of(dialer.Member).Incarnation == dialer.Incarnation {
 		return notRefused, nil
@@ -165,7 +167,8 @@ func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 		return refusedDuplicate, nil
 	}
 
-	// An incarnation is about the time of the start in milliseconds. An incarnation far in the future would lock out all real starts.
+	// An incarnation number is roughly the start time in Unix milliseconds. Accepting a number far in the future would
+	// lock out all real restarts of that member.
 	latest := raft.Incarnation(time.Now().Add(maxIncarnationLead).UnixMilli())
 	if t.inMembership(dialer.Member) && dialer.Incarnation > latest {
 		return notRefused, fmt.Errorf("member %v (%s) does not answer at a known address, "+
@@ -175,23 +178,24 @@ func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 	return notRefused, nil
 }
 
-// checkRollbackReport polls the other members because a dialer reports that this member's volume was rolled back. If
-// the report is true, a handshake of the poll isolates this member.
+// checkRollbackReport polls the other members after a dialer has reported that this member's volume was rolled back. If
+// the report is true, one of the poll's handshakes fails in the same way and isolates this member.
 func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, report error) {
 	result, _ := t.pollForDialer(cluster, raft.Question{Report: raft.ReportRolledBack})
 	if !result.alone {
 		return
 	}
 
-	// No other member answers. Two kinds of member then believe the dialer: one without a cluster has no data to lose,
-	// and an only voter would serve clients on its own.
+	// No other member answers. The dialer is then trusted in two cases: a member without a cluster has no data to lose,
+	// and a cluster's only voter would otherwise keep serving clients on its own.
 	if unjoined || isOnlyVoter(t.ctx, t.cfg.Self().Member, t.cfg.Handler) {
 		t.handleRefusal(hello{}, report)
 	}
 }
 
-// incarnationAtKnownAddress returns the incarnation of a member that answers at its address in the membership, or at the last one
-// that worked. It returns 0 if the member does not answer there, because it has moved or is restarting.
+// incarnationAtKnownAddress returns the incarnation with which member id answers at its addresses in the membership, or
+// at the last address that worked. It returns 0 if the member does not answer there, for example because it has moved
+// or is restarting.
 func (t *Transport) incarnationAtKnownAddress(id raft.MemberID) raft.Incarnation {
 	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
 	defer cancel()
@@ -209,9 +213,9 @@ func (t *Transport) incarnationAtKnownAddress(id raft.MemberID) raft.Incarnation
 	return 0
 }
 
-// addSender records which member sends messages on an accepted connection. While the connection is open, this member
-// keeps a sending side towards that member, so that it can answer even if the membership does not contain that member
-// yet. It returns that side, or nil if the sender is not accepted.
+// addSender records that the accepted connection c carries messages from the given member. While c is open, the
+// transport keeps a peer for that member, so that it can reply even if the member is not in the membership yet.
+// addSender returns that peer, or nil if the transport is closed or has too many peers.
 func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,7 +232,7 @@ func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 	return p
 }
 
-// Disconnect closes the connections on which a member sends messages to this one.
+// Disconnect closes all inbound message connections from the given member.
 func (t *Transport) Disconnect(from raft.MemberID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,9 +5,10 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Admits returns the decision of the handshake without a connection, for simulated networks: whether self accepts
-// messages from a dialer that addresses the member intended. mayJoin reports that self has no cluster yet and joins the
-// dialer's cluster. It does not compare versions, so a simulation tests the checks behind the handshake.
+// Admits makes the handshake's decision without a connection, for use in simulated networks. It reports whether self
+// accepts messages from a dialer that is trying to reach the member intended. mayJoin reports that self has no cluster
+// yet and may join the dialer's cluster. Admits does not compare versions, so that a simulation exercises the version
+// checks that come after the handshake.
 func Admits(self, dialer Identity, intended raft.MemberID) (admitted, mayJoin bool) {
 	r, mayJoin := checkHello(self, version.Supported(), hello{
 		kind:     kindMessages,

@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// allocated returns the number of bytes that f allocates. Other goroutines may allocate at the same time, so the
-// smallest of several results counts.
+// allocated returns the number of bytes that f allocates. Other goroutines may allocate at the same time, so it returns
+// the smallest of up to three measurements.
 func allocated(f func()) uint64 {
 	least := uint64(1 << 62)
 	for range 3 {
@@ -31,8 +31,8 @@ func allocated(f func()) uint64 {
 // decoderBytes is the number of bytes that the decoder itself may allocate.
 const decoderBytes = 64 << 10
 
-// FuzzBody: decoding an arbitrary body does not panic and allocates at most a fixed multiple of its size. It returns an
-// error, or a message that can be encoded again.
+// FuzzBody checks that decoding an arbitrary body does not panic, allocates at most a fixed multiple of the body size,
+// and returns either an error or a message that can be encoded again.
 func FuzzBody(f *testing.F) {
 	enc := newEncoder()
 	for _, b := range bodies() {
@@ -75,8 +75,8 @@ func FuzzBody(f *testing.F) {
 	})
 }
 
-// FuzzFrames: reading arbitrary bytes returns verified frames or an error. A large length without data does not
-// allocate memory for it.
+// FuzzFrames checks that reading arbitrary bytes yields verified frames or an error, and that a large length field
+// without data does not cause a large allocation.
 func FuzzFrames(f *testing.F) {
 	enc := newEncoder()
 	for _, b := range bodies() {
@@ -106,7 +106,7 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// TestLengthsAllocateNothing: a large length of a list or string without elements does not allocate memory for them.
+// A huge list or string length that is not followed by any elements must not make the decoder allocate memory for them.
 func TestLengthsAllocateNothing(t *testing.T) {
 	for _, claim := range hostileLengths() {
 		for kind := uint8(frameVoteRequest); kind <= frameSnapshotRequest; kind++ {
@@ -118,8 +118,8 @@ func TestLengthsAllocateNothing(t *testing.T) {
 	}
 }
 
-// TestSmallElementsAllocateLittle: a frame full of tiny elements takes little more memory than its size, or is
-// rejected. A frame of normal proposals is accepted. It measures the whole process, so no other test may run meanwhile.
+// A frame full of tiny elements must either be rejected or take little more memory than its size. A frame of normal
+// proposals must be accepted. The test measures the whole process's allocations, so it must not run in parallel.
 func TestSmallElementsAllocateLittle(t *testing.T) {
 	const n = 4 << 20
 	list := func(head []byte, element ...byte) []byte {
@@ -174,7 +174,7 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 	}
 }
 
-// hostileLengths returns bodies that end after the length of a list, string or map, at every position and depth.
+// hostileLengths returns bodies that end right after a huge list, string or map length, at every position and depth.
 func hostileLengths() [][]byte {
 	// [0, 0, 0] [[[0, 0, 0, nil]], 0, 0, 0, 0, 0, 0]: a Forward, with as many fields as the longest message.
 	valid := []byte{0x93, 0, 0, 0, 0x97, 0x91, 0x94, 0, 0, 0, 0xc0, 0, 0, 0, 0, 0, 0}

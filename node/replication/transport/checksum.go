@@ -7,17 +7,18 @@ import (
 	"io"
 )
 
-// The messages of the handshake, questions, answers and descriptions are not frames. Each ends with a checksum.
+// Handshake messages, questions, answers and descriptions are not sent as frames. Each of them ends with a CRC-32C
+// checksum instead. This file has the helpers that write and verify it.
 
 const (
 	sumSize = 4
-	// maxAnswerSize bounds an answer or a description, with its checksum.
+	// maxAnswerSize is the maximum size of an answer or a description, including the checksum.
 	maxAnswerSize = 1 << 20
 )
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// appendSum appends the checksum of all bytes before it.
+// appendSum appends the checksum of b to b.
 func appendSum(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli()))
 }
@@ -34,13 +35,13 @@ func cutSum(b []byte) ([]byte, error) {
 	return content, nil
 }
 
-// encodeStruct returns the fields of a struct in the order of their declaration, without padding.
+// encodeStruct encodes the fields of a struct in declaration order, little-endian and without padding.
 func encodeStruct(v any) []byte {
 	b, _ := binary.Append(nil, binary.LittleEndian, v) // fails only for a type without a fixed size
 	return b
 }
 
-// readStruct reads the result of encodeStruct and its checksum. Errors match ErrHandshake.
+// readStruct reads a struct written by encodeStruct, followed by its checksum. Errors match ErrHandshake.
 func readStruct[T any](r io.Reader) (v T, err error) {
 	b := make([]byte, binary.Size(v)+sumSize)
 	if _, err := io.ReadFull(r, b); err != nil {
@@ -54,8 +55,8 @@ func readStruct[T any](r io.Reader) (v T, err error) {
 	return v, err
 }
 
-// readToEnd reads a message that ends with its connection, and returns it without the checksum. It has no length, so
-// only the checksum shows that the connection has not ended too early.
+// readToEnd reads a message that is terminated by the end of the connection, and returns it without the checksum. Such
+// a message has no length field, so only the checksum can reveal that it was truncated.
 func readToEnd(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxAnswerSize))
 	if err != nil {

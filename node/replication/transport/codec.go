@@ -10,8 +10,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// The body of a message's frame has three parts. msgpack encodes a struct as the array of its fields, in the order of
-// their declaration, so the types of package raft are the format:
+// This file encodes Raft messages as frame bodies. A body has three parts: the envelope, the message's fields, and any
+// log entries. msgpack encodes a struct as an array of its fields in declaration order, so the types in package raft
+// define the wire format. For example, where 7@2 means index 7 in term 2:
 //
 //	message    Term 3, FromIncarnation 1, ToIncarnation 2, Append{Prev: 7@2, Commit: 6, Entries: 8@3 9@3}
 //
@@ -19,10 +20,11 @@ import (
 //	fields     [[7, 2], 6]
 //	entries    8@3 9@3, encoded as in the log
 //
-// Entries bypass msgpack because they are most of the bytes. The library would copy each payload. raft.DecodeEntry
-// leaves the payload in the frame, and verifies the checksum that the entry has had since the leader appended it.
+// Entries bypass msgpack because they make up most of the bytes, and the msgpack library would copy each payload.
+// raft.DecodeEntry leaves the payload in the frame, and verifies the checksum that the leader computed when it appended
+// the entry.
 
-// envelope holds the fields that all messages have. Sender and receiver are known from the handshake.
+// envelope holds the fields that are common to all messages. The sender and receiver are known from the handshake.
 type envelope struct {
 	Term            raft.Term
 	FromIncarnation raft.Incarnation
@@ -44,16 +46,17 @@ func handle() *codec.MsgpackHandle {
 	h := &codec.MsgpackHandle{}
 	h.StructToArray = true
 	h.WriteExt = true // byte strings have the type bin, not str
-	// measure has checked all lengths, so each slice may be allocated at once. Growing in steps would take more memory.
+	// measure has already checked all lengths, so each slice may be allocated at its full size. Growing it in steps
+	// would take more memory.
 	h.MaxInitLen = maxFrame
 	return h
 }
 
-// encoder encodes messages as frames in one buffer.
+// encoder appends the frames of successive messages to one buffer.
 type encoder struct {
 	buf      bytes.Buffer
 	enc      *codec.Encoder
-	envelope envelope // a local variable would be allocated for each message
+	envelope envelope // a field, because a local variable would be heap-allocated for each message
 }
 
 func newEncoder() *encoder {
@@ -103,7 +106,8 @@ func (e *encoder) writeBody(m raft.Message) (kind uint8, err error) {
 	return kind, nil
 }
 
-// split returns the parts of a message's frame. The kind is 0 if there is no such frame. decoder.join is the inverse.
+// split returns the frame kind, the msgpack fields and the entries for a message body. The kind is 0 if the body has no
+// wire format. decoder.join is the inverse.
 func split(body raft.Body) (kind uint8, fields any, entries []raft.Entry) {
 	switch b := body.(type) {
 	case raft.Append:
@@ -143,15 +147,15 @@ func split(body raft.Body) (kind uint8, fields any, entries []raft.Entry) {
 // decoder decodes frames as messages.
 type decoder struct {
 	dec      *codec.Decoder
-	envelope envelope // as in encoder
+	envelope envelope // a field, to avoid an allocation for each message
 }
 
 func newDecoder() *decoder { return &decoder{dec: codec.NewDecoderBytes(nil, handle())} }
 
-// reset drops the reference to the last frame. The library ignores a reset to nil.
+// reset drops the decoder's reference to the last frame. It passes an empty slice because the library ignores nil.
 func (d *decoder) reset() { d.dec.ResetBytes([]byte{}) }
 
-// message decodes the body of a frame. known is false for a kind that is no message in this version. Errors match
+// message decodes the body of a frame. known is false if this version has no Raft message of that kind. Errors match
 // ErrFrame.
 func (d *decoder) message(kind uint8, body []byte) (m raft.Message, known bool, err error) {
 	if kind < frameVoteRequest || kind > frameSnapshotRequest {
@@ -171,7 +175,7 @@ func (d *decoder) decode(kind uint8, body []byte) (raft.Message, error) {
 	}
 
 	d.dec.ResetBytes(packed)
-	d.envelope = envelope{} // the library does not clear the fields that a short array lacks
+	d.envelope = envelope{} // the library does not clear fields that are missing from a short array
 	if err := d.dec.Decode(&d.envelope); err != nil {
 		return raft.Message{}, err
 	}
@@ -223,7 +227,7 @@ func decodeFields[T any](d *decoder) (fields T, err error) {
 	return fields, err
 }
 
-// decodeWithEntries decodes the fields, and then the entries in b. Their payloads alias b.
+// decodeWithEntries decodes the message's fields from d, and its entries from b. The entries' payloads alias b.
 func decodeWithEntries[T any](d *decoder, b []byte) (fields T, entries []raft.Entry, err error) {
 	fields, err = decodeFields[T](d)
 	if err != nil || len(b) == 0 {
@@ -242,7 +246,7 @@ func decodeWithEntries[T any](d *decoder, b []byte) (fields T, entries []raft.En
 	return fields, entries, nil
 }
 
-// countEntries returns the number of entries in b. It reads only the length of the payload, with which each begins.
+// countEntries returns the number of entries in b. It reads only the payload length at the start of each entry.
 func countEntries(b []byte) (n int) {
 	for ; len(b) >= raft.EntryHeaderSize; n++ {
 		size := uint64(raft.EntryHeaderSize) + uint64(binary.LittleEndian.Uint32(b))

@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestGoldenFrames pins the frame of every kind of Raft message. The file has a line for each of bodies.
+// TestGoldenFrames pins the wire format of every kind of Raft message. The golden file has one line for each message
+// that bodies returns.
 func TestGoldenFrames(t *testing.T) {
 	text, err := os.ReadFile("testdata/frames.hex")
 	if err != nil {
@@ -31,8 +32,8 @@ func TestGoldenFrames(t *testing.T) {
 	}
 }
 
-// TestFieldsOfOtherVersions: unknown fields of a newer version are skipped, and the fields that an older version lacks
-// are zero, whatever the previous frame contained.
+// Unknown fields from a newer version are skipped. Fields that an older version does not send are zero, regardless of
+// what the previous frame contained.
 func TestFieldsOfOtherVersions(t *testing.T) {
 	dec := newDecoder()
 	for _, c := range []struct {
@@ -63,7 +64,7 @@ func TestFieldsOfOtherVersions(t *testing.T) {
 	}
 }
 
-// TestDamagedRepairIsRefused: a repair reply with a damaged entry, or with one whose content is missing, is rejected.
+// A repair reply is rejected if an entry's payload is corrupt or missing.
 func TestDamagedRepairIsRefused(t *testing.T) {
 	good := raft.Entry{Index: 8, Term: 3, Kind: raft.EntryCommand, Payload: []byte("put")}
 	good.Seal()
@@ -85,7 +86,7 @@ func TestDamagedRepairIsRefused(t *testing.T) {
 	}
 }
 
-// TestLargeAppendIsCopiedOnce: entries stay in the buffer into which their frame is read.
+// Decoded entries alias the buffer into which their frame was read, instead of being copied again.
 func TestLargeAppendIsCopiedOnce(t *testing.T) {
 	a := raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6}
 	for i := range 1000 {

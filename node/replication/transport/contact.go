@@ -6,51 +6,54 @@ import (
 	"time"
 )
 
-// roundTripSamples is how many of the last round trips Contact.RoundTrip covers: 5 s with the default interval.
+// roundTripSamples is the number of recent round trips that Contact.RoundTrip averages. They cover 5 s with the default
+// ping interval.
 const roundTripSamples = 10
 
-// MaxWait is the greatest Contact.Wait. It stands for a member that has not served a request yet.
+// MaxWait is the largest value of Contact.Wait. A member reports it until it has served its first request.
 const MaxWait = 1000 * time.Hour
 
-// Contact is what pings and pongs have shown of a peer. One working connection in either direction is enough for it.
+// Contact describes a peer's liveness and latency, as observed through pings and pongs. One working connection in
+// either direction is enough to keep it up to date.
 type Contact struct {
-	// Recent says that a ping or a pong has arrived within the last three intervals.
+	// Recent is true if a ping or a pong has arrived within the last three ping intervals.
 	Recent bool
-	// Stopped says that the contact has ended because the process did. Without Recent and Stopped nothing is known: the
-	// peer may be down, or serve clients behind a partition.
+	// Stopped is true if contact was lost because the peer's process exited. If neither Recent nor Stopped is set, the
+	// peer's state is unknown: it may be down, or it may be serving clients behind a network partition.
 	Stopped bool
-	// Wait and QuorumRoundTrip are the values that the peer has last passed to Report, in whole milliseconds.
+	// Wait and QuorumRoundTrip are the latest values that the peer passed to Transport.Report, in whole milliseconds.
 	Wait            time.Duration
 	QuorumRoundTrip time.Duration
-	// RoundTrip is the mean of the last round trips, which includes the time for repeating lost packets. While a ping
-	// has been waiting for longer, it is the age of that ping. It is 0 before the first pong of a connection.
+	// RoundTrip is the mean of the recent round-trip times, including TCP retransmissions. If a ping has been
+	// unanswered for longer than the mean, RoundTrip is the age of that ping. It is 0 until a connection's first pong.
 	RoundTrip time.Duration
-	// AwaitsPong says that RoundTrip is not known yet.
+	// AwaitsPong is true if RoundTrip is not known yet.
 	AwaitsPong bool
 }
 
-// Report sets how long requests wait at this member, and its round trip to the nearest quorum. Peers receive both with
-// the next ping or pong.
+// Report sets this member's latency report: how long requests wait at this member, and its round-trip time to the
+// nearest quorum. Peers receive both values with the next ping or pong.
 func (t *Transport) Report(wait, quorumRoundTrip time.Duration) {
 	millis := func(d time.Duration) uint64 { return uint64(min(d, MaxWait).Milliseconds()) }
-	// Both fit into 32 bits. The wait is increased by one, so that the report of an idle member is not 0, for none.
+	// Each value fits into 32 bits. The wait is increased by one because 0 means "no report", and an idle member must
+	// still send a report.
 	t.report.Store(millis(quorumRoundTrip)<<32 | (millis(wait) + 1))
 }
 
-// contactRecord collects the Contact of one peer.
+// contactRecord accumulates the observations from which one peer's Contact is computed.
 type contactRecord struct {
-	interval time.Duration // between two pings
+	interval time.Duration // the ping interval
 
 	mu         sync.Mutex
-	last       time.Time // when the last report arrived
+	last       time.Time // arrival time of the latest report
 	wait       time.Duration
 	toQuorum   time.Duration
 	stopped    bool
 	roundTrips []time.Duration
-	answered   time.Time // when the last ping was sent that has a pong
+	answered   time.Time // send time of the latest ping that was answered
 }
 
-// recordReport records the report in a ping or a pong. The package documentation has its format.
+// recordReport records the latency report from a ping or a pong, as encoded by Transport.Report.
 func (c *contactRecord) recordReport(field uint64) {
 	if field == 0 {
 		return
@@ -74,15 +77,16 @@ func (c *contactRecord) recordRoundTrip(took time.Duration) {
 	c.answered = time.Now().Add(-took)
 }
 
-// forgetRoundTrips is called for a new connection.
+// forgetRoundTrips discards the round-trip samples. It is called when a new connection is established.
 func (c *contactRecord) forgetRoundTrips() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.roundTrips = nil
 }
 
-// recordStop records that the peer's connection has ended and its port does not answer. After a silence that proves
-// nothing: a partition ends connections too, and a router may refuse new ones.
+// recordStop records that the peer's connection has ended and its port does not answer. The peer counts as stopped only
+// if it was not already silent, because a network partition also ends connections eventually, and a router may refuse
+// new ones.
 func (c *contactRecord) recordStop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,7 +117,8 @@ func (c *contactRecord) get() Contact {
 		}
 		mean := sum / time.Duration(len(c.roundTrips))
 
-		// If pongs stop, the mean stays as good as it was. The next ping was due one interval after the answered ping.
+		// The mean does not rise when pongs stop arriving, so also consider the age of the first unanswered ping. That
+		// ping was due one interval after the last answered ping.
 		unansweredFor := time.Since(c.answered) - c.interval
 		contact.RoundTrip = max(mean, unansweredFor)
 	}

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestCopyIsRefusedWhileTheOriginalAnswers: a copy is refused while the original answers at its address in the
-// membership, also by a peer that has seen neither of them. If no member answers there, or only the dialer itself, the
-// dialer is accepted: it has moved or was restarted.
+// A process that runs on a copy of a member's data is refused while the original answers at its address in the
+// membership, even by a peer that has seen neither of them before. If that member does not answer there, or the dialer
+// itself answers, the dialer has moved or restarted and is accepted.
 func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never answers
@@ -87,8 +87,8 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 	}
 }
 
-// TestCopyDoesNotReplaceTheOriginal: a peer stays connected to the original. It also finds the original again after the
-// connection has failed, if a copy has answered at the address of another member.
+// A member that has met a copy of its peer at another member's address keeps using the original's address for that
+// peer.
 func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 	copied := start(t, Identity{
 		Member:      2,
@@ -119,7 +119,7 @@ func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 		t.Fatalf("connected to incarnation %d, want the original, incarnation 5", incarnation)
 	}
 
-	// The search for member 3 reaches the copy of member 2.
+	// While dialing member 3, a reaches the copy of member 2.
 	if _, _, err := a.connect(t.Context(), kindMessages, copied.address, 3); err == nil {
 		t.Fatal("member 2 answers as member 3")
 	}

@@ -8,11 +8,15 @@ import (
 	"time"
 )
 
-// maxCallers bounds the addresses that Callers and Inquirers return.
+// A description is a member's account of its own state, which any dialer may request. Package membership defines the
+// content and uses it mainly to bootstrap a cluster. This file also remembers the addresses of certain dialers (see
+// Callers and Inquirers), from which a member without a cluster can learn where other members are.
+
+// maxCallers is the maximum number of addresses that Callers and Inquirers each return.
 const maxCallers = 16
 
-// RequestDescription returns the identity of the member that answers at an address, and the result of its
-// Config.Describe. Errors: from the connection, or one that matches ErrHandshake or ErrFrame.
+// RequestDescription returns the identity of the member that answers at address, and the result of that member's
+// Config.Describe. An error either comes from the connection, or matches ErrHandshake or ErrFrame.
 func (t *Transport) RequestDescription(ctx context.Context, address string) (Identity, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -53,8 +57,8 @@ func (t *Transport) describe(c net.Conn) error {
 	return err
 }
 
-// redial ends the backoff of the peers at an address, because an empty member has started there. That member opens no
-// connection for messages, which would have the same effect.
+// redial ends the dial backoff for all peers with the given address, because a member with an empty data directory has
+// started there. An inbound message connection normally ends the backoff, but an empty member does not open one.
 func (t *Transport) redial(address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,16 +70,16 @@ func (t *Transport) redial(address string) {
 	}
 }
 
-// Callers returns the addresses of members of a cluster that have tried to send messages to another member at this
-// member's address, while this member did not belong to their cluster. That other member may be its predecessor on a
-// lost disk. The callers have named these addresses themselves.
+// Callers returns the addresses of dialers that tried to send Raft messages to a different member at this member's
+// address, while this member did not belong to their cluster. The member they were looking for may be this member's
+// predecessor, whose disk was lost. The addresses are reported by the dialers and are not verified.
 func (t *Transport) Callers() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.mu.callers)
 }
 
-// recordCaller records a refused dialer for Callers.
+// recordCaller records the address of a refused dialer for Callers.
 func (t *Transport) recordCaller(in hello) {
 	if in.Cluster == t.cfg.Self().Cluster || in.kind != kindMessages || in.Cluster == 0 || in.Address == "" {
 		return
@@ -88,8 +92,8 @@ func (t *Transport) recordCaller(in hello) {
 	}
 }
 
-// Inquirers returns the addresses of the last members without a cluster that have requested this member's description
-// before it had a cluster. They have named these addresses themselves.
+// Inquirers returns the addresses of the most recent dialers that requested this member's description while neither
+// side had a cluster. The addresses are reported by the dialers and are not verified.
 func (t *Transport) Inquirers() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// open dials an address and verifies that the intended member answers there. 0 means any member.
+// open dials address and verifies that the intended member answers there. If intended is 0, any member may answer.
 func (t *Transport) open(
 	ctx context.Context,
 	kind uint8,
@@ -25,7 +25,7 @@ func (t *Transport) open(
 		return nil, hello{}, err
 	}
 
-	// Only the handshake ends with the context. After that the connection belongs to the caller.
+	// Canceling ctx interrupts only the handshake. After that, the connection belongs to the caller.
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
 
@@ -36,7 +36,8 @@ func (t *Transport) open(
 	return c, answer, nil
 }
 
-// connect is open for a known address: what the member there says in the handshake is recorded and acted on.
+// connect is like open, but for a known address, which means one from the membership or from discovery. The peer there
+// is trusted, so connect records its address and incarnation, and acts on a refusal.
 func (t *Transport) connect(
 	ctx context.Context,
 	kind uint8,
@@ -53,8 +54,9 @@ func (t *Transport) connect(
 	return c, answer, nil
 }
 
-// handleRefusal returns the report about this member with which a handshake has failed, or 0. After a report it
-// isolates this member, which may contradict votes and acknowledgements that its volume does not contain.
+// handleRefusal checks whether a handshake failed because the peer reported that this member is rolled back or is a
+// copy. If so, it isolates this member and returns that report, because the member could otherwise contradict votes and
+// acknowledgements that are missing from its volume. For any other failure it returns 0.
 func (t *Transport) handleRefusal(answer hello, err error) raft.Report {
 	switch {
 	case errors.Is(err, ErrRolledBack):
@@ -69,8 +71,9 @@ func (t *Transport) handleRefusal(answer hello, err error) raft.Report {
 	return 0
 }
 
-// setLastAddress records the address at which a member answered. Only a successful handshake replaces an address. A
-// member that answers in place of another member may be a copy, and would then be dialed instead of its original.
+// setLastAddress records the address at which member id answered. Only a successful handshake replaces an existing
+// address. A member that answers where a different member was expected may be a copy, and must not be dialed in place
+// of its original.
 func (t *Transport) setLastAddress(id raft.MemberID, address string, connected bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,7 +82,7 @@ func (t *Transport) setLastAddress(id raft.MemberID, address string, connected b
 	}
 }
 
-// RequestIdentity returns the identity of the member that answers at an address. Errors: from the dial, or one that
+// RequestIdentity returns the identity of the member that answers at address. An error either comes from the dial or
 // matches ErrHandshake.
 func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identity, error) {
 	c, answer, err := t.open(ctx, kindIdentity, address, 0)
@@ -89,8 +92,9 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 	return answer.Identity, c.Close()
 }
 
-// dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from
-// discovery, then the address that the peer sent itself. It also records the addresses of other members that answer.
+// dialPeer connects to member id. It tries the address that worked last, then the addresses in the membership, then all
+// addresses from discovery, and finally the address that the peer reported for itself. Along the way it records the
+// addresses of other members that answer.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
 	last, hints, assigned := t.addresses(id)
 	tried := map[string]bool{}
@@ -110,7 +114,8 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 				return c, answer, true
 			}
 
-			// Discovery also finds the other members. After the first failure, their answers would only hide the cause.
+			// Discovery also returns the addresses of other members. Report their refusals only as the first failure,
+			// because they would otherwise bury the real cause.
 			isOther := answer.Member != 0 && answer.Member != id
 			isFirstFailure := len(errs) == 1
 			if !isOther || isFirstFailure {
@@ -130,7 +135,7 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		return c, answer, nil
 	}
 
-	// A failure at a discovered address may belong to any member, so it says nothing about this peer.
+	// A discovered address may belong to any member, so a failure there does not count as an obstacle for this peer.
 	peerObstacle := max(obstacle, occupant.obstacle())
 	if t.cfg.Discover != nil {
 		discovered, err := t.cfg.Discover(ctx)
@@ -147,7 +152,7 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle, occupant}
 	}
 
-	// This is not a known address, so what the peer says there is neither recorded nor acted on.
+	// This is not a known address, so use open instead of connect: the answer is neither recorded nor acted on.
 	c, answer, err := t.open(ctx, kind, assigned, id)
 	if err != nil {
 		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle, occupant}
@@ -156,8 +161,9 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 	return c, answer, nil
 }
 
-// addresses returns the known addresses of a member: where it answered last, and the hints from the membership. assigned
-// is the address in a dialer's hello. It is not a known address: any dialer can choose it, and answer there.
+// addresses returns the addresses of member id. last is the address at which it last answered, and hints are its
+// addresses in the membership. Both are trusted. reported is the address from the member's own hello, and is not
+// trusted, because any dialer can choose an address and answer there.
 func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, assigned string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

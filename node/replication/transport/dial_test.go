@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-// TestBackoffEndsWhenThePeerConnects: a member that has started does not wait for the backoff of its leader.
+// An inbound connection from a peer ends the dial backoff, so that a restarted member does not have to wait for its
+// leader's next attempt.
 func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
 
-	// Without the goroutine of the peer, only this test waits.
+	// Create the peer without starting its goroutine, so that only this test waits for the backoff.
 	p := newPeer(a.Transport, 2)
 	p.isMember = true
 	a.Transport.mu.Lock()
@@ -32,6 +33,7 @@ func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
 	await(t, "the end of the backoff", ended)
 }
 
+// A peer's status shows the most informative failure among all the addresses that were tried.
 func TestStatusNamesObstacle(t *testing.T) {
 	dialing := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
 	silent := dialing(os.ErrDeadlineExceeded)
@@ -59,7 +61,7 @@ func TestStatusNamesObstacle(t *testing.T) {
 			Discover: func(context.Context) ([]string, error) { return []string{"discovered"}, c.lookup },
 		})
 
-		// Without the goroutine of the peer, only this test dials.
+		// Create the peer without starting its goroutine, so that only this test dials.
 		p := newPeer(a.Transport, 2)
 		p.hints = []string{"named"}
 		a.setLastAddress(2, "last", true)

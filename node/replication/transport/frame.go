@@ -8,7 +8,8 @@ import (
 	"io"
 )
 
-// The header of a frame begins with the length of the body. The package documentation draws it.
+// A frame is a header followed by a body. The header holds the body length (4 bytes), the kind (1 byte), 3 zero bytes
+// and a CRC-32C (4 bytes). These constants are the offsets of the kind and the checksum, and the header size.
 const (
 	frameKindAt = 4
 	frameSumAt  = 8
@@ -17,12 +18,12 @@ const (
 
 const (
 	maxFrame = 64 << 20
-	// bodyStepBytes is how much of a body is allocated before it has arrived, and so what a wrong length can cost. A
-	// frame with a request of the default maximum size fits, so it is not copied while it grows.
+	// bodyStepBytes is how much memory is allocated for a body ahead of the data, which limits the cost of a corrupt
+	// length field. A request of the default maximum size fits into one step, so its frame is never copied to grow.
 	bodyStepBytes = 2 << 20
 )
 
-// The kinds of frames, frozen.
+// The frame kinds. These values are part of the wire format and must not change.
 const (
 	frameVoteRequest uint8 = iota + 1
 	frameVoteReply
@@ -43,7 +44,7 @@ const (
 	framePong
 )
 
-// ErrFrame: the bytes are not a valid frame.
+// ErrFrame is returned for input that is not a valid frame.
 var ErrFrame = errors.New("malformed frame")
 
 // sealFrame fills in the header of a frame whose body is complete.
@@ -54,14 +55,15 @@ func sealFrame(frame []byte, kind uint8) {
 	binary.LittleEndian.PutUint32(head[frameSumAt:], frameSum(head, body))
 }
 
-// frameSum also covers the length and the kind. A body that is decoded as another kind could be a valid message.
+// frameSum computes a frame's checksum. It covers the length and the kind as well as the body, because a body could
+// decode successfully under a corrupted kind.
 func frameSum(head, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head[:frameSumAt], castagnoli()), castagnoli(), body)
 }
 
 func bodyLength(head []byte) uint32 { return binary.LittleEndian.Uint32(head) }
 
-// readFrame reads one frame. The body is newly allocated, and the message may keep it.
+// readFrame reads one frame. The body is newly allocated, so the decoded message may retain it.
 func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
 	head := make([]byte, frameHeader)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -73,7 +75,7 @@ func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
 		return 0, nil, fmt.Errorf("frame has a length of %d bytes, the maximum is %d: %w", n, maxFrame, ErrFrame)
 	}
 
-	// The checksum can only be verified at the end. Until then the length is a claim, so the body grows as it arrives.
+	// The length cannot be trusted until the checksum is verified at the end, so grow the body as the data arrives.
 	for len(body) < int(n) {
 		at := len(body)
 		body = append(body, make([]byte, min(int(n)-at, bodyStepBytes))...)

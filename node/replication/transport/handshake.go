@@ -12,23 +12,26 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// This file defines the two handshake messages, hello and lastSeen, and the checks on a hello. handshaker.go performs
+// the exchange, and doc.go specifies the wire format.
+
 const handshakeMagic = "RAFTPEER"
 
-// The kinds of a hello, frozen. The dialer names the purpose of the connection, and the answer has one of the last two.
-// doc.go describes the whole exchange.
+// The hello kinds. These values are part of the wire format and must not change. The dialer's hello specifies the
+// purpose of the connection, and the answer is kindAccepted or kindRefused.
 const (
 	kindMessages    = 1 // Raft messages
 	kindSnapshot    = 2 // one snapshot
 	kindIdentity    = 3 // only to learn which member answers at an address
-	kindRequests    = 4 // requests of clients that a follower forwards
+	kindRequests    = 4 // client requests that a follower forwards
 	kindQuestion    = 5 // one raft.Question
 	kindDescription = 6 // only to get the member's description
 	kindAccepted    = 128
 	kindRefused     = 129
 )
 
-// isInquiry reports whether a connection only requests what a member says about itself. Any dialer may do that, and
-// nothing is recorded about it.
+// isInquiry reports whether a connection kind only asks a member for information about itself. Any dialer may do that,
+// and the dialer's incarnation is not recorded.
 func isInquiry(kind uint8) bool { return kind == kindIdentity || kind == kindDescription }
 
 // refusal is the reason why a handshake was refused.
@@ -39,16 +42,16 @@ const (
 	refusedMember
 	refusedCluster
 	refusedVersion
-	refusedBusy      // for later versions: this one does not send it
+	refusedBusy      // reserved for later versions; this version never sends it
 	refusedRollback  // only in a last-seen message
-	refusedDuplicate // another process with the member ID of the dialer answers at its address
+	refusedDuplicate // another process with the dialer's member ID answers at that member's address
 )
 
-// ErrHandshake: another member answers than the intended one, or one side refuses the connection.
+// ErrHandshake is returned if a member other than the intended one answers, or if either side refuses the connection.
 var ErrHandshake = errors.New("handshake failed")
 
-// VersionError says that a handshake has failed because one of the two members is too old for the cluster version. It
-// names that member and the release to run.
+// VersionError reports that a handshake failed because one of the two members is too old for the cluster version. The
+// text specifies that member and the release that it must run.
 type VersionError string
 
 func (e VersionError) Error() string { return string(e) }
@@ -58,9 +61,9 @@ type Identity struct {
 	Member      raft.MemberID
 	Cluster     raft.ClusterID
 	Incarnation raft.Incarnation
-	RunID       uint64 // run ID, drawn at the start of the process; sent in the last-seen message
+	RunID       uint64 // a random number generated at process start; sent in the last-seen message
 	Name        string
-	// Address is the address at which peers reach the member. It is a hint.
+	// Address is the address at which the member says that peers can reach it. It is only a hint.
 	Address string
 	// ClientURLs are the URLs for clients, separated by commas.
 	ClientURLs string
@@ -74,12 +77,12 @@ type hello struct {
 	intended raft.MemberID
 	refusal  refusal
 
-	// unknownAddress is not sent. In an answer, it is the address that was dialed if neither the membership nor
-	// discovery names that address, but only an earlier hello of the peer. Such an answer is not trusted yet.
+	// unknownAddress is not sent. It is set in an answer if the dialed address came only from an earlier hello of the
+	// peer, and not from the membership or discovery. Such an answer is not trusted yet.
 	unknownAddress string
 }
 
-// helloHeader is how a hello begins on the wire. The three strings and a checksum follow.
+// helloHeader is the fixed-size start of a hello on the wire. The three strings and a checksum follow it.
 type helloHeader struct {
 	Magic            [len(handshakeMagic)]byte
 	Kind             uint8
@@ -118,8 +121,8 @@ func (h *hello) encode() []byte {
 // clip shortens a string so that its length fits into one byte.
 func clip(s string) string { return s[:min(len(s), math.MaxUint8)] }
 
-// readHello reads no byte beyond the hello, because other code reads the rest of the connection. Errors match
-// ErrHandshake.
+// readHello reads a hello. It never reads past the end of the hello, because other code reads the rest of the
+// connection. Errors match ErrHandshake.
 func readHello(r io.Reader) (hello, error) {
 	var read bytes.Buffer // for the checksum
 	r = io.TeeReader(r, &read)
@@ -128,7 +131,8 @@ func readHello(r io.Reader) (hello, error) {
 	if err := binary.Read(r, binary.LittleEndian, &head); err != nil {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
-	// In another protocol the lengths mean nothing, and waiting for that many bytes could last until the timeout.
+	// Check the magic first. If the other side speaks another protocol, the lengths are garbage, and waiting for that
+	// many bytes could last until the timeout.
 	if string(head.Magic[:]) != handshakeMagic {
 		return hello{}, fmt.Errorf("%w: the other side does not use the peer protocol of Raftsman", ErrHandshake)
 	}
@@ -161,8 +165,8 @@ func readHello(r io.Reader) (hello, error) {
 	}, nil
 }
 
-// lastSeen is the message after an accepted hello: the run ID of the sender, and what it has seen of the receiver.
-// The fields are sent in this order.
+// lastSeen is the message that each side sends after an accepted hello. It holds the sender's run ID and the sender's
+// record of the receiver. The fields are sent in declaration order.
 type lastSeen struct {
 	RunID   uint64
 	Record  PeerRecord
@@ -174,7 +178,7 @@ func (r *lastSeen) encode() []byte { return appendSum(encodeStruct(r)) }
 func readLastSeen(r io.Reader) (lastSeen, error) { return readStruct[lastSeen](r) }
 
 // checkHello decides whether self accepts an incoming hello. mayJoin reports that self has no cluster yet and that the
-// dialer addresses it by its member ID, so that it may join the cluster of the dialer.
+// dialer addresses self by its member ID, in which case self may join the dialer's cluster.
 func checkHello(self Identity, supported version.Range, in hello) (r refusal, mayJoin bool) {
 	validDialer := in.Member != 0 && in.Member != self.Member && in.Incarnation != 0
 	asksWhetherAdded := in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0
@@ -190,7 +194,7 @@ func checkHello(self Identity, supported version.Range, in hello) (r refusal, ma
 		// the messages for its predecessor, whose votes and entries it does not have.
 		return refusedMember, false
 	case asksWhetherAdded:
-		// A new member asks before it joins, so it cannot name the cluster yet.
+		// A new member asks whether it was added before it joins, so it does not have a cluster ID yet.
 		return notRefused, false
 	case replicates && self.Cluster == 0 && in.Cluster != 0:
 		return notRefused, true
@@ -228,7 +232,8 @@ func checkAnswer(answer hello, self Identity, supported version.Range, intended 
 	return fmt.Errorf("%w: member %v (%s) %s", ErrHandshake, answer.Member, answer.Name, problem)
 }
 
-// describeVersions says of a peer why it has no version in common with this member, and what to do.
+// describeVersions explains why a peer has no version in common with this member, and how to fix that. The text
+// continues a sentence whose subject is the peer.
 func describeVersions(own, peer version.Range) string {
 	if peer.Highest < own.Lowest {
 		return fmt.Sprintf("runs Raftsman %v, but the cluster version is %v: run Raftsman %[2]v on that member",

@@ -18,19 +18,20 @@ import (
 //	CheckRollback,          <-  last-seen
 //	Supersedes
 //
-// CheckRollback tests the own volume against the peer's record, and Supersedes tests the peer against the own record.
+// A last-seen message contains the sender's PeerRecord of the receiver. CheckRollback compares this member's volume
+// with the record received from the peer. Supersedes compares the peer's identity with this member's record of it.
 //
-// Invariant: no Raft message passes before both sides have compared the last-seen messages. Otherwise a member on a
-// restored volume could vote a second time in a term before it is detected.
+// Invariant: no Raft message is exchanged before both sides have checked the last-seen messages. Otherwise a member on
+// a restored volume could vote a second time in a term before it is detected.
 type handshaker struct {
 	cfg     *Config
 	records records
 	poll    func(raft.ClusterID, raft.Question) (result PollResult, ok bool)
 }
 
-// dial performs the handshake on a connection that this member has opened. intended is the member that must answer, 0
-// for any. The result is the answer, also if the other side has refused the connection. The error matches ErrRolledBack
-// if it has seen a newer state of this member.
+// dial performs the handshake on a connection that this member has opened. intended is the member that must answer, or
+// 0 for any member. It returns the peer's hello even if the peer refuses the connection. The error matches
+// ErrRolledBack if the peer has seen a newer state of this member.
 func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended raft.MemberID) (hello, error) {
 	deadline := time.Now().Add(helloTimeout)
 	if sooner, ok := ctx.Deadline(); ok && sooner.Before(deadline) {
@@ -62,9 +63,9 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	return answer, c.SetDeadline(time.Time{})
 }
 
-// answer answers the hello of a dialer, with the result of checkHello. It also sets the run ID of the dialer.
-// After an error nothing may be read from the connection. It matches ErrRolledBack if the dialer has seen a newer state
-// of this member.
+// answer replies to the dialer's hello, given the results r and mayJoin of checkHello. It also sets the dialer's run ID
+// in in. After an error, the caller must not read from the connection. The error matches ErrRolledBack if the dialer
+// has seen a newer state of this member.
 func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) error {
 	answer := hello{
 		kind:     kindAccepted,
@@ -93,8 +94,8 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) erro
 	return nil
 }
 
-// joinCluster adds this member, which has no cluster yet, to the cluster of a dialer, if a quorum of that cluster
-// confirms it. A member that knows no other member can ask only the dialer, and joins.
+// joinCluster makes this member, which has no cluster yet, join the dialer's cluster if a quorum of that cluster
+// confirms that the member was added. If the poll finds no other member to ask, the member trusts the dialer and joins.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 	result, ok := h.poll(cluster, raft.Question{Report: raft.ReportAdded})
 	if !result.Confirmed && !result.alone {
@@ -112,8 +113,8 @@ func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 	return notRefused
 }
 
-// exchangeLastSeen exchanges last-seen messages with a peer that has accepted the hello of this member, and sets the
-// run ID of the peer in answer. After an error nothing more may be sent on the connection.
+// exchangeLastSeen is the dialer's side of the last-seen exchange, after the peer has accepted the hello. It sets the
+// peer's run ID in answer. After an error, the caller must not send on the connection.
 func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 	self := h.cfg.Self()
 	known := h.records.of(answer.Member)
@@ -139,16 +140,16 @@ func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 	return nil
 }
 
-// answerLastSeen exchanges last-seen messages with a dialer whose hello this member has accepted. This member answers
-// last and has both last-seen messages. It therefore decides here whether to refuse the dialer, or whether to join its
-// cluster if mayJoin is set. After an error nothing more may be sent or read on the connection.
+// answerLastSeen is the acceptor's side of the last-seen exchange. The acceptor replies last and therefore has both
+// records. It decides here whether to refuse the dialer and, if mayJoin is set, whether to join the dialer's cluster.
+// After an error, the caller must not use the connection.
 func (h *handshaker) answerLastSeen(c net.Conn, in *hello, mayJoin bool) (refusal, error) {
 	if _, err := h.readLastSeenOf(c, &in.Identity); err != nil {
 		return notRefused, err
 	}
 
-	// A member joins only here, after both comparisons, because joining is durable. A volume from before the member
-	// joined looks like a new member's volume: only the dialer's record shows that it has voted since.
+	// Joining is durable, so it happens only after both comparisons. A volume restored from before the member joined
+	// looks like a new member's volume, and only the dialer's record reveals that the member has voted since then.
 	mine := lastSeen{RunID: h.cfg.Self().RunID, Record: h.records.of(in.Member)}
 	switch {
 	case mine.Record.Supersedes(in.Identity):
@@ -161,8 +162,8 @@ func (h *handshaker) answerLastSeen(c net.Conn, in *hello, mayJoin bool) (refusa
 	return mine.Refusal, err
 }
 
-// readLastSeenOf reads the last-seen message of a peer and sets its run ID. The error matches ErrRolledBack if the peer
-// has seen a newer state of this member than its volume holds.
+// readLastSeenOf reads the peer's last-seen message and sets peer.RunID. The error matches ErrRolledBack if the peer
+// has seen a newer state of this member than this member's volume holds.
 func (h *handshaker) readLastSeenOf(c net.Conn, peer *Identity) (lastSeen, error) {
 	theirs, err := readLastSeen(c)
 	if err != nil {

@@ -85,8 +85,8 @@ func FuzzLastSeen(f *testing.F) {
 	})
 }
 
-// startTwo starts two members of one cluster that support the given versions. incarnation and held describe the second
-// one.
+// startTwo starts members 1 and 2 of one cluster, which support the version ranges a and b. incarnation and held apply
+// to member 2.
 func startTwo(t *testing.T, a, b version.Range, incarnation raft.Incarnation, held DiskState) (x, y *testMember) {
 	t.Helper()
 	x = startWith(t, Identity{
@@ -108,7 +108,7 @@ func startTwo(t *testing.T, a, b version.Range, incarnation raft.Incarnation, he
 	return x, y
 }
 
-// versionPairs returns the combinations of versions that will meet in a rolling upgrade to the next one.
+// versionPairs returns the combinations of version ranges that occur during a rolling upgrade to the next version.
 func versionPairs() map[string][2]version.Range {
 	this := version.Supported()
 	next := version.Range{Lowest: this.Highest, Highest: this.Highest + 1}
@@ -119,8 +119,8 @@ func versionPairs() map[string][2]version.Range {
 	}
 }
 
-// TestMixedVersions: messages and snapshots are sent in both directions for all combinations of versions. Run
-// IDs are exchanged.
+// For every combination of versions, members exchange messages and snapshots in both directions, and record each
+// other's run IDs.
 func TestMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		t.Run(name, func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestMixedVersions(t *testing.T) {
 	}
 }
 
-// TestOlderCopyWithMixedVersions: an older copy is detected, whichever side dials.
+// A member that runs on an older copy of its volume is detected, whichever side dials.
 func TestOlderCopyWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, dials := range []bool{true, false} {
@@ -200,8 +200,8 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 	}
 }
 
-// TestJoinWithMixedVersions: a member without a cluster joins the cluster of a dialer of either version. If it refuses,
-// the dialer receives the reason.
+// A member without a cluster joins the dialer's cluster with every combination of versions. If it declines to join, the
+// dialer receives the reason.
 func TestJoinWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, willing := range []bool{true, false} {
@@ -241,7 +241,7 @@ func TestJoinWithMixedVersions(t *testing.T) {
 
 func fixed(r version.Range) func() version.Range { return func() version.Range { return r } }
 
-// TestNoCommonVersion: on both sides the error names the release to run, and the member that needs it.
+// If two members have no version in common, the error on each side specifies which member must run which release.
 func TestNoCommonVersion(t *testing.T) {
 	old := version.Range{Lowest: 0x01_03, Highest: 0x01_04}
 	finalized := version.Range{Lowest: 0x01_05, Highest: 0x01_06}
@@ -257,8 +257,8 @@ func TestNoCommonVersion(t *testing.T) {
 	}
 }
 
-// TestLastSeenComesFirst: no message is accepted before the last-seen message of the dialer. A
-// dialer is refused if a later incarnation of it has been seen.
+// The acceptor takes no Raft message before the dialer's last-seen message, and refuses a dialer if it has already seen
+// a later incarnation of that member.
 func TestLastSeenComesFirst(t *testing.T) {
 	a := start(t, Identity{
 		Member:      1,
@@ -297,7 +297,7 @@ func TestLastSeenComesFirst(t *testing.T) {
 	}
 }
 
-// dialHello opens a connection as member 2 with incarnation 4, and reads the answer.
+// dialHello opens a connection as incarnation 4 of member 2, exchanges hellos, and requires that it is accepted.
 func dialHello(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", to.address)
@@ -327,7 +327,7 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 	return c
 }
 
-// frames returns before, followed by the frame of one message.
+// frames returns the bytes in before, followed by the frame of one Raft message.
 func frames(t testing.TB, before []byte) []byte {
 	t.Helper()
 	enc := newEncoder()

@@ -5,43 +5,45 @@ import (
 	"fmt"
 )
 
-// The library allocates a slice as soon as it has read the length of an array. So a body is measured before it is
-// decoded. Checking lengths against the remaining bytes is not enough, because small elements grow:
+// This file protects the decoder against frames that would exhaust memory. The msgpack library allocates a slice as
+// soon as it has read an array's length, so each body is scanned before it is decoded. Checking lengths against the
+// remaining bytes is not enough, because small elements take much more space in memory than on the wire:
 //
-//	a Forward with                      in the frame   in memory
+//	a raft.Forward with                 in the frame   in memory
 //	a length of 2^32-1, no elements     5 bytes        172 GB      rejected: the elements are missing
 //	60 million proposals that are nil   60 MB          2.4 GB      rejected: it grows too much
 //	100,000 proposals of 40 bytes       5.4 MB         8.8 MB      accepted
 
-// maxGrowth and freeGrowth limit the memory that a decoded body may take: maxGrowth times its encoded size, and
-// freeGrowth bytes more. Entries need no measuring: a raft.Entry takes less than maxGrowth times its encoded header.
+// A decoded body may take at most maxGrowth times its encoded size, plus freeGrowth bytes. Entries are not measured,
+// because a raft.Entry struct is smaller than maxGrowth times its encoded header.
 const (
 	maxGrowth  = 4
 	freeGrowth = 1 << 20
 )
 
-// The memory for one element of a list. Only two messages have a list besides their entries.
+// The memory used by one decoded list element. Apart from entries, only two messages contain a list.
 const (
 	refBytes      = 8       // in ForwardRefused
-	proposalBytes = 40 + 16 // in Forward: the struct, and the allocator's rounding of a small payload
+	proposalBytes = 40 + 16 // in Forward: the struct, plus allocator rounding for a small payload
 )
 
-// The depths at which arrays occur. The limit also bounds the recursion of meter and library.
+// The nesting depths at which arrays occur. maxDepth also bounds the recursion in meter and in the msgpack library.
 const (
 	depthMessage = 1 // the envelope, or the fields of the message
 	depthField   = 2 // a list, or a struct such as raft.Position
 	maxDepth     = 3 // a struct in a list
 )
 
-// meter reads msgpack without decoding it, and adds up how much memory the decoded values will take.
+// meter scans msgpack without decoding it, and adds up how much memory the decoded values will take.
 type meter struct {
-	b            []byte // not read yet
+	b            []byte // the remaining input
 	elementBytes int
 	cost         int
 }
 
-// measure divides the body of a message into its two msgpack arrays and the entries after them. It rejects a body that
-// would take much more memory than its encoded size, and the types that no message has: maps and extensions.
+// measure splits a message body into its two msgpack arrays (packed) and the entries that follow them. It rejects a
+// body that would take much more memory than its encoded size. It also rejects maps and extension types, which no
+// message uses.
 func measure(kind uint8, body []byte) (packed, entries []byte, err error) {
 	m := meter{b: body, elementBytes: refBytes}
 	if kind == frameForward {
@@ -87,7 +89,7 @@ func (m *meter) array(depth int) error {
 	return nil
 }
 
-// The type bytes of msgpack's arrays. The other type bytes are named where they are read.
+// The msgpack type bytes for arrays. The other type bytes are documented in meter.scalar.
 const (
 	msgpackFixArray = 0x90 // plus a length of up to 15
 	msgpackArray16  = 0xdc
@@ -142,7 +144,8 @@ func (m *meter) scalar() error {
 	return m.malformed()
 }
 
-// bytes skips n bytes, which the decoder may copy.
+// bytes skips a string of n bytes and adds n to the cost, because the decoder may copy it. It takes an error so that it
+// can be called directly on the results of length.
 func (m *meter) bytes(n int, err error) error {
 	if err != nil {
 		return err
@@ -151,7 +154,7 @@ func (m *meter) bytes(n int, err error) error {
 	return m.skip(n)
 }
 
-// length reads a length of size bytes after the type byte.
+// length consumes a type byte and the big-endian length of size bytes that follows it.
 func (m *meter) length(size int) (int, error) {
 	if len(m.b) < 1+size {
 		return 0, m.malformed()

@@ -7,7 +7,7 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// peerMetrics are documented at RegisterMetrics.
+// peerMetrics holds the metrics for one peer. The help texts in RegisterMetrics describe them.
 type peerMetrics struct {
 	sentBytes     atomic.Uint64
 	receivedBytes atomic.Uint64
@@ -20,8 +20,8 @@ func newRoundTrips() *metrics.Histogram {
 	return metrics.NewHistogram(metrics.Doubling(100*time.Microsecond, 16))
 }
 
-// RegisterMetrics adds the metrics of the connections to peers. The series of a peer exist while it is a member, and
-// start at 0.
+// RegisterMetrics registers the peer connection metrics. A peer's series start at 0 and exist for as long as the peer
+// is in the membership.
 func (t *Transport) RegisterMetrics(r *metrics.Registry) {
 	r.Counter("raftsman_peer_messages_sent_total",
 		"Messages sent to other members.",

@@ -6,25 +6,26 @@ import (
 	"syscall"
 )
 
-// Obstacle is the step at which the dials to a peer fail. Unlike the error, which has ports and addresses, it stays the
-// same from attempt to attempt, so a status can show it.
+// Obstacle classifies why a peer cannot be dialed. Unlike the dial error, which contains ports and addresses, an
+// Obstacle stays the same from one attempt to the next, so it is suitable for a status.
 //
-// A peer has several addresses, and the greatest of their obstacles explains most. After a Pod has moved while DNS is
-// down, its last IP address does not answer, but DNS is why this member does not find the new address.
+// A peer has several addresses, and each can fail differently. The values are ordered so that the largest is the most
+// informative. For example, if a Pod moves while DNS is down, its last IP address does not answer, but the DNS failure
+// is the reason why this member cannot find the new address.
 type Obstacle int
 
 const (
 	ObstacleNone Obstacle = iota // no dial has failed since the last connection
 	ObstacleNoAnswer
 	ObstacleRefused
-	ObstacleUnknownName // DNS works; in Kubernetes a Pod that does not run has no record
+	ObstacleUnknownName // DNS works; in Kubernetes, a Pod that is not running has no DNS record
 	ObstacleDNS
 	ObstacleHandshake
 	ObstacleOtherMember // see Occupant
 	ObstacleEmptyMember
 )
 
-// String returns the obstacle for people; empty for ObstacleNone.
+// String returns a human-readable description, which is empty for ObstacleNone.
 func (o Obstacle) String() string {
 	return [...]string{
 		ObstacleNoAnswer:    "no answer: down, or blocked by a firewall or network policy",
@@ -56,7 +57,8 @@ func obstacleOf(err error) Obstacle {
 	return ObstacleHandshake
 }
 
-// Occupant is another member that answers at the address which a peer has in the membership. The zero value means none.
+// Occupant is a different member that answers at a peer's address in the membership. The zero value means that there is
+// none.
 type Occupant struct {
 	Identity
 	DialedAt string
@@ -72,7 +74,7 @@ func (o Occupant) obstacle() Obstacle {
 	return ObstacleOtherMember
 }
 
-// dialError says that a peer has answered at none of its addresses.
+// dialError reports that a peer did not answer at any of its addresses.
 type dialError struct {
 	error
 	obstacle Obstacle

@@ -16,22 +16,22 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// peer is the sending side of the connections to one member: two lanes, each with a bounded queue and a goroutine that
-// sends from it. run takes it through these states:
+// peer sends messages to one other member. It has two connections, called lanes, each with a bounded queue and a
+// goroutine that drains the queue. The run method cycles through these states:
 //
 //	dialing     messages are dropped, and the handler is notified once
-//	connected   messages are queued. Heartbeats are dropped while the data lane is stalled (ping.go)
-//	waiting     as dialing; after a failed dial or a lost connection
+//	connected   messages are queued, but heartbeats are dropped while the data lane is stalled (ping.go)
+//	waiting     the backoff after a failed dial or a lost connection; messages are dropped as while dialing
 //
-// Invariant: no queued message outlives its connection. After an outage the peer gets what the core sends then, and
-// not first a backlog of outdated messages.
+// Invariant: no queued message outlives its connection. After an outage, the peer receives current messages from the
+// Raft core instead of a backlog of outdated ones.
 type peer struct {
 	t      *Transport
 	id     raft.MemberID
 	ctx    context.Context
 	cancel context.CancelFunc
 	wake   [lanes]chan struct{}
-	dialed chan struct{} // the peer has connected to this member
+	dialed chan struct{} // signaled when the peer connects to this member
 
 	incarnation atomic.Uint64      // see verifiedIncarnation
 	stalled     [lanes]atomic.Bool // see watch
@@ -39,19 +39,19 @@ type peer struct {
 	contact     contactRecord
 
 	// Guarded by the transport's lock.
-	isMember        bool     // in the membership
-	hints           []string // from the membership
-	assignedAddress string   // from its hello; see Transport.addresses
+	isMember        bool     // whether the peer is in the membership
+	hints           []string // its addresses in the membership
+	assignedAddress string   // the address in its hello; see Transport.addresses
 
 	mu struct {
 		sync.Mutex
 		connected    bool
-		changed      time.Time // when connected last did
-		failure      string    // why the last dial or connection has failed
-		incompatible bool      // with a VersionError
-		obstacle     Obstacle  // of the last dial
-		occupant     Occupant  // of the last dial
-		answer       hello     // to the last successful dial
+		changed      time.Time // when connected last changed
+		failure      string    // why the last dial or connection failed
+		incompatible bool      // whether that failure was a VersionError
+		obstacle     Obstacle  // from the last dial
+		occupant     Occupant  // from the last dial
+		answer       hello     // the peer's hello in the last successful dial
 		queues       [lanes]queue
 		lossReported bool // Handler.Unreachable was called for the current outage
 	}
@@ -66,7 +66,7 @@ const (
 	lanes
 )
 
-// queue holds the messages that wait for a lane.
+// queue holds the messages that are waiting to be sent on a lane.
 type queue struct {
 	msgs  []raft.Message
 	bytes int
@@ -85,7 +85,7 @@ func newPeer(t *Transport, id raft.MemberID) *peer {
 	return p
 }
 
-// status returns the status without the address.
+// status returns the peer's status. The caller fills in Address.
 func (p *peer) status() PeerStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,7 +108,7 @@ func (p *peer) status() PeerStatus {
 	return s
 }
 
-// recordFailure records why a dial or a connection has failed.
+// recordFailure records why a dial or a connection failed.
 func (p *peer) recordFailure(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,17 +119,18 @@ func (p *peer) recordFailure(err error) {
 
 	cause, incompatible := errors.AsType[VersionError](err)
 	if incompatible {
-		err = cause // without the addresses that were tried
+		err = cause // omit the list of addresses that were tried
 	}
 	p.mu.failure = outcome.OneLine(err).Error()
 	p.mu.incompatible = incompatible
 }
 
-// verifiedIncarnation returns the incarnation of the peer while this member is connected to it at a known address, else 0.
+// verifiedIncarnation returns the peer's incarnation while this member is connected to the peer at a known address (one
+// from the membership or from discovery). Otherwise it returns 0.
 func (p *peer) verifiedIncarnation() raft.Incarnation { return raft.Incarnation(p.incarnation.Load()) }
 
-// send queues messages. If their queue holds maxBytes, or the peer is not connected, it drops them and notifies the
-// handler.
+// send queues messages. If the lane's queue already holds maxBytes, or the peer is not connected, send drops the
+// messages and notifies the handler.
 func (p *peer) send(msgs []raft.Message, maxBytes int) {
 	queued, notify := p.enqueue(msgs, maxBytes)
 	if notify {
@@ -144,8 +145,8 @@ func (p *peer) send(msgs []raft.Message, maxBytes int) {
 	p.metrics.dropped.Add(uint64(len(msgs) - queued[controlLane] - queued[dataLane]))
 }
 
-// enqueue adds the messages that fit to their queues, and counts them. notify reports whether the handler must learn
-// that some do not fit.
+// enqueue adds each message to its lane's queue if there is room, and returns the number queued for each lane. notify
+// reports whether the caller must notify the handler of dropped messages.
 func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, notify bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -169,9 +170,10 @@ func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, no
 		isFull := len(q.msgs) >= maxQueueMessages || q.bytes >= maxBytes
 		switch {
 		case isHeartbeat && p.stalled[dataLane].Load():
-			// A leader whose entries do not arrive must not keep its followers from electing another one.
+			// Drop the heartbeat. A leader that cannot deliver entries must not keep its followers from electing
+			// another leader.
 		case isFull:
-			notify = true // every time, because each time messages are missing
+			notify = true // on every overflow, because each one loses more messages
 		default:
 			q.msgs = append(q.msgs, *m)
 			q.bytes += messageBytes(m)
@@ -181,7 +183,7 @@ func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, no
 	return queued, notify
 }
 
-// takeQueue returns the queued messages of a lane. The queue continues in the memory of sent.
+// takeQueue removes and returns the queued messages of lane l. The new queue reuses the backing array of sent.
 func (p *peer) takeQueue(l lane, sent []raft.Message) []raft.Message {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,8 +201,9 @@ func (p *peer) signal(l lane) {
 	}
 }
 
-// verifyAddress records the peer once the membership names the address at which it has answered. A new member connects
-// to the others before it has the membership.
+// verifyAddress handles a connection that was dialed at the peer's self-reported address. Once that address appears in
+// the membership, the connection becomes trusted and the peer's incarnation is recorded. This is needed because a new
+// member connects to the others before it has received the membership.
 func (p *peer) verifyAddress(answer *hello) {
 	_, hints, _ := p.t.addresses(p.id)
 	if !slices.Contains(hints, answer.unknownAddress) {
@@ -213,9 +216,9 @@ func (p *peer) verifyAddress(answer *hello) {
 	answer.unknownAddress = ""
 }
 
-// messageBytes estimates the size of a message, for the limit of its queue.
+// messageBytes estimates the size of a message, for enforcing the queue limit.
 func messageBytes(m *raft.Message) int {
-	const perMessage, perProposal = 64, 16 // besides the payloads
+	const perMessage, perProposal = 64, 16 // overhead in addition to the payloads
 
 	n := perMessage
 	switch b := m.Body.(type) {
@@ -238,7 +241,7 @@ func entrySizes(entries []raft.Entry) (n int) {
 	return n
 }
 
-// run keeps both lanes to the peer until the context is canceled.
+// run keeps both lanes connected, redialing as needed, until the peer's context is canceled.
 func (p *peer) run() {
 	backoff := minBackoff
 	for p.ctx.Err() == nil {
@@ -257,12 +260,12 @@ func (p *peer) run() {
 		if p.ctx.Err() == nil {
 			p.recordFailure(err)
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
-			_ = wait.Sleep(p.ctx, minBackoff) // or a peer that closes every connection is dialed without a pause
+			_ = wait.Sleep(p.ctx, minBackoff) // avoid a busy loop if the peer closes every connection
 		}
 	}
 }
 
-// dial opens both lanes to one process of the peer.
+// dial opens both lanes, and verifies that they lead to the same process.
 func (p *peer) dial() (conns [lanes]net.Conn, answer hello, err error) {
 	control, answer, err := p.t.dialPeer(p.ctx, kindMessages, p.id)
 	if err != nil {
@@ -273,14 +276,14 @@ func (p *peer) dial() (conns [lanes]net.Conn, answer hello, err error) {
 	if err != nil {
 		return conns, hello{}, errors.Join(err, control.Close())
 	}
-	// Each dial looks up the peer again. The peer may have restarted in between, and only one incarnation is reported.
+	// The peer may have restarted between the two dials, but only one incarnation can be reported to the handler.
 	if second.Identity != answer.Identity {
 		return conns, hello{}, errors.Join(errors.New("the peer has changed meanwhile"), control.Close(), data.Close())
 	}
 	return [lanes]net.Conn{controlLane: control, dataLane: data}, answer, nil
 }
 
-// awaitRetry waits for the backoff, or until the peer connects to this member, as it does when it has started.
+// awaitRetry waits until the backoff has elapsed or the peer connects to this member, which a peer does at startup.
 func (p *peer) awaitRetry(backoff time.Duration) {
 	select {
 	case <-time.After(backoff):
@@ -297,17 +300,17 @@ func (p *peer) endBackoff() {
 	}
 }
 
-// use sends messages on new connections until one of them fails, and reports their beginning and their end. It returns
-// why they have ended.
+// use sends messages on the new connections until one of them fails, and returns that failure. It notifies the handler
+// when the connections come up and when they go down.
 func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	if answer.unknownAddress == "" {
 		p.incarnation.Store(uint64(answer.Incarnation))
 	}
 	p.contact.forgetRoundTrips()
-	p.setConnected(true, answer) // first, or the messages with which the handler reacts would be dropped
+	p.setConnected(true, answer) // before Connected, or the handler's first messages would be dropped
 	p.t.cfg.Handler.Connected(p.id, answer.Incarnation)
 
-	// The first failure ends both lanes. Closing a connection is what interrupts a blocked read or write.
+	// The first failure closes both connections, which interrupts any blocked read or write.
 	group, ctx := errgroup.WithContext(p.ctx)
 	for l, c := range conns {
 		context.AfterFunc(ctx, func() { c.Close() })
@@ -322,19 +325,19 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	return err
 }
 
-// setConnected begins with empty queues after the connections were made or lost.
+// setConnected records that the connections were established or lost, and empties the queues.
 func (p *peer) setConnected(up bool, answer hello) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.connected = up
 	p.mu.changed = time.Now()
 	p.mu.answer = answer
-	p.mu.lossReported = !up // use reports the loss
+	p.mu.lossReported = !up // the caller, use, reports the loss to the handler
 	p.mu.queues = [lanes]queue{}
 }
 
-// write sends the queued messages of a lane, and its pings, until the connection fails or the context ends. A write has
-// no deadline: it may take long on a slow link, and watch ends a connection that delivers nothing.
+// write sends the queued messages and the pings of lane l until the connection fails or ctx is canceled. Writes have no
+// deadline, because they may take long on a slow link. A connection that delivers nothing is detected by watch.
 func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) error {
 	enc := newEncoder()
 	var sent []raft.Message
@@ -352,7 +355,7 @@ func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) erro
 				return err
 			}
 			if idle && enc.buf.Cap() > readBufferBytes {
-				enc = newEncoder() // frees the buffers that large messages have left
+				enc = newEncoder() // free the buffers that large messages have grown
 			}
 			idle = true
 		case <-p.wake[l]:
@@ -368,12 +371,12 @@ func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) erro
 			return err
 		}
 
-		clear(msgs) // or the reused slice would keep their payloads in memory
+		clear(msgs) // otherwise the reused slice would keep the payloads in memory
 		sent = msgs
 	}
 }
 
-// flush sends messages, with one write call unless they exceed maxWriteBytes.
+// flush encodes and sends messages. It uses a single Write call unless they exceed maxWriteBytes.
 func (p *peer) flush(c net.Conn, enc *encoder, msgs []raft.Message) error {
 	p.t.messages.Add(uint64(len(msgs)))
 	for i := range msgs {

@@ -8,19 +8,26 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ErrRolledBack: a peer has seen a newer state of this member than its volume holds.
+// This file detects a member whose volume was rolled back, for example by restoring an old volume snapshot. Such a
+// member has forgotten votes and acknowledged entries, which breaks Raft's safety, and it cannot notice that from its
+// own disk. Every member therefore keeps a PeerRecord of each peer: the newest incarnation (run) that it has seen, and
+// the term and log index that the peer has shown to be durable. In the handshake each side sends that record to the
+// member it describes, which compares the record with its DiskState (see CheckRollback).
+
+// ErrRolledBack is returned if a peer has seen a newer state of this member than this member's volume holds.
 var ErrRolledBack = errors.New("the volume of this member was rolled back to an older state")
 
-// DiskState is what the disk of a member held when its incarnation began.
+// DiskState describes what a member's disk held at startup.
 type DiskState struct {
-	Incarnation raft.Incarnation // the previous one
+	Incarnation raft.Incarnation // the last incarnation before this startup
 	Term        raft.Term
-	Last        raft.Index // last index of the log, damaged entries included
-	// Gaps are pairs of earlier incarnations between which the disk had no other incarnation.
+	Last        raft.Index // the last log index, including damaged entries
+	// Gaps lists pairs of consecutive earlier incarnations. Incarnation numbers are based on the clock and skip values.
+	// The pair {20, 40} means that 40 directly followed 20, so no incarnation in between ever ran on this disk.
 	Gaps [][2]raft.Incarnation
 }
 
-// DiskStateOf returns the DiskState of a disk. incarnation is the previous incarnation, found the content of the log at the start.
+// DiskStateOf returns the DiskState for a disk, given the previous incarnation and the log contents found at startup.
 func DiskStateOf(incarnation raft.Incarnation, found raft.Restored) DiskState {
 	return DiskState{
 		Incarnation: incarnation,
@@ -29,44 +36,50 @@ func DiskStateOf(incarnation raft.Incarnation, found raft.Restored) DiskState {
 	}
 }
 
-// ReportedState is the durable state that a member has reported: the highest value of each field. Incarnation is the incarnation of
-// the newest report.
+// ReportedState is the state that a member's messages have shown to be durable on its disk. Each field is the highest
+// value seen so far.
 type ReportedState struct {
 	Incarnation  raft.Incarnation
 	Term         raft.Term
-	DurableIndex raft.Index // highest committed index that it acknowledged as durable
+	DurableIndex raft.Index // the highest committed index that the member acknowledged as durable
 }
 
-// PeerRecord is what one member has recorded about the starts of another. It is kept in memory only. A start is
-// identified by its incarnation and a run ID, a random number drawn by the process: two starts with the same incarnation run on two
-// copies of one volume.
+// PeerRecord is what this member has observed about one peer. It is kept in memory only.
 type PeerRecord struct {
-	Incarnation raft.Incarnation // the newest that has accepted a connection at a known address, 0 for none
-	RunID       uint64
-	Reported    ReportedState
+	// Incarnation is the peer's newest incarnation that accepted a connection at a trusted address, or 0 if there is
+	// none.
+	Incarnation raft.Incarnation
+	// RunID is the random number that the process of that incarnation generated at startup. Two processes with the same
+	// incarnation but different run IDs run on two copies of one volume.
+	RunID    uint64
+	Reported ReportedState
 }
 
-// RecordRun records that the member takes part in the cluster with this incarnation and run ID.
+// RecordRun records that the peer is running with the given incarnation and run ID. It has no effect unless the
+// incarnation is newer than the recorded one.
 func (r *PeerRecord) RecordRun(incarnation raft.Incarnation, runID uint64) {
 	if incarnation > r.Incarnation {
 		r.Incarnation, r.RunID = incarnation, runID
 	}
 }
 
-// RecordMessage records the durable state that a message of the member reports. committed is an index that this member
-// knew to be committed in term at, or before.
+// RecordMessage records the term and log index that the peer's message m proves to be durable. committed is an index
+// that this member knows to have been committed in term commitTerm or earlier.
 //
-// Only state that cannot be revoked counts. Vote requests, their replies and successful append replies are sent after
-// the term in them is durable. All other messages may be sent before that, and pre-votes carry terms that no member is
-// in. An acknowledged entry may later be replaced by an entry of another leader, unless it was committed in a term up
-// to the term of the reply: the leader of that term had the entry, and the reply says that both logs agree up to there.
-// The commit index of a leader says nothing about its own disk, which may be the slowest one.
+// Invariant: everything recorded is still on the peer's volume, unless the volume was rolled back. Recording too much
+// would stop a healthy member.
 //
-//	the member's reply   committed     recorded
-//	term 3, match 9      7 in term 3   7: a later leader may still replace 8 and 9, and shorten the log
-//	term 3, match 9      9 in term 4   no index: the leader of term 4 may have committed other entries there
+// The term is recorded only from messages that Raft sends after syncing the term: vote requests, vote replies and
+// successful append replies. Other messages may be sent before the sync, and a pre-vote carries a term that no member
+// has entered. A leader's commit index proves nothing either, because the leader's disk may be the slowest.
 //
-// Invariant: a volume that was never rolled back holds all that is recorded. A false record stops a healthy member.
+// An index is recorded only if the peer can never truncate that entry. An append reply proves that the peer's log
+// matches the log of that term's leader up to Match. Those entries are permanent only if they were committed in the
+// same term or earlier:
+//
+//	the peer's reply   known to be committed   recorded index
+//	term 3, match 9    7, in term 3            7, because a later leader may still truncate 8 and 9
+//	term 3, match 9    9, in term 4            none, because the leader of term 4 may have committed other entries
 func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raft.Term) {
 	durable := raft.Index(0)
 	switch b := m.Body.(type) {
@@ -91,28 +104,33 @@ func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 	r.Reported.raise(ReportedState{Incarnation: m.FromIncarnation, Term: m.Term, DurableIndex: durable})
 }
 
+// raise sets each field to the maximum of its value in r and in to.
 func (r *ReportedState) raise(to ReportedState) {
 	r.Incarnation = max(r.Incarnation, to.Incarnation)
 	r.Term = max(r.Term, to.Term)
 	r.DurableIndex = max(r.DurableIndex, to.DurableIndex)
 }
 
-// Supersedes reports whether a later incarnation of the member has been seen, or another run ID in the same incarnation.
+// Supersedes reports whether the record shows that the process id is outdated: either a later incarnation of the member
+// has been seen, or a different process with the same incarnation.
 func (r PeerRecord) Supersedes(id Identity) bool {
 	otherRun := r.Incarnation != 0 && r.Incarnation == id.Incarnation && r.RunID != id.RunID
 	return r.Incarnation > id.Incarnation || otherRun
 }
 
-// CheckRollback returns an error that matches ErrRolledBack if a member runs on an older copy of its volume, else nil.
-// id is its identity, and held is what its disk held when its incarnation began. For a member that ran as incarnations 10, 20 and 30:
+// CheckRollback compares r, a peer's record of this member, with this member's identity and with the state of its disk
+// at startup. It returns an error that matches ErrRolledBack if the volume is an older copy.
 //
-//	the volume is                      held                 id        the peer has seen
-//	up to date                         incarnation 30, term 5      incarnation 40   incarnation 30, term 5    accepted
-//	from incarnation 20                       incarnation 20              incarnation 40   incarnation 30            an incarnation that the disk lacks
-//	from incarnation 20, and started again    incarnation 40, gap 20-40   incarnation 50   incarnation 30            an incarnation within a gap
-//	from early in incarnation 30              incarnation 30, term 4      incarnation 40   incarnation 30, term 5    a term that the disk lacks
+// For example, a member has run as incarnations 10, 20 and 30. The peer last saw incarnation 30, in term 5. The member
+// now starts again:
 //
-// In the last row the incarnations agree, so only the reported state shows the rollback.
+//	the volume is                          disk at startup             result
+//	up to date                             incarnation 30, term 5      accepted
+//	a copy from 20                         incarnation 20              rolled back: the disk lacks 30
+//	a copy from 20 that has run as 40      incarnation 40, gap 20-40   rolled back: 30 lies in the gap
+//	a copy from early in 30                incarnation 30, term 4      rolled back: the disk lacks term 5
+//
+// In the last case the incarnations match, so only the reported state reveals the rollback.
 func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	for _, gap := range held.Gaps {
 		if gap[0] < r.Incarnation && r.Incarnation < gap[1] {
@@ -140,10 +158,11 @@ func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	return nil
 }
 
-// maxRecords limits for how many members a PeerRecord is kept. Those that are not peers are removed first.
+// maxRecords limits the number of PeerRecords. At the limit, the records of members that are not current peers are
+// evicted.
 const maxRecords = 1024
 
-// records holds what this member has recorded about the others. It is safe for concurrent use.
+// records holds this member's PeerRecord for each of the other members. It is safe for concurrent use.
 type records struct {
 	isPeer func(raft.MemberID) bool
 
@@ -151,16 +170,17 @@ type records struct {
 	byMember map[raft.MemberID]PeerRecord
 }
 
-// of returns the record of another member.
+// of returns the record for member id, or the zero record if there is none.
 func (r *records) of(id raft.MemberID) PeerRecord {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.byMember[id]
 }
 
-// update records that a member takes part in the cluster, and what its messages have reported. Its incarnation must have
-// answered at a known address. A peer that sends messages has not been rejected by the last-seen message of this
-// member. Nothing is recorded of an older copy that was rejected, so that the original volume can still be used.
+// update records a peer's incarnation and run ID, and the durable state that its messages have shown.
+//
+// Call it only for an incarnation that has passed the handshake and that we have reached at a trusted address. A
+// rejected older copy must never be recorded, so that the original volume can still be used.
 func (r *records) update(from Identity, reported ReportedState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// The member under test runs as incarnation 7 with run ID 70. Each case is a different record that a peer has of it.
 func TestCheckRollback(t *testing.T) {
 	held := DiskState{Incarnation: 6, Term: 4, Last: 100, Gaps: [][2]raft.Incarnation{{4, 6}}}
 	for _, c := range []struct {
@@ -52,8 +53,7 @@ func TestCheckRollback(t *testing.T) {
 	}
 }
 
-// TestReportedState: only messages that are sent after their state is durable, and whose state cannot be revoked, count
-// as reports.
+// A message is recorded only if it is sent after its state is durable, and only as far as that state cannot be revoked.
 func TestReportedState(t *testing.T) {
 	for _, c := range []struct {
 		body      raft.Body
@@ -68,7 +68,7 @@ func TestReportedState(t *testing.T) {
 		{raft.VoteReply{Pre: true, Granted: true}, 90, 3, ReportedState{}},
 		{raft.AppendReply{Match: 80}, 90, 3, ReportedState{2, 3, 80}},
 		{raft.AppendReply{Match: 99}, 90, 2, ReportedState{2, 3, 90}},
-		// Committed by a later leader, whose log may differ there.
+		// The index was committed by a later leader, whose log may differ there.
 		{raft.AppendReply{Match: 80}, 90, 4, ReportedState{2, 3, 0}},
 		{raft.AppendReply{Match: 80, Rejected: true}, 90, 3, ReportedState{}},
 		{raft.Heartbeat{Commit: 80}, 90, 3, ReportedState{}},
@@ -85,8 +85,8 @@ func TestReportedState(t *testing.T) {
 	}
 }
 
-// TestReportedStateOnlyGrows: the highest value of each field is kept, in whatever order the messages of several incarnations
-// arrive.
+// The record keeps the highest value of each field, regardless of the order in which messages from different
+// incarnations arrive.
 func TestReportedStateOnlyGrows(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var s PeerRecord
@@ -114,8 +114,8 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 	}
 }
 
-// connectedPair returns two connected members of one cluster. b has acknowledged a committed entry in incarnation 5 with run
-// ID 50.
+// recordedPair connects two members of one cluster, lets b acknowledge committed entry 40 in term 3, and closes b.
+// Afterwards a has a record of b with incarnation 5 and run ID 50.
 func connectedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
 	a = start(t, Identity{
@@ -154,8 +154,8 @@ func connectedPair(t *testing.T) (a, b *testMember) {
 	return a, b
 }
 
-// TestOlderCopyIsDetected: an older copy is detected, whichever side dials. The restart of an up-to-date member is
-// accepted, also after a copy was detected.
+// A member that restarts on an older copy of its volume is detected, whichever side dials. A restart on the up-to-date
+// volume is accepted, even after a copy was detected.
 func TestOlderCopyIsDetected(t *testing.T) {
 	for _, c := range []struct {
 		name        string
@@ -221,8 +221,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 	}
 }
 
-// TestRolledBackMemberDisconnects: a member that runs on an older copy closes all its connections and accepts no new
-// ones.
+// A member that is found to run on an older copy closes all its connections and accepts no new ones.
 func TestRolledBackMemberDisconnects(t *testing.T) {
 	a, _ := connectedPair(t)
 	old := startWithDisk(t, Identity{
@@ -265,7 +264,7 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 	}
 }
 
-// TestUnjoinedCopyIsDetected: an older copy from the time before the member joined the cluster is detected too.
+// A volume copy from before the member joined the cluster is also detected.
 func TestUnjoinedCopyIsDetected(t *testing.T) {
 	a, _ := connectedPair(t)
 	old := startWithDisk(t, Identity{Member: 2, Incarnation: 1, RunID: 11, Name: "b"}, DiskState{})
@@ -280,7 +279,7 @@ func TestUnjoinedCopyIsDetected(t *testing.T) {
 	await(t, "the call of RolledBack", old.rolledBack)
 }
 
-// TestMemoryIsBounded: the number of records is limited. The records of members that are not peers are removed first.
+// The number of records is limited, and the records of current peers are not evicted.
 func TestMemoryIsBounded(t *testing.T) {
 	a, _ := connectedPair(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})

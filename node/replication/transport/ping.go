@@ -11,34 +11,36 @@ import (
 	"time"
 )
 
-// A slow connection and a dead one look the same to their writer. So the receiver reports that bytes arrive: it answers
-// each ping with a pong on the same connection, and sends pongs of its own while a ping is overdue and other data
-// arrives. A ping may wait behind megabytes, but the pongs continue. With the default interval:
+// This file detects dead connections. A writer cannot tell a slow connection from a dead one, so the receiver confirms
+// that bytes are arriving. It answers each ping with a pong on the same connection, and sends additional pongs while a
+// ping is overdue and other data keeps arriving. Pongs therefore continue even if a ping is queued behind megabytes of
+// data. Each of the two connections (lanes) to a peer is watched separately. With the default ping interval:
 //
-//	1.5 s without a pong   the lane is stalled. If it is the data lane, heartbeats are dropped
-//	4 s without a pong     both lanes are closed and dialed again
+//	1.5 s without a pong   the lane is stalled; if it is the data lane, outgoing heartbeats are dropped
+//	4 s without a pong     both lanes are closed and redialed
 //
-// The time between the two exceeds the longest election timeout. So a leader is replaced if only its small packets
-// arrive, as behind a link with a wrong MTU, although every new connection works for a moment.
+// The time between these two steps exceeds the longest election timeout. A leader is therefore replaced if only its
+// small packets get through, as on a link with a wrong MTU, even though every new connection works for a moment.
 
 const (
 	// MinPingInterval is the default and the lowest useful value of Config.PingInterval.
 	MinPingInterval = 500 * time.Millisecond
-	// stalledIntervals and lostIntervals are ping intervals without a pong. They are counted instead of the time, so
-	// that a pause of this process counts as one.
+	// stalledIntervals and lostIntervals are numbers of ping intervals without a pong. Counting intervals instead of
+	// measuring time ensures that a long pause of this process counts as only one interval.
 	stalledIntervals = 3
 	lostIntervals    = 8
-	// progressInterval is the time between the pongs that report arriving data.
+	// progressInterval is the minimum time between the additional pongs that confirm arriving data.
 	progressInterval = MinPingInterval / 4
 	pingBodyBytes    = 16
 )
 
 var errNoPong = errors.New("the peer does not answer pings")
 
-// clock returns the time since the transport was created. It is never 0, which stands for a pong without a ping.
+// clock returns the timestamp for a ping, which is the time since the transport was created. It is never 0, because 0
+// identifies a pong that does not answer a ping.
 func (t *Transport) clock() time.Duration { return time.Since(t.created) + 1 }
 
-// pingFrame returns a frame of the kind framePing or framePong. For the report see Transport.Report.
+// pingFrame returns a frame of kind framePing or framePong. report is encoded as in Transport.Report.
 func pingFrame(kind uint8, clock, report uint64) []byte {
 	frame := binary.LittleEndian.AppendUint64(make([]byte, frameHeader), clock)
 	frame = binary.LittleEndian.AppendUint64(frame, report)
@@ -46,12 +48,13 @@ func pingFrame(kind uint8, clock, report uint64) []byte {
 	return frame
 }
 
-// decodePing decodes the body of a ping or a pong, which has pingBodyBytes.
+// decodePing decodes the body of a ping or a pong, which must be pingBodyBytes long.
 func decodePing(body []byte) (clock, report uint64) {
 	return binary.LittleEndian.Uint64(body), binary.LittleEndian.Uint64(body[8:])
 }
 
-// ping returns the next ping of a lane. On the data lane it has no report, which could be outdated when it arrives.
+// ping returns the next ping frame for lane l. Pings on the data lane carry no latency report, because the report could
+// be outdated by the time it arrives.
 func (t *Transport) ping(l lane) []byte {
 	if l == dataLane {
 		return pingFrame(framePing, uint64(t.clock()), 0)
@@ -67,7 +70,7 @@ func writeFrames(c net.Conn, frames []byte) error {
 	return err
 }
 
-// watch reads the pongs of a lane until its connection fails, or is silent for too long.
+// watch reads pongs from lane l until the connection fails or has been silent for lostIntervals.
 func (p *peer) watch(l lane, c net.Conn) error {
 	defer p.stalled[l].Store(false)
 
@@ -98,7 +101,7 @@ func (p *peer) watch(l lane, c net.Conn) error {
 	return errNoPong
 }
 
-// receivePong checks a frame, and records the round-trip time of the control lane. The error matches ErrFrame.
+// receivePong validates a pong frame and, on the control lane, records the round-trip time. The error matches ErrFrame.
 func (p *peer) receivePong(l lane, frame []byte) error {
 	clock, report := decodePing(frame[frameHeader:])
 	// A pong has a fixed size, so one comparison checks its length, kind and checksum.
@@ -115,7 +118,7 @@ func (p *peer) receivePong(l lane, frame []byte) error {
 	return nil
 }
 
-// pongingConn is an accepted connection for messages. It tells the dialer that its bytes arrive.
+// pongingConn wraps an accepted message connection, and sends pongs to confirm that the dialer's bytes are arriving.
 type pongingConn struct {
 	net.Conn
 	peer     *peer
@@ -123,7 +126,8 @@ type pongingConn struct {
 	lastPong time.Time
 }
 
-// Read implements net.Conn. It sends the pongs itself, because one frame may take many reads and a long time.
+// Read implements net.Conn. The additional pongs are sent from here, because reading a single frame may take many calls
+// and a long time.
 func (c *pongingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	pingIsOverdue := time.Since(c.lastPing) >= c.peer.t.cfg.PingInterval+progressInterval

@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// faultyConn is a connection that can begin to lose all writes without an error, or to deliver them slowly.
+// faultyConn is a connection that can be switched to silently discard all writes, or to deliver them slowly.
 type faultyConn struct {
 	net.Conn
 	loses atomic.Bool
@@ -43,10 +43,10 @@ func (c *faultyConn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// testPingInterval is short, and still longer than progressInterval.
+// testPingInterval is short, but still longer than progressInterval.
 const testPingInterval = 200 * time.Millisecond
 
-// faultyPair returns two members, and the first connection of a lane from a to b.
+// faultyPair connects member a to member b. faulty is a's first connection for lane l.
 func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 	t.Helper()
 	faulty = &faultyConn{}
@@ -60,7 +60,7 @@ func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 		return faulty, nil
 	}
 
-	// b cannot dial, so a has no reason to open other connections than its lanes.
+	// b cannot dial, so a never has to verify b and opens no connections other than its two lanes.
 	refuse := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 	b = startWith(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, Config{Dial: refuse})
 	a = startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{
@@ -83,8 +83,8 @@ func (e *testMember) sendTo(to raft.MemberID, body raft.Body) {
 	}})
 }
 
-// TestSilentConnectionIsReplaced: writes succeed and do not arrive, as after a peer has lost power and returned at
-// another address, or after a firewall has forgotten the connection.
+// A connection is replaced if writes succeed but never arrive. That happens when a peer loses power and returns at
+// another address, or when a firewall drops the connection's state.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	for l := range lanes {
@@ -96,8 +96,8 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 	}
 }
 
-// TestHeartbeatsOvertakeData: one message takes twice as long as a connection may be silent. Heartbeats arrive all the
-// time, and the connection stays.
+// While one large message takes twice as long to send as a connection may stay silent, a heartbeat still gets through,
+// and the connection is not closed.
 func TestHeartbeatsOvertakeData(t *testing.T) {
 	t.Parallel()
 	a, b, c := faultyPair(t, dataLane)
@@ -116,7 +116,8 @@ func TestHeartbeatsOvertakeData(t *testing.T) {
 	}
 }
 
-// TestHeartbeatsEndWhileDataIsLost: votes still arrive then, so that another leader can be elected.
+// While the data lane loses all writes, heartbeats are dropped but votes still arrive, so that another leader can be
+// elected.
 func TestHeartbeatsEndWhileDataIsLost(t *testing.T) {
 	t.Parallel()
 	a, b, c := faultyPair(t, dataLane)

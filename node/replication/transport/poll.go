@@ -11,39 +11,46 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file verifies reports. A report is a statement about this member, such as "you were removed" or "your state
+// differs from ours" (see raft.Report). A single faulty peer must not be able to stop a member, so the member first
+// polls the others: it dials every known address (from the membership or from discovery) and asks whether the report is
+// true.
+
 const (
-	// pollTimeout bounds a whole poll.
+	// pollTimeout is the time limit for a whole poll.
 	pollTimeout = 5 * time.Second
-	// joinPollTimeout replaces it while a member joins, which it cannot do without a result. Such a poll opens two
-	// connections to one member, and then two to the members that it names. With TLS, that takes up to 18 round trips.
+	// joinPollTimeout replaces pollTimeout for a joining member, which cannot proceed without a result. Such a poll
+	// opens two connections to one member, and then two to each member listed in the answer. With TLS, that takes up to
+	// 18 round trips.
 	joinPollTimeout = 20 * time.Second
-	// maxPolled bounds the addresses of one poll.
+	// maxPolled is the maximum number of addresses that one poll dials.
 	maxPolled = 64
 )
 
-// PollResult is what the other members say about a report.
+// PollResult summarizes the other members' verdicts on a report.
 type PollResult struct {
-	// Supported: at least one member says that the report is true. Denied: at least one says that it is false.
+	// Supported is set if at least one member agrees with the report, and Denied if at least one member disagrees.
 	Supported, Denied bool
-	// DeniedBy are the members that say that it is false.
+	// DeniedBy lists the members that disagree.
 	DeniedBy []raft.MemberID
-	// Confirmed: a quorum says that it is true. This member does not count.
+	// Confirmed is set if a quorum agrees, not counting this member.
 	Confirmed bool
-	// Refuted: no member supports it, and those that deny it are a quorum together with this member.
+	// Refuted is set if no member agrees, and the members that disagree form a quorum together with this member.
 	Refuted bool
 
 	alone bool // discovery works, and no other member of any cluster answers at a known address
 }
 
-// Poll asks the members at all known addresses whether a report is true. own is the membership in force on this member.
-// Poll also works after Isolate.
+// Poll asks the members at all known addresses whether the report in q is true. own is this member's current
+// membership. Poll also works after Isolate.
 func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membership) PollResult {
 	p := poll{t: t, cluster: t.cfg.Self().Cluster, question: q, own: own}
 	return p.run(ctx)
 }
 
-// ConfirmAssignment reports whether a quorum of a cluster confirms that this member, which has no cluster yet, may take an
-// ID (see raft.Assignment). If it knows no address of any member, it begins with the members that have dialed it.
+// ConfirmAssignment reports whether a quorum of the cluster confirms that id was assigned to this member, which has no
+// cluster yet (see raft.Assignment). If no member answers at a known address, it asks the members that have dialed this
+// member (see Callers).
 func (t *Transport) ConfirmAssignment(ctx context.Context, cluster raft.ClusterID, id raft.MemberID) bool {
 	p := poll{t: t, cluster: cluster, question: raft.Question{Report: raft.ReportAssigned}, assigned: id}
 	result := p.run(ctx)
@@ -54,8 +61,9 @@ func (t *Transport) ConfirmAssignment(ctx context.Context, cluster raft.ClusterI
 	return result.Confirmed
 }
 
-// pollForDialer polls because of a report on an accepted connection. Only one such poll runs at a time, so that dialers
-// cannot use up the file descriptors. ok is false if another one runs: a real member dials again.
+// pollForDialer runs a poll for a report that arrived on an accepted connection. Only one such poll runs at a time, so
+// that dialers cannot exhaust the file descriptors. ok is false if another poll is already running. A real member will
+// dial again in that case.
 func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (result PollResult, ok bool) {
 	if !t.polling.TryLock() {
 		return PollResult{}, false
@@ -64,37 +72,38 @@ func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (resu
 	return (&poll{t: t, cluster: cluster, question: q}).run(t.ctx), true
 }
 
-// poll is one question to the members of a cluster. The sender of a report cannot choose who is asked: the poll dials
-// only known addresses, and the addresses in the memberships that the members there return.
+// poll asks the members of a cluster one question. The sender of a report cannot influence who is asked, because the
+// poll dials only known addresses, and addresses from the memberships that are returned there.
 //
-// Member 1 of three voters asks whether its state differs:
+// For example, member 1 of three voters asks whether its state differs:
 //
-//	2 says   3 says
-//	yes      yes       Confirmed
-//	yes      unknown   only Supported: member 1 is the suspect, so it is no part of a confirming quorum
-//	yes      no        Supported and Denied
-//	no       unknown   Refuted: members 1 and 2 are a quorum
+//	member 2   member 3   result
+//	yes        yes        Confirmed
+//	yes        unknown    only Supported, because member 1 does not count toward a quorum against itself
+//	yes        no         Supported and Denied
+//	no         unknown    Refuted, because members 1 and 2 form a quorum
 type poll struct {
 	t        *Transport
 	cluster  raft.ClusterID
 	question raft.Question
 	own      raft.Membership
 
-	// These are only for ConfirmAssignment.
+	// These two fields are used only by ConfirmAssignment.
 	assigned raft.MemberID
 	callers  []string
 
-	asked   map[string]bool // addresses
+	asked   map[string]bool // the addresses dialed so far
 	replies chan reply
 }
 
-// reply is the result at one address. from is 0 if no other member of any cluster answers there.
+// reply is the result of asking one address. from is 0 if no other member of any cluster answers there.
 type reply struct {
 	from raft.MemberID
 	raft.Answer
 }
 
-// run asks all known addresses, and counts the replies until all have arrived. A quorum cancels the open requests.
+// run asks all known addresses and counts the replies. Once a quorum confirms the report, it cancels the outstanding
+// requests.
 func (p *poll) run(ctx context.Context) (result PollResult) {
 	timeout := pollTimeout
 	if report := p.question.Report; report == raft.ReportAssigned || report == raft.ReportAdded {
@@ -137,9 +146,9 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 	return result
 }
 
-// askVoters returns the membership of which a quorum must agree with a reply. A member that was added or removed, or
-// whose store is outdated, may not have the current membership. It uses the one in the reply, and asks those members,
-// too.
+// askVoters returns the membership in which the quorum for reply r is counted. Normally that is this member's own
+// membership. However, a member that was added or removed, or whose store is outdated, may not know the current
+// membership. For those reports askVoters returns the membership from the reply, and asks its members too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
 	mayBeOutdated := []raft.Report{
 		raft.ReportAdded,
@@ -163,7 +172,7 @@ func isOnlyVoter(ctx context.Context, self raft.MemberID, h Handler) bool {
 	return err == nil && len(own.Membership.Members) > 0 && own.Membership.IsQuorum(map[raft.MemberID]bool{self: true})
 }
 
-// askKnown asks at all known addresses. It returns the error of the discovery.
+// askKnown sends the question to all known addresses. It returns an error only if discovery fails.
 func (p *poll) askKnown(ctx context.Context) error {
 	for _, peer := range p.t.Peers() {
 		last, hints, _ := p.t.addresses(peer.ID)
@@ -178,7 +187,7 @@ func (p *poll) askKnown(ctx context.Context) error {
 	return err
 }
 
-// ask asks at each new address in the background.
+// ask sends the question, in the background, to each address that has not been asked yet.
 func (p *poll) ask(ctx context.Context, addresses ...string) {
 	for _, address := range addresses {
 		if address != "" && !p.asked[address] && len(p.asked) < maxPolled {
@@ -188,9 +197,9 @@ func (p *poll) ask(ctx context.Context, addresses ...string) {
 	}
 }
 
-// askAt finds out which member answers at an address, and asks it if it is another member of the cluster.
+// askAt finds out which member answers at address, and asks the question if that is another member of the cluster.
 func (p *poll) askAt(ctx context.Context, address string) reply {
-	// A question needs the ID of its receiver, and an address from discovery comes without an ID.
+	// A question must specify the receiver's member ID, which is not known for an address from discovery.
 	c, peer, err := p.t.open(ctx, kindIdentity, address, 0)
 	if err != nil {
 		return reply{}
@@ -207,7 +216,8 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 
 	c, peer, err = p.t.open(ctx, kindQuestion, address, peer.Member)
 	if err != nil {
-		// A rolled-back or copied member never gets to ask. The failure of its handshake is the answer.
+		// If this member really is rolled back or a copy, the handshake fails before it can ask. That failure counts as
+		// a yes.
 		if p.t.handleRefusal(peer, err) == p.question.Report {
 			r.Verdict = raft.VerdictYes
 		}
@@ -222,7 +232,8 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 	}
 	r.Answer, _ = readAnswer(c)
 
-	// This directory may have assigned another member, which was removed since. A member that lags still confirms that.
+	// An earlier ID may have been assigned to this data directory and then removed. A lagging member would still
+	// confirm that earlier assignment, so check that the answer is about the expected ID.
 	if p.assigned != 0 && r.Membership.AssignedTo(p.t.cfg.Self().Member) != p.assigned {
 		r.Verdict = raft.VerdictNo
 	}
@@ -255,7 +266,7 @@ func encodeAnswer(a raft.Answer) []byte {
 	return appendSum(a.Membership.AppendTo([]byte{byte(a.Verdict)}))
 }
 
-// readAnswer reads to the end of the connection. With an error it returns the zero Answer.
+// readAnswer reads an answer, which ends with the connection. On error it returns the zero Answer.
 func readAnswer(r io.Reader) (raft.Answer, error) {
 	b, err := readToEnd(r)
 	if err != nil {

@@ -19,7 +19,7 @@ func votersOf(ids ...raft.MemberID) (m raft.Membership) {
 	return m
 }
 
-// know gives a member the known addresses of another one, without connecting to it.
+// setKnownAddresses adds member id to e's membership with the given addresses, without connecting to it.
 func (e *testMember) know(id raft.MemberID, addresses ...string) {
 	e.Transport.mu.Lock()
 	defer e.Transport.mu.Unlock()
@@ -32,7 +32,7 @@ func (e *testMember) know(id raft.MemberID, addresses ...string) {
 	}
 }
 
-// TestPoll: member 1 of three asks the other two.
+// Member 1 of three polls the other two, which answer with the given verdicts and membership.
 func TestPoll(t *testing.T) {
 	const (
 		yes     = raft.VerdictYes
@@ -78,7 +78,7 @@ func TestPoll(t *testing.T) {
 	}
 }
 
-// TestAssignmentNeedsAQuorum: the empty member 9 has assigned member 4, and asks the voters 1 and 2 of three.
+// The empty data directory with ID 9 expects to be assigned member ID 4, and asks voters 1 and 2 of three to confirm.
 func TestAssignmentNeedsAQuorum(t *testing.T) {
 	answer := func(verdict raft.Verdict, assigned raft.MemberID) *raft.Answer {
 		m := votersOf(1, 2, 3)
@@ -106,7 +106,7 @@ func TestAssignmentNeedsAQuorum(t *testing.T) {
 	}
 }
 
-// TestTermJump: a far term closes the connection, unless a member at a known address has reached it.
+// A message with a term far ahead closes the connection, unless a member at a known address confirms that term.
 func TestTermJump(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	b.know(1, a.address)
@@ -126,8 +126,8 @@ func TestTermJump(t *testing.T) {
 	}
 }
 
-// TestIncarnationJump: an incarnation far ahead of the clock is accepted only if it answers at a known address, as it does after a
-// start with a wrong clock.
+// An incarnation far ahead of the clock, as after a start with a wrong clock, is accepted only if it answers at a known
+// address.
 func TestIncarnationJump(t *testing.T) {
 	for name, c := range map[string]struct {
 		lead                        time.Duration
@@ -163,7 +163,8 @@ func TestIncarnationJump(t *testing.T) {
 	}
 }
 
-// TestReportFromAnUnknownAddress: a rollback is not believed of a dialer, nor at the address that the dialer has sent.
+// A member does not act on a rollback report that comes only from a dialer, or from the address that the dialer
+// reported for itself.
 func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	liar.handshaker.records.update(Identity{Member: 2, Incarnation: 99}, ReportedState{})

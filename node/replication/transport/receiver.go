@@ -13,28 +13,30 @@ import (
 )
 
 const (
-	// readBufferBytes is the read buffer of a connection. Frames that fit into it are not charged to
-	// Config.ReceiveBytes, so that heartbeats and votes never wait for the budget.
+	// readBufferBytes is the size of a connection's read buffer. Frames that fit into it are not charged to the
+	// Config.ReceiveBytes budget, so that heartbeats and votes never wait for memory.
 	readBufferBytes = 64 << 10
-	// maxBatch bounds the messages of one Handler.Receive.
+	// maxBatch is the maximum number of messages in one Handler.Receive call.
 	maxBatch = 256
-	// maxUnconfirmedTerm bounds the term that a member accepts if it can ask no other member. Terms never fall, so a
-	// term near the largest valid term would end all elections. This bound leaves nearly all terms unused.
+	// maxUnconfirmedTerm limits the term that a member accepts when no other member can confirm it. Terms never
+	// decrease, so accepting a term near the maximum would make elections impossible. This limit leaves nearly the
+	// whole range unused.
 	maxUnconfirmedTerm = 1 << 48
 )
 
-// receiver is the receiving side of one connection for messages.
+// receiver reads Raft messages from one accepted connection.
 //
-// Handler.Receive only queues, so a fast sender could fill the memory. The receiver therefore stops reading until the
-// handler has caught up, and TCP passes this backpressure on to the sender:
+// Handler.Receive only queues messages, so a fast sender could exhaust memory. The receiver therefore stops reading
+// until the handler has caught up, and TCP propagates this backpressure to the sender. Large frames must also acquire
+// their size from a memory budget that all receivers share. For example, for three frames in a row:
 //
-//	frame    unhandled   reserved
-//	40 KiB   40 KiB      0          passed on
-//	40 KiB   80 KiB      0          passed on; more than readBufferBytes, so wait for the handler
-//	1 MiB    1 MiB       1 MiB      wait for the budget, read, pass on, wait for the handler, release
+//	frame    unhandled   reserved   action
+//	40 KiB   40 KiB      0          deliver
+//	40 KiB   80 KiB      0          deliver, then wait for the handler, because unhandled > readBufferBytes
+//	1 MiB    1 MiB       1 MiB      acquire from the budget, read, deliver, wait for the handler, release
 //
-// Invariant: a receiver never waits for the budget while it holds a part of it. Otherwise receivers could wait for each
-// other. This holds because a frame with a reservation exceeds readBufferBytes, and so ends its batch.
+// Invariant: a receiver never waits for the budget while it holds part of it, because receivers could then deadlock.
+// This holds because a frame that needs the budget exceeds readBufferBytes, and therefore ends its batch.
 type receiver struct {
 	t    *Transport
 	peer *peer
@@ -44,14 +46,14 @@ type receiver struct {
 	from Identity
 	self raft.MemberID
 
-	verified      bool       // this member has connected to this incarnation of the sender at a known address
-	seen          PeerRecord // what the messages of this connection report
+	verified      bool       // whether we have reached this incarnation of the sender at a known address
+	seen          PeerRecord // the durable state shown by the messages on this connection
 	confirmedTerm raft.Term  // the highest term that a poll has confirmed
 	unhandled     int64      // bytes read since the last Handler.AwaitReceived
-	reserved      int64      // of the transport's budget
+	reserved      int64      // bytes acquired from the transport's budget
 }
 
-// readMessages passes the messages of a peer to the handler, in batches of what has already arrived.
+// readMessages reads a peer's messages and passes them to the handler, batching those that have already arrived.
 func (t *Transport) readMessages(c net.Conn, from Identity) error {
 	p := t.addSender(c, from)
 	if p == nil {
@@ -77,7 +79,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 		if err != nil {
 			return err
 		}
-		// The connection in the other direction may come later than the first messages.
+		// Our outbound connection, which verifies the sender, may be established after the first messages arrive.
 		r.verified = r.verified || p.verifiedIncarnation() == from.Incarnation
 		if err := r.deliver(batch); err != nil {
 			return err
@@ -85,7 +87,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 	}
 }
 
-// finish runs when the connection has ended, after the last Handler.Receive.
+// finish cleans up after the connection has ended and the last Handler.Receive has returned.
 func (r *receiver) finish() {
 	t := r.t
 	t.budget.Release(r.reserved)
@@ -94,15 +96,15 @@ func (r *receiver) finish() {
 		return
 	}
 
-	// The messages may have raised the peer's incarnation in the core to a false value. The core would then drop all messages
-	// of the real member, so it gets the verified incarnation again.
+	// The sender was never verified, and its messages may have made the Raft core adopt a false incarnation for the
+	// peer. The core would then drop all messages from the real member, so report the verified incarnation again.
 	if incarnation := r.peer.verifiedIncarnation(); incarnation != 0 && incarnation != r.from.Incarnation {
 		t.cfg.Handler.Connected(r.from.Member, incarnation)
 	}
 }
 
-// reportIfStopped finds out why the connection of a peer has ended, and calls Handler.PeerStopped if that process no
-// longer answers at its address. A timeout proves nothing: the network may be slow.
+// reportIfStopped is called after a peer's connection has ended. It calls Handler.PeerStopped if the peer's process no
+// longer answers at its address. A timeout does not count, because the network may just be slow.
 func (t *Transport) reportIfStopped(peer Identity, contact *contactRecord) {
 	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
 	defer cancel()
@@ -117,7 +119,7 @@ func (t *Transport) reportIfStopped(peer Identity, contact *contactRecord) {
 	}
 }
 
-// readBatch waits for a frame, and reads those that have arrived with it. The result may be empty.
+// readBatch waits for one frame, and then also reads the frames that have already arrived. The batch may be empty.
 func (r *receiver) readBatch() (batch []raft.Message, err error) {
 	if err := r.conn.SetReadDeadline(time.Now().Add(r.t.cfg.idleTimeout)); err != nil {
 		return nil, err
@@ -152,8 +154,8 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 	}
 }
 
-// admitFrame waits for the header of the next frame, reserves memory for the frame, and sets its deadline. Without the
-// deadline, a sender that stops within a frame would keep the reservation from all other peers.
+// admitFrame waits for the next frame header, reserves memory for the frame, and sets the read deadline. Without the
+// deadline, a sender that stalls in the middle of a frame would withhold that memory from all other peers.
 func (r *receiver) admitFrame() error {
 	head, err := r.in.Peek(frameHeader)
 	if err != nil {
@@ -180,7 +182,8 @@ func (r *receiver) admitFrame() error {
 	return r.conn.SetReadDeadline(deadline)
 }
 
-// deliver checks a batch and passes it to the handler. It waits for the handler once enough bytes have been passed.
+// deliver validates a batch and passes it to the handler. Once more than readBufferBytes are unhandled, it waits for
+// the handler to catch up.
 func (r *receiver) deliver(batch []raft.Message) error {
 	if len(batch) > 0 {
 		if err := r.checkAndRecord(batch); err != nil {
@@ -201,7 +204,8 @@ func (r *receiver) deliver(batch []raft.Message) error {
 	return err
 }
 
-// checkAndRecord checks the incarnations and terms of messages, and records the durable state that they report.
+// checkAndRecord validates the incarnations and terms in a batch, and records the durable state that the messages show
+// (see PeerRecord).
 func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	var committed raft.Index
 	var term raft.Term
@@ -214,15 +218,15 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 		if err := r.checkJumps(m, term); err != nil {
 			return err
 		}
-		if m.FromIncarnation == r.from.Incarnation { // the handshake has checked no other incarnation
+		if m.FromIncarnation == r.from.Incarnation { // the handshake verified only this incarnation
 			r.seen.RecordMessage(m, committed, term)
 		}
 	}
 
-	// An unverified sender is not recorded: a false report would make the real member stop as rolled back.
+	// Record nothing for an unverified sender, because a false record would stop the real member as rolled back.
 	if r.verified {
-		// A term counts once this member has reached it. The real member may never reach the term of a message which
-		// the core ignores, and would be taken for a rollback after its next start.
+		// Record a term only once this member has reached it. If the core ignores a message, the real peer may never
+		// reach that message's term, and would look rolled back after its next restart.
 		reported := r.seen.Reported
 		reported.Term = min(reported.Term, term)
 		r.t.handshaker.records.update(r.from, reported)
@@ -230,8 +234,9 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	return nil
 }
 
-// checkJumps bounds the incarnation and the term of a message, because the core adopts higher values of both. own is the term
-// of this member. A term far above it is still correct if this member was away for long, so the others are asked.
+// checkJumps rejects a message with an implausibly high incarnation or term, because the Raft core adopts higher values
+// of both. own is this member's term. A much higher term can be legitimate if this member was away for a long time, so
+// the other members are polled before the message is rejected.
 func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
 	if m.FromIncarnation > r.from.Incarnation {
 		return fmt.Errorf("member %v sends a message of incarnation %d on a connection of incarnation %d: %w",

@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// dialMessages opens a connection for messages as member 2 with incarnation 4 and run ID 20.
+// dialMessages opens a message connection as incarnation 4 of member 2, with run ID 20.
 func dialMessages(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
 	c := dialHello(t, to)
@@ -45,8 +45,8 @@ func awaitClosed(t *testing.T, what string, c net.Conn) {
 	}
 }
 
-// TestStalledConnectionsAreClosed: the member closes an idle connection, and one that stops within a frame, whose
-// memory it frees.
+// A member closes an idle connection. It also closes a connection that stalls in the middle of a frame, and releases
+// that frame's memory.
 func TestStalledConnectionsAreClosed(t *testing.T) {
 	id := Identity{Member: 1, Cluster: 9, Incarnation: 1}
 	awaitClosed(t, "idle", dialMessages(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond})))
@@ -61,8 +61,8 @@ func TestStalledConnectionsAreClosed(t *testing.T) {
 	}
 }
 
-// TestLargeFramesShareABudget: a large frame holds its memory until it is handled. Other large frames wait, small ones
-// do not.
+// A large frame holds its share of the memory budget until it has been handled. Other large frames wait for it, but
+// small frames do not.
 func TestLargeFramesShareABudget(t *testing.T) {
 	a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, Config{ReceiveBytes: readBufferBytes})
 	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
@@ -87,7 +87,7 @@ func TestLargeFramesShareABudget(t *testing.T) {
 	expect(2)
 }
 
-// TestDisconnect: it closes the connection of a sender, as a message of a later incarnation than its connection does.
+// A sender's connection is closed by Disconnect, and also by a message with a later incarnation than the handshake had.
 func TestDisconnect(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	c := dialMessages(t, a)
@@ -100,7 +100,7 @@ func TestDisconnect(t *testing.T) {
 	awaitClosed(t, "a later incarnation", c)
 }
 
-// TestIgnoredTermIsNotRecorded: a term that this member has not reached is no evidence of a later rollback.
+// A term that this member has not reached itself is not recorded, so it cannot cause a false rollback report later.
 func TestIgnoredTermIsNotRecorded(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 4, DiskState{})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
@@ -121,8 +121,9 @@ type scriptedConn struct {
 func (c scriptedConn) Read(b []byte) (int, error)  { return c.script.Read(b) }
 func (c scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
 
-// FuzzHandshake runs both sides of the handshake of a running transport, and what follows it. The checksums are added,
-// so that the input gets past them. Nothing that comes from an unknown address isolates the member or is recorded.
+// FuzzHandshake feeds arbitrary input to both sides of the handshake, and to the code that runs after it. It adds valid
+// checksums so that the input gets past them. Input from an unknown address must never isolate the member or be
+// recorded.
 func FuzzHandshake(f *testing.F) {
 	for _, kind := range []uint8{
 		kindMessages, kindSnapshot, kindIdentity, kindRequests, kindQuestion, kindDescription,

@@ -9,12 +9,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// DialRequests opens a request connection to a member, which accepts it from its Requests listener. The caller closes
-// the connection. The error matches ErrHandshake if another member answers or the member refuses the connection.
+// A request connection carries the client requests that a follower forwards to the leader, including lease renewals.
+// The transport performs only the handshake, and then hands the connection over to gRPC.
+
+// DialRequests opens a request connection to the given member, which accepts it through its Requests listener. The
+// caller must close the connection. The error matches ErrHandshake if a different member answers or the member refuses
+// the connection.
 //
-// A firewall can forget this one connection while the lanes work. gRPC's pings would notice that after 15 s, when the
-// leases of the forwarded renewals have expired. So on Linux the connection fails if TCP gets no acknowledgement for as
-// long as a lane may be silent. A leader that is only slow to respond still acknowledges.
+// A firewall can drop this connection while the Raft message connections keep working. gRPC's keepalive would notice
+// that only after 15 s, by which time the leases with forwarded renewals have expired. On Linux, the connection
+// therefore fails if TCP receives no acknowledgement for lostIntervals ping intervals. A leader that is merely slow to
+// respond still sends TCP acknowledgements.
 func (t *Transport) DialRequests(ctx context.Context, to raft.MemberID) (net.Conn, error) {
 	c, _, err := t.dialPeer(ctx, kindRequests, to)
 	if err != nil {
@@ -31,21 +36,22 @@ func (t *Transport) DialRequests(ctx context.Context, to raft.MemberID) (net.Con
 	return c, nil
 }
 
-// limitBackoff prepares one end of a request connection for packet loss. All renewals of a follower share the
-// connection, and by default TCP stalls it for 6 s after five losses in a row. A lease of 10 s does not survive that.
+// limitBackoff limits TCP's retransmission backoff on one end of a request connection. All lease renewals from a
+// follower share the connection, and by default TCP stalls it for 6 s after five consecutive packet losses. That is
+// enough for a 10 s lease to expire.
 func (t *Transport) limitBackoff(c net.Conn) {
 	socket := socketOf(c)
 	if socket == nil {
 		return
 	}
 
-	// A sandbox may lack the options, and the connection works without them.
+	// A sandbox may not support the socket options. The connection still works without them.
 	if err := retransmitPromptly(socket); err != nil {
 		t.cfg.Log("cannot enable linear TCP timeouts on a request connection", "error", err.Error())
 	}
 }
 
-// socketOf returns the TCP connection below TLS and other wrappers, or nil if there is none.
+// socketOf returns the TCP connection underneath TLS and other wrappers, or nil if there is none.
 func socketOf(c net.Conn) *net.TCPConn {
 	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
 		return socketOf(wrapper.NetConn())
@@ -54,11 +60,11 @@ func socketOf(c net.Conn) *net.TCPConn {
 	return socket
 }
 
-// Requests returns the listener for the request connections of other members. Closing it does not close the transport.
-// Closing the transport closes the listener and its connections.
+// Requests returns the listener for request connections from other members. Closing the listener does not close the
+// transport. Closing the transport closes the listener and its connections.
 func (t *Transport) Requests() net.Listener { return t.requests }
 
-// serveRequests passes a connection to the listener, and returns when its user has closed it.
+// serveRequests hands c to the Requests listener, and returns once c or the transport has been closed.
 func (t *Transport) serveRequests(c net.Conn, in hello) error {
 	if !t.inMembership(in.Member) {
 		return fmt.Errorf("member %v (%s) forwards requests, but is not in the membership: %w",
@@ -87,7 +93,7 @@ func (t *Transport) inMembership(id raft.MemberID) bool {
 // requestConn is an accepted request connection.
 type requestConn struct {
 	net.Conn
-	release context.CancelFunc // ends serveRequests
+	release context.CancelFunc // makes serveRequests return
 }
 
 // Close implements net.Conn.

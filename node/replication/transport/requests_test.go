@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// echoRequests sends back what arrives on the member's request connections. The channel receives the error that ends
-// Accept.
+// echoRequests echoes everything that arrives on m's request connections. The returned channel receives the error that
+// ends the Accept loop.
 func echoRequests(m *testMember) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
@@ -30,7 +30,7 @@ func echoRequests(m *testMember) <-chan error {
 	return ended
 }
 
-// echo sends a byte and waits until it returns.
+// echo sends one byte and waits for the echo.
 func echo(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return err
@@ -42,7 +42,7 @@ func echo(c net.Conn) error {
 	return err
 }
 
-// TestRequestConnections: only a member in the membership gets a request connection. It ends with the transport.
+// A request connection is served only if the dialer is in the membership, and is closed together with the transport.
 func TestRequestConnections(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	ended := echoRequests(b)

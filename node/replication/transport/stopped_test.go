@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestStoppedPeerIsReported: a peer that has sent messages closes its connections and its port.
+// PeerStopped is called when a peer that has sent messages closes its connections and its port.
 func TestStoppedPeerIsReported(t *testing.T) {
 	a, _ := connectedPair(t) // closes b
 	if id := await(t, "the call of PeerStopped", a.stopped); id != 2 {
@@ -15,7 +15,7 @@ func TestStoppedPeerIsReported(t *testing.T) {
 	}
 }
 
-// TestOnlyStoppedPeersAreReported: a peer that answers with the same incarnation has only lost its connection.
+// A peer that still answers with the same incarnation has only lost its connection, and is not reported as stopped.
 func TestOnlyStoppedPeersAreReported(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
@@ -45,7 +45,8 @@ func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 	}
 }
 
-// TestStopAfterSilenceProvesNothing: the connections to a member behind a partition end too, but later.
+// A peer whose connection ends after a long silence does not count as stopped, because it may be running behind a
+// network partition.
 func TestStopAfterSilenceProvesNothing(t *testing.T) {
 	for silence, stopped := range map[time.Duration]bool{0: true, time.Hour: false} {
 		c := contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}

@@ -14,17 +14,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ErrRejected: the receiver has read the whole stream and rejects the snapshot.
+// ErrRejected is returned if the receiver has read the whole stream and rejects the snapshot.
 var ErrRejected = errors.New("snapshot refused")
 
-// stream is a snapshot connection that another member has opened.
+// stream is an inbound snapshot connection.
 type stream struct {
 	conn net.Conn
 	done chan struct{} // closed when the handler has returned
 }
 
-// receiveSnapshot passes the connection to the handler and then sends its result: a zero byte, or the length and text
-// of an error.
+// receiveSnapshot passes the connection to the handler, and then sends the handler's result to the peer: a zero byte
+// for success, or the length and text of the error.
 func (t *Transport) receiveSnapshot(c net.Conn, in hello) error {
 	s := &stream{conn: c, done: make(chan struct{})}
 	defer t.streams.remove(in.Member, s)
@@ -47,17 +47,18 @@ func (t *Transport) receiveSnapshot(c net.Conn, in hello) error {
 	return errors.Join(err, writeErr)
 }
 
-// drainTimeout is how long the handler may continue to read an abandoned stream, from data that has already arrived.
+// drainTimeout is how long the handler may keep reading already received data from an abandoned stream.
 const drainTimeout = 2 * time.Second
 
-// streams holds the newest stream of each member.
+// streams tracks the newest inbound snapshot connection from each member.
 type streams struct {
 	mu       sync.Mutex
 	byMember map[raft.MemberID]*stream
 }
 
-// replace ends the previous stream of the same member. The sender has abandoned it, but the connection may still look
-// open. replace returns only after the handler has, because the handler allows one call for each sender at a time.
+// replace makes next the member's current stream, and ends its previous stream. The sender has abandoned the previous
+// stream, but that connection may still look open. replace waits until the handler has returned for the previous
+// stream, because the handler allows only one call per sender at a time.
 func (s *streams) replace(ctx context.Context, from raft.MemberID, next *stream) error {
 	s.mu.Lock()
 	old := s.byMember[from]
@@ -87,8 +88,9 @@ func (s *streams) remove(from raft.MemberID, ended *stream) {
 	}
 }
 
-// SendSnapshot opens a new connection to the peer, runs protocol on it, and waits for the result. The error matches
-// ErrRejected if the receiver rejects the snapshot. What protocol writes is buffered.
+// SendSnapshot opens a new connection to the peer, calls protocol to transfer the snapshot, and waits for the
+// receiver's result. The error matches ErrRejected if the receiver rejects the snapshot. Writes by protocol are
+// buffered.
 func (t *Transport) SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error {
 	c, _, err := t.dialPeer(ctx, kindSnapshot, to)
 	if err != nil {
@@ -113,9 +115,9 @@ func (t *Transport) SendSnapshot(ctx context.Context, to raft.MemberID, protocol
 	return readResult(c, to)
 }
 
-// readResult reads the result of the receiver.
+// readResult reads the result that receiveSnapshot sends.
 func readResult(c net.Conn, to raft.MemberID) error {
-	// The receiver makes the snapshot durable before it answers, and no progress shows meanwhile.
+	// Allow extra time, because the receiver sends nothing while it makes the snapshot durable.
 	var n [1]byte
 	if err := c.SetReadDeadline(time.Now().Add(2 * streamTimeout)); err != nil {
 		return err

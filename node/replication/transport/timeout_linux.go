@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout makes a connection fail if sent data is not acknowledged in time.
+// setUserTimeout sets TCP_USER_TIMEOUT, so that the connection fails if sent data is not acknowledged within timeout.
 func setUserTimeout(c *net.TCPConn, timeout time.Duration) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -22,8 +22,8 @@ func setUserTimeout(c *net.TCPConn, timeout time.Duration) error {
 	return errors.Join(controlled, err)
 }
 
-// retransmitPromptly makes TCP repeat a lost packet six times before it begins to double its timeout. The kernel does
-// this only while fewer than four packets are in flight, so it adds next to nothing to a congested link.
+// retransmitPromptly makes TCP retransmit a lost packet six times before it starts to double the timeout. The kernel
+// does this only while fewer than four packets are in flight, so it adds almost no load to a congested link.
 func retransmitPromptly(c *net.TCPConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -39,8 +39,8 @@ func retransmitPromptly(c *net.TCPConn) error {
 	return errors.Join(controlled, err)
 }
 
-// replaceBBR switches a socket from BBR to Reno, which needs no privileges. Linear timeouts do not apply during the
-// initial slow start, and with BBR a connection that carries little data never leaves it.
+// replaceBBR switches the socket's congestion control from BBR to Reno, which needs no privileges. Linear timeouts do
+// not apply during the initial slow start, and with BBR a low-traffic connection never leaves slow start.
 func replaceBBR(fd int) error {
 	algorithm, err := unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION)
 	if err != nil || !strings.HasPrefix(algorithm, "bbr") {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dropIncoming makes the kernel drop all packets for a connection, acknowledgements included.
+// dropIncoming makes the kernel drop all incoming packets for c, including acknowledgements.
 func dropIncoming(t *testing.T, c net.Conn) {
 	t.Helper()
 	raw, err := socketOf(c).SyscallConn()
@@ -31,8 +31,7 @@ func dropIncoming(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestSilentRequestConnectionFails: a request connection outlasts a member that does not respond, but fails when its
-// packets are lost.
+// A request connection stays open while the member is merely slow to respond, but fails when its packets are lost.
 func TestSilentRequestConnectionFails(t *testing.T) {
 	t.Parallel()
 	a, b, _ := faultyPair(t, controlLane)
@@ -59,8 +58,8 @@ func TestSilentRequestConnectionFails(t *testing.T) {
 	}
 }
 
-// TestRequestConnectionHasLinearTimeouts: a lost response stalls renewals just as a lost request does, so both ends
-// need the options.
+// Both ends of a request connection need the socket options, because a lost response stalls lease renewals just as a
+// lost request does.
 func TestRequestConnectionHasLinearTimeouts(t *testing.T) {
 	t.Parallel()
 	a, b, _ := faultyPair(t, controlLane)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// setUserTimeout does nothing: other systems have no such option.
+// setUserTimeout does nothing, because TCP_USER_TIMEOUT is specific to Linux.
 func setUserTimeout(*net.TCPConn, time.Duration) error { return nil }
 
-// retransmitPromptly does nothing: other systems have no such option.
+// retransmitPromptly does nothing, because TCP_THIN_LINEAR_TIMEOUTS is specific to Linux.
 func retransmitPromptly(*net.TCPConn) error { return nil }

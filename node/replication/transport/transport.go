@@ -17,35 +17,36 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Handler receives messages and events. Goroutines of the transport call its methods. Those without a context must
-// return quickly, except ReceiveSnapshot.
+// Handler receives messages and events from the transport's goroutines. Methods without a context parameter must return
+// quickly, except for ReceiveSnapshot.
 type Handler interface {
-	// Receive queues messages. An error means that one of them is impossible, and closes the connection.
+	// Receive queues messages. An error means that one of the messages is invalid, and closes the connection.
 	Receive(msgs []raft.Message) error
-	// AwaitReceived returns once the queued messages are handled.
+	// AwaitReceived returns once the queued messages have been processed.
 	AwaitReceived(ctx context.Context) error
-	// Answer answers the question of another member's Poll.
+	// Answer answers a question from another member's Poll.
 	Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error)
-	// Connected reports the incarnation of a peer to which this member has opened a connection.
+	// Connected reports that this member has opened a connection to the given incarnation of a peer.
 	Connected(peer raft.MemberID, incarnation raft.Incarnation)
-	// Accepted reports that a peer has opened a connection for its messages. Its earlier messages may be lost.
+	// Accepted reports that a peer has opened a message connection to this member. Earlier messages from that peer may
+	// have been lost.
 	Accepted(peer raft.MemberID)
 	// Unreachable reports that messages to a peer were dropped, or may have been lost with a connection.
 	Unreachable(peer raft.MemberID)
-	// PeerStopped reports that the process of a peer seems to have ended, after the last Receive of its messages. The
-	// report may be false, and none is made if the peer's machine or the network fails.
+	// PeerStopped reports that a peer's process seems to have exited. It is called after the last Receive with that
+	// peer's messages. It may be a false alarm, and it is not called if the peer's machine or the network fails.
 	PeerStopped(peer raft.MemberID)
-	// Join makes this member, which has no cluster yet, join a cluster durably. It returns an error if the member does
-	// not join.
+	// Join makes this member, which has no cluster yet, durably join the given cluster. It returns an error if the
+	// member does not join.
 	Join(cluster raft.ClusterID) error
-	// ReceiveSnapshot receives a snapshot from a member. It may read and write on the connection. It returns nil when
-	// this member holds the snapshot durably. There is at most one call for each sender at a time.
+	// ReceiveSnapshot receives a snapshot from a member, and may both read from and write to the connection. It returns
+	// nil once the snapshot is durable on this member. There is at most one call per sender at a time.
 	ReceiveSnapshot(from raft.MemberID, connection io.ReadWriter) error
-	// RolledBack is called, possibly more than once, when a peer at a known address has seen a newer state of this
-	// member than its volume holds. The transport is isolated.
+	// RolledBack is called, possibly more than once, when a trusted peer has seen a newer state of this member than its
+	// volume holds. The transport has already isolated itself (see Isolate).
 	RolledBack(reason error)
-	// Copied is called, possibly more than once, when a peer at a known address refuses this member because another
-	// process with its member ID answers at the expected address. The transport is isolated.
+	// Copied is called, possibly more than once, when a trusted peer refuses this member because another process with
+	// the same member ID answers at the expected address. The transport has already isolated itself.
 	Copied(reason error)
 }
 
@@ -55,57 +56,58 @@ type Config struct {
 	Self     func() Identity
 	Listener net.Listener
 	Handler  Handler
-	// Versions returns the cluster versions with which this member can work now: from the one that it has applied to
-	// the highest that it supports. nil means version.Supported.
+	// Versions returns the range of cluster versions that this member can currently work with, from the version that it
+	// has applied to the highest that it supports. If nil, version.Supported is used.
 	Versions func() version.Range
-	// DiskState is what the disk of this member held when its incarnation began.
+	// DiskState describes what this member's disk held at startup.
 	DiskState DiskState
-	// Committed returns a committed index, and the term in which this member learned that it is committed, or a later
-	// one. If nil, durable entries are not compared.
+	// Committed returns a committed index, and a term no earlier than the term in which this member learned of the
+	// commit. If nil, rollback detection does not compare log indexes.
 	Committed func() (raft.Index, raft.Term)
-	// Dial opens a connection and resolves names at every call.
+	// Dial opens a connection. It must resolve host names on every call.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Discover returns additional addresses at which members may answer. nil means none.
+	// Discover returns additional addresses at which members may answer. It may be nil.
 	Discover func(ctx context.Context) ([]string, error)
-	// Describe returns what RequestDescription receives from this member, less than 1 MiB. If nil, such requests fail.
+	// Describe returns this member's reply to RequestDescription, which must be smaller than 1 MiB. If nil, such
+	// requests fail.
 	Describe func(ctx context.Context) ([]byte, error)
-	// ReceiveBytes bounds the large frames of all peers that are being read or wait for the handler. A frame above this
-	// size is read alone. Default 16 MiB.
+	// ReceiveBytes limits the total size of the large frames, from all peers, that are being read or are waiting for
+	// the handler. A frame above this size is read alone. The default is 16 MiB.
 	ReceiveBytes int64
-	// PingInterval is the time between two pings on a connection. It must be at least half of the election timeout.
-	// Default MinPingInterval.
+	// PingInterval is the time between two pings on a connection. It must be at least half of the election timeout. The
+	// default is MinPingInterval.
 	PingInterval time.Duration
-	// Log receives debug messages, and Warn those about rejected input.
+	// Log receives debug messages, and Warn receives messages about rejected input.
 	Log, Warn func(message string, keysAndValues ...any)
 
-	// Zero for the constants of these names.
+	// Tests set these to override the constants with the same names.
 	idleTimeout  time.Duration
 	frameTimeout time.Duration
 }
 
-// The limits of the sending side.
+// Size limits for sending.
 const (
-	// A queue is full at either limit. They bound the memory that a slow peer costs.
+	// A queue is full when it reaches either limit. The limits bound the memory that a slow peer can tie up.
 	maxQueueBytes    = 64 << 20
 	maxQueueMessages = 8192
-	// With maxNonMembers peers, no further sender outside the membership is accepted. Any dialer can become such a
-	// peer, so all of them together may queue only as much as one member.
+	// Once there are maxNonMembers peers, further senders outside the membership are rejected. Any dialer can become
+	// such a peer, so their queues together may hold only as much as one member's queue.
 	maxNonMembers          = 64
 	maxNonMemberQueueBytes = maxQueueBytes / maxNonMembers
-	// maxWriteBytes is the size at which encoded frames are written, so that a full queue is not copied as a whole.
+	// Encoded frames are written out once they reach maxWriteBytes, so that a full queue is never copied as a whole.
 	maxWriteBytes = 1 << 20
 )
 
-// The limits in time.
+// Time limits.
 const (
-	dialTimeout        = 5 * time.Second // with TLS; Config.Dial should give up sooner if nothing answers
+	dialTimeout        = 5 * time.Second // including TLS; Config.Dial should give up sooner without an answer
 	helloTimeout       = 5 * time.Second
-	writeTimeout       = 5 * time.Second  // of a pong
-	streamTimeout      = 30 * time.Second // of a snapshot without progress
-	identityTimeout    = time.Second      // to find out who answers at an address; a dialer may wait in its handshake
-	frameTimeout       = 10 * time.Second // from the header of a frame to its end
-	idleTimeout        = time.Minute      // of an accepted connection; a dialer sends pings
-	maxIncarnationLead = time.Hour        // of an incarnation over this member's clock, unless it answers at a known address
+	writeTimeout       = 5 * time.Second  // for writing a pong
+	streamTimeout      = 30 * time.Second // for a snapshot transfer without progress
+	identityTimeout    = time.Second      // for an identity request; short because a dialer may be waiting
+	frameTimeout       = 10 * time.Second // from a frame's header to its end
+	idleTimeout        = time.Minute      // for an accepted connection; a live dialer sends pings
+	maxIncarnationLead = time.Hour        // how far an unverified incarnation may be ahead of our clock
 	minBackoff         = 50 * time.Millisecond
 	maxBackoff         = time.Second
 )
@@ -120,27 +122,29 @@ type Peer struct {
 type PeerStatus struct {
 	ID        raft.MemberID
 	Connected bool
-	Address   string // the known address at which it answered last
-	// ClientURLs are the client URLs that the member sent when this member last connected to it, separated by commas.
+	Address   string // the known address at which the peer last answered
+	// ClientURLs are the comma-separated client URLs that the peer sent in the last successful handshake.
 	ClientURLs string
-	// Name and Versions are what it sent then; see Config.Versions.
+	// Name and Versions come from the same handshake. See Config.Versions.
 	Name     string
 	Versions version.Range
-	// Downtime is for how long the peer has not been connected, and Failure says why. Both are zero while it is.
+	// Downtime is how long the peer has been disconnected, and Failure is the reason. Both are zero while it is
+	// connected.
 	Downtime time.Duration
 	Failure  string
-	// Incompatible is set if the versions are the cause of Failure.
+	// Incompatible is set if Failure is a version mismatch.
 	Incompatible bool
-	// Obstacle is the kind of Failure, if a dial has failed.
+	// Obstacle classifies Failure if a dial failed.
 	Obstacle Obstacle
-	// Occupant is the member that the last dial has found instead of the peer.
+	// Occupant is the member that answered the last dial in place of the peer, if any.
 	Occupant Occupant
 	Contact  Contact
 }
 
 // Transport carries messages between this member and its peers.
 //
-// Lock order: records.mu, Transport.mu, peer.mu, contactRecord.mu. No method of the Handler is called under them.
+// Lock order: records.mu, Transport.mu, peer.mu, contactRecord.mu. Handler methods are never called with these locks
+// held.
 type Transport struct {
 	cfg  Config
 	ctx  context.Context
@@ -148,11 +152,11 @@ type Transport struct {
 	wg   sync.WaitGroup
 
 	created time.Time     // see clock
-	report  atomic.Uint64 // see Report; as in a ping
+	report  atomic.Uint64 // the latency report set by Report, encoded as in a ping
 
 	handshaker handshaker
 	streams    streams
-	budget     *semaphore.Weighted // of Config.ReceiveBytes
+	budget     *semaphore.Weighted // Config.ReceiveBytes of memory for large frames
 	polling    sync.Mutex          // see pollForDialer
 	requests   *handover.Listener
 
@@ -160,15 +164,15 @@ type Transport struct {
 	mu               struct {
 		sync.Mutex
 		peers         map[raft.MemberID]*peer
-		lastAddresses map[raft.MemberID]string   // the known address at which each member answered last
-		conns         map[net.Conn]raft.MemberID // accepted connections; 0 until the peer may send messages
+		lastAddresses map[raft.MemberID]string   // the known address at which each member last answered
+		conns         map[net.Conn]raft.MemberID // accepted connections and their senders; 0 until admitted
 		callers       []string                   // see Callers
 		inquirers     []string                   // see Inquirers
 		closed        bool
 	}
 }
 
-// New returns a transport that accepts connections.
+// New returns a transport and starts accepting connections.
 func New(cfg Config) *Transport {
 	cfg.setDefaults()
 	t := &Transport{cfg: cfg, created: time.Now(), budget: semaphore.NewWeighted(cfg.ReceiveBytes)}
@@ -212,7 +216,7 @@ func (t *Transport) isPeer(id raft.MemberID) bool {
 	return t.mu.peers[id] != nil
 }
 
-// SetPeers sets the members to connect to. This member itself is ignored.
+// SetPeers sets the members to connect to. An entry for this member is ignored.
 func (t *Transport) SetPeers(peers []Peer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,13 +232,13 @@ func (t *Transport) SetPeers(peers []Peer) {
 		}
 		p := t.ensureLocked(x.ID)
 		p.isMember, p.hints = true, slices.Clone(x.Addresses)
-		p.signal(controlLane) // its address may be known now
+		p.signal(controlLane) // the membership may now confirm its address; see verifyAddress
 	}
 
 	t.sweepLocked()
 }
 
-// ensureLocked returns the peer, and starts it if necessary.
+// ensureLocked returns the peer with the given ID, creating and starting it if necessary.
 func (t *Transport) ensureLocked(id raft.MemberID) *peer {
 	p := t.mu.peers[id]
 	if p == nil {
@@ -245,9 +249,9 @@ func (t *Transport) ensureLocked(id raft.MemberID) *peer {
 	return p
 }
 
-// sweepLocked stops peers that are not in the membership and have no connection to this member. A peer with a
-// connection still needs answers: it may be a leader that this member's membership lacks yet, or a removed member that
-// has to learn of its removal.
+// sweepLocked stops peers that are not in the membership and have no connection to this member. A connected peer still
+// needs replies: it may be a leader that is not in this member's membership yet, or a removed member that has to learn
+// of its removal.
 func (t *Transport) sweepLocked() {
 	connected := map[raft.MemberID]bool{}
 	for _, id := range t.mu.conns {
@@ -261,8 +265,8 @@ func (t *Transport) sweepLocked() {
 	}
 }
 
-// Send queues messages to their receivers and never blocks. Messages that cannot be queued are dropped, and
-// Handler.Unreachable is called.
+// Send queues messages for their receivers and never blocks. If a message cannot be queued, Send drops it and calls
+// Handler.Unreachable.
 func (t *Transport) Send(msgs []raft.Message) {
 	for len(msgs) > 0 {
 		// Consecutive messages to one peer are queued together, so that they can share one write.
@@ -279,7 +283,7 @@ func (t *Transport) Send(msgs []raft.Message) {
 	}
 }
 
-// queueOf returns the peer with this ID, or nil, and how many bytes may wait in its queue.
+// queueOf returns the peer with the given ID, or nil, and the size limit for its queues.
 func (t *Transport) queueOf(id raft.MemberID) (p *peer, maxBytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -291,7 +295,7 @@ func (t *Transport) queueOf(id raft.MemberID) (p *peer, maxBytes int) {
 	return p, maxQueueBytes
 }
 
-// Peers returns the status of all peers in order of ID.
+// Peers returns the status of all peers, sorted by ID.
 func (t *Transport) Peers() []PeerStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -305,7 +309,7 @@ func (t *Transport) Peers() []PeerStatus {
 	return all
 }
 
-// Close closes all connections and waits for all goroutines. It returns the error of the listener's Close.
+// Close closes all connections and waits for all goroutines. It returns the error from closing the listener.
 func (t *Transport) Close() error {
 	t.Isolate()
 	err := t.cfg.Listener.Close()
@@ -313,7 +317,7 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// Isolate closes all connections and prevents new ones, except for Poll.
+// Isolate closes all connections and prevents new ones, except those that Poll opens.
 func (t *Transport) Isolate() {
 	t.mu.Lock()
 	t.mu.closed = true

@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// recordingHandler is a handler that sends everything to channels.
+// recordingHandler is a Handler that forwards messages and events to channels.
 type recordingHandler struct {
 	received    chan raft.Message
 	connected   chan raft.Incarnation
@@ -25,7 +25,7 @@ type recordingHandler struct {
 	rolledBack  chan error
 	copied      chan error
 	answer      atomic.Pointer[raft.Answer]
-	busy        sync.RWMutex // locked while received messages are not handled
+	busy        sync.RWMutex // a test locks it to block AwaitReceived, simulating a slow handler
 	adopt       func(raft.ClusterID) error
 	snapshot    func(io.ReadWriter) error
 }
@@ -86,7 +86,7 @@ func (s *recordingHandler) ReceiveSnapshot(_ raft.MemberID, c io.ReadWriter) err
 	return s.snapshot(c)
 }
 
-// testMember is a transport on a loopback address.
+// testMember is a transport that listens on a loopback address.
 type testMember struct {
 	*Transport
 	*recordingHandler
@@ -106,7 +106,7 @@ func start(t *testing.T, id Identity, discover func(context.Context) ([]string, 
 	return startWith(t, id, Config{Discover: discover})
 }
 
-// startWithDisk starts a member whose disk held this state when its incarnation began.
+// startWithDisk starts a member whose disk held the given state at startup.
 func startWithDisk(t *testing.T, id Identity, held DiskState) *testMember {
 	t.Helper()
 	return startWith(t, id, Config{DiskState: held})
@@ -133,6 +133,7 @@ func startWith(t *testing.T, id Identity, cfg Config) *testMember {
 	return e
 }
 
+// await returns the next value from c, and fails the test if none arrives within 10 s.
 func await[T any](t *testing.T, what string, c <-chan T) T {
 	t.Helper()
 	select {
@@ -144,8 +145,8 @@ func await[T any](t *testing.T, what string, c <-chan T) T {
 	}
 }
 
-// bodies returns examples of all messages. Any two fields of a struct differ in some example, so that TestGoldenFrames
-// notices if they change places.
+// bodies returns examples of all message types. Any two fields of a struct differ in at least one example, so that
+// TestGoldenFrames notices if they are reordered.
 func bodies() []raft.Body {
 	e := raft.Entry{Index: 8, Term: 3, Kind: raft.EntryCommand, Payload: []byte("put")}
 	e.Seal()
@@ -225,7 +226,7 @@ func TestMessagesAndRestart(t *testing.T) {
 			t.Fatalf("received %+v, want %+v from 1", m, body)
 		}
 	}
-	// b has not set a as a peer, but must be able to answer.
+	// a is not in b's membership, but b must still be able to reply.
 	await(t, "the way back", b.connected)
 	b.Send([]raft.Message{{From: 2, To: 1, Body: raft.HeartbeatReply{Read: 4}}})
 	await(t, "an answer", a.received)
@@ -251,7 +252,8 @@ func TestMessagesAndRestart(t *testing.T) {
 	}
 }
 
-// TestStaleAddresses: all hints are wrong, and one leads to another member. Discovery returns the right address.
+// A peer is found through discovery if all its addresses in the membership are stale, even if one of them leads to
+// another member.
 func TestStaleAddresses(t *testing.T) {
 	t.Parallel()
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
@@ -350,8 +352,8 @@ func TestSnapshotStream(t *testing.T) {
 	}
 }
 
-// TestSnapshotConnectionIsReplaced: a new snapshot connection of a sender ends its previous one, which hangs, before
-// the handler is called for the new one. Both sides can send on it.
+// A new snapshot connection ends the same sender's hanging previous connection before the handler is called for the new
+// one. Both sides can write to a snapshot connection.
 func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
