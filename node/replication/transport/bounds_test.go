@@ -43,16 +43,16 @@ func FuzzBody(f *testing.F) {
 		f.Add(enc.buf.Bytes()[frameKindAt], bytes.Clone(enc.buf.Bytes()[frameHeader:]))
 	}
 
-	for _, claim := range hostileLengths() {
-		f.Add(uint8(frameForward), claim)
-		f.Add(uint8(frameAppend), claim)
+	for _, body := range hostileLengths() {
+		f.Add(uint8(frameForward), body)
+		f.Add(uint8(frameAppend), body)
 	}
 
 	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
 		dec := newDecoder()
 		n := allocated(func() { _, _, _ = dec.message(kind, bytes.Clone(body)) })
-		if n > uint64(maxGrowth*len(body)+freeGrowth+decoderBytes) {
-			t.Fatalf("a body of %d bytes made the decoder allocate %d bytes", len(body), n)
+		if limit := uint64(maxGrowth*len(body) + freeGrowth + decoderBytes); n > limit {
+			t.Fatalf("decoding a body of %d bytes allocated %d bytes, want at most %d", len(body), n, limit)
 		}
 
 		m, known, err := dec.message(kind, body)
@@ -100,19 +100,20 @@ func FuzzFrames(f *testing.F) {
 				}
 			}
 		})
-		if n > uint64(4*len(b)+3<<20) { // the reader allocates in steps of bodyStepBytes
-			t.Fatalf("%d bytes allocated for a stream of %d", n, len(b))
+		// The constant part allows for readFrame, which allocates in steps of bodyStepBytes.
+		if limit := uint64(4*len(b) + 3<<20); n > limit {
+			t.Fatalf("reading a stream of %d bytes allocated %d bytes, want at most %d", len(b), n, limit)
 		}
 	})
 }
 
 // A huge list or string length that is not followed by any elements must not make the decoder allocate memory for them.
 func TestLengthsAllocateNothing(t *testing.T) {
-	for _, claim := range hostileLengths() {
+	for _, body := range hostileLengths() {
 		for kind := uint8(frameVoteRequest); kind <= frameSnapshotRequest; kind++ {
 			dec := newDecoder()
-			if n := allocated(func() { _, _, _ = dec.message(kind, claim) }); n > decoderBytes {
-				t.Errorf("kind %d, body %x: %d bytes allocated, want at most %d", kind, claim, n, decoderBytes)
+			if n := allocated(func() { _, _, _ = dec.message(kind, body) }); n > decoderBytes {
+				t.Errorf("kind %d, body %x: %d bytes allocated, want at most %d", kind, body, n, decoderBytes)
 			}
 		}
 	}
@@ -122,6 +123,7 @@ func TestLengthsAllocateNothing(t *testing.T) {
 // proposals must be accepted. The test measures the whole process's allocations, so it must not run in parallel.
 func TestSmallElementsAllocateLittle(t *testing.T) {
 	const n = 4 << 20
+	// list returns head followed by a msgpack array of n copies of element.
 	list := func(head []byte, element ...byte) []byte {
 		return append(append(bytes.Clone(head), 0xdd, 0, n>>16, 0, 0), bytes.Repeat(element, n)...)
 	}
@@ -147,15 +149,15 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		kind uint8
-		body []byte
-		good bool
+		kind   uint8
+		body   []byte
+		accept bool
 	}{
 		"empty proposals":   {frameForward, list(head, 0x90), false},
 		"nil proposals":     {frameForward, list(head, 0xc0), false},
 		"empty payloads":    {frameForward, list(head, 0x94, 0, 0, 0, 0xa0), false},
-		"payloads of none":  {frameForward, list(head, 0x94, 0, 0, 0, 0xc0), false},
-		"payloads of one":   {frameForward, list(head, 0x94, 0, 0, 0, 0xa1, 1), false},
+		"nil payloads":      {frameForward, list(head, 0x94, 0, 0, 0, 0xc0), false},
+		"one-byte payloads": {frameForward, list(head, 0x94, 0, 0, 0, 0xa1, 1), false},
 		"small refs":        {frameForwardRefused, list(head, 1), false},
 		"bytes as a list":   {frameForward, list(slices.Concat(head, []byte{0x91, 0x94, 0, 0, 0}), 1), false},
 		"small entries":     {frameAppend, appended, true},
@@ -168,8 +170,8 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 		if bound := uint64(maxGrowth*len(c.body) + freeGrowth + decoderBytes); grown > bound {
 			t.Errorf("%s: %d bytes allocated for a body of %d, want at most %d", name, grown, len(c.body), bound)
 		}
-		if c.good != (err == nil) {
-			t.Errorf("%s: decoding returns the error %v, want accepted %t", name, err, c.good)
+		if c.accept != (err == nil) {
+			t.Errorf("%s: decode error = %v, want accepted = %t", name, err, c.accept)
 		}
 	}
 }
@@ -179,17 +181,17 @@ func hostileLengths() [][]byte {
 	// [0, 0, 0] [[[0, 0, 0, nil]], 0, 0, 0, 0, 0, 0]: a Forward, with as many fields as the longest message.
 	valid := []byte{0x93, 0, 0, 0, 0x97, 0x91, 0x94, 0, 0, 0, 0xc0, 0, 0, 0, 0, 0, 0}
 
-	var claims [][]byte
+	var hostile [][]byte
 	for at := range valid {
 		for _, length := range [][]byte{
 			{0xdd, 0xff, 0xff, 0xff, 0xff}, {0xdc, 0xff, 0xff}, {0xc6, 0xff, 0xff, 0xff, 0xff},
 			{0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdf, 0xff, 0xff, 0xff, 0xff},
 			{0xdd, 0, 0, 0, 1, 0xc6, 0xff, 0xff, 0xff, 0xff},
 		} {
-			claims = append(claims, slices.Concat(valid[:at], length))
+			hostile = append(hostile, slices.Concat(valid[:at], length))
 		}
 	}
-	return claims
+	return hostile
 }
 
 // sameMessage reports whether two messages have the same encoding.

@@ -180,7 +180,11 @@ func (d *decoder) decode(kind uint8, body []byte) (raft.Message, error) {
 		return raft.Message{}, err
 	}
 
-	m := raft.Message{Term: d.envelope.Term, FromIncarnation: d.envelope.FromIncarnation, ToIncarnation: d.envelope.ToIncarnation}
+	m := raft.Message{
+		Term:            d.envelope.Term,
+		FromIncarnation: d.envelope.FromIncarnation,
+		ToIncarnation:   d.envelope.ToIncarnation,
+	}
 	m.Body, err = d.join(kind, entries)
 	return m, err
 }

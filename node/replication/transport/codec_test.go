@@ -26,8 +26,11 @@ func TestGoldenFrames(t *testing.T) {
 		if err := enc.add(raft.Message{Term: 3, FromIncarnation: 1, ToIncarnation: 2, Body: body}); err != nil {
 			t.Fatal(err)
 		}
-		if got := hex.EncodeToString(enc.buf.Bytes()); i >= len(want) || got != want[i] {
-			t.Errorf("the frame of %T is new or has changed, and this needs a new version: %s", body, got)
+		got := hex.EncodeToString(enc.buf.Bytes())
+		if i >= len(want) {
+			t.Errorf("%T frame = %s, which the golden file lacks; a new frame needs a new version", body, got)
+		} else if got != want[i] {
+			t.Errorf("%T frame = %s, want %s; a format change needs a new version", body, got, want[i])
 		}
 	}
 }
@@ -122,10 +125,10 @@ func TestLargeAppendIsCopiedOnce(t *testing.T) {
 		t.Errorf("%d entries decoded, want %d", n, len(a.Entries))
 	}
 	clear(body)
-	if got.Body.(raft.Append).Entries[1].Payload[0] != 0 {
-		t.Error("the entries are copies of the body")
+	if b := got.Body.(raft.Append).Entries[1].Payload[0]; b != 0 {
+		t.Errorf("payload byte after clearing the frame body = %d, want 0: entries must alias the body", b)
 	}
 	if allocations > 50 {
-		t.Errorf("decoding a frame of %d bytes took %v allocations: it is copied repeatedly", len(frame), allocations)
+		t.Errorf("decoding a frame of %d bytes took %v allocations, want at most 50", len(frame), allocations)
 	}
 }

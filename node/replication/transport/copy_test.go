@@ -43,16 +43,16 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 	}, DiskState{Incarnation: 5})
 
 	for name, c := range map[string]struct {
-		expected []string
-		refused  bool
+		addresses []string // of member 2, in the acceptor's membership
+		refused   bool
 	}{
 		"the original answers":               {[]string{original.address}, true},
 		"the original answers behind others": {[]string{"127.0.0.1:1", other.address, original.address}, true},
 		"nothing listens":                    {[]string{"127.0.0.1:1"}, false},
 		"the address hangs":                  {[]string{silent.Addr().String()}, false},
 		"another member answers":             {[]string{other.address}, false},
-		"it answers itself":                  {[]string{dialer.address, original.address}, false},
-		"nothing is known":                   {nil, false},
+		"the dialer itself answers":          {[]string{dialer.address, original.address}, false},
+		"no address is known":                {nil, false},
 	} {
 		a := start(t, Identity{
 			Member:      1,
@@ -62,15 +62,18 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 			Name:        "a",
 		}, nil)
 
-		a.know(2, c.expected...)
+		a.know(2, c.addresses...)
 		dialer := dialer
 		if c.refused { // a refused member isolates itself
 			dialer = startWithDisk(t, dialer.self(), DiskState{Incarnation: 5})
 		}
 
 		conn, _, err := dialer.connect(t.Context(), kindMessages, a.address, 1)
-		if (err != nil) != c.refused || (c.refused && !errors.Is(err, ErrHandshake)) {
-			t.Errorf("%s: the dial returns %v, want refused in the handshake %t", name, err, c.refused)
+		if c.refused && !errors.Is(err, ErrHandshake) {
+			t.Errorf("%s: connect error = %v, want ErrHandshake", name, err)
+		}
+		if !c.refused && err != nil {
+			t.Errorf("%s: connect error = %v, want nil", name, err)
 		}
 
 		if c.refused {
@@ -121,14 +124,14 @@ func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 
 	// While dialing member 3, a reaches the copy of member 2.
 	if _, _, err := a.connect(t.Context(), kindMessages, copied.address, 3); err == nil {
-		t.Fatal("member 2 answers as member 3")
+		t.Fatal("connect to member 3 at the copy's address succeeded, want an error")
 	}
 
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}, {ID: 3, Addresses: []string{copied.address}}})
 	if _, _, err := a.dialPeer(t.Context(), kindMessages, 3); err == nil {
-		t.Fatal("the dial of member 3 succeeds, although only member 2 answers at its address")
+		t.Fatal("dialPeer(3) succeeded, want an error because only member 2 answers at that address")
 	}
 	if at, _, _ := a.addresses(2); at != original.address {
-		t.Errorf("member 2 is expected at %s, want %s", at, original.address)
+		t.Errorf("last address of member 2 = %s, want the original's address %s", at, original.address)
 	}
 }

@@ -34,7 +34,7 @@ func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
 }
 
 // A peer's status shows the most informative failure among all the addresses that were tried.
-func TestStatusNamesObstacle(t *testing.T) {
+func TestStatusReportsObstacle(t *testing.T) {
 	dialing := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
 	silent := dialing(os.ErrDeadlineExceeded)
 	refused := dialing(syscall.ECONNREFUSED)
@@ -42,6 +42,8 @@ func TestStatusNamesObstacle(t *testing.T) {
 	badCertificate := errors.New("unknown authority")
 
 	for name, c := range map[string]struct {
+		// The errors from dialing the last address, dialing the address in the membership, running discovery, and
+		// dialing the discovered address.
 		last, named, lookup, discovered error
 		want                            Obstacle
 	}{
@@ -52,8 +54,8 @@ func TestStatusNamesObstacle(t *testing.T) {
 		"no Pod":                 {silent, dialing(&net.DNSError{IsNotFound: true}), nil, silent, ObstacleUnknownName},
 		"moved, and DNS is down": {silent, dnsDown, nil, silent, ObstacleDNS},
 		"only discovery fails":   {silent, silent, dnsDown, silent, ObstacleDNS},
-		"its certificate":        {badCertificate, dnsDown, dnsDown, silent, ObstacleHandshake},
-		"another's certificate":  {refused, refused, nil, badCertificate, ObstacleRefused},
+		"bad peer certificate":   {badCertificate, dnsDown, dnsDown, silent, ObstacleHandshake},
+		"bad other certificate":  {refused, refused, nil, badCertificate, ObstacleRefused},
 	} {
 		errs := map[string]error{"last": c.last, "named": c.named, "discovered": c.discovered}
 		a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{

@@ -132,8 +132,8 @@ func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 		return checkAnswer(*answer, self, h.cfg.Versions(), answer.Member)
 	}
 	if known.Supersedes(answer.Identity) {
-		return fmt.Errorf(
-			"%w: member %v (%s) runs incarnation %d on an older copy of its volume, because incarnation %d has been seen before",
+		return fmt.Errorf("%w: member %v (%s) runs incarnation %d on an older copy of its volume, "+
+			"because incarnation %d has been seen before",
 			ErrHandshake, answer.Member, answer.Name, answer.Incarnation, known.Incarnation)
 	}
 

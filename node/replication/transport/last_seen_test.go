@@ -35,7 +35,7 @@ func TestGoldenHello(t *testing.T) {
 		"0862623a31687474703a2f2f623e4e2baa"
 	b := h.encode()
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the hello has changed (its format is the same in all versions): %s", got)
+		t.Errorf("encoded hello = %s, want %s; this format must be the same in all versions", got, want)
 	}
 	if got, err := readHello(bytes.NewReader(b)); err != nil || got != h {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, h)
@@ -44,8 +44,12 @@ func TestGoldenHello(t *testing.T) {
 
 func TestGoldenLastSeen(t *testing.T) {
 	r := lastSeen{
-		RunID:   6,
-		Record:  PeerRecord{Incarnation: 7, RunID: 8, Reported: ReportedState{Incarnation: 10, Term: 11, DurableIndex: 12}},
+		RunID: 6,
+		Record: PeerRecord{
+			Incarnation: 7,
+			RunID:       8,
+			Reported:    ReportedState{Incarnation: 10, Term: 11, DurableIndex: 12},
+		},
 		Refusal: refusedRollback,
 	}
 
@@ -53,7 +57,7 @@ func TestGoldenLastSeen(t *testing.T) {
 		"0c0000000000000005b97b3894"
 	b := r.encode()
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the last-seen message has changed, and this needs a new version: %s", got)
+		t.Errorf("encoded last-seen message = %s, want %s; a format change needs a new version", got, want)
 	}
 	if got, err := readLastSeen(bytes.NewReader(b)); err != nil || got != r {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, r)
@@ -140,7 +144,7 @@ func TestMixedVersions(t *testing.T) {
 			}})
 
 			await(t, "a message", b.received)
-			await(t, "the way back", b.connected)
+			await(t, "the connection from b to a", b.connected)
 
 			b.Send([]raft.Message{{
 				From:            2,
@@ -166,8 +170,12 @@ func TestMixedVersions(t *testing.T) {
 			if got := [2]uint64{a.handshaker.records.of(2).RunID, b.handshaker.records.of(1).RunID}; got != runIDs {
 				t.Errorf("known run IDs are %v, want %v", got, runIDs)
 			}
-			if s := a.handshaker.records.of(2); s.Incarnation != 5 || s.Reported.Term != 3 {
-				t.Errorf("the record of the other member is %+v, want incarnation 5 and term 3", s)
+			record := a.handshaker.records.of(2)
+			if record.Incarnation != 5 {
+				t.Errorf("recorded incarnation of member 2 = %d, want 5", record.Incarnation)
+			}
+			if record.Reported.Term != 3 {
+				t.Errorf("recorded term of member 2 = %d, want 3", record.Reported.Term)
 			}
 		})
 	}
@@ -191,7 +199,7 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 					c.Close()
 				}
 				if err == nil {
-					t.Fatal("the older copy is connected")
+					t.Fatal("the handshake with the older copy succeeded, want an error")
 				}
 
 				await(t, "the call of RolledBack", old.rolledBack)
@@ -213,7 +221,8 @@ func TestJoinWithMixedVersions(t *testing.T) {
 				Name:        "a",
 			}, Config{Versions: fixed(protocol[0])})
 
-			b := startWith(t, Identity{Member: 2, Incarnation: 1, RunID: 20, Name: "b"}, Config{Versions: fixed(protocol[1])})
+			unjoined := Identity{Member: 2, Incarnation: 1, RunID: 20, Name: "b"}
+			b := startWith(t, unjoined, Config{Versions: fixed(protocol[1])})
 			adopted := make(chan raft.ClusterID, 10)
 
 			b.adopt = func(c raft.ClusterID) error {
@@ -228,9 +237,11 @@ func TestJoinWithMixedVersions(t *testing.T) {
 			if c != nil {
 				c.Close()
 			}
-			if (err == nil) != willing || (!willing && !strings.Contains(err.Error(), "belongs to cluster")) {
-				t.Errorf("%s, willing %v: the dial returns %v, want nil if willing, else the cluster as the reason",
-					name, willing, err)
+			if willing && err != nil {
+				t.Errorf("%s: connect to a member that joins: error = %v, want nil", name, err)
+			}
+			if !willing && (err == nil || !strings.Contains(err.Error(), "belongs to cluster")) {
+				t.Errorf("%s: connect to a member that declines: error = %v, want \"belongs to cluster\"", name, err)
 			}
 			if len(adopted) != 1 {
 				t.Errorf("%s: Join was called %d times, want once", name, len(adopted))
@@ -269,14 +280,17 @@ func TestLastSeenComesFirst(t *testing.T) {
 	}, nil)
 
 	a.handshaker.records.update(Identity{Member: 2, Incarnation: 5, RunID: 50}, ReportedState{})
+
+	// Send garbage and a Raft message in place of the last-seen message.
 	c := dialHello(t, a)
 	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, len(new(lastSeen).encode())))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Error("received an answer without a last-seen message")
+		t.Error("the acceptor answered without a valid last-seen message, want the connection closed")
 	}
 
+	// Complete the handshake as incarnation 4, although incarnation 5 has been seen.
 	c = dialHello(t, a)
 	stale := lastSeen{RunID: 40}
 	if _, err := c.Write(stale.encode()); err != nil {
@@ -284,16 +298,25 @@ func TestLastSeenComesFirst(t *testing.T) {
 	}
 
 	r, err := readLastSeen(c)
-	if err != nil || r.Refusal != refusedRollback || r.RunID != 10 || r.Record.Incarnation != 5 {
-		t.Errorf("last-seen message %+v with error %v, want a refusal for a rollback, run ID 10 and incarnation 5", r, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Refusal != refusedRollback {
+		t.Errorf("Refusal = %d, want refusedRollback (%d)", r.Refusal, refusedRollback)
+	}
+	if r.RunID != 10 {
+		t.Errorf("RunID = %d, want 10", r.RunID)
+	}
+	if r.Record.Incarnation != 5 {
+		t.Errorf("Record.Incarnation = %d, want 5", r.Record.Incarnation)
 	}
 
 	_, _ = c.Write(frames(t, nil)) // may fail, because the connection may be closed already
 	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Error("the connection stays open after a refusal")
+		t.Error("Read after a refusal succeeded, want the connection closed")
 	}
 	if len(a.received) > 0 {
-		t.Errorf("%+v was received from a refused dialer", <-a.received)
+		t.Errorf("received %+v from a refused dialer, want no message", <-a.received)
 	}
 }
 

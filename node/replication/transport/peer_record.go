@@ -80,7 +80,7 @@ func (r *PeerRecord) RecordRun(incarnation raft.Incarnation, runID uint64) {
 //	the peer's reply   known to be committed   recorded index
 //	term 3, match 9    7, in term 3            7, because a later leader may still truncate 8 and 9
 //	term 3, match 9    9, in term 4            none, because the leader of term 4 may have committed other entries
-func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raft.Term) {
+func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, commitTerm raft.Term) {
 	durable := raft.Index(0)
 	switch b := m.Body.(type) {
 	case raft.VoteRequest:
@@ -95,7 +95,7 @@ func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 		if b.Rejected {
 			return
 		}
-		if at <= m.Term {
+		if commitTerm <= m.Term {
 			durable = min(b.Match, committed)
 		}
 	default:
@@ -131,29 +131,53 @@ func (r PeerRecord) Supersedes(id Identity) bool {
 //	a copy from early in 30                incarnation 30, term 4      rolled back: the disk lacks term 5
 //
 // In the last case the incarnations match, so only the reported state reveals the rollback.
-func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
-	for _, gap := range held.Gaps {
-		if gap[0] < r.Incarnation && r.Incarnation < gap[1] {
-			return fmt.Errorf("%w: incarnation %d has been seen, and its disk records incarnation %d followed by incarnation %d",
-				ErrRolledBack, r.Incarnation, gap[0], gap[1])
+func (r PeerRecord) CheckRollback(self Identity, disk DiskState) error {
+	if err := r.checkIncarnationOnDisk(self, disk); err != nil {
+		return err
+	}
+	return r.Reported.checkOnDisk(self, disk)
+}
+
+// checkIncarnationOnDisk verifies that the incarnation which the peer has seen is either the current process or an
+// earlier run on this disk.
+func (r PeerRecord) checkIncarnationOnDisk(self Identity, disk DiskState) error {
+	seen := r.Incarnation
+	for _, gap := range disk.Gaps {
+		before, after := gap[0], gap[1]
+		if before < seen && seen < after {
+			return fmt.Errorf(
+				"%w: incarnation %d has been seen, and its disk records incarnation %d followed by incarnation %d",
+				ErrRolledBack, seen, before, after)
 		}
 	}
-	switch {
-	case r.Incarnation > held.Incarnation && r.Incarnation != id.Incarnation:
+
+	if seen > disk.Incarnation && seen != self.Incarnation {
 		return fmt.Errorf("%w: incarnation %d has been seen, and its disk records incarnation %d only",
-			ErrRolledBack, r.Incarnation, held.Incarnation)
-	case r.Supersedes(id):
-		return fmt.Errorf("%w: another process with the same incarnation %d has been seen", ErrRolledBack, id.Incarnation)
-	case r.Reported.Incarnation >= id.Incarnation:
-		// The member has written more since held was taken, so a healthy member would fail the next two cases.
+			ErrRolledBack, seen, disk.Incarnation)
+	}
+	if r.Supersedes(self) {
+		return fmt.Errorf("%w: another process with the same incarnation %d has been seen",
+			ErrRolledBack, self.Incarnation)
+	}
+	return nil
+}
+
+// checkOnDisk verifies that the term and index which earlier incarnations reported were still on the disk at startup.
+func (r *ReportedState) checkOnDisk(self Identity, disk DiskState) error {
+	if r.Incarnation >= self.Incarnation {
+		// The state includes what the current process has written since startup, so it may well be ahead of disk.
 		return nil
-	case r.Reported.Term > held.Term:
-		return fmt.Errorf("%w: in incarnation %d it was in term %d, but at the start of incarnation %d its disk held only term %d",
-			ErrRolledBack, r.Reported.Incarnation, r.Reported.Term, id.Incarnation, held.Term)
-	case r.Reported.DurableIndex > held.Last:
+	}
+
+	if r.Term > disk.Term {
 		return fmt.Errorf(
-			"%w: in incarnation %d it acknowledged committed entry %d, but at the start of incarnation %d its log ended at %d",
-			ErrRolledBack, r.Reported.Incarnation, r.Reported.DurableIndex, id.Incarnation, held.Last)
+			"%w: in incarnation %d it was in term %d, but at the start of incarnation %d its disk held only term %d",
+			ErrRolledBack, r.Incarnation, r.Term, self.Incarnation, disk.Term)
+	}
+	if r.DurableIndex > disk.Last {
+		return fmt.Errorf("%w: in incarnation %d it acknowledged committed entry %d, "+
+			"but at the start of incarnation %d its log ended at %d",
+			ErrRolledBack, r.Incarnation, r.DurableIndex, self.Incarnation, disk.Last)
 	}
 	return nil
 }

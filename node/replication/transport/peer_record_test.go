@@ -13,23 +13,31 @@ import (
 func TestCheckRollback(t *testing.T) {
 	held := DiskState{Incarnation: 6, Term: 4, Last: 100, Gaps: [][2]raft.Incarnation{{4, 6}}}
 	for _, c := range []struct {
-		name string
-		seen PeerRecord
-		says string // part of the error, "" for no error
+		name    string
+		seen    PeerRecord
+		wantErr string // part of the error text, or "" for no error
 	}{
 		{"never seen", PeerRecord{}, ""},
 		{"an earlier incarnation", PeerRecord{Incarnation: 6, RunID: 1}, ""},
 		{"the incarnation before a gap", PeerRecord{Incarnation: 4}, ""},
 		{"an incarnation within a gap", PeerRecord{Incarnation: 5}, "records incarnation 4 followed by incarnation 6"},
 		{
-			"this very life",
+			"the current process",
 			PeerRecord{Incarnation: 7, RunID: 70, Reported: ReportedState{Incarnation: 7, Term: 9, DurableIndex: 900}},
 			"",
 		},
-		{"a later incarnation", PeerRecord{Incarnation: 8, RunID: 1}, "incarnation 8 has been seen, and its disk records incarnation 6 only"},
-		{"another life in this incarnation", PeerRecord{Incarnation: 7, RunID: 71}, "another process with the same incarnation 7"},
 		{
-			"what an earlier incarnation assigned is there",
+			"a later incarnation",
+			PeerRecord{Incarnation: 8, RunID: 1},
+			"incarnation 8 has been seen, and its disk records incarnation 6 only",
+		},
+		{
+			"another process with the same incarnation",
+			PeerRecord{Incarnation: 7, RunID: 71},
+			"another process with the same incarnation 7",
+		},
+		{
+			"the state reported by an earlier incarnation is on disk",
 			PeerRecord{Incarnation: 6, Reported: ReportedState{Incarnation: 6, Term: 4, DurableIndex: 100}},
 			"",
 		},
@@ -41,14 +49,17 @@ func TestCheckRollback(t *testing.T) {
 		{
 			"an entry is forgotten",
 			PeerRecord{Incarnation: 6, Reported: ReportedState{Incarnation: 5, Term: 3, DurableIndex: 101}},
-			"in incarnation 5 it acknowledged committed entry 101, but at the start of incarnation 7 its log ended at 100",
+			"in incarnation 5 it acknowledged committed entry 101, " +
+				"but at the start of incarnation 7 its log ended at 100",
 		},
 	} {
 		err := c.seen.CheckRollback(Identity{Member: 2, Incarnation: 7, RunID: 70}, held)
-		if (c.says == "" && err != nil) ||
-			(c.says != "" && (!errors.Is(err, ErrRolledBack) || !strings.Contains(err.Error(), c.says))) {
-			t.Errorf("%s: CheckRollback returns %v, want a rollback that says %q, or nil if that is empty",
-				c.name, err, c.says)
+		if c.wantErr == "" {
+			if err != nil {
+				t.Errorf("%s: CheckRollback = %v, want nil", c.name, err)
+			}
+		} else if !errors.Is(err, ErrRolledBack) || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: CheckRollback = %v, want ErrRolledBack with %q", c.name, err, c.wantErr)
 		}
 	}
 }
@@ -102,15 +113,24 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 			Term:            raft.Term(rng.IntN(50)),
 			Body:            raft.AppendReply{Match: match},
 		}, committed, 0)
-		if s.Incarnation < before.Incarnation || (s.Incarnation == before.Incarnation && s.RunID != before.RunID && before.Incarnation > 0) ||
-			s.Reported.Incarnation < before.Reported.Incarnation || s.Reported.Term < before.Reported.Term ||
+
+		if s.Incarnation < before.Incarnation {
+			t.Fatalf("Incarnation fell from %d to %d", before.Incarnation, s.Incarnation)
+		}
+		if before.Incarnation > 0 && s.Incarnation == before.Incarnation && s.RunID != before.RunID {
+			t.Fatalf("RunID of incarnation %d = %d, want it to stay %d", s.Incarnation, s.RunID, before.RunID)
+		}
+		if s.Reported.Incarnation < before.Reported.Incarnation || s.Reported.Term < before.Reported.Term ||
 			s.Reported.DurableIndex < before.Reported.DurableIndex {
-			t.Fatalf("the record went from %+v to %+v, want no field to fall and one run ID for each incarnation", before, s)
+			t.Fatalf("Reported went from %+v to %+v, want no field to decrease", before.Reported, s.Reported)
 		}
 	}
 
-	if s.Incarnation != 19 || s.Reported != (ReportedState{19, 49, most}) {
-		t.Errorf("the final record is %+v, want incarnations 19, term 49 and index %d", s, most)
+	if s.Incarnation != 19 {
+		t.Errorf("final Incarnation = %d, want 19", s.Incarnation)
+	}
+	if want := (ReportedState{Incarnation: 19, Term: 49, DurableIndex: most}); s.Reported != want {
+		t.Errorf("final Reported = %+v, want %+v", s.Reported, want)
 	}
 }
 
@@ -163,12 +183,12 @@ func TestOlderCopyIsDetected(t *testing.T) {
 		held        DiskState
 		older       bool
 	}{
-		{"the right volume", 6, DiskState{Incarnation: 5, Term: 3, Last: 40}, false},
+		{"the up-to-date volume", 6, DiskState{Incarnation: 5, Term: 3, Last: 40}, false},
 		{"an older incarnation", 4, DiskState{Incarnation: 3, Term: 3, Last: 40}, true},
 		{"the same incarnation again", 5, DiskState{Incarnation: 4, Term: 3, Last: 40}, true},
-		{"a later incarnation that knows nothing of that one", 9, DiskState{Incarnation: 4, Term: 3, Last: 40}, true},
-		{"a term less", 6, DiskState{Incarnation: 5, Term: 2, Last: 40}, true},
-		{"an entry less", 6, DiskState{Incarnation: 5, Term: 3, Last: 39}, true},
+		{"a later incarnation on a disk that never had 5", 9, DiskState{Incarnation: 4, Term: 3, Last: 40}, true},
+		{"a lower term", 6, DiskState{Incarnation: 5, Term: 2, Last: 40}, true},
+		{"a shorter log", 6, DiskState{Incarnation: 5, Term: 3, Last: 39}, true},
 	} {
 		for _, dials := range []bool{true, false} {
 			a, _ := connectedPair(t)
@@ -210,7 +230,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 
 				conn, _, err := right.connect(t.Context(), kindMessages, a.address, 1)
 				if err != nil {
-					t.Fatalf("%s, dials %v: the right volume is refused after the copy: %v", c.name, dials, err)
+					t.Fatalf("%s, dials %v: connect from the current volume = %v, want nil", c.name, dials, err)
 				}
 
 				conn.Close()
@@ -257,10 +277,10 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 
 	if conn, _, err := third.connect(t.Context(), kindMessages, old.address, 2); err == nil {
 		conn.Close()
-		t.Error("the rolled-back member accepts a connection")
+		t.Error("connect to the rolled-back member succeeded, want an error")
 	}
 	if len(third.received) > 0 {
-		t.Errorf("the rolled-back member has sent %+v", <-third.received)
+		t.Errorf("received %+v from the rolled-back member, want no message", <-third.received)
 	}
 }
 
@@ -269,25 +289,25 @@ func TestUnjoinedCopyIsDetected(t *testing.T) {
 	a, _ := connectedPair(t)
 	old := startWithDisk(t, Identity{Member: 2, Incarnation: 1, RunID: 11, Name: "b"}, DiskState{})
 	old.adopt = func(raft.ClusterID) error {
-		t.Error("the older copy joins the cluster")
+		t.Error("Join was called, but an older copy must not join the cluster")
 		return nil
 	}
 	if conn, _, err := a.connect(t.Context(), kindMessages, old.address, 2); err == nil {
 		conn.Close()
-		t.Error("the older copy accepts a connection")
+		t.Error("connect to the older copy succeeded, want an error")
 	}
 	await(t, "the call of RolledBack", old.rolledBack)
 }
 
 // The number of records is limited, and the records of current peers are not evicted.
-func TestMemoryIsBounded(t *testing.T) {
+func TestNumberOfRecordsIsBounded(t *testing.T) {
 	a, _ := connectedPair(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})
 	for id := range raft.MemberID(2 * maxRecords) {
 		a.handshaker.records.update(Identity{Member: 100 + id, Incarnation: 1}, ReportedState{})
 	}
-	if a.handshaker.records.of(2).Incarnation != 5 {
-		t.Error("the record of a peer was removed")
+	if got := a.handshaker.records.of(2).Incarnation; got != 5 {
+		t.Errorf("recorded incarnation of peer 2 = %d, want 5: a peer's record must not be evicted", got)
 	}
 	if n := len(a.handshaker.records.byMember); n != maxRecords {
 		t.Errorf("%d records are kept, want %d", n, maxRecords)

@@ -107,12 +107,12 @@ func TestHeartbeatsOvertakeData(t *testing.T) {
 	a.sendTo(2, raft.Forward{Proposals: []raft.Proposal{{Payload: payload}}})
 	a.sendTo(2, raft.Heartbeat{})
 	if m := await(t, "the heartbeat", b.received); m.CarriesData() {
-		t.Fatal("the heartbeat has waited for the data")
+		t.Fatal("the data arrived first, want the heartbeat to overtake it")
 	}
 
 	await(t, "the data", b.received)
 	if len(a.unreachable) > 0 {
-		t.Error("the peer is reported as unreachable")
+		t.Error("Unreachable was called, but a slow connection must stay open")
 	}
 }
 
@@ -135,5 +135,5 @@ func TestHeartbeatsEndWhileDataIsLost(t *testing.T) {
 		}
 		await(t, "the vote", b.received)
 	}
-	t.Error("heartbeats have arrived until the connection was closed")
+	t.Error("heartbeats kept arriving until the connection was closed, want them dropped once the data lane stalls")
 }

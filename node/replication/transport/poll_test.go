@@ -55,7 +55,7 @@ func TestPoll(t *testing.T) {
 			false,
 			true,
 		},
-		"none knows": {raft.ReportDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
+		"neither knows": {raft.ReportDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
 		"one of two remaining members": {
 			raft.ReportRemoved,
 			[2]raft.Verdict{yes, unknown},
@@ -72,8 +72,11 @@ func TestPoll(t *testing.T) {
 			a.know(x.self().Member, x.address)
 		}
 		got := a.Poll(t.Context(), raft.Question{Report: c.report}, votersOf(1, 2, 3))
-		if got.Confirmed != c.confirmed || got.Refuted != c.refuted {
-			t.Errorf("%s: the poll returns %+v, want confirmed %t and refuted %t", name, got, c.confirmed, c.refuted)
+		if got.Confirmed != c.confirmed {
+			t.Errorf("%s: Confirmed = %t, want %t", name, got.Confirmed, c.confirmed)
+		}
+		if got.Refuted != c.refuted {
+			t.Errorf("%s: Refuted = %t, want %t", name, got.Refuted, c.refuted)
 		}
 	}
 }
@@ -101,7 +104,7 @@ func TestAssignmentNeedsAQuorum(t *testing.T) {
 			assignee.know(x.self().Member, x.address)
 		}
 		if got := assignee.ConfirmAssignment(t.Context(), 7, 4); got != c.want {
-			t.Errorf("%s: confirmed is %t", name, got)
+			t.Errorf("%s: ConfirmAssignment = %t, want %t", name, got, c.want)
 		}
 	}
 }
@@ -138,7 +141,8 @@ func TestIncarnationJump(t *testing.T) {
 		"at its address in the membership": {lead: 2 * maxIncarnationLead, known: true, accepted: true},
 		"at an address from discovery":     {lead: 2 * maxIncarnationLead, discovered: true, accepted: true},
 	} {
-		dialer := start(t, Identity{Member: 2, Cluster: 9, Incarnation: raft.Incarnation(time.Now().Add(c.lead).UnixMilli())}, nil)
+		incarnation := raft.Incarnation(time.Now().Add(c.lead).UnixMilli())
+		dialer := start(t, Identity{Member: 2, Cluster: 9, Incarnation: incarnation}, nil)
 		a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, func(context.Context) ([]string, error) {
 			return []string{dialer.address}, nil
 		})
@@ -170,18 +174,26 @@ func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar.handshaker.records.update(Identity{Member: 2, Incarnation: 99}, ReportedState{})
 	b.know(1)
 	b.Transport.mu.peers[1].assignedAddress = liar.address
-	_, _, in := liar.connect(t.Context(), kindMessages, b.address, 2)
-	_, _, out := b.dialPeer(t.Context(), kindMessages, 1)
-	if in == nil || out == nil || len(b.rolledBack) > 0 || b.ctx.Err() != nil {
-		t.Errorf("accepting returns %v, dialing %v, with %d calls of RolledBack and isolated %t; want only two errors",
-			in, out, len(b.rolledBack), b.ctx.Err() != nil)
+
+	if _, _, err := liar.connect(t.Context(), kindMessages, b.address, 2); err == nil {
+		t.Error("the handshake from the liar to b succeeded, want an error")
+	}
+	if _, _, err := b.dialPeer(t.Context(), kindMessages, 1); err == nil {
+		t.Error("the handshake from b to the liar succeeded, want an error")
+	}
+	if n := len(b.rolledBack); n > 0 {
+		t.Errorf("RolledBack was called %d times, want 0", n)
+	}
+	if b.ctx.Err() != nil {
+		t.Error("b isolated itself because of an unverified report")
 	}
 }
 
 func TestGoldenQuestion(t *testing.T) {
 	b := encodeQuestion(raft.Question{Report: raft.ReportConflict, Index: 4, Term: 5, Sum: 6})
-	if got := hex.EncodeToString(b[:len(b)-sumSize]); got != "030400000000000000050000000000000006000000" {
-		t.Errorf("the question has changed, and this needs a new version: %s", got)
+	const want = "030400000000000000050000000000000006000000"
+	if got := hex.EncodeToString(b[:len(b)-sumSize]); got != want {
+		t.Errorf("encoded question = %s, want %s; a format change needs a new version", got, want)
 	}
 }
 

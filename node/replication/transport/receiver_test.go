@@ -41,7 +41,7 @@ func send(t *testing.T, c net.Conn, m raft.Message) {
 func awaitClosed(t *testing.T, what string, c net.Conn) {
 	t.Helper()
 	if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("%s: the connection stays open", what)
+		t.Errorf("%s: the connection is still open, want it closed", what)
 	}
 }
 
@@ -50,6 +50,8 @@ func awaitClosed(t *testing.T, what string, c net.Conn) {
 func TestStalledConnectionsAreClosed(t *testing.T) {
 	id := Identity{Member: 1, Cluster: 9, Incarnation: 1}
 	awaitClosed(t, "idle", dialMessages(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond})))
+
+	// Announce a frame of the maximum size, but send only its first bytes.
 	a := startWith(t, id, Config{frameTimeout: 30 * time.Millisecond})
 	c := dialMessages(t, a)
 	if err := writeFrames(c, append(binary.LittleEndian.AppendUint32(nil, maxFrame), make([]byte, 20)...)); err != nil {
@@ -57,7 +59,7 @@ func TestStalledConnectionsAreClosed(t *testing.T) {
 	}
 	awaitClosed(t, "within a frame", c)
 	if !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
-		t.Error("the frame still holds memory")
+		t.Error("the stalled frame's memory was not returned to the budget")
 	}
 }
 
@@ -67,6 +69,7 @@ func TestLargeFramesShareABudget(t *testing.T) {
 	a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, Config{ReceiveBytes: readBufferBytes})
 	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
 
+	// The test uses the term to identify each message.
 	expect := func(term raft.Term) {
 		t.Helper()
 		if m := await(t, "a message", a.received); m.Term != term {
@@ -74,6 +77,7 @@ func TestLargeFramesShareABudget(t *testing.T) {
 		}
 	}
 
+	// While the handler is busy, the second large frame waits and the heartbeat overtakes it.
 	func() {
 		a.busy.Lock()
 		defer a.busy.Unlock()
@@ -157,10 +161,15 @@ func FuzzHandshake(f *testing.F) {
 		a.snapshot = func(c io.ReadWriter) error { _, err := io.ReadAll(c); return err }
 		_ = a.serve(conn())
 		_, _, _ = a.open(t.Context(), kindMessages, "unknown", 2)
-		if a.ctx.Err() != nil || a.handshaker.records.of(2) != (PeerRecord{}) ||
-			!a.budget.TryAcquire(a.cfg.ReceiveBytes) {
-			t.Fatalf("the member is isolated (%v), has a record (%+v), or has lost memory",
-				a.ctx.Err(), a.handshaker.records.of(2))
+
+		if a.ctx.Err() != nil {
+			t.Fatal("the member isolated itself because of input from an unknown address")
+		}
+		if got := a.handshaker.records.of(2); got != (PeerRecord{}) {
+			t.Fatalf("record of member 2 = %+v, want none", got)
+		}
+		if !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
+			t.Fatal("memory was not returned to the budget")
 		}
 	})
 }

@@ -47,7 +47,7 @@ func TestRequestConnections(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	ended := echoRequests(b)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
-	await(t, "the way back", b.connected) // a is now a peer of b, but not in its membership
+	await(t, "the connection from b to a", b.connected) // a is now a peer of b, but not in its membership
 
 	dial := func() net.Conn {
 		c, err := a.DialRequests(t.Context(), 2)
@@ -58,7 +58,7 @@ func TestRequestConnections(t *testing.T) {
 		return c
 	}
 	if echo(dial()) == nil {
-		t.Error("a dialer outside the membership is served")
+		t.Error("echo from a dialer outside the membership succeeded, want an error")
 	}
 
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
@@ -72,6 +72,6 @@ func TestRequestConnections(t *testing.T) {
 		t.Errorf("Accept ends with %v, want %v", err, net.ErrClosed)
 	}
 	if echo(c) == nil {
-		t.Error("the connection outlives the transport")
+		t.Error("echo succeeded after the transport was closed, want an error")
 	}
 }

@@ -11,7 +11,7 @@ import (
 func TestStoppedPeerIsReported(t *testing.T) {
 	a, _ := connectedPair(t) // closes b
 	if id := await(t, "the call of PeerStopped", a.stopped); id != 2 {
-		t.Errorf("member %v is reported, want 2", id)
+		t.Errorf("PeerStopped was called for member %v, want 2", id)
 	}
 }
 
@@ -24,14 +24,14 @@ func TestOnlyStoppedPeersAreReported(t *testing.T) {
 
 	a.reportIfStopped(b.self(), &contactRecord{})
 	if len(a.stopped) > 0 {
-		t.Fatal("a running peer is reported")
+		t.Fatal("PeerStopped was called for a peer that is still running")
 	}
 
 	earlier := b.self()
 	earlier.Incarnation--
 	a.reportIfStopped(earlier, &contactRecord{})
 	if len(a.stopped) != 1 {
-		t.Error("a peer that has restarted is not reported")
+		t.Errorf("PeerStopped was called %d times for a peer that has restarted, want 1", len(a.stopped))
 	}
 }
 
@@ -41,13 +41,13 @@ func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 
 	a.reportIfStopped(Identity{Member: 2, Incarnation: 5}, &contactRecord{})
 	if len(a.stopped) > 0 {
-		t.Error("a peer is reported after a timeout")
+		t.Error("PeerStopped was called after a timeout, which does not prove that the peer has stopped")
 	}
 }
 
 // A peer whose connection ends after a long silence does not count as stopped, because it may be running behind a
 // network partition.
-func TestStopAfterSilenceProvesNothing(t *testing.T) {
+func TestSilentPeerIsNotMarkedStopped(t *testing.T) {
 	for silence, stopped := range map[time.Duration]bool{0: true, time.Hour: false} {
 		c := contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}
 		c.recordStop()

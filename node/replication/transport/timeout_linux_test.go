@@ -85,12 +85,12 @@ func TestRequestConnectionHasLinearTimeouts(t *testing.T) {
 		err = raw.Control(func(fd uintptr) {
 			linear, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_THIN_LINEAR_TIMEOUTS)
 			if linear != 1 {
-				t.Errorf("the %s end has no linear timeouts (error %v)", end, err)
+				t.Errorf("%s end: TCP_THIN_LINEAR_TIMEOUTS = %d (error %v), want 1", end, linear, err)
 			}
 
 			algorithm, err := unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
 			if err != nil || strings.HasPrefix(algorithm, "bbr") {
-				t.Errorf("the %s end uses %q (error %v), which ignores linear timeouts", end, algorithm, err)
+				t.Errorf("%s end: TCP_CONGESTION = %q (error %v), want anything but BBR", end, algorithm, err)
 			}
 		})
 		if err != nil {

@@ -74,7 +74,7 @@ func (s *recordingHandler) PeerStopped(id raft.MemberID) { s.stopped <- id }
 
 func (s *recordingHandler) Join(c raft.ClusterID) error {
 	if s.adopt == nil {
-		return errors.New("not unjoined")
+		return errors.New("this member already has a cluster")
 	}
 	return s.adopt(c)
 }
@@ -206,14 +206,14 @@ func TestEveryBodyRoundTrips(t *testing.T) {
 	}
 
 	if err := enc.add(raft.Message{}); !errors.Is(err, ErrFrame) {
-		t.Errorf("a message without a body was encoded: %v", err)
+		t.Errorf("encoding a message without a body: error = %v, want ErrFrame", err)
 	}
 	if _, known, err := dec.message(200, nil); known || err != nil {
-		t.Errorf("a frame of an unknown kind must be skipped: known %v, %v", known, err)
+		t.Errorf("decoding an unknown frame kind: known = %v, error = %v; want false and nil", known, err)
 	}
 }
 
-func TestMessagesAndRestart(t *testing.T) {
+func TestMessagesAreDeliveredAndPeerIsRedialedAfterRestart(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
 	a.SetPeers([]Peer{{ID: 1}, {ID: 2, Addresses: []string{b.address}}})
@@ -227,10 +227,11 @@ func TestMessagesAndRestart(t *testing.T) {
 		}
 	}
 	// a is not in b's membership, but b must still be able to reply.
-	await(t, "the way back", b.connected)
+	await(t, "the connection from b to a", b.connected)
 	b.Send([]raft.Message{{From: 2, To: 1, Body: raft.HeartbeatReply{Read: 4}}})
 	await(t, "an answer", a.received)
 
+	// Restart b at the same address as incarnation 6.
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +255,7 @@ func TestMessagesAndRestart(t *testing.T) {
 
 // A peer is found through discovery if all its addresses in the membership are stale, even if one of them leads to
 // another member.
-func TestStaleAddresses(t *testing.T) {
+func TestDiscoveryFindsPeerWithStaleAddresses(t *testing.T) {
 	t.Parallel()
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
 	c := start(t, Identity{Member: 3, Cluster: 9, Incarnation: 1}, nil)
@@ -268,12 +269,12 @@ func TestStaleAddresses(t *testing.T) {
 	}
 }
 
-func TestWhoIsRefused(t *testing.T) {
+func TestMemberOfAnotherClusterCanOnlyRequestIdentity(t *testing.T) {
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1, Name: "b"}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 8, Incarnation: 1}, nil)
 	for _, intended := range []raft.MemberID{2, 7} {
 		if _, _, err := a.connect(t.Context(), kindMessages, b.address, intended); !errors.Is(err, ErrHandshake) {
-			t.Errorf("a member of cluster 8 that dials member %d reached member 2 of cluster 9: %v", intended, err)
+			t.Errorf("connect from cluster 8 to member %d in cluster 9: error = %v, want ErrHandshake", intended, err)
 		}
 	}
 	if id, err := a.RequestIdentity(t.Context(), b.address); err != nil || id.Member != 2 || id.Name != "b" {
@@ -292,13 +293,13 @@ func TestUnjoinedMemberJoinsByID(t *testing.T) {
 
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	if _, _, err := a.connect(t.Context(), kindMessages, b.address, 3); !errors.Is(err, ErrHandshake) {
-		t.Fatalf("joined a cluster although another ID was dialed: %v", err)
+		t.Fatalf("connect with the wrong member ID: error = %v, want ErrHandshake", err)
 	}
 
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
-	if b.self().Cluster != 9 {
-		t.Fatal("the member has not joined the cluster")
+	if got := b.self().Cluster; got != 9 {
+		t.Fatalf("cluster ID after joining = %v, want 9", got)
 	}
 }
 
@@ -308,6 +309,7 @@ func TestSnapshotStream(t *testing.T) {
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	data := bytes.Repeat([]byte("snapshot"), 1<<17)
 
+	// The receiver accepts the snapshot.
 	b.snapshot = func(r io.ReadWriter) error {
 		got := make([]byte, len(data))
 		if _, err := io.ReadFull(r, got); err != nil {
@@ -319,11 +321,15 @@ func TestSnapshotStream(t *testing.T) {
 		return nil
 	}
 
-	write := func(w io.ReadWriter) error { _, err := w.Write(data); return err }
+	write := func(w io.ReadWriter) error {
+		_, err := w.Write(data)
+		return err
+	}
 	if err := a.SendSnapshot(t.Context(), 2, write); err != nil {
 		t.Fatal(err)
 	}
 
+	// The receiver rejects the snapshot, with and without a reason.
 	for _, reason := range []string{"no room", ""} {
 		b.snapshot = func(r io.ReadWriter) error {
 			_, err := io.ReadFull(r, make([]byte, len(data)))
@@ -334,6 +340,7 @@ func TestSnapshotStream(t *testing.T) {
 		}
 	}
 
+	// The sender fails partway through.
 	broken := errors.New("source is gone")
 	result := make(chan error, 1)
 
@@ -343,12 +350,15 @@ func TestSnapshotStream(t *testing.T) {
 		return err
 	}
 
-	err := a.SendSnapshot(t.Context(), 2, func(w io.ReadWriter) error { _, _ = w.Write(data[:10]); return broken })
+	err := a.SendSnapshot(t.Context(), 2, func(w io.ReadWriter) error {
+		_, _ = w.Write(data[:10])
+		return broken
+	})
 	if !errors.Is(err, broken) {
 		t.Fatalf("a snapshot whose source fails ends with %v, want %v", err, broken)
 	}
 	if err := await(t, "the receiver to return", result); err == nil {
-		t.Fatal("the receiver accepted an incomplete snapshot")
+		t.Fatal("the receiver read an incomplete snapshot successfully, want an error")
 	}
 }
 
@@ -360,10 +370,10 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	began, ended := make(chan int, 2), make(chan error, 2)
-	var turn atomic.Int32
+	var calls atomic.Int32
 
 	b.snapshot = func(c io.ReadWriter) error {
-		n := int(turn.Add(1))
+		n := int(calls.Add(1))
 		if _, err := c.Write([]byte{byte(n)}); err != nil {
 			return err
 		}
@@ -393,7 +403,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := await(t, "the first stream's end", ended); err == nil {
-		t.Error("the first stream was read to its end")
+		t.Error("reading the replaced stream succeeded, want an error")
 	}
 	if err := await(t, "the second stream's end", ended); err != nil {
 		t.Error(err)
@@ -401,7 +411,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 
 	close(hang)
 	if err := await(t, "the first sender's end", first); err == nil {
-		t.Error("the first sender received a confirmation")
+		t.Error("SendSnapshot on the replaced stream succeeded, want an error")
 	}
 }
 
