@@ -227,7 +227,7 @@ func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 
 	t.mu.conns[c] = from.Member
 	p := t.ensureLocked(from.Member)
-	p.assignedAddress = from.Address
+	p.reportedAddress = from.Address
 	p.endBackoff()
 	return p
 }

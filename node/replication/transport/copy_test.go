@@ -62,7 +62,7 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 			Name:        "a",
 		}, nil)
 
-		a.know(2, c.addresses...)
+		a.setKnownAddresses(2, c.addresses...)
 		dialer := dialer
 		if c.refused { // a refused member isolates itself
 			dialer = startWithDisk(t, dialer.self(), DiskState{Incarnation: 5})

@@ -96,7 +96,7 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 // addresses from discovery, and finally the address that the peer reported for itself. Along the way it records the
 // addresses of other members that answer.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
-	last, hints, assigned := t.addresses(id)
+	last, hints, reported := t.addresses(id)
 	tried := map[string]bool{}
 	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
 	obstacle := ObstacleNone
@@ -148,27 +148,27 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		}
 	}
 
-	if assigned == "" || tried[assigned] {
+	if reported == "" || tried[reported] {
 		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle, occupant}
 	}
 
 	// This is not a known address, so use open instead of connect: the answer is neither recorded nor acted on.
-	c, answer, err := t.open(ctx, kind, assigned, id)
+	c, answer, err := t.open(ctx, kind, reported, id)
 	if err != nil {
 		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle, occupant}
 	}
-	answer.unknownAddress = assigned
+	answer.unknownAddress = reported
 	return c, answer, nil
 }
 
 // addresses returns the addresses of member id. last is the address at which it last answered, and hints are its
 // addresses in the membership. Both are trusted. reported is the address from the member's own hello, and is not
 // trusted, because any dialer can choose an address and answer there.
-func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, assigned string) {
+func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, reported string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.peers[id]; p != nil {
-		hints, assigned = p.hints, p.assignedAddress
+		hints, reported = p.hints, p.reportedAddress
 	}
-	return t.mu.lastAddresses[id], hints, assigned
+	return t.mu.lastAddresses[id], hints, reported
 }

@@ -188,7 +188,7 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 			t.Run(fmt.Sprint(name, " dials ", dials), func(t *testing.T) {
 				a, old := startTwo(t, protocol[0], protocol[1], 4, DiskState{})
 				a.handshaker.records.update(Identity{Member: 2, Incarnation: 5, RunID: 50}, ReportedState{})
-				old.know(1, a.address)
+				old.setKnownAddresses(1, a.address)
 				from, to := old, a
 				if !dials {
 					from, to = a, old
@@ -223,10 +223,10 @@ func TestJoinWithMixedVersions(t *testing.T) {
 
 			unjoined := Identity{Member: 2, Incarnation: 1, RunID: 20, Name: "b"}
 			b := startWith(t, unjoined, Config{Versions: fixed(protocol[1])})
-			adopted := make(chan raft.ClusterID, 10)
+			joined := make(chan raft.ClusterID, 10)
 
-			b.adopt = func(c raft.ClusterID) error {
-				adopted <- c
+			b.join = func(c raft.ClusterID) error {
+				joined <- c
 				if !willing {
 					return errors.New("joined another cluster")
 				}
@@ -243,8 +243,8 @@ func TestJoinWithMixedVersions(t *testing.T) {
 			if !willing && (err == nil || !strings.Contains(err.Error(), "belongs to cluster")) {
 				t.Errorf("%s: connect to a member that declines: error = %v, want \"belongs to cluster\"", name, err)
 			}
-			if len(adopted) != 1 {
-				t.Errorf("%s: Join was called %d times, want once", name, len(adopted))
+			if len(joined) != 1 {
+				t.Errorf("%s: Join was called %d times, want once", name, len(joined))
 			}
 		}
 	}

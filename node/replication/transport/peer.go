@@ -41,7 +41,7 @@ type peer struct {
 	// Guarded by the transport's lock.
 	isMember        bool     // whether the peer is in the membership
 	hints           []string // its addresses in the membership
-	assignedAddress string   // the address in its hello; see Transport.addresses
+	reportedAddress string   // the address in its hello; see Transport.addresses
 
 	mu struct {
 		sync.Mutex

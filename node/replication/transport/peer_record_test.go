@@ -136,7 +136,7 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 
 // recordedPair connects two members of one cluster, lets b acknowledge committed entry 40 in term 3, and closes b.
 // Afterwards a has a record of b with incarnation 5 and run ID 50.
-func connectedPair(t *testing.T) (a, b *testMember) {
+func recordedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
 	a = start(t, Identity{
 		Member:      1,
@@ -191,7 +191,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 		{"a shorter log", 6, DiskState{Incarnation: 5, Term: 3, Last: 39}, true},
 	} {
 		for _, dials := range []bool{true, false} {
-			a, _ := connectedPair(t)
+			a, _ := recordedPair(t)
 			again := startWithDisk(t, Identity{
 				Member:      2,
 				Cluster:     9,
@@ -200,7 +200,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 				Name:        "b",
 			}, c.held)
 
-			again.know(1, a.address)
+			again.setKnownAddresses(1, a.address)
 			from, to := again, a
 			if !dials {
 				from, to = a, again
@@ -243,7 +243,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 
 // A member that is found to run on an older copy closes all its connections and accepts no new ones.
 func TestRolledBackMemberDisconnects(t *testing.T) {
-	a, _ := connectedPair(t)
+	a, _ := recordedPair(t)
 	old := startWithDisk(t, Identity{
 		Member:      2,
 		Cluster:     9,
@@ -286,9 +286,9 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 
 // A volume copy from before the member joined the cluster is also detected.
 func TestUnjoinedCopyIsDetected(t *testing.T) {
-	a, _ := connectedPair(t)
+	a, _ := recordedPair(t)
 	old := startWithDisk(t, Identity{Member: 2, Incarnation: 1, RunID: 11, Name: "b"}, DiskState{})
-	old.adopt = func(raft.ClusterID) error {
+	old.join = func(raft.ClusterID) error {
 		t.Error("Join was called, but an older copy must not join the cluster")
 		return nil
 	}
@@ -301,7 +301,7 @@ func TestUnjoinedCopyIsDetected(t *testing.T) {
 
 // The number of records is limited, and the records of current peers are not evicted.
 func TestNumberOfRecordsIsBounded(t *testing.T) {
-	a, _ := connectedPair(t)
+	a, _ := recordedPair(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})
 	for id := range raft.MemberID(2 * maxRecords) {
 		a.handshaker.records.update(Identity{Member: 100 + id, Incarnation: 1}, ReportedState{})

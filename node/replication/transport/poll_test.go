@@ -20,7 +20,7 @@ func votersOf(ids ...raft.MemberID) (m raft.Membership) {
 }
 
 // setKnownAddresses adds member id to e's membership with the given addresses, without connecting to it.
-func (e *testMember) know(id raft.MemberID, addresses ...string) {
+func (e *testMember) setKnownAddresses(id raft.MemberID, addresses ...string) {
 	e.Transport.mu.Lock()
 	defer e.Transport.mu.Unlock()
 	e.Transport.mu.peers[id] = &peer{
@@ -69,7 +69,7 @@ func TestPoll(t *testing.T) {
 		for i, verdict := range c.verdicts {
 			x := start(t, Identity{Member: raft.MemberID(2 + i), Cluster: 9, Incarnation: 1}, nil)
 			x.answer.Store(&raft.Answer{Verdict: verdict, Membership: c.theirs})
-			a.know(x.self().Member, x.address)
+			a.setKnownAddresses(x.self().Member, x.address)
 		}
 		got := a.Poll(t.Context(), raft.Question{Report: c.report}, votersOf(1, 2, 3))
 		if got.Confirmed != c.confirmed {
@@ -101,7 +101,7 @@ func TestAssignmentNeedsAQuorum(t *testing.T) {
 		for i, a := range []*raft.Answer{answer(raft.VerdictYes, 4), c.second} {
 			x := start(t, Identity{Member: raft.MemberID(1 + i), Cluster: 7, Incarnation: 1}, nil)
 			x.answer.Store(a)
-			assignee.know(x.self().Member, x.address)
+			assignee.setKnownAddresses(x.self().Member, x.address)
 		}
 		if got := assignee.ConfirmAssignment(t.Context(), 7, 4); got != c.want {
 			t.Errorf("%s: ConfirmAssignment = %t, want %t", name, got, c.want)
@@ -112,7 +112,7 @@ func TestAssignmentNeedsAQuorum(t *testing.T) {
 // A message with a term far ahead closes the connection, unless a member at a known address confirms that term.
 func TestTermJump(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
-	b.know(1, a.address)
+	b.setKnownAddresses(1, a.address)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 
 	send := func(verdict raft.Verdict, term raft.Term) {
@@ -149,12 +149,12 @@ func TestIncarnationJump(t *testing.T) {
 
 		switch {
 		case c.known:
-			a.know(2, dialer.address)
+			a.setKnownAddresses(2, dialer.address)
 		case c.discovered:
 			a.SetPeers([]Peer{{ID: 2}})
 			await(t, "a connection", a.connected)
 		default:
-			a.know(2)
+			a.setKnownAddresses(2)
 		}
 
 		conn, _, err := dialer.open(t.Context(), kindMessages, a.address, 1)
@@ -172,8 +172,8 @@ func TestIncarnationJump(t *testing.T) {
 func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	liar.handshaker.records.update(Identity{Member: 2, Incarnation: 99}, ReportedState{})
-	b.know(1)
-	b.Transport.mu.peers[1].assignedAddress = liar.address
+	b.setKnownAddresses(1)
+	b.Transport.mu.peers[1].reportedAddress = liar.address
 
 	if _, _, err := liar.connect(t.Context(), kindMessages, b.address, 2); err == nil {
 		t.Error("the handshake from the liar to b succeeded, want an error")

@@ -9,7 +9,7 @@ import (
 
 // PeerStopped is called when a peer that has sent messages closes its connections and its port.
 func TestStoppedPeerIsReported(t *testing.T) {
-	a, _ := connectedPair(t) // closes b
+	a, _ := recordedPair(t) // closes b
 	if id := await(t, "the call of PeerStopped", a.stopped); id != 2 {
 		t.Errorf("PeerStopped was called for member %v, want 2", id)
 	}

@@ -26,7 +26,7 @@ type recordingHandler struct {
 	copied      chan error
 	answer      atomic.Pointer[raft.Answer]
 	busy        sync.RWMutex // a test locks it to block AwaitReceived, simulating a slow handler
-	adopt       func(raft.ClusterID) error
+	join        func(raft.ClusterID) error
 	snapshot    func(io.ReadWriter) error
 }
 
@@ -73,10 +73,10 @@ func (s *recordingHandler) Unreachable(id raft.MemberID) {
 func (s *recordingHandler) PeerStopped(id raft.MemberID) { s.stopped <- id }
 
 func (s *recordingHandler) Join(c raft.ClusterID) error {
-	if s.adopt == nil {
+	if s.join == nil {
 		return errors.New("this member already has a cluster")
 	}
-	return s.adopt(c)
+	return s.join(c)
 }
 
 func (s *recordingHandler) RolledBack(reason error) { s.rolledBack <- reason }
@@ -284,7 +284,7 @@ func TestMemberOfAnotherClusterCanOnlyRequestIdentity(t *testing.T) {
 
 func TestUnjoinedMemberJoinsByID(t *testing.T) {
 	b := start(t, Identity{Member: 2, Incarnation: 1}, nil)
-	b.adopt = func(c raft.ClusterID) error {
+	b.join = func(c raft.ClusterID) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.id.Cluster = c
