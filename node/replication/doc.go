@@ -1,15 +1,16 @@
-// Package replication turns the consensus core, the log and the store into a replicated log:
+// Package replication combines the Raft core, the write-ahead log and the store into a replicated state machine. Its
+// subpackages are:
 //
-//	replica     the order of the effects of one core on log and store; no goroutine, no clock
-//	runner      the goroutines around a replica; offers Propose, Barrier and Status to the layers above
-//	storage     opens, checks and repairs log and store, and watches free space; ondisk does so on a real disk
+//	replica     applies the Raft core's output to the log and the store in order, without goroutines or a clock
+//	runner      runs a replica on goroutines, and offers Propose, Barrier and Status to the layers above
+//	storage     opens, checks and repairs the log and the store, and monitors free space
 //	repair      finds damage in a running store, and decides when the member replaces that store
-//	transport   the connections between members, their handshake and their frames
-//	snapshot    the transfer of a member's state to another member, with resume and a rate limit
-//	membership  bootstraps a cluster, changes its members, and has a quorum confirm what a peer reports
-//	activity    records elections, membership changes and traces of entries, for the live page
-//	handover    a listener for connections that another part has accepted
+//	transport   connects the members, and defines the handshake and the wire format
+//	snapshot    transfers a member's state to another member, resumably and with a rate limit
+//	membership  bootstraps a cluster, changes its members, and has a quorum confirm a peer's reports
+//	activity    records elections, membership changes and entry traces for the live status page
+//	handover    provides a net.Listener for connections that were accepted elsewhere
 //	wait        sleeps for a duration, or waits for a notification
 //
-// They import the layers store, disk and raft, and nothing of backup or server. Start reading at package replica.
+// These packages import the store, disk and raft layers, but not backup or server. Start reading at package replica.
 package replication

@@ -1,4 +1,5 @@
-// Package handover passes connections that one part of a member has accepted to a server in another part.
+// Package handover provides a net.Listener for passing connections that one component has already accepted to a server
+// in another component.
 package handover
 
 import (
@@ -14,15 +15,15 @@ type Listener struct {
 	close   context.CancelFunc
 }
 
-// NewListener returns a listener that reports an address, and that is closed when ctx ends at the latest.
+// NewListener returns a listener whose Addr is address. The listener is closed automatically when ctx is done.
 func NewListener(ctx context.Context, address net.Addr) *Listener {
 	l := &Listener{address: address, conns: make(chan net.Conn)}
 	l.open, l.close = context.WithCancel(ctx)
 	return l
 }
 
-// Deliver waits until Accept takes a connection. If the listener is closed first, it returns false, and the caller
-// keeps the connection.
+// Deliver blocks until Accept has returned c. If the listener is closed first, Deliver returns false, and the caller
+// still owns c.
 func (l *Listener) Deliver(c net.Conn) bool {
 	select {
 	case l.conns <- c:
@@ -42,7 +43,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. It never fails, and closes no connection.
+// Close implements net.Listener. It never fails, and does not close any connections.
 func (l *Listener) Close() error {
 	l.close()
 	return nil

@@ -17,34 +17,35 @@ import (
 )
 
 const (
-	// firstCheck is the time from the start to the first check. The start itself needs the disk, and a member that
-	// restarts more often than its interval must be checked too.
+	// firstCheck is the delay between startup and the first check. It is not zero, because startup needs the disk. It
+	// is short, so that a member that restarts more often than the check interval is still checked.
 	firstCheck = 30 * time.Second
-	// checkBytesPerSecond is the rate of a periodic check: a few percent of what a small cloud volume delivers. A store
-	// of 1 GiB takes 4 minutes, one of 100 GiB 7 hours.
+	// checkBytesPerSecond is the read rate of a periodic check, a few percent of a small cloud volume's throughput.
+	// Checking 1 GiB takes 4 minutes, and 100 GiB takes 7 hours.
 	checkBytesPerSecond = 4 << 20
 	// burstBytes is how much a periodic check reads between two pauses.
 	burstBytes = 256 << 10
 )
 
-// errOvertaken ends a periodic check, because another member waits for one that begins now.
+// errOvertaken aborts a periodic check because another member has requested a fresh, full-speed check.
 var errOvertaken = errors.New("a check was requested")
 
-// checker verifies the checksums of the whole store: periodically and slowly, and at full speed for another member
-// that is about to rely on it.
+// checker verifies the checksums of the whole store. It does so periodically at a low rate, and at full speed when
+// another member asks whether it can rebuild its store from this one.
 type checker struct {
 	store  *kv.Store
 	logger logr.Logger
 	wake   chan struct{}
 
 	bytes    atomic.Uint64
-	lastPass atomic.Int64 // end of the last check without a finding, in seconds since 1970
+	lastPass atomic.Int64 // Unix time at which a check last finished without finding damage
 
-	// Both maps hold the Term of each member's question.
+	// Both maps hold, for each asking member, the Term of its question. That Term is a random number that identifies
+	// the question, not a Raft term.
 	mu struct {
 		sync.Mutex
 		requested map[raft.MemberID]raft.Term
-		verified  map[raft.MemberID]raft.Term // a check that began after the question has found nothing
+		verified  map[raft.MemberID]raft.Term // a check that started after the question found no damage
 	}
 }
 
@@ -55,8 +56,8 @@ func newChecker(store *kv.Store, logger logr.Logger) *checker {
 	return c
 }
 
-// isVerifiedFor reports whether the store has passed a check since a question was first asked. Otherwise it requests
-// one.
+// isVerifiedFor reports whether the store has passed a check that started after the member from first asked this
+// question. If not, it requests a check.
 func (c *checker) isVerifiedFor(from raft.MemberID, question raft.Term) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,7 +75,7 @@ func (c *checker) isVerifiedFor(from raft.MemberID, question raft.Term) bool {
 	return false
 }
 
-// run checks the store until ctx ends.
+// run checks the store until ctx is done.
 func (c *checker) run(ctx context.Context, interval time.Duration) {
 	for pause := min(firstCheck, interval); ; pause = interval {
 		select {
@@ -88,7 +89,7 @@ func (c *checker) run(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// slowly returns the pace of a periodic check.
+// slowly returns the pace function for a periodic check, which limits the read rate to checkBytesPerSecond.
 func (c *checker) slowly(ctx context.Context) func(bytes int) error {
 	unpaid := 0
 	return func(bytes int) error {
@@ -106,7 +107,8 @@ func (c *checker) slowly(ctx context.Context) func(bytes int) error {
 	}
 }
 
-// checkForOthers checks the store for the questions that were asked before it begins.
+// checkForOthers checks the store at full speed. The result counts only for questions that were asked before the check
+// started.
 func (c *checker) checkForOthers(ctx context.Context) {
 	c.mu.Lock()
 	questions := maps.Clone(c.mu.requested)
@@ -122,7 +124,7 @@ func (c *checker) checkForOthers(ctx context.Context) {
 	maps.DeleteFunc(c.mu.requested, func(from raft.MemberID, q raft.Term) bool { return questions[from] == q })
 }
 
-// check checks the whole store once. The store itself records the damage that it finds.
+// check checks the whole store once, calling pace after each read. The store itself records any damage that is found.
 func (c *checker) check(ctx context.Context, pace func(bytes int) error) (passed bool) {
 	err := c.store.Check(func(bytes int) error {
 		c.bytes.Add(uint64(bytes))
@@ -140,7 +142,7 @@ func (c *checker) check(ctx context.Context, pace func(bytes int) error) (passed
 	return false
 }
 
-// RegisterMetrics adds the metrics of the checks.
+// RegisterMetrics registers the store check metrics.
 func (s *Service) RegisterMetrics(to *metrics.Registry) {
 	to.Flag("raftsman_store_damaged",
 		"1 while a part of this member's store is known to be unreadable.",

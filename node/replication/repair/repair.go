@@ -1,24 +1,26 @@
-// Package repair finds damage in the store of a running member, and decides when the member replaces that store.
+// Package repair finds damage in a running member's store, and decides when the member replaces that store.
 //
 // # Finding damage
 //
-// A read that meets damage fails, and the member continues: its other data is still good, and the cluster may need
-// its vote. Data that no client reads would decay unnoticed until all copies are bad, so a slow check reads the whole
-// store periodically (check.go).
+// A read that hits damaged data fails, but the member keeps running, because its other data is still good and the
+// cluster may need its vote. Data that no client reads could decay unnoticed until all replicas are bad, so a slow
+// background check reads the whole store periodically (check.go).
 //
 // # Replacing a store
 //
-// A member gives up a damaged store only if a new one can be built:
+// A member gives up a damaged store only if all of these hold:
 //
-//   - There is a source. Its own log is one if it still begins with the first entry. Another member is one if it has
-//     checked its whole store since it was asked. That it knows of no damage is not enough: three members with one bad
-//     block each would all give up their stores, and none could send a snapshot.
-//   - There is room for both stores, or another member is a source. In the second case the member deletes the damaged
-//     store if it is in the way. Two damaged members of three have no quorum of intact stores to wait for.
-//   - It is this member's turn. No other member is replacing its store, and none with a lower ID is about to.
+//   - There is a source from which to build a new store. The member's own log is a source if it still begins at index
+//     1. Another member is a source if it has checked its whole store since it was asked. It is not enough that the
+//     other member knows of no damage: three members with one bad block each would all give up their stores, and none
+//     could send a snapshot.
+//   - There is room for both stores, or another member is a source. In the second case, the member deletes the damaged
+//     store if it needs the space. This requires only one source, because two damaged members out of three could never
+//     get a quorum of intact stores.
+//   - It is this member's turn: no other member is replacing its store, and no member with a lower ID is about to.
 //
-// Until then the member serves what it can read, and asks again once per election timeout
-// (raft.ReportStoreReplaceable). Then it restarts, and package storage replaces the store.
+// Until then, the member serves the data that it can read, and polls the other members once per election timeout
+// (raft.ReportStoreReplaceable). When the conditions hold, it restarts, and package storage replaces the store.
 package repair
 
 import (
@@ -42,17 +44,18 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// ErrRestart matches the reason that Config.Restart receives.
+// ErrRestart is wrapped by the reason that is passed to Config.Restart.
 var ErrRestart = errors.New("the member restarts to replace its damaged store")
 
 const (
-	// confirmingPolls is how many consecutive polls must find that it is this member's turn. A member that restarts
-	// does not answer for a moment, and members that find their damage together must first learn of each other.
+	// confirmingPolls is how many consecutive polls must find that it is this member's turn. One poll is not enough,
+	// because a restarting member briefly does not answer, and because members that find damage at the same time must
+	// first learn about each other.
 	confirmingPolls = 3
-	// maxWaitingPolls is for how many polls a member waits for its turn if its own log is the only source. The member
-	// that it waits for may need a snapshot of this one.
+	// maxWaitingPolls limits how many polls a member waits for its turn if its own log is the only source. The limit
+	// avoids a deadlock, because the member that it is waiting for may need a snapshot from this member.
 	maxWaitingPolls = 60
-	// checkPolls is for how many polls OthersHold waits, unless its context ends earlier.
+	// checkPolls is the maximum number of polls in one call of OthersHold.
 	checkPolls = 10
 )
 
@@ -61,31 +64,32 @@ type Config struct {
 	Dir    *datadir.Dir
 	Disk   *storage.Disk
 	Runner *runner.Runner
-	// Poll asks the other members.
+	// Poll asks the other members a question. See transport.Transport.Poll.
 	Poll func(context.Context, raft.Question, raft.Membership) transport.PollResult
 	// CheckInterval is the pause between two checks of the whole store.
 	CheckInterval   time.Duration
 	ElectionTimeout time.Duration
-	// Restart makes the member stop, and start again. It must return at once.
+	// Restart makes the member stop and start again. It must not block.
 	Restart func(reason error)
-	// LastCopyAdvice says what to do if no member has an intact store.
+	// LastCopyAdvice tells the administrator what to do if no member has an intact store.
 	LastCopyAdvice string
 	Logger         logr.Logger
 }
 
-// Service checks and replaces the store of one run of a member. It is safe for concurrent use.
+// Service checks a member's store and decides when to replace it. Each start of the member creates a new Service. It is
+// safe for concurrent use.
 type Service struct {
 	cfg     Config
 	checker *checker
-	// question has a random Term, by which the others tell it from the question of an earlier run.
+	// question has a random Term, which lets other members distinguish it from a question asked before a restart.
 	question    raft.Question
-	logIsIntact func() bool // reads the log once
+	logIsIntact func() bool // reads the log once, and caches the result
 
-	replaceable atomic.Bool // the store is damaged, and only waits for its turn
+	replaceable atomic.Bool // the store is damaged, and the member is only waiting for its turn
 	decision    atomic.Pointer[decision]
 }
 
-// decision is the decision to replace the store.
+// decision records that the member has decided to replace its store.
 type decision struct {
 	damage   error
 	fromPeer bool // another member is a source
@@ -101,7 +105,7 @@ func New(cfg Config) *Service {
 	}
 }
 
-// Run checks the store and acts on damage until ctx ends.
+// Run checks the store and acts on damage until ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	var checks sync.WaitGroup
 	checks.Go(func() { s.checker.run(ctx, s.cfg.CheckInterval) })
@@ -118,7 +122,8 @@ func (s *Service) Run(ctx context.Context) {
 	checks.Wait()
 }
 
-// awaitTurn restarts the member once it may replace its store. It returns earlier if a snapshot has replaced it.
+// awaitTurn restarts the member once it may replace its store. It returns without a restart if an incoming snapshot
+// replaces the store first.
 func (s *Service) awaitTurn(ctx context.Context) {
 	defer s.replaceable.Store(false)
 
@@ -132,7 +137,7 @@ func (s *Service) awaitTurn(ctx context.Context) {
 		others := s.poll(ctx)
 		hasRoom := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
 		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
-		s.replaceable.Store(replaceable && !others.Denied) // a member that waits must not hold up the other one
+		s.replaceable.Store(replaceable && !others.Denied) // a member that has to wait must not block the other member
 
 		confirmations++
 		waited++
@@ -152,7 +157,7 @@ func (s *Service) awaitTurn(ctx context.Context) {
 	}
 }
 
-// poll asks for a snapshot that this member's log can continue.
+// poll asks the other members whether they can send a snapshot that reaches the start of this member's log.
 func (s *Service) poll(ctx context.Context) transport.PollResult {
 	return s.pollAt(ctx, s.cfg.Runner.Status().First-1)
 }
@@ -163,20 +168,20 @@ func (s *Service) pollAt(ctx context.Context, index raft.Index) transport.PollRe
 	return s.cfg.Poll(ctx, q, s.cfg.Runner.Status().Membership)
 }
 
-// OthersHold reports whether a quorum of the other members has applied an index, and has checked its stores. It waits a
-// few election timeouts for those checks. They go on afterwards, and count for the next call.
+// OthersHold reports whether a quorum of other members has applied index and has verified its stores. It waits a few
+// election timeouts for those checks. Unfinished checks continue, and count for the next call.
 func (s *Service) OthersHold(ctx context.Context, index raft.Index) bool {
 	for range checkPolls {
 		if s.pollAt(ctx, index).Confirmed {
 			return true
 		}
-		_ = wait.Sleep(ctx, s.cfg.ElectionTimeout) // after the end of ctx the remaining polls fail at once
+		_ = wait.Sleep(ctx, s.cfg.ElectionTimeout) // once ctx is done, the remaining polls fail immediately
 	}
 	return false
 }
 
-// Finish marks the store as damaged if the member has stopped to replace it. The runner must have stopped: until then
-// it may compact the log that is the only source. Errors come from the disk.
+// Finish marks the store as damaged if the member has stopped in order to replace it. Call it only after the runner has
+// stopped, because a running runner may compact the log, which may be the only source. Errors come from the disk.
 func (s *Service) Finish() error {
 	d := s.decision.Load()
 	if d == nil || (!d.fromPeer && !s.cfg.Disk.HasWholeLog()) {
@@ -185,9 +190,9 @@ func (s *Service) Finish() error {
 	return s.cfg.Dir.MarkStoreDamaged(d.damage.Error())
 }
 
-// makeRoom deletes the quarantined store before its replacement has arrived. With a quorum of intact stores it does so
-// if both may not fit. With a single source it waits until a snapshot has not fitted, and until it is this member's
-// turn.
+// makeRoom deletes the quarantined (old, damaged) store before its replacement has arrived, if disk space requires it.
+// If a quorum has intact stores, it deletes the old store as soon as both stores might not fit. If there is only a
+// single source, it waits until a snapshot has actually failed to fit and it is this member's turn.
 func (s *Service) makeRoom(ctx context.Context) {
 	space := s.cfg.Disk.Space
 	isInTheWay := s.cfg.Runner.Stats().UnfitSnapshotBytes > 0
@@ -215,8 +220,9 @@ func (s *Service) isQuarantining() bool {
 	return exists
 }
 
-// Answer answers raft.ReportStoreReplaceable: yes if this member is a source, and no if the other one must wait for it.
-// While this member checks its store, and if that is damaged, the verdict is unknown.
+// Answer answers another member's raft.ReportStoreReplaceable question. The verdict is yes if this member is a source,
+// and no if the asking member must wait for this member to replace its store first. The verdict is unknown while this
+// member is checking its store, or if its store is damaged.
 func (s *Service) Answer(from raft.MemberID, q raft.Question) raft.Answer {
 	status := s.cfg.Runner.Status()
 	_, isMember := status.Membership.Find(from)
@@ -234,7 +240,7 @@ func (s *Service) Answer(from raft.MemberID, q raft.Question) raft.Answer {
 	return answer
 }
 
-// Problem says what is wrong with the store, and what to do. It returns "" if no damage is known.
+// Problem describes what is wrong with the store and what to do about it. It returns "" if no damage is known.
 func (s *Service) Problem() string {
 	damage := s.cfg.Disk.Store.Damage()
 	switch {

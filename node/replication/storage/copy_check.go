@@ -7,9 +7,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// CopyError is the error for a data directory that is a copy of another member's. It matches datadir.ErrCopy.
+// This file keeps a copy of a data directory from starting as the original member, because both would then vote with
+// the same identity. The directory records its "home" (datadir.Home): the member's peer address, and the directory's
+// identity in its file system. A start at a different address is rejected unless there is evidence that the directory
+// was moved rather than copied. See "Copies" in the package documentation.
+
+// CopyError is returned if the data directory is a copy of another member's directory. It matches datadir.ErrCopy.
 type CopyError struct {
-	// Last is the end of the copy's log, by which the newest of several copies is found; zero if it is unknown.
+	// Last is the last position in the copy's log, or zero if it is unknown. It identifies the newest of several
+	// copies.
 	Last raft.Position
 	err  error
 }
@@ -17,9 +23,8 @@ type CopyError struct {
 func (e *CopyError) Error() string { return e.err.Error() }
 func (e *CopyError) Unwrap() error { return e.err }
 
-// openUnlessCopy opens log and store, and records where the member runs. It rejects a copied directory before this
-// member sends any message. The error for a copy replaces other errors of log and store. See "Copies" in the package
-// documentation.
+// openUnlessCopy opens the log and the store, and records the member's current home. It rejects a copied directory
+// before this member can send any message. A CopyError takes precedence over errors from opening the log and the store.
 func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 	recorded, err := d.cfg.Dir.Home()
 	if err != nil {
@@ -42,8 +47,8 @@ func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 }
 
 // isOriginal reports whether the recorded home or the user's confirmation shows that the directory is not a copy. Under
-// an operator the place of the directory does not count: addresses are DNS names there, which do not change, and a
-// snapshot of a volume has the same place as the original.
+// an operator, the directory's file system identity (DirID) is ignored: addresses there are stable DNS names, and a
+// volume snapshot has the same DirID as the original.
 func (d *Disk) isOriginal(recorded datadir.Home) bool {
 	here := d.cfg.Home
 	sameAddress := recorded.Address == "" || recorded.Address == here.Address
@@ -51,7 +56,7 @@ func (d *Disk) isOriginal(recorded datadir.Home) bool {
 	return sameAddress || samePlace || d.cfg.Moved
 }
 
-// membershipHasAddress reports whether the membership on disk has this member at its present address.
+// membershipHasAddress reports whether the membership on disk lists this member at its current address.
 func (d *Disk) membershipHasAddress(restored raft.Restored) bool {
 	membership, err := restored.Membership()
 	self, ok := membership.Find(d.cfg.Dir.Identity().Member)

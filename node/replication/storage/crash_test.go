@@ -27,8 +27,8 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-// openOn opens the data directory of a file system in memory. Pebble cannot use that, so two files stand for a store
-// that has applied entries 1 and 2.
+// openOn opens the data directory on an in-memory file system. Pebble cannot run on that file system, so two empty
+// files stand in for a store that has applied entries 1 and 2.
 func openOn(fsys vfs.FS, cfg storage.Config) (_ *storage.Disk, _ raft.Restored, err error) {
 	cfg.FS = fsys
 	cfg.Path = "data"
@@ -54,7 +54,7 @@ func openOn(fsys vfs.FS, cfg storage.Config) (_ *storage.Disk, _ raft.Restored, 
 	return storage.Open(cfg)
 }
 
-// appendEntry appends an entry, and a vote for member 7.
+// appendEntry appends one entry, together with a vote for member 7.
 func appendEntry(d *storage.Disk, index raft.Index) error {
 	entry := raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: bytes.Repeat([]byte("v"), 1000)}
 	entry.Seal()
@@ -79,8 +79,8 @@ func newVolume(t *testing.T) *vfstest.Mem {
 	return volume.Clone()
 }
 
-// TestPowerLossWhileStoreIsDiscarded cuts the power after each change of the disk. The member keeps its vote and its
-// last entry. It has its old store, or an empty one and a log that cannot rebuild the old one.
+// The test cuts the power after each disk operation of a start with DiscardStore. The member must always keep its vote
+// and its last entry.
 func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
 	before := newVolume(t)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -102,6 +102,8 @@ func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
 	}
 }
 
+// checkAfterDiscard reopens the volume after a crash. It must hold either the old store, or an empty store and a
+// compacted log that cannot rebuild the old store. If the discard was complete, only the latter is allowed.
 func checkAfterDiscard(volume vfs.FS, complete bool) error {
 	d, log, err := openOn(volume, storage.Config{})
 	if err != nil {
@@ -117,7 +119,7 @@ func checkAfterDiscard(volume vfs.FS, complete bool) error {
 	return errors.Join(err, d.Close())
 }
 
-// TestTornWriteIsLogged starts three times. Only the second start follows a torn write.
+// The member starts three times. Only the second start follows a torn write, and only that start must log it.
 func TestTornWriteIsLogged(t *testing.T) {
 	volume := newVolume(t)
 	for start := range 3 {

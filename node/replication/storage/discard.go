@@ -7,11 +7,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ErrOutdated: the member has stopped, to start again with Config.DiscardStore.
+// A member that needs a snapshot may not have room for it next to its outdated store. It then stops, restarts with
+// Config.DiscardStore, and deletes the store before it receives the snapshot.
+
+// ErrOutdated means that the member has stopped in order to restart with Config.DiscardStore.
 var ErrOutdated = errors.New("the outdated store must make room for a snapshot")
 
-// SnapshotRoom returns how many bytes a received snapshot may take now. It is negative if the volume is nearly full.
-// It returns the error of the file system.
+// SnapshotRoom returns how many bytes are currently available for an incoming snapshot. The result is negative if the
+// volume is nearly full. Errors come from the file system.
 func (d *Disk) SnapshotRoom() (int64, error) {
 	free, _, err := d.Space.readFree()
 	if err != nil {
@@ -20,8 +23,8 @@ func (d *Disk) SnapshotRoom() (int64, error) {
 	return free - d.Space.FlushBound(), nil
 }
 
-// DiscardableBytes returns about how much space a start with Config.DiscardStore frees: the store, and the log except
-// for its newest segment. It returns 0 if the store is empty.
+// DiscardableBytes estimates how much space a start with Config.DiscardStore would free: the store, and all log
+// segments except the newest. It returns 0 if the store is empty.
 func (d *Disk) DiscardableBytes() int64 {
 	if d.Store.Applied().Index == 0 {
 		return 0
@@ -29,10 +32,11 @@ func (d *Disk) DiscardableBytes() int64 {
 	return d.Store.Size() + int64(d.Log.Stats().Segments-1)*d.Log.SegmentBytes()
 }
 
-// discardStore deletes the open store, and closes the log. logStart is the index after which the log begins.
+// discardStore deletes the open store and closes the log. logStart is the index after which the log begins.
 //
-// The log is compacted first. Otherwise the member could apply its own log again, and get back the same outdated store.
-// After a crash at any step, the member has its old store or an empty one, and a log that suits either.
+// The log is compacted first, because the member could otherwise replay its own log and rebuild the same outdated
+// store. After a crash at any step, the member has either its old store or an empty one, and a log that works with
+// both.
 func (d *Disk) discardStore(logStart raft.Index) error {
 	covered, err := CoveredBy(d.Store)
 	if err != nil {
@@ -51,7 +55,7 @@ func (d *Disk) discardStore(logStart raft.Index) error {
 		return err
 	}
 
-	// A store that is deleted in place would look damaged after a crash.
+	// Move the store aside before deleting it, because a partly deleted store would look damaged after a crash.
 	if err := d.cfg.Dir.QuarantineStore(); err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// CheckInvariants returns the first invariant that the results of Open violate, including the log's own invariants. It
+// CheckInvariants verifies the results of Open, including the log's own invariants, and returns the first violation. It
 // must be called before the store applies an entry.
 func (d *Disk) CheckInvariants(log raft.Restored) error {
 	return cmp.Or(
@@ -18,7 +18,7 @@ func (d *Disk) CheckInvariants(log raft.Restored) error {
 	)
 }
 
-// checkHeldBytes returns an error if the committed commands of a restored log take more than limit bytes of memory.
+// checkHeldBytes returns an error if the committed commands in a restored log take more than limit bytes of memory.
 func checkHeldBytes(log raft.Restored, limit int) error {
 	held := 0
 	for _, e := range log.Entries {
@@ -33,6 +33,8 @@ func checkHeldBytes(log raft.Restored, limit int) error {
 	return nil
 }
 
+// checkStorePosition verifies that a non-empty store reaches the start of the log, and that every lost (unreadable)
+// entry comes after the store's applied index.
 func checkStorePosition(applied raft.Index, log raft.Restored) error {
 	if start := log.LogStart.Position; applied > 0 && applied < start.Index {
 		return fmt.Errorf("the store is at index %d, but the log starts after %v", applied, start)

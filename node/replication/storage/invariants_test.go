@@ -6,6 +6,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// The store must be empty, or have an applied index between the start of the log and the first lost entry.
 func TestPositionsOfTheStore(t *testing.T) {
 	log := raft.Restored{
 		LogStart: raft.LogStart{Position: raft.Position{Index: 10, Term: 1}},
@@ -25,6 +26,7 @@ func TestPositionsOfTheStore(t *testing.T) {
 	}
 }
 
+// Only committed commands count toward the memory limit: here, the 10 bytes of entry 2.
 func TestHeldBytes(t *testing.T) {
 	log := raft.Restored{
 		Hard: raft.HardState{Commit: 2},

@@ -9,12 +9,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// IsWhole reports whether a log has all entries since the first one, so that it can rebuild a store by itself.
+// A member normally repairs damaged data from a peer. This file has the checks for when that is impossible, because the
+// member holds the last copy of the data. An entry is "lost" if its position is known but its content is unreadable.
+
+// IsWhole reports whether the log contains every entry from index 1 on, so that a store can be rebuilt from it alone.
 func IsWhole(log raft.Restored) bool {
 	return log.LogStart.Position.Index == 0 && !slices.ContainsFunc(log.Entries, raft.Entry.Lost)
 }
 
-// HasWholeLog is IsWhole for the open log. It reads all entries from the disk.
+// HasWholeLog is like IsWhole, but for the open log. It reads all entries from disk.
 func (d *Disk) HasWholeLog() bool {
 	const spanBytes = 1 << 20
 	for next := raft.Index(1); ; {
@@ -26,15 +29,15 @@ func (d *Disk) HasWholeLog() bool {
 	}
 }
 
-// isAlone reports whether this member is the only one of its cluster.
+// isAlone reports whether this member is the only member of its cluster.
 func (d *Disk) isAlone(log raft.Restored) bool {
 	membership, err := log.Membership()
 	_, isMember := membership.Find(d.cfg.Dir.Identity().Member)
 	return err == nil && isMember && len(membership.Members) == 1
 }
 
-// CheckSelfSufficient returns an error if the only member of a cluster lacks data that only a peer could send: it would
-// wait for ever. The error matches wal.ErrCorrupt or kv.ErrCorrupt.
+// CheckSelfSufficient returns an error if this is the only member of its cluster and it lacks data that only a peer
+// could send. Such a member would otherwise wait forever. The error matches wal.ErrCorrupt or kv.ErrCorrupt.
 func (d *Disk) CheckSelfSufficient(log raft.Restored) error {
 	if !d.isAlone(log) {
 		return nil

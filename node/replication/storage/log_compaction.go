@@ -8,25 +8,26 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// The store flushes by itself when a memory table is full. Flushes of full tables cause the least work, also for the
-// store's compactions. The store is flushed earlier only if it delays the compaction of too much log: flushEntries
-// times the entries that the log keeps anyway, or more than flushSegments segments.
+// The log can be compacted only up to the index that is durable in the store. The store flushes on its own when a
+// memtable is full, and full memtables cause the least work for flushes and for the store's compactions. An early flush
+// is therefore forced only if too much log is waiting for it: flushEntries times the number of entries that the log
+// retains anyway, or more than flushSegments segments.
 const (
 	flushEntries  = 4
 	flushSegments = 3
 )
 
-// LogRoom returns how many segments the log may have, going by the last measurement. Entries that are only kept for
-// others must not make the volume low on space, so the log leaves that bound free, and half as much again for the
-// writes until the next compaction.
+// LogRoom returns how many segments the log may use, based on the last free-space measurement. Entries that are
+// retained only for other members must not make the volume low on space. The log therefore leaves 1.5 times
+// Space.LowBound free, where the extra half is for the writes until the next log compaction.
 func (d *Disk) LogRoom() int {
 	spare := d.Space.Free() - d.Space.LowBound()*3/2
 	return max(d.Log.Stats().Segments+int(spare/d.Log.SegmentBytes()), flushSegments)
 }
 
-// PrepareCompaction makes everything up to start durable in the store, so that the log can be compacted up to there.
-// keep is the number of applied entries that the log keeps. The error matches replica.ErrNotDurable if it is too
-// early for a flush.
+// PrepareCompaction makes everything up to start durable in the store, so that the log can be compacted up to that
+// point. keep is the number of applied entries that the log retains. The error matches replica.ErrNotDurable if a flush
+// is needed but is not worthwhile yet.
 func (d *Disk) PrepareCompaction(start raft.LogStart, keep uint64) error {
 	needed := uint64(start.Position.Index)
 	durable, err := d.Store.DurableIndex()
@@ -45,7 +46,7 @@ func (d *Disk) PrepareCompaction(start raft.LogStart, keep uint64) error {
 	return d.flushUpTo(needed)
 }
 
-// flushUpTo flushes the store, and verifies that it is durable up to an index.
+// flushUpTo flushes the store, and verifies that the store is then durable up to index.
 func (d *Disk) flushUpTo(index uint64) error {
 	if err := d.Store.Flush(); err != nil {
 		return fmt.Errorf("flush the store: %w", err)
@@ -62,8 +63,8 @@ func (d *Disk) flushUpTo(index uint64) error {
 	return nil
 }
 
-// CompactLog compacts the log up to start. It must run on the goroutine of the log writer. If the disk is full, the
-// error matches replica.ErrNotDurable.
+// CompactLog compacts the log up to start. It must run on the log writer's goroutine. If the disk is full, the error
+// matches replica.ErrNotDurable.
 func (d *Disk) CompactLog(start raft.LogStart) error {
 	err := d.Log.Compact(start)
 	if d.Space.NoteLogFull(err) {

@@ -2,10 +2,10 @@ package storage
 
 import "raftsman.dev/node/metrics"
 
-// QuotaBytes estimates the size of the store at which this member's disk is low on space.
+// QuotaBytes estimates the store size at which this member's disk becomes low on space.
 func (d *Disk) QuotaBytes() int64 { return d.Store.Size() + max(d.Space.Free()-d.Space.LowBound(), 0) }
 
-// RegisterMetrics adds the metrics of the volume, the log and the store.
+// RegisterMetrics registers the metrics for the volume, the log and the store.
 func (d *Disk) RegisterMetrics(r *metrics.Registry) {
 	d.Log.RegisterMetrics(r)
 	d.Store.RegisterMetrics(r)

@@ -10,59 +10,63 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
+// This file keeps commands that are in flight from overfilling the disk. A free-space measurement reflects a command
+// only after the command was written, so every command reserves its disk space before it is proposed. That includes
+// deletions, because the store writes a history record for every deleted key before a compaction can free anything.
+//
+// A volume is "low on space" below Space.LowBound, and "out of space" below Space.OutBound. A cluster that is out of
+// space accepts only repairs: commands that add no data and come from the root user, the operator or the leader (see
+// kv.Store.Repairs). A lease expiry is an example. The last Space.FlushBound bytes are left for the store's own files.
+
 const (
-	// smallCommand and smallDeletion are the bytes that a command, and the keys that it deletes, may need whatever is
-	// free. So data can be deleted in small batches as long as the cluster accepts the command at all. A small command
-	// fits into a short segment of the log.
+	// Commands up to smallCommand bytes, and deletions that write up to smallDeletion bytes, skip the free-space check.
+	// Data can therefore always be deleted in small batches, as long as the cluster accepts the command at all. A small
+	// command fits into the short segments that the log uses on a full disk.
 	smallCommand  = 48 << 10
 	smallDeletion = 256 << 10
-	// maxDeletionGrowth bounds how many times the store's size a deletion of all keys writes. The store's tables omit
-	// the prefix that a key shares with the previous one, in up to 15 of 16 rows, but its history does not.
+	// Deleting all keys writes at most maxDeletionGrowth times the store's size. The factor is large because the
+	// store's tables omit the prefix that a key shares with the previous key, in up to 15 of 16 rows, whereas the
+	// history records contain full keys.
 	maxDeletionGrowth = 64
 )
 
-// Cluster is what ReserveFor must know about the cluster.
+// Cluster holds the information about the cluster that ReserveFor needs.
 type Cluster struct {
-	// Members is the number of members, all of which propose commands at the same time.
+	// Members is the number of members. They all propose commands concurrently, so they share the free space.
 	Members int
-	Space   raft.Space
+	// Space is the disk space state of the whole cluster, as decided by the leader.
+	Space raft.Space
 }
 
-// Reservation is the disk space that a command in flight holds. The zero value holds none.
+// Reservation is the disk space set aside for a command in flight. The zero value holds no space.
 type Reservation struct {
 	counter *atomic.Int64
 	bytes   int64
 }
 
-// Release ends the reservation. Call it once, when the command has its outcome.
+// Release returns the reserved space. Call it exactly once, when the command's outcome is known.
 func (r Reservation) Release() {
 	if r.counter != nil {
 		r.counter.Add(-r.bytes)
 	}
 }
 
-// ReserveFor reserves the disk space that a command needs in log and store.
+// ReserveFor reserves the disk space that c needs in the log and the store.
 //
-// A volume is low on space below Space.LowBound, and out of space below Space.OutBound. Then the cluster accepts only
-// repairs: commands of the user root, the operator or the leader that do not add data (kv.Store.Repairs). The last
-// part, Space.FlushBound, is left to the store's own files.
+// A command is admitted if its size plus its headroom fits into its room, after subtracting the reservations of the
+// other commands in flight. A command is also admitted if no other reservation exists, or if mayExceedRoom exempts it.
+// Large deletions and other commands are counted separately, so that neither can starve the other.
 //
-// Two counters hold the bytes of the commands in flight, so that deletions and puts cannot keep each other out. With
-// three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
+// For example, with three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
 //
-//	command                        counter     room                          headroom
-//	a repair that deletes ranges   deletions   all space above FlushBound:   none
-//	or leases, such as an expiry               160 - 32 = 128 MiB
-//	any other large deletion       deletions   this member's part of the     its size again, so that large commands
-//	all other commands             commands    space above OutBound:         let small ones in
-//	                                           (160 - 64) / 3 = 32 MiB
+//	command                            counted in   room                      headroom
+//	repair deleting ranges or leases   deletions    160 - 32 = 128 MiB        none
+//	any other large deletion           deletions    (160 - 64) / 3 = 32 MiB   its own size
+//	any other command                  commands     (160 - 64) / 3 = 32 MiB   its own size
 //
-// The rule: a command and its headroom must fit into what the other commands of its counter leave of the room. A
-// command that is alone has nothing to wait for, and neverWaits names the commands that are exempt.
-//
-// The error matches outcome.ErrBusy if other commands hold the space, and outcome.ErrNoSpace if the command does not
-// fit on its own; for a deletion of ranges or leases it is an *outcome.DeletionError. Other errors are the store's or
-// the context's.
+// The error matches outcome.ErrBusy if other commands have reserved the space, and outcome.ErrNoSpace if the command
+// would not fit even on its own. In the latter case, the error for a deletion of ranges or leases is an
+// *outcome.DeletionError. Other errors come from the store or from ctx.
 func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (Reservation, error) {
 	repairs := d.Store.Repairs(c)
 	ownBytes, deletesMany := c.DiskBytes()
@@ -115,26 +119,29 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	return r, nil
 }
 
-// neverWaits reports whether a command proceeds whatever the other commands have reserved.
+// mayExceedRoom reports whether c is admitted regardless of what other commands have reserved.
 func (d *Disk) neverWaits(c *command.Command, isSmallRepair bool, cluster Cluster) bool {
 	if cluster.Space.Low {
-		// Nothing may keep root from freeing space. Expiries are repairs too, but any user can cause many of them.
+		// The root user must always be able to free space. Lease expiries are repairs too, but they are not exempt,
+		// because any user can cause many of them.
 		return isSmallRepair && !c.IsExpiry()
 	}
 
-	// A follower that is low on space alone gains nothing by a refusal: it receives the writes of all other members.
+	// If only this follower is low on space, rejecting the command would not help, because the follower replicates the
+	// writes of all other members anyway.
 	return d.Space.State().Low
 }
 
-// room returns how many of the free bytes the commands of one kind may reserve on this member.
+// room returns how many of the free bytes this member's commands may reserve. Repairs may use everything above
+// FlushBound. Other commands get this member's equal share of the space above OutBound.
 func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 	room := free - d.Space.FlushBound()
 	if !repairs {
 		room = free - d.Space.OutBound()
 	}
 
-	// The disks that are low are smaller than this one. They hold the same store, so their size is about the
-	// store's, and their OutBound about a sixteenth of it.
+	// If other members are low on space and this member is not, their disks must be smaller. They hold the same store,
+	// so their volumes are about as large as the store, and their OutBound is about a sixteenth of that.
 	if cluster.Space.Low && !d.Space.State().Low {
 		room = min(room, d.Store.Size()/16)
 	}
@@ -145,15 +152,16 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 	return room / int64(max(cluster.Members, 1))
 }
 
-// measureDeletion returns the bytes that a command writes to delete its ranges or leases, and the room for it. Errors
-// as for ReserveFor.
+// measureDeletion returns the number of bytes that c writes to delete its ranges or leases, and the room available to
+// it. It returns the same errors as ReserveFor.
 func (d *Disk) measureDeletion(
 	ctx context.Context,
 	c *command.Command,
 	repairs bool,
 	cluster Cluster,
 ) (bytes, room int64, err error) {
-	// Earlier deletions may have been applied since the last measurement, and may not be flushed yet.
+	// Read the free space again and subtract unflushed data, because earlier deletions may have been applied since the
+	// last measurement.
 	stored, unflushed := d.Store.Size(), d.Store.Unflushed()
 	free, _, err := d.Space.readFree()
 	if err != nil {
@@ -162,13 +170,14 @@ func (d *Disk) measureDeletion(
 
 	room = d.room(free-unflushed, repairs, cluster)
 
-	// The keys are not counted if even a deletion of the whole store would fit.
+	// Skip counting the keys if even deleting the whole store would fit.
 	if room/maxDeletionGrowth > stored+unflushed {
 		return 0, room, nil
 	}
 
-	// No compaction follows an expiry. So all expiries since the cluster is out of space share the limit of one
-	// deletion. Otherwise a thousand small expiries would take the space that root needs for a compaction.
+	// An expiry is not followed by a compaction, so it frees no space. While the cluster is out of space, all expiries
+	// therefore share the limit of a single deletion. Otherwise a thousand small expiries would use up the space that
+	// the root user needs for a compaction.
 	limit := max(room, smallDeletion)
 	if c.IsExpiry() {
 		limit = max(limit-d.Space.expired.Load(), 0)

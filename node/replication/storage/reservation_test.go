@@ -12,12 +12,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// leasedDisk is the disk of one of three members. Its store has lease 1.
+// leasedDisk is the disk of one member in a cluster of three. All keys in its store are attached to lease 1.
 type leasedDisk struct {
 	Disk
 	t        *testing.T
 	volume   *sharedVolume
-	deletion int64 // bytes that the revocation of the lease writes
+	deletion int64 // the bytes that revoking the lease writes
 }
 
 func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
@@ -49,13 +49,14 @@ func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
 	return d
 }
 
-// The terms of a revocation.
+// Values for Revocation.Term. A client's revocation has term 0, and an expiry has the leader's term.
 const (
 	byHand   = 0
 	byExpiry = 1
 )
 
-// reserve reserves the space to revoke the lease, while room bytes are left for repairs.
+// reserve sets the free space so that repairs have room bytes available, and reserves the space to revoke the lease. 32
+// MiB is the volume's FlushBound.
 func (d *leasedDisk) reserve(term uint64, room int64) (Reservation, error) {
 	d.volume.free = 32<<20 + d.Store.Unflushed() + room
 	space, err := d.Space.Measure()
@@ -67,13 +68,14 @@ func (d *leasedDisk) reserve(term uint64, room int64) (Reservation, error) {
 	return d.ReserveFor(d.t.Context(), c, Cluster{Members: 3, Space: space})
 }
 
-// fits reports whether reserve succeeds, and ends the reservation.
+// fits reports whether reserve succeeds, and releases the reservation.
 func (d *leasedDisk) fits(term uint64, room int64) bool {
 	reservation, err := d.reserve(term, room)
 	reservation.Release()
 	return err == nil
 }
 
+// A lease expiry may use as much disk space as a revocation by the root user.
 func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
 	d := newLeasedDisk(t, 100)
 	for _, room := range []int64{0, d.deletion - 1, d.deletion, 33 << 20, 300 << 20} {
@@ -84,7 +86,8 @@ func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
 	}
 }
 
-// On a full disk small expiries continue, but not without a bound. Each time that the disk fills up, they begin again.
+// On a full disk, small expiries continue only up to a total of smallDeletion bytes, and the root user can still revoke
+// leases afterwards. That allowance starts over each time the disk fills up.
 func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 	d := newLeasedDisk(t, 1)
 	for range 2 {
@@ -102,7 +105,7 @@ func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 	}
 }
 
-// fillWithExpiries reserves as many expiries as fit into the room, and checks that one more expiry has to wait.
+// fillWithExpiries reserves as many expiries as fit into room, and checks that one more is rejected as busy.
 func (d *leasedDisk) fillWithExpiries(room int64) {
 	d.t.Helper()
 	for i := range room / d.deletion {
@@ -115,7 +118,7 @@ func (d *leasedDisk) fillWithExpiries(room int64) {
 	}
 }
 
-// fillWithPuts reserves puts of that many bytes until a put has to wait, and returns their number.
+// fillWithPuts reserves puts of the given size until one is rejected as busy, and returns the number accepted.
 func (d *leasedDisk) fillWithPuts(bytes int) int {
 	d.t.Helper()
 	put := smallPut()
@@ -144,7 +147,8 @@ func TestExpiriesInFlightFitTogether(t *testing.T) {
 	}
 }
 
-// Whether a write may take space is the leader's decision. A follower with a full disk must not refuse it as busy.
+// The leader decides whether a write may use disk space. A follower must not reject a write just because its own disk
+// is full.
 func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 	d := newLeasedDisk(t, 1)
 	if _, err := d.reserve(byHand, 0); err != nil {
@@ -171,12 +175,12 @@ func TestLargeExpiryKeepsNoWriteOut(t *testing.T) {
 	}
 }
 
-// The same free space is not promised to a repair and to another large deletion.
+// The same free space is not promised to both a repair and another large deletion.
 func TestLargeDeletionsShareTheirRoom(t *testing.T) {
 	d := newLeasedDisk(t, 400)
 	d.fillWithExpiries(150 << 20)
 
-	// Without authentication, a command of this size is no repair.
+	// Without authentication, a command of this size does not count as a repair.
 	all := command.DeleteRequest{Key: []byte("0"), End: bytes.Repeat([]byte("9"), 8<<10)}
 	deletion := &command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &all}}}}
 	if _, err := d.ReserveFor(t.Context(), deletion, Cluster{Members: 3}); !errors.Is(err, outcome.ErrBusy) {

@@ -7,19 +7,19 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// sharedVolume is a volume of 1 GiB whose free space shrinks by its scratch files.
+// sharedVolume is a simulated 1 GiB volume on which scratch files reduce the free space.
 type sharedVolume struct {
 	vfs.FS
 	scratch *extsort.Scratch
-	free    int64 // without scratch files
+	free    int64 // the free bytes if there were no scratch files
 }
 
 func (v *sharedVolume) Free(string) (free, size int64, err error) {
 	return v.free - v.scratch.Bytes(), 1 << 30, nil
 }
 
-// TestScratchYieldsToWrites: a sort whose client has stalled keeps its file until writes need the space, and never
-// makes the volume low on space.
+// A stalled sort keeps its scratch file until writes need the space. The file never makes the volume low on space, and
+// the sort still completes after the file is evicted.
 func TestScratchYieldsToWrites(t *testing.T) {
 	volume := &sharedVolume{FS: vfs.OS(), free: 200 << 20}
 	space := NewSpace(Config{FS: volume, Path: t.TempDir()})

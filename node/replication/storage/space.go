@@ -13,18 +13,19 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Bounds are how many bytes must be free on the volume: below Low it is low on space, below Out it is out of space.
-// Zero stands for the default: an eighth of the volume, at most 1 GiB, and half of Low, at most a 16th of it.
+// Bounds are the free-space thresholds of a volume, in bytes. Below Low the volume is low on space, and below Out it is
+// out of space. Zero selects the default. Low defaults to 1/8 of the volume, but at most 1 GiB. Out defaults to half of
+// Low, but at most 1/16 of the volume.
 type Bounds struct{ Low, Out int64 }
 
 func (b Bounds) low(size int64) int64 { return cmp.Or(b.Low, min(size/8, 1<<30)) }
 func (b Bounds) out(size int64) int64 { return cmp.Or(b.Out, min(size/16, b.low(size)/2)) }
 
-// recovery returns the free space from which a volume that fell below a bound counts as recovered. It is a quarter
-// more, so that the state does not change back and forth at the bound.
+// recovery returns the free space at which a volume that fell below bound counts as recovered. It is 25% above the
+// bound, so that the state does not flap.
 func recovery(bound int64) int64 { return bound + bound/4 }
 
-// evaluate returns the new state of a volume; before is its previous state.
+// evaluate returns a volume's new state, given its previous state, its free bytes and its size.
 func (b Bounds) evaluate(before raft.Space, free, size int64) raft.Space {
 	below := func(was bool, bound int64) bool { return free < bound || (was && free < recovery(bound)) }
 	s := raft.Space{Low: below(before.Low, b.low(size)), Out: below(before.Out, b.out(size))}
@@ -32,30 +33,31 @@ func (b Bounds) evaluate(before raft.Space, free, size int64) raft.Space {
 	return s
 }
 
-// SegmentBytes is the size of the log's segments on a volume of that size: a 64th of it, 1 to 64 MiB.
+// SegmentBytes returns the log segment size for a volume of the given size: 1/64 of the volume, between 1 and 64 MiB.
 func SegmentBytes(size int64) int64 { return min(max(size/64, 1<<20), 64<<20) }
 
-// Space is the free space of the data directory's volume. One goroutine calls Measure; everything else is safe for
-// concurrent use.
+// Space tracks the free space on the data directory's volume. Only one goroutine may call Measure. All other methods
+// are safe for concurrent use.
 type Space struct {
-	cfg     Config // of its Disk
+	cfg     Config // the configuration of the Disk
 	scratch *extsort.Scratch
 
 	free, size       atomic.Int64
 	low, out         atomic.Bool
 	logFull          atomic.Bool // the log could not allocate its next segment
-	unwritten        atomic.Bool // the log writer holds a batch for which there was no space
+	unwritten        atomic.Bool // the log writer holds a batch that it had no space to write
 	measureRequested chan struct{}
-	// Bytes appended to the log when the log writer last requested a measurement; only the log writer uses it.
+	// measuredAtBytes is the total number of bytes appended to the log when the log writer last requested a
+	// measurement. Only the log writer uses it.
 	measuredAtBytes uint64
 
-	// In bytes, see Disk.ReserveFor.
-	reservedByDeletions atomic.Int64 // by the deletions in flight that are large or repair the cluster
+	// Reserved bytes, see Disk.ReserveFor.
+	reservedByDeletions atomic.Int64 // by deletions in flight that are large or are repairs
 	reservedByCommands  atomic.Int64 // by all other commands in flight
-	expired             atomic.Int64 // by all expiries since the cluster is out of space, also those that have ended
+	expired             atomic.Int64 // by all expiries, even finished ones, since the cluster ran out of space
 }
 
-// NewSpace returns the space of a volume that was not measured yet. Open does so for its Disk.
+// NewSpace returns a Space that has not been measured yet. Open creates one for its Disk.
 func NewSpace(cfg Config) *Space {
 	scratch := &extsort.Scratch{
 		FS:      cfg.FS,
@@ -66,15 +68,15 @@ func NewSpace(cfg Config) *Space {
 	return &Space{cfg: cfg, scratch: scratch, measureRequested: make(chan struct{}, 1)}
 }
 
-// Scratch returns the space in which snapshots sort their keys. They only borrow it, so it counts as free, and no write
-// is rejected because of it. On a volume of 1 GiB:
+// Scratch returns the scratch space in which snapshots sort their keys. Scratch files can be evicted at any time, so
+// their space counts as free and never causes a write to be rejected. On a volume of 1 GiB, by free space:
 //
 //	below 192 MiB   scratch files stop growing
-//	below 160 MiB   they are evicted
+//	below 160 MiB   scratch files are evicted
 //	below 128 MiB   the volume is low on space
 func (s *Space) Scratch() *extsort.Scratch { return s.scratch }
 
-// readFree returns the free bytes, including scratch files, and the size of the volume. It evicts the scratch files if
+// readFree returns the free bytes, counting scratch files as free, and the volume size. It evicts the scratch files if
 // the member is about to need their space.
 func (s *Space) readFree() (free, size int64, err error) {
 	free, size, err = s.cfg.FS.Free(datadir.MemberDir(s.cfg.Path))
@@ -89,8 +91,8 @@ func (s *Space) readFree() (free, size int64, err error) {
 	return free + borrowed, size, nil
 }
 
-// Measure reads the free space and returns the new state. If the file system returns an error, it returns that and the
-// last state.
+// Measure reads the free space and returns the new state. If the file system fails, Measure returns the previous state
+// and the error.
 func (s *Space) Measure() (raft.Space, error) {
 	before := s.State()
 	free, size, err := s.readFree()
@@ -129,8 +131,8 @@ func (s *Space) Free() int64 { return s.free.Load() }
 // Size returns the size of the volume at the last measurement.
 func (s *Space) Size() int64 { return s.size.Load() }
 
-// OptionalBytes returns how many bytes may be spent on data that the member could do without: a tenth of the volume, at
-// most 4 GiB, and nothing while the volume is low on space.
+// OptionalBytes returns how many bytes may be used for nonessential data: a tenth of the volume but at most 4 GiB, or 0
+// while the volume is low on space.
 func (s *Space) OptionalBytes() int64 {
 	if s.State().Low {
 		return 0
@@ -141,16 +143,16 @@ func (s *Space) OptionalBytes() int64 {
 // LowBound returns the free space below which the volume is low on space.
 func (s *Space) LowBound() int64 { return s.cfg.Bounds.low(s.size.Load()) }
 
-// RecoveryBound returns the free space from which a volume that is low on space has enough again.
+// RecoveryBound returns the free space at which a volume stops being low on space.
 func (s *Space) RecoveryBound() int64 { return recovery(s.LowBound()) }
 
 // OutBound returns the free space below which the volume is out of space.
 func (s *Space) OutBound() int64 { return s.cfg.Bounds.out(s.size.Load()) }
 
-// FlushBound returns the free space that flushes of the store leave to its compactions and to the log.
+// FlushBound returns the free space that store flushes must leave for the store's compactions and for the log.
 func (s *Space) FlushBound() int64 { return s.OutBound() / 2 }
 
-// MeasureRequested returns a channel that delivers a value when free space should be measured at once.
+// MeasureRequested returns a channel that receives a value when free space should be measured immediately.
 func (s *Space) MeasureRequested() <-chan struct{} { return s.measureRequested }
 
 // MeasureSoon requests an immediate measurement.
@@ -161,11 +163,11 @@ func (s *Space) MeasureSoon() {
 	}
 }
 
-// NeedsRetry reports whether the log writer must retry a write or the allocation of a segment after a measurement.
+// NeedsRetry reports whether the log writer has a write or a segment allocation to retry after a measurement.
 func (s *Space) NeedsRetry() bool { return s.unwritten.Load() || s.logFull.Load() }
 
-// NoteLogFull reports whether err means that there was no space for the log. If so, the volume counts as out of space
-// until Reserve succeeds.
+// NoteLogFull reports whether err means that the log ran out of space. If so, the volume counts as out of space until
+// Disk.Reserve succeeds.
 func (s *Space) NoteLogFull(err error) bool {
 	if !errors.Is(err, wal.ErrNoSpace) {
 		return false
@@ -178,16 +180,16 @@ func (s *Space) NoteLogFull(err error) bool {
 	return true
 }
 
-// SetUnwritten records whether the log writer holds a batch for which there was no space.
+// SetUnwritten records whether the log writer holds a batch that it had no space to write.
 func (s *Space) SetUnwritten(kept bool) { s.unwritten.Store(kept) }
 
-// measurementsPerBound is the number of measurements while the log grows by the size of the lower bound. A small volume
-// could otherwise fill up between two periodic measurements.
+// measurementsPerBound is the number of measurements that are requested while the log grows by OutBound bytes. Without
+// them, a small volume could fill up between two periodic measurements.
 const measurementsPerBound = 8
 
-// Reserve frees a part of the disk space of removed segments and allocates the next segment. The log writer calls it
-// after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space. It
-// returns any other error of the log, after which the member must stop.
+// Reserve frees part of the disk space of removed log segments, and preallocates the next segment. The log writer calls
+// it after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space.
+// After any other error, the member must stop.
 func (d *Disk) Reserve() error {
 	appended := d.Log.Stats().Bytes
 	if appended-d.Space.measuredAtBytes >= uint64(d.Space.OutBound()/measurementsPerBound) {

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestDiskBounds: the bounds leave most of a small volume usable, and enough free space on a large one for the store's
-// compactions. The state does not change back and forth at a bound.
+// The default bounds leave most of a small volume usable, and keep enough space free on a large volume for the store's
+// compactions.
 func TestDiskBounds(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	c := Bounds{}
@@ -47,7 +47,7 @@ func TestDiskBounds(t *testing.T) {
 	}
 }
 
-// TestRetryOnlyWhatWaits: a measurement wakes the log writer only if it has failed for lack of space before.
+// A measurement wakes the log writer only if the writer has previously failed for lack of space.
 func TestRetryOnlyWhatWaits(t *testing.T) {
 	s := NewSpace(Config{})
 	if s.NeedsRetry() {

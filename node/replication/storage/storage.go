@@ -1,65 +1,68 @@
-// Package storage opens, checks and repairs a member's log and store, and watches the free space of their volume. Both
-// the member and the simulator use it.
+// Package storage opens, checks and repairs a member's write-ahead log and store, and monitors the free space on their
+// volume. Both the real member and the simulator use it.
 //
 // # Opening
 //
-// The store opens first, then the log. The log may lack entries that the store holds durably. If the store cannot be
-// opened or is marked as damaged, and the log is intact, the store is quarantined and an empty one replaces it. The new
-// store gets its state from the log, or from a peer's snapshot if the log was compacted. The quarantined store is
-// deleted when the new one has caught up, and can be exported until then. Any other damage is an error: the member must
-// be replaced.
+// The store is opened first, and then the log. The log may lack entries that are already durable in the store. If the
+// store cannot be opened or is marked as damaged, and the log is intact, the store is quarantined (moved aside) and
+// replaced by an empty store. The new store is rebuilt from the log, or from a peer's snapshot if the log was
+// compacted. The quarantined store can be exported until the new store has caught up, and is then deleted. Any other
+// damage is an error, and the member must be replaced.
 //
-// The only member of a cluster has no peer. Unless its log is whole, its store stays in place, and the start fails.
+// The only member of a cluster has no peer to rebuild from. Unless its log is complete from index 1, its damaged store
+// stays in place and the start fails.
 //
-// A store is marked if it cannot apply the next entry, if its state differs from the majority's, or if package repair
-// has found a source for a new one. Other damage leaves it in use.
+// A store is marked as damaged if it cannot apply the next entry, if its state differs from the majority's, or if
+// package repair has found a source from which to rebuild it. A store with other damage stays in use.
 //
-// The store opens first because its position decides which damage of the log matters. Take a log with the entries 11 to
-// 20, of which 15 is lost (see package wal):
+// The store is opened first because its applied index decides which damage in the log matters. For example, take a log
+// with entries 11 to 20, in which entry 15 is lost, meaning unreadable (see package wal):
 //
 //	store at  result
-//	17        the log is cut at 17, and needs no repair
+//	17        the log is compacted up to 17, and needs no repair
 //	12        the member applies up to 14, and requests 15 from a peer
-//	8         nothing holds 9 and 10: the store is quarantined, and an empty one waits for a snapshot
+//	8         entries 9 and 10 are missing: the store is quarantined, and an empty store waits for a snapshot
 //
-// Invariants after Open (Disk.CheckInvariants):
+// Invariants after Open (see Disk.CheckInvariants):
 //
-//  1. The store is empty, or reaches the start of the log. Otherwise it would skip entries.
-//  2. Every lost entry comes after the position of the store.
-//  3. The committed commands that are in memory take at most Config.KeepBytes, however long or damaged the log is.
+//  1. The store is empty, or it reaches the start of the log. Otherwise it would skip entries.
+//  2. Every lost entry comes after the store's applied index.
+//  3. The committed commands held in memory take at most Config.KeepBytes, however long or damaged the log is.
 //
 // # Disk space
 //
-// The end of the free space is a reserve. The figures are the defaults, as parts of the volume:
+// As the volume fills up, the member restricts itself in steps, so that it can always recover. The default thresholds
+// are these fractions of the volume:
 //
-//	below  3/16         the log gives up the entries that it keeps for other members (Disk.LogRoom)
-//	below  1/8    low   commands that add data are refused. The log keeps two segments, and the store reclaims the
-//	                    space of purged history at once
-//	below  1/16   out   only commands that repair the cluster are accepted (kv.Store.Repairs)
-//	below  3/64         the log allocates only short segments, so that the flush fits that lets it shrink
-//	below  1/32         large flushes of the store wait, so that the compactions fit that let it shrink
-//	below  1/256        all tables wait. The rest is for Pebble's manifest and for a start
+//	free space   state  effect
+//	below 3/16          the log drops the entries that it retains for other members (Disk.LogRoom)
+//	below 1/8    low    commands that add data are rejected. The log keeps two segments, and the store immediately
+//	                    reclaims the space of purged history
+//	below 1/16   out    only commands that repair the cluster are accepted (kv.Store.Repairs)
+//	below 3/64          the log allocates only short segments, leaving room for the flush that lets it shrink
+//	below 1/32          large store flushes wait, leaving room for the compactions that shrink the store
+//	below 1/256         all table writes wait. The rest is for Pebble's manifest and for a restart
 //
-// Space measures, and the leader decides for the cluster (raft.Space). A measurement shows a command only after it was
-// written, and a deletion writes history for every key before a compaction can free anything. So each command first
-// reserves the space that it needs (Disk.ReserveFor).
+// Each member measures its own volume (Space), and the leader decides the state of the cluster (raft.Space). A
+// measurement reflects a command only after the command was written, and a deletion writes history for every key before
+// a compaction can free anything. Each command therefore first reserves the space that it needs (Disk.ReserveFor).
 //
 // # Copies
 //
-// A data directory, a volume or a snapshot of one can be copied, and the copy can be started while the original runs.
-// A copy must not take part in the original's cluster, whether the original runs or not: both would vote with one
-// identity. So the directory records where its member runs (datadir.Home): the peer address, and the place of the
-// directory in its file system. A start at another address is rejected, unless one of these shows that the directory
-// was moved:
+// A data directory, a volume or a volume snapshot can be copied, and the copy can be started while the original runs. A
+// copy must never take part in the original's cluster, whether or not the original is running, because both would vote
+// with the same identity. The directory therefore records where its member runs (datadir.Home): the peer address, and
+// the directory's identity in its file system. A start at another address is rejected, unless one of the following
+// shows that the directory was moved rather than copied:
 //
-//   - The directory is at the same place. Under an operator this does not count: addresses are names there, which do
-//     not change, and the snapshot of a volume keeps the place.
-//   - The membership on disk has the new address already (etcdctl member update).
-//   - The user confirms it (--moved).
+//   - The directory has the same file system identity. This does not count under an operator, where addresses are
+//     stable DNS names and a volume snapshot preserves the identity.
+//   - The membership on disk already has the new address (etcdctl member update).
+//   - The user confirms the move (--moved).
 //
-// A copy of a whole machine passes this check, and so does a directory that is started with the address of the
-// original. While the original runs, its peers reject such a copy (see package transport). Package newcluster makes a
-// copy the only member of a cluster of its own.
+// A copy of a whole machine passes this check, and so does a copy that is started with the original's address. While
+// the original runs, its peers reject such a copy (see package transport). Package newcluster turns a copy into the
+// only member of a new cluster.
 package storage
 
 import (
@@ -83,33 +86,33 @@ import (
 
 // Config configures a Disk.
 type Config struct {
-	// Dir is the data directory. The caller has opened it, and closes it after the Disk.
+	// Dir is the data directory. The caller opens it, and closes it after closing the Disk.
 	Dir *datadir.Dir
 	FS  vfs.FS
 	// Path is the data directory's path.
 	Path string
-	// Home is where the member runs now.
+	// Home is the member's current address and directory identity.
 	Home datadir.Home
-	// Managed says that an operator manages the member.
+	// Managed is true if an operator manages the member.
 	Managed bool
-	// Moved says that the user has confirmed a move to another address.
+	// Moved is true if the user has confirmed a move to another address.
 	Moved bool
-	// DiscardStore deletes the store, to make room for a peer's snapshot. A quorum of other members must have confirmed
-	// a moment ago that it holds a newer state.
+	// DiscardStore deletes the store to make room for a peer's snapshot. Set it only right after a quorum of other
+	// members has confirmed that they hold a newer state.
 	DiscardStore bool
-	// Program is the name of this program in commands that errors recommend.
+	// Program is the name of this program, for the commands that error messages recommend.
 	Program string
-	// Bounds are the free space at which the volume counts as low on space and as out of space.
+	// Bounds are the thresholds at which the volume counts as low on space and as out of space.
 	Bounds Bounds
-	// SegmentBytes is the size of the log's segments; 0 derives it from the size of the volume.
+	// SegmentBytes is the log segment size. If 0, it is derived from the volume size.
 	SegmentBytes int64
 	// KeepBytes is how many bytes of the newest entries the log keeps in memory when it opens.
 	KeepBytes int
-	// Clock times the syncs of the log for the metrics. It may be nil.
+	// Clock measures the log's sync latency for the metrics. It may be nil.
 	Clock metrics.Clock
-	// OpenStore opens the store in a directory. In an empty directory it creates a new one.
+	// OpenStore opens the store in dir, or creates a new store if dir is empty.
 	OpenStore func(dir string, s *Space) (*kv.Store, error)
-	// Quarantined is called after a damaged store was quarantined, before a new one opens in its place.
+	// Quarantined is called after a damaged store was moved aside, and before a new store is opened in its place.
 	Quarantined func(reason error)
 	Logger      logr.Logger
 }
@@ -121,13 +124,13 @@ type Disk struct {
 	Space *Space
 
 	cfg Config
-	// quarantined says that the data directory still holds a quarantined store. It is deleted once the new store has
-	// applied catchUpIndex. Only the goroutine that calls Recovered uses both fields.
+	// quarantined is true while the data directory still holds a quarantined store. That store is deleted once the new
+	// store has applied catchUpIndex. Only the goroutine that calls Recovered uses these two fields.
 	quarantined  bool
 	catchUpIndex raft.Index
 }
 
-// IsUnusable reports whether an error of a start means that the data directory is damaged or a copy.
+// IsUnusable reports whether a startup error means that the data directory is damaged or is a copy.
 func IsUnusable(err error) bool {
 	causes := []error{
 		datadir.ErrCopy, datadir.ErrCorrupt, wal.ErrCorrupt, wal.ErrMissing, kv.ErrCorrupt, raft.ErrMalformed,
@@ -135,16 +138,17 @@ func IsUnusable(err error) bool {
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
-// Open opens log and store. The error matches datadir.ErrCopy if the directory is a copy, and wal.ErrCorrupt,
-// wal.ErrMissing or kv.ErrCorrupt if data is damaged that the member cannot rebuild. After an error only cfg.Dir is
-// open.
+// Open opens the log and the store. The error matches datadir.ErrCopy if the directory is a copy. It matches
+// wal.ErrCorrupt, wal.ErrMissing or kv.ErrCorrupt if there is damage that the member cannot repair. After an error,
+// only cfg.Dir remains open.
 func Open(cfg Config) (*Disk, raft.Restored, error) {
 	d := &Disk{cfg: cfg, Space: NewSpace(cfg)}
 	if _, err := d.Space.Measure(); err != nil {
 		return nil, raft.Restored{}, err
 	}
 
-	// A start writes a few small files. The log allocates its next segment again if there is space.
+	// Startup writes a few small files, so free the log's preallocated segment. The log allocates it again when there
+	// is space.
 	if d.Space.State().Out {
 		if err := wal.RemoveSpare(cfg.FS, cfg.Dir.Log()); err != nil {
 			return nil, raft.Restored{}, fmt.Errorf("free disk space for the start: %w", err)
@@ -170,8 +174,8 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 	return d, restored, nil
 }
 
-// Close closes store and log. It does not flush the store, because the log holds the entries that are not flushed. It
-// returns the errors of both.
+// Close closes the store and the log, and returns the errors from both. It does not flush the store, because the log
+// holds all unflushed entries.
 func (d *Disk) Close() error {
 	var errs []error
 	if d.Store != nil {
@@ -232,7 +236,7 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 }
 
 // checkStoreReachesLog returns an error that matches kv.ErrCorrupt if the store ends before the log begins. An empty
-// store may: it waits for a snapshot.
+// store is allowed to, because it waits for a snapshot.
 func (d *Disk) checkStoreReachesLog(restored raft.Restored) error {
 	applied := d.Store.Applied()
 	if applied.Index > 0 && applied.Index < uint64(restored.LogStart.Position.Index) {
@@ -241,9 +245,9 @@ func (d *Disk) checkStoreReachesLog(restored raft.Restored) error {
 	return nil
 }
 
-// CoveredBy returns the position up to which the log need not hold entries, because a newly opened store holds them.
-// Everything in such a store is durable. It returns the zero LogStart if the store is empty or nil. Errors as for
-// replica.LogStartOf.
+// CoveredBy returns the position up to which the log may drop entries because the store contains them. The store must
+// be newly opened, so that all its content is durable. CoveredBy returns the zero LogStart if the store is empty or
+// nil, and the same errors as replica.LogStartOf.
 func CoveredBy(store *kv.Store) (raft.LogStart, error) {
 	if store == nil || store.Applied().Index == 0 {
 		return raft.LogStart{}, nil
@@ -281,11 +285,11 @@ func (d *Disk) replaceStore(damage error) error {
 	return d.openStore()
 }
 
-// SetCatchUpIndex sets the index up to which a new store must have applied the log before the quarantined one is
-// deleted: the commit index that the member knew when it started.
+// SetCatchUpIndex sets the index that a new store must have applied before the quarantined store is deleted. It is the
+// commit index that the member knew at startup.
 func (d *Disk) SetCatchUpIndex(index raft.Index) { d.catchUpIndex = index }
 
-// Recovered reports, once, that the new store has caught up. The caller must then call DeleteQuarantined.
+// Recovered returns true, once only, when the new store has caught up. The caller must then call DeleteQuarantined.
 func (d *Disk) Recovered(applied raft.Index, rebuilding bool) bool {
 	if !d.quarantined || rebuilding || applied < d.catchUpIndex {
 		return false
@@ -294,12 +298,12 @@ func (d *Disk) Recovered(applied raft.Index, rebuilding bool) bool {
 	return true
 }
 
-// DeleteQuarantined deletes the quarantined store. After an error the next start deletes it.
+// DeleteQuarantined deletes the quarantined store. If that fails, the store is deleted after the next start.
 func (d *Disk) DeleteQuarantined() error { return d.cfg.Dir.DeleteQuarantinedStore() }
 
-// RecordDamage returns the error with which the member must stop after a failure of its storage. If err reports a
-// damaged store, RecordDamage first records that in the data directory, so that the next start does not use it. It
-// is safe for concurrent use.
+// RecordDamage takes a storage failure and returns the error with which the member must stop. If err reports a damaged
+// store, RecordDamage first marks the store as damaged in the data directory, so that the next start does not use it.
+// It is safe for concurrent use.
 func RecordDamage(dir *datadir.Dir, err error) error {
 	if !errors.Is(err, kv.ErrCorrupt) {
 		return err
@@ -310,7 +314,7 @@ func RecordDamage(dir *datadir.Dir, err error) error {
 }
 
 // RecordDivergence records that the store's state differs from the majority's, so that the next start replaces the
-// store. It returns the recorded reason, and an error if it cannot record it.
+// store. It returns the recorded reason, and an error if recording failed.
 func RecordDivergence(dir *datadir.Dir, d raft.Divergence) (reason, err error) {
 	reason = fmt.Errorf("the state at index %d has the checksum %08x, but %08x"+divergenceSuffix,
 		d.Index, d.Own, d.Majority)
@@ -320,5 +324,5 @@ func RecordDivergence(dir *datadir.Dir, d raft.Divergence) (reason, err error) {
 // divergenceSuffix is stored in data directories, so it must not change.
 const divergenceSuffix = " on the majority of members"
 
-// IsDivergence reports whether the reason in a store's damage mark comes from RecordDivergence.
+// IsDivergence reports whether the reason in a store's damage marker file was written by RecordDivergence.
 func IsDivergence(reason string) bool { return strings.HasSuffix(reason, divergenceSuffix) }

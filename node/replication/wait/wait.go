@@ -1,5 +1,5 @@
-// Package wait has the ways in which a goroutine of a member waits: Sleep for a duration, Aligned for its next periodic
-// task, and Signal for a condition.
+// Package wait provides three ways for a goroutine to wait: Sleep waits for a duration, Aligned computes the delay
+// until the next run of a periodic task, and Signal waits for a condition.
 package wait
 
 import (
@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Sleep waits for d, or until ctx ends. It returns the context's error, which is nil if ctx has not ended.
+// Sleep waits for d, or until ctx is done. It returns ctx.Err().
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
@@ -23,28 +23,28 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Aligned returns the time until the clock reaches the next multiple of an interval: more than 0, and at most the
-// interval.
+// Aligned returns the time until the clock reaches the next multiple of interval. The result is greater than 0 and at
+// most interval.
 //
-// An idle member spends its CPU time on waking up, and hardly any on the work that follows. Periodic tasks that wait
-// for this time share their wake-ups, whenever they began and however long they take:
+// An idle member spends most of its CPU time on waking up, and hardly any on the work that follows. Periodic tasks that
+// use Aligned share their wake-ups, regardless of when they started and how long they take:
 //
 //	clock                  .000  .250  .500  .750  .000
 //	health check           x     x     x     x     x
 //	pings, health reads    x           x           x
 //	disk space, watches    x                       x
 //
-// Raft's ticks must not be aligned. If the members ticked together, their election timeouts would end together more
-// often, and split the vote.
+// Raft ticks must not be aligned. If all members ticked together, their election timeouts would expire together more
+// often and split the vote.
 func Aligned(interval time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(interval).Add(interval).Sub(now)
 }
 
-// Signal wakes the goroutines that wait for a condition on some shared state. Code that changes it calls Notify
-// afterwards. The zero value is ready for use. It is safe for concurrent use.
+// Signal wakes goroutines that are waiting for a condition on some shared state. Call Notify after changing that state.
+// The zero value is ready for use, and a Signal is safe for concurrent use.
 type Signal struct {
-	// next is the channel that the next Notify closes. It is nil unless a goroutine has begun to wait since the last
+	// next is the channel that the next Notify closes. It is nil unless a goroutine has started to wait since the last
 	// Notify.
 	next atomic.Pointer[chan struct{}]
 }
@@ -60,12 +60,11 @@ func (s *Signal) Notify() {
 	}
 }
 
-// Until waits until done returns true. It calls done at once, and again after each Notify. Several calls of Notify may
-// lead to one call of done, so a state that does not last may be missed. It returns the context's error if ctx ends
-// first.
+// Until waits until done returns true. It calls done immediately, and again after each Notify. Several Notify calls may
+// result in a single call to done, so a short-lived state may be missed. Until returns ctx.Err() if ctx is done first.
 func (s *Signal) Until(ctx context.Context, done func() bool) error {
 	for {
-		// Subscribe before the check: a change that the check does not see then closes this channel.
+		// Subscribe before checking, so that any change which the check misses closes this channel.
 		notified := s.subscribe()
 		if done() {
 			return nil

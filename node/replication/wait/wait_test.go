@@ -45,7 +45,7 @@ func TestSleep(t *testing.T) {
 	}
 }
 
-// Notify wakes every waiter. Only those return whose condition holds.
+// Notify wakes every waiter, but only the waiters whose condition holds return.
 func TestNotifyWakesAllWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var signal Signal
@@ -88,7 +88,7 @@ func TestUntilDoesNotPoll(t *testing.T) {
 	})
 }
 
-// A change between the check of the condition and the wait wakes the waiter.
+// A change that happens after the condition was checked, but before the wait begins, still wakes the waiter.
 func TestChangeAfterTheCheckIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -108,7 +108,7 @@ func TestChangeAfterTheCheckIsNotLost(t *testing.T) {
 	})
 }
 
-// Goroutines take turns. Each turn needs a wake-up, so that one that is lost stops them all.
+// Several goroutines take turns. Each turn needs a wake-up, so a single lost wake-up stalls them all.
 func TestConcurrentWaitersTakeTurns(t *testing.T) {
 	const players, turns = 4, 20_000
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -139,7 +139,7 @@ func TestNotifyWithoutWaitersDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestAlignedTasksWakeTogether: tasks that begin at different times wake at the same time, and none spins.
+// Tasks that start at different times wake at the same time, and the delay is never zero.
 func TestAlignedTasksWakeTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		next := time.Now().Add(time.Second) // virtual time begins at a full second

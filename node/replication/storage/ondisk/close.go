@@ -7,13 +7,14 @@ import (
 	"raftsman.dev/node/replication/storage"
 )
 
-// maxCloseWaits is how many times the timeout of CloseStore the store may take to close while the volume has free
-// space.
+// maxCloseWaits is the number of timeouts that CloseStore waits for as long as the volume has free space.
 const maxCloseWaits = 6
 
-// CloseStore flushes and closes the store, so that the next start has little to replay. It returns early when failed is
-// closed, if the volume is low on space after timeout, or after six times timeout. The next start then replays the log.
-// It returns the errors of flush and close, and nil if it returns early.
+// CloseStore flushes and closes the store, so that the next start has little log to replay. It returns the errors from
+// flushing and closing.
+//
+// It gives up and returns nil when the failed channel is closed, when the volume is low on space after timeout, or
+// after six times timeout. The next start then replays the log.
 func CloseStore(d *storage.Disk, timeout time.Duration, failed <-chan struct{}) error {
 	closed := make(chan error, 1)
 	go func() {

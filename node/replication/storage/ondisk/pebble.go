@@ -22,40 +22,40 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// MeasureInterval is the interval between measurements of free disk space, and between retries of a write of the
-// store for which there was no space.
+// MeasureInterval is the interval between free-space measurements, and between retries of a store write that failed for
+// lack of space.
 const MeasureInterval = time.Second
 
 // Pebble opens stores on disk.
 type Pebble struct {
-	// Options are the store's options. Open sets Logger, DiskFull and Clock. MemTableBytes is an upper bound.
+	// Options are the store's options. Open sets Logger, DiskFull and Clock, and may lower MemTableBytes.
 	Options kv.Options
-	// Running ends when the member stops. Then the store no longer waits for space.
+	// Running is canceled when the member stops. The store then no longer waits for disk space.
 	Running context.Context
 	// Failed is called after an error from which the store cannot recover. It may be called on any goroutine.
 	Failed func(error)
-	// Waiting, if not nil, is called before each wait for disk space, which takes MeasureInterval. It may be called on
-	// any goroutine.
+	// Waiting, if not nil, is called before each wait for disk space. Each wait lasts MeasureInterval. Waiting may be
+	// called on any goroutine.
 	Waiting func()
 	Logger  logr.Logger
 }
 
-// Open opens the store in a directory. A new directory is private to this process's user. One that exists keeps its
-// mode: it may belong to an earlier user, and be accessible through its group. The error matches kv.ErrCorrupt if the
-// store is damaged.
+// Open opens the store in dir. A new directory is accessible only to this process's user. An existing directory keeps
+// its mode, because it may belong to a previous user and be accessible through its group. The error matches
+// kv.ErrCorrupt if the store is damaged.
 func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 	if err := vfs.OS().MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("create the store: %w", err)
 	}
 
-	var opening atomic.Bool // kv.Open returns the errors that matter
+	var opening atomic.Bool // while it is set, Pebble's errors are only logged; see pebbleLogger
 	opening.Store(true)
 	defer opening.Store(false)
 
 	options := p.Options
 	options.Logger = pebbleLogger{p, &opening}
 
-	var explained sync.Once // a member that waits during its start has no port on which it could report that
+	var explained sync.Once // a member that waits during startup has no open port yet, so log the reason
 	options.DiskFull = lsm.DiskFullPolicy{
 		ReserveBytes: uint64(s.FlushBound()),
 		Wait: func(err error) error {
@@ -73,11 +73,12 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 	return kv.Open(dir, options)
 }
 
-// stoppingPause is the pause between retries of the store while the member stops, until the store is closed.
+// stoppingPause is the pause between the store's retries from the time the member stops until the store is closed.
 const stoppingPause = 50 * time.Millisecond
 
-// waitForSpace delays the retry of a write of the store that failed, most likely for lack of space. The store leaves
-// the last free bytes to the log. It retries after every MeasureInterval until the member stops.
+// waitForSpace delays the retry of a failed store write. The most likely cause is lack of space, and the store leaves
+// the last free bytes to the log. It returns nil after MeasureInterval, so that the store retries, or an error once the
+// member is stopping.
 func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 	if p.Running.Err() != nil {
 		<-time.After(stoppingPause)
@@ -95,9 +96,9 @@ func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 }
 
 // pebbleLogger receives Pebble's log messages. If Pebble reports an error, such as a failed flush or compaction, the
-// member stops: Pebble would retry forever, while the log grows and the store makes nothing durable. Errors while the
-// store opens are only logged, because kv.Open returns those that matter. Damage is not reported here, but by
-// kv.Store.Damage.
+// member stops, because Pebble would retry forever while the log grows and nothing becomes durable in the store. Errors
+// while the store is opening are only logged, because kv.Open returns the ones that matter. Corruption is reported by
+// kv.Store.Damage instead.
 type pebbleLogger struct {
 	Pebble
 	opening *atomic.Bool
@@ -108,7 +109,7 @@ func (l pebbleLogger) Infof(format string, args ...any) {
 	l.Logger.V(2).Info("Pebble reports an event", "event", fmt.Sprintf(format, args...))
 }
 
-// Errorf stops the member, unless the store is opening or waits for space or file descriptors.
+// Errorf stops the member, unless the store is opening or is waiting for disk space or file descriptors.
 func (l pebbleLogger) Errorf(format string, args ...any) {
 	if transient(args) || l.opening.Load() {
 		l.Logger.V(1).Info("Pebble reports an error", "error", fmt.Sprintf(format, args...))
@@ -117,14 +118,14 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.Failed(fmt.Errorf("the store's Pebble database: "+format, args...))
 }
 
-// Fatalf ends the process at once, because Pebble cannot continue. The next start replays the log.
+// Fatalf panics, because Pebble cannot continue. The next start replays the log.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	l.Logger.Error(fmt.Errorf(format, args...), "unrecoverable error of the store's Pebble database: exiting")
 	panic(fmt.Sprintf("store: "+format, args...))
 }
 
-// transient reports whether a message has an argument that is the error of a full disk or of too many open files. After
-// such an error the store waits and retries.
+// transient reports whether one of a log message's arguments is an error for a full disk or for too many open files.
+// The store waits and retries after such an error.
 func transient(args []any) bool {
 	return slices.ContainsFunc(args, func(a any) bool {
 		err, ok := a.(error)
@@ -132,12 +133,12 @@ func transient(args []any) bool {
 	})
 }
 
-// noDescriptor reports whether an error means that the process, or the machine, has no file descriptor left.
+// noDescriptor reports whether err means that the process or the machine has run out of file descriptors.
 func noDescriptor(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// Remedy says how to resolve an error of the disk that stops a member.
+// Remedy returns advice for the administrator on how to resolve a disk error that stopped the member.
 func Remedy(err error) string {
 	if noDescriptor(err) {
 		return "raise the limit of open files (ulimit -n, LimitNOFILE= in systemd), then restart this member"

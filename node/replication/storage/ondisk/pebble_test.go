@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/replication/storage"
 )
 
-// A store without disk space waits until the member stops. Then it learns so at once, and its retries are slowed down.
+// A store without disk space keeps waiting until the member stops. The wait then ends at once with ErrStopped, and
+// further retries are throttled.
 func TestWaitForSpace(t *testing.T) {
 	running, stop := context.WithCancel(t.Context())
 	p, space := Pebble{Running: running, Logger: testr.New(t)}, storage.NewSpace(storage.Config{})
@@ -28,7 +29,7 @@ func TestWaitForSpace(t *testing.T) {
 		}
 	}()
 
-	<-space.MeasureRequested() // it waits, and has asked for a measurement
+	<-space.MeasureRequested() // the goroutine is now waiting
 	stop()
 	if err := <-ended; !errors.Is(err, outcome.ErrStopped) || !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("the wait ended with %v", err)
@@ -38,7 +39,7 @@ func TestWaitForSpace(t *testing.T) {
 	}
 }
 
-// Errors that pass do not stop the member; others do.
+// Transient errors do not stop the member, but other errors do.
 func TestTransientErrors(t *testing.T) {
 	for err, want := range map[error]bool{
 		syscall.ENOSPC: true,

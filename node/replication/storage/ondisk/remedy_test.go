@@ -10,8 +10,7 @@ import (
 	"raftsman.dev/node/replication/storage/ondisk"
 )
 
-// TestRemedy: if a member stops because it has no file descriptors left, the error does not recommend to check the
-// disk.
+// If a member stops because it has run out of file descriptors, the advice must not blame the disk.
 func TestRemedy(t *testing.T) {
 	text := ondisk.Remedy(fmt.Errorf("make a segment: %w", os.NewSyscallError("open", syscall.EMFILE)))
 	if strings.Contains(text, "disk") {
