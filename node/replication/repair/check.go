@@ -91,18 +91,18 @@ func (c *checker) run(ctx context.Context, interval time.Duration) {
 
 // slowly returns the pace function for a periodic check, which limits the read rate to checkBytesPerSecond.
 func (c *checker) slowly(ctx context.Context) func(bytes int) error {
-	unpaid := 0
+	sincePause := 0 // bytes read
 	return func(bytes int) error {
 		if len(c.wake) > 0 {
 			return errOvertaken
 		}
-		unpaid += bytes
-		if unpaid < burstBytes {
+		sincePause += bytes
+		if sincePause < burstBytes {
 			return nil
 		}
 
-		pause := time.Duration(unpaid) * time.Second / checkBytesPerSecond
-		unpaid = 0
+		pause := time.Duration(sincePause) * time.Second / checkBytesPerSecond
+		sincePause = 0
 		return wait.Sleep(ctx, pause)
 	}
 }

@@ -113,10 +113,19 @@ func checkAfterDiscard(volume vfs.FS, complete bool) error {
 	applied, start := d.Store.Applied().Index, int(log.LogStart.Position.Index)
 	kept := applied == 2 && !complete
 	discarded := applied == 0 && start == 2
-	if (!kept && !discarded) || start+len(log.Entries) != 3 || log.Hard.Vote != 7 {
-		err = fmt.Errorf("applied %d, %d entries after index %d, %+v", applied, len(log.Entries), start, log.Hard)
+
+	var errs []error
+	if !kept && !discarded {
+		errs = append(errs, fmt.Errorf("applied index = %d and log start = %d (discard complete: %t), "+
+			"want 0 and 2, or applied index 2 if the discard is incomplete", applied, start, complete))
 	}
-	return errors.Join(err, d.Close())
+	if last := start + len(log.Entries); last != 3 {
+		errs = append(errs, fmt.Errorf("last log index = %d, want 3", last))
+	}
+	if log.Hard.Vote != 7 {
+		errs = append(errs, fmt.Errorf("vote = %v, want 7", log.Hard.Vote))
+	}
+	return errors.Join(append(errs, d.Close())...)
 }
 
 // The member starts three times. Only the second start follows a torn write, and only that start must log it.
@@ -128,14 +137,14 @@ func TestTornWriteIsLogged(t *testing.T) {
 		faulty := vfstest.NewFaulty(volume)
 		d, _, err := openOn(faulty, storage.Config{Logger: logger})
 		noError(t, err)
-		if strings.Contains(lines.String(), "incomplete write") != (start == 1) {
-			t.Errorf("start %d logs %q", start, &lines)
+		if got, want := strings.Contains(lines.String(), "incomplete write"), start == 1; got != want {
+			t.Errorf("start %d: logged an incomplete write = %t, want %t; log: %q", start, got, want, &lines)
 		}
 
 		if start == 0 {
 			faulty.Set(vfstest.Rule{Ops: vfstest.OpWrite, Err: syscall.EIO, Torn: true})
 			if appendEntry(d, 4) == nil {
-				t.Fatal("the write is not torn")
+				t.Fatal("Append with an injected torn write succeeded, want an error")
 			}
 		}
 		noError(t, d.Close())

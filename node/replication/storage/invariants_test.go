@@ -7,7 +7,7 @@ import (
 )
 
 // The store must be empty, or have an applied index between the start of the log and the first lost entry.
-func TestPositionsOfTheStore(t *testing.T) {
+func TestCheckStorePosition(t *testing.T) {
 	log := raft.Restored{
 		LogStart: raft.LogStart{Position: raft.Position{Index: 10, Term: 1}},
 		Entries:  []raft.Entry{{Index: 11, Kind: raft.EntryCommand}, {Index: 12, Kind: raft.EntryLost}},
@@ -21,13 +21,13 @@ func TestPositionsOfTheStore(t *testing.T) {
 		12: false,
 	} {
 		if err := checkStorePosition(applied, log); (err == nil) != valid {
-			t.Errorf("with the store at index %d: %v", applied, err)
+			t.Errorf("checkStorePosition with applied index %d = %v, want valid = %t", applied, err, valid)
 		}
 	}
 }
 
 // Only committed commands count toward the memory limit: here, the 10 bytes of entry 2.
-func TestHeldBytes(t *testing.T) {
+func TestHeldBytesCountOnlyCommittedCommands(t *testing.T) {
 	log := raft.Restored{
 		Hard: raft.HardState{Commit: 2},
 		Entries: []raft.Entry{
@@ -41,6 +41,6 @@ func TestHeldBytes(t *testing.T) {
 		t.Errorf("10 committed bytes with a limit of 10: got %v, want no error", err)
 	}
 	if err := checkHeldBytes(log, 9); err == nil {
-		t.Error("10 committed bytes with a limit of 9: got no error")
+		t.Error("10 committed bytes with a limit of 9: got nil, want an error")
 	}
 }

@@ -68,45 +68,30 @@ func (r Reservation) Release() {
 // would not fit even on its own. In the latter case, the error for a deletion of ranges or leases is an
 // *outcome.DeletionError. Other errors come from the store or from ctx.
 func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (Reservation, error) {
-	repairs := d.Store.Repairs(c)
-	ownBytes, deletesMany := c.DiskBytes()
-	room := d.room(d.Space.Free(), false, cluster)
-
-	// A leader that is low on space refuses commands that add data. It accepts others, so their size is checked here.
-	if ownBytes > max(room, smallCommand) && !c.Grows() {
-		return Reservation{}, outcome.ErrNoSpace
+	need, err := d.measureDemand(ctx, c, cluster)
+	if err != nil {
+		return Reservation{}, err
 	}
 
-	if !cluster.Space.Out {
-		d.Space.expired.Store(0)
-	}
-
-	var deletion int64
-	if deletesMany {
-		var err error
-		deletion, room, err = d.measureDeletion(ctx, c, repairs, cluster)
-		if err != nil {
-			return Reservation{}, err
-		}
-	}
-
-	r := Reservation{counter: &d.Space.reservedByCommands, bytes: ownBytes + deletion}
-	headroom := r.bytes
-	if repairs && deletesMany {
-		headroom = 0
-	}
-
-	// All large deletions share a counter. Each may need most of the free space, which must not be promised twice.
-	if deletion > smallDeletion || (repairs && deletesMany) {
+	// All large deletions share one counter. Each may need most of the free space, which must not be promised twice.
+	r := Reservation{counter: &d.Space.reservedByCommands, bytes: need.commandBytes + need.deletionBytes}
+	if need.deletionBytes > smallDeletion || need.isRepairingDeletion {
 		r.counter = &d.Space.reservedByDeletions
 	}
 
-	// The bytes are added before they are checked. Otherwise two concurrent commands could both take the last room.
+	// The headroom ensures that large commands leave room for smaller ones.
+	headroom := r.bytes
+	if need.isRepairingDeletion {
+		headroom = 0
+	}
+
+	// Add the bytes before checking them. Otherwise two concurrent commands could both take the last free space.
 	others := r.counter.Add(r.bytes) - r.bytes
-	fits := others == 0 || others+r.bytes+headroom <= room
-	if !fits && !d.neverWaits(c, repairs && ownBytes <= smallCommand, cluster) {
+	fits := others == 0 || others+r.bytes+headroom <= need.room
+	if !fits && !d.mayExceedRoom(c, need, cluster) {
 		r.Release()
-		if cluster.Space.Low && c.Grows() { // the leader would refuse it too, so "busy" would invite a useless retry
+		if cluster.Space.Low && c.Grows() {
+			// The leader would reject this command too, so ErrBusy would only invite a useless retry.
 			return Reservation{}, outcome.ErrNoSpace
 		}
 		return Reservation{}, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w",
@@ -114,17 +99,55 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	}
 
 	if c.IsExpiry() && cluster.Space.Out {
-		d.Space.expired.Add(deletion)
+		d.Space.expired.Add(need.deletionBytes)
 	}
 	return r, nil
 }
 
+// demand describes how much disk space a command needs, and how much is available to it.
+type demand struct {
+	commandBytes  int64 // for the command itself, in the log and the store
+	deletionBytes int64 // for the history records of the keys in the ranges or leases that it deletes
+	room          int64 // what this command and the others in its counter may reserve together
+
+	isRepair            bool
+	isRepairingDeletion bool // a repair that deletes ranges or leases
+}
+
+// measureDemand computes the demand of c. It returns an error if c would not fit even with no other command in flight.
+func (d *Disk) measureDemand(ctx context.Context, c *command.Command, cluster Cluster) (demand, error) {
+	isRepair := d.Store.Repairs(c)
+	commandBytes, deletesMany := c.DiskBytes()
+	need := demand{
+		commandBytes:        commandBytes,
+		room:                d.room(d.Space.Free(), false, cluster),
+		isRepair:            isRepair,
+		isRepairingDeletion: isRepair && deletesMany,
+	}
+
+	// A leader that is low on space rejects commands that add data, but accepts all others. Check their size here.
+	if commandBytes > max(need.room, smallCommand) && !c.Grows() {
+		return demand{}, outcome.ErrNoSpace
+	}
+
+	// The allowance for expiries (see measureDeletion) starts over whenever the cluster has space.
+	if !cluster.Space.Out {
+		d.Space.expired.Store(0)
+	}
+
+	var err error
+	if deletesMany {
+		need.deletionBytes, need.room, err = d.measureDeletion(ctx, c, isRepair, cluster)
+	}
+	return need, err
+}
+
 // mayExceedRoom reports whether c is admitted regardless of what other commands have reserved.
-func (d *Disk) neverWaits(c *command.Command, isSmallRepair bool, cluster Cluster) bool {
+func (d *Disk) mayExceedRoom(c *command.Command, need demand, cluster Cluster) bool {
 	if cluster.Space.Low {
 		// The root user must always be able to free space. Lease expiries are repairs too, but they are not exempt,
 		// because any user can cause many of them.
-		return isSmallRepair && !c.IsExpiry()
+		return need.isRepair && need.commandBytes <= smallCommand && !c.IsExpiry()
 	}
 
 	// If only this follower is low on space, rejecting the command would not help, because the follower replicates the
@@ -134,9 +157,9 @@ func (d *Disk) neverWaits(c *command.Command, isSmallRepair bool, cluster Cluste
 
 // room returns how many of the free bytes this member's commands may reserve. Repairs may use everything above
 // FlushBound. Other commands get this member's equal share of the space above OutBound.
-func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
+func (d *Disk) room(free int64, isRepair bool, cluster Cluster) int64 {
 	room := free - d.Space.FlushBound()
-	if !repairs {
+	if !isRepair {
 		room = free - d.Space.OutBound()
 	}
 
@@ -146,7 +169,7 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 		room = min(room, d.Store.Size()/16)
 	}
 
-	if repairs {
+	if isRepair {
 		return room
 	}
 	return room / int64(max(cluster.Members, 1))
@@ -157,7 +180,7 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 func (d *Disk) measureDeletion(
 	ctx context.Context,
 	c *command.Command,
-	repairs bool,
+	isRepair bool,
 	cluster Cluster,
 ) (bytes, room int64, err error) {
 	// Read the free space again and subtract unflushed data, because earlier deletions may have been applied since the
@@ -168,7 +191,7 @@ func (d *Disk) measureDeletion(
 		free = d.Space.Free() // the periodic measurement reports the error
 	}
 
-	room = d.room(free-unflushed, repairs, cluster)
+	room = d.room(free-unflushed, isRepair, cluster)
 
 	// Skip counting the keys if even deleting the whole store would fit.
 	if room/maxDeletionGrowth > stored+unflushed {

@@ -51,7 +51,7 @@ func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
 
 // Values for Revocation.Term. A client's revocation has term 0, and an expiry has the leader's term.
 const (
-	byHand   = 0
+	byClient = 0
 	byExpiry = 1
 )
 
@@ -80,8 +80,11 @@ func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
 	d := newLeasedDisk(t, 100)
 	for _, room := range []int64{0, d.deletion - 1, d.deletion, 33 << 20, 300 << 20} {
 		want := room >= d.deletion
-		if hand, expiry := d.fits(byHand, room), d.fits(byExpiry, room); hand != want || expiry != want {
-			t.Errorf("%d bytes in %d: by hand %v, expiry %v", d.deletion, room, hand, expiry)
+		if got := d.fits(byClient, room); got != want {
+			t.Errorf("revocation of %d bytes with room for %d: accepted = %t, want %t", d.deletion, room, got, want)
+		}
+		if got := d.fits(byExpiry, room); got != want {
+			t.Errorf("expiry of %d bytes with room for %d: accepted = %t, want %t", d.deletion, room, got, want)
 		}
 	}
 }
@@ -93,14 +96,17 @@ func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 	for range 2 {
 		for i := range smallDeletion / d.deletion {
 			if !d.fits(byExpiry, 0) {
-				t.Fatalf("expiry %d is refused", i)
+				t.Fatalf("expiry %d was rejected, want it accepted within the allowance", i)
 			}
 		}
-		if expiry, hand := d.fits(byExpiry, 0), d.fits(byHand, 0); expiry || !hand {
-			t.Fatalf("beyond the bound: expiry %v, by hand %v", expiry, hand)
+		if d.fits(byExpiry, 0) {
+			t.Fatal("an expiry beyond the allowance was accepted, want it rejected")
+		}
+		if !d.fits(byClient, 0) {
+			t.Fatal("root's revocation was rejected after the expiries, want it accepted")
 		}
 		if !d.fits(byExpiry, 300<<20) {
-			t.Fatal("an expiry is refused on a disk with space")
+			t.Fatal("an expiry on a disk with free space was rejected, want it accepted")
 		}
 	}
 }
@@ -110,7 +116,7 @@ func (d *leasedDisk) fillWithExpiries(room int64) {
 	d.t.Helper()
 	for i := range room / d.deletion {
 		if _, err := d.reserve(byExpiry, room); err != nil {
-			d.t.Fatalf("expiry %d fits into the room, but is refused: %v", i, err)
+			d.t.Fatalf("expiry %d within the room: got %v, want no error", i, err)
 		}
 	}
 	if _, err := d.reserve(byExpiry, room); !errors.Is(err, outcome.ErrBusy) {
@@ -137,13 +143,13 @@ func (d *leasedDisk) fillWithPuts(bytes int) int {
 	return 0
 }
 
-func TestExpiriesInFlightFitTogether(t *testing.T) {
+func TestRevocationByRootDoesNotWaitForExpiries(t *testing.T) {
 	d := newLeasedDisk(t, 100)
 	const room = 60 << 20 // low on space
 	d.fillWithExpiries(room)
 
-	if !d.fits(byHand, room) {
-		t.Error("root's revocation waits for the expiries")
+	if !d.fits(byClient, room) {
+		t.Error("root's revocation was rejected while expiries hold all the room, want it accepted")
 	}
 }
 
@@ -151,27 +157,27 @@ func TestExpiriesInFlightFitTogether(t *testing.T) {
 // is full.
 func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 	d := newLeasedDisk(t, 1)
-	if _, err := d.reserve(byHand, 0); err != nil {
+	if _, err := d.reserve(byClient, 0); err != nil {
 		t.Fatal(err)
 	}
 
 	put := smallPut()
 	if _, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3}); err != nil {
-		t.Errorf("while the others have space: %v", err)
+		t.Errorf("put while the other members have space: got %v, want no error", err)
 	}
 
 	_, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3, Space: d.Space.State()})
 	if !errors.Is(err, outcome.ErrNoSpace) {
-		t.Errorf("while all disks are full: %v", err)
+		t.Errorf("put while all disks are full: got %v, want ErrNoSpace", err)
 	}
 }
 
-func TestLargeExpiryKeepsNoWriteOut(t *testing.T) {
+func TestLargeExpiriesDoNotBlockPuts(t *testing.T) {
 	d := newLeasedDisk(t, 400) // in a smaller store, measureDeletion does not count the keys
 	d.fillWithExpiries(150 << 20)
 
 	if _, err := d.ReserveFor(t.Context(), smallPut(), Cluster{Members: 3}); err != nil {
-		t.Errorf("a put beside expiries that need all their room is refused: %v", err)
+		t.Errorf("put while expiries hold all their room: got %v, want no error", err)
 	}
 }
 
@@ -188,18 +194,18 @@ func TestLargeDeletionsShareTheirRoom(t *testing.T) {
 	}
 }
 
-func TestLargePutsKeepNeitherSmallPutsNorExpiriesOut(t *testing.T) {
+func TestLargePutsDoNotBlockSmallPutsOrExpiries(t *testing.T) {
 	d := newLeasedDisk(t, 400)
 	const room = 150 << 20 // of which puts have about 40 MiB, enough for three large puts in log and store
 	if !d.fits(byExpiry, room) {
-		t.Fatal("an expiry that is alone is refused")
+		t.Fatal("a single expiry was rejected, want it accepted")
 	}
 
 	if large := d.fillWithPuts(6500 << 10); large < 2 {
-		t.Errorf("%d large puts are accepted, want several", large)
+		t.Errorf("%d large puts were accepted, want at least 2", large)
 	}
 	if small := d.fillWithPuts(2 << 20); small == 0 {
-		t.Error("the large puts leave no room for a smaller put")
+		t.Error("no smaller put was accepted after the large puts, want at least 1")
 	}
 	d.fillWithExpiries(room)
 }

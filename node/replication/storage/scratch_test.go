@@ -28,9 +28,17 @@ func TestScratchYieldsToWrites(t *testing.T) {
 	measure := func(free int64, wantKept bool) {
 		volume.free = free
 		state, err := space.Measure()
-		kept := space.Scratch().Bytes() > 0
-		if err != nil || state.Low || space.Free() != free || kept != wantKept {
-			t.Errorf("%d bytes free: %v, %d reported, file kept: %v, %v", free, state, space.Free(), kept, err)
+		if err != nil {
+			t.Errorf("%d bytes free: Measure error = %v, want nil", free, err)
+		}
+		if state.Low {
+			t.Errorf("%d bytes free: state = %v, want enough space", free, state)
+		}
+		if got := space.Free(); got != free {
+			t.Errorf("Free = %d, want %d", got, free)
+		}
+		if kept := space.Scratch().Bytes() > 0; kept != wantKept {
+			t.Errorf("%d bytes free: scratch file kept = %t, want %t", free, kept, wantKept)
 		}
 	}
 	scan := func(add func(key, value []byte)) error {
@@ -50,6 +58,6 @@ func TestScratchYieldsToWrites(t *testing.T) {
 		return nil
 	})
 	if err != nil || sorted != "abc" {
-		t.Errorf("the sort yields %q, %v", sorted, err)
+		t.Errorf("Sort yielded %q with error %v, want \"abc\" and nil", sorted, err)
 	}
 }

@@ -20,30 +20,41 @@ func TestDiskBounds(t *testing.T) {
 		{100 * gib, gib, 512 * mib, 64 * mib},
 		{32 * mib, 4 * mib, 2 * mib, mib},
 	} {
-		low := c.low(v.size)
-		out := c.out(v.size)
-		segment := SegmentBytes(v.size)
-		if low != v.low || out != v.out || segment != v.segment {
-			t.Errorf("a volume of %d MiB: low at %d MiB, out at %d, segments of %d",
-				v.size/mib, low/mib, out/mib, segment/mib)
+		if got := c.low(v.size); got != v.low {
+			t.Errorf("%d MiB volume: low bound = %d, want %d", v.size/mib, got, v.low)
+		}
+		if got := c.out(v.size); got != v.out {
+			t.Errorf("%d MiB volume: out bound = %d, want %d", v.size/mib, got, v.out)
+		}
+		if got := SegmentBytes(v.size); got != v.segment {
+			t.Errorf("%d MiB volume: SegmentBytes = %d, want %d", v.size/mib, got, v.segment)
 		}
 	}
+}
 
+// A 1 GiB volume is low on space below 128 MiB and out of space below 64 MiB, but recovers only at 160 and 80 MiB.
+func TestSpaceStateDoesNotFlap(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
 	s, seen := raft.Space{}, ""
 	for _, free := range []int64{200, 129, 127, 130, 159, 63, 79, 81, 161, 129} {
-		s = c.evaluate(s, free*mib, gib)
+		s = Bounds{}.evaluate(s, free*mib, gib)
 		seen += fmt.Sprintf("%d %v, ", free, s)
 	}
 
 	const want = "200 has space, 129 has space, 127 low on space, 130 low on space, 159 low on space, " +
 		"63 out of space, 79 out of space, 81 low on space, 161 has space, 129 has space, "
 	if seen != want {
-		t.Errorf("states: %s", seen)
+		t.Errorf("states = %q, want %q", seen, want)
 	}
+}
 
-	own := Bounds{Low: 5, Out: 3}
-	if own.low(gib) != 5 || own.out(gib) != 3 {
-		t.Error("explicit bounds are ignored")
+func TestExplicitBoundsOverrideDefaults(t *testing.T) {
+	explicit := Bounds{Low: 5, Out: 3}
+	if got := explicit.low(1 << 30); got != 5 {
+		t.Errorf("low bound = %d, want 5", got)
+	}
+	if got := explicit.out(1 << 30); got != 3 {
+		t.Errorf("out bound = %d, want 3", got)
 	}
 }
 
@@ -51,16 +62,19 @@ func TestDiskBounds(t *testing.T) {
 func TestRetryOnlyWhatWaits(t *testing.T) {
 	s := NewSpace(Config{})
 	if s.NeedsRetry() {
-		t.Error("a retry is requested although nothing has failed")
+		t.Error("NeedsRetry = true before any failure, want false")
 	}
 
 	s.SetUnwritten(true)
 	if !s.NeedsRetry() {
-		t.Error("no retry for a batch for which there was no space")
+		t.Error("NeedsRetry = false with an unwritten batch, want true")
 	}
 
 	s.SetUnwritten(false)
-	if !s.NoteLogFull(wal.ErrNoSpace) || !s.NeedsRetry() {
-		t.Error("no retry for a segment for which there was no space")
+	if !s.NoteLogFull(wal.ErrNoSpace) {
+		t.Error("NoteLogFull(ErrNoSpace) = false, want true")
+	}
+	if !s.NeedsRetry() {
+		t.Error("NeedsRetry = false after a failed segment allocation, want true")
 	}
 }

@@ -103,7 +103,7 @@ func TestChangeAfterTheCheckIsNotLost(t *testing.T) {
 			return seen
 		})
 		if err != nil {
-			t.Errorf("the waiter was not woken: %v", err)
+			t.Errorf("Until = %v, want nil: the wake-up was lost", err)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestConcurrentWaitersTakeTurns(t *testing.T) {
 func TestNotifyWithoutWaitersDoesNotAllocate(t *testing.T) {
 	var signal Signal
 	if allocations := testing.AllocsPerRun(100, signal.Notify); allocations != 0 {
-		t.Errorf("%v allocations for each call", allocations)
+		t.Errorf("Notify allocates %v times per call, want 0", allocations)
 	}
 }
 

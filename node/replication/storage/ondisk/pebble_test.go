@@ -32,10 +32,15 @@ func TestWaitForSpace(t *testing.T) {
 	<-space.MeasureRequested() // the goroutine is now waiting
 	stop()
 	if err := <-ended; !errors.Is(err, outcome.ErrStopped) || !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("the wait ended with %v", err)
+		t.Errorf("waitForSpace = %v, want an error that matches both ErrStopped and ENOSPC", err)
 	}
-	if start := time.Now(); p.waitForSpace(space, syscall.ENOSPC) == nil || time.Since(start) < stoppingPause {
-		t.Error("the retries of a stopping member are not slowed down")
+
+	start := time.Now()
+	if p.waitForSpace(space, syscall.ENOSPC) == nil {
+		t.Error("waitForSpace on a stopping member = nil, want an error")
+	}
+	if took := time.Since(start); took < stoppingPause {
+		t.Errorf("waitForSpace on a stopping member took %v, want at least %v", took, stoppingPause)
 	}
 }
 
