@@ -14,33 +14,37 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// Every new member is a learner at first, so a member that never starts cannot cost the quorum. If the client has asked
-// for a voter, the membership records that (raft.Member.AutoPromote), and any later leader completes the request.
+// This file adds members. Every new member starts as a learner, so a member that never starts cannot cause quorum loss.
+// If the client asked for a voter, the membership records that (raft.Member.AutoPromote), and whichever member is the
+// leader later promotes the learner.
 //
-// A member that has lost its disk returns under its name and at its address, with a new ID. Adding it as a voter
-// replaces its predecessor, so that the number of voters never changes and no voter lacks the data:
+// A member that has lost its disk returns with the same name and address, but with a new ID. The entry with the old ID
+// is called its predecessor. Adding the member as a voter replaces the predecessor in a single step, so that the number
+// of voters never changes and every voter has the data:
 //
-//	voters a b c                      b is lost, and b' runs at its address
-//	voters a b c     learner b'       Add
-//	voters a b' c                     promoteLearners, once b' has caught up: one joint change
+//	voters a b c                      b has lost its disk, and b' runs at its address
+//	voters a b c     learner b'       after Add
+//	voters a b' c                     after promoteLearners, once b' has caught up: one joint change
 //
-// Nothing else leads to two members with one address.
+// This is the only case in which two members have the same address.
 
 const (
 	// promotionWait is how long Add waits for the promotion of a running member. etcdctl gives up after 5 s.
 	promotionWait = 3 * time.Second
-	// maxUnassigned bounds the members that were added but have not started, because every member keeps dialing them. It
-	// allows a cluster of one to grow to nine at once.
+	// maxUnassigned limits the number of members that were added but have not started yet, because every member keeps
+	// dialing them. It lets a cluster of one grow to nine at once.
 	maxUnassigned = 8
 )
 
-// Add adds a member as a learner, and returns it. If asVoter is set, the leader promotes it once it has caught up.
+// Add adds a member as a learner, and returns that member and the new membership. If asVoter is set, the leader
+// promotes the learner once it has caught up.
 //
-// If an empty member answers at one of the peer URLs, it is added under the ID that it has. Otherwise Add generates an
-// ID, which the first empty member that starts at the first URL claims (see claim.go).
+// If an empty member (one without a cluster) answers at one of the peer URLs, it is added with its existing ID.
+// Otherwise Add generates an ID, which is later assigned to the first empty member that starts at the first URL (see
+// assignment.go).
 //
-// Errors besides those in client.go: outcome.ErrBadPeerURL, *outcome.JoinError, outcome.ErrPeerURLExists,
-// outcome.ErrMemberExists, outcome.ErrTooManyLearners.
+// In addition to the errors listed in client.go, Add may return outcome.ErrBadPeerURL, *outcome.JoinError,
+// outcome.ErrPeerURLExists, outcome.ErrMemberExists or outcome.ErrTooManyLearners.
 func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raft.Member, raft.Membership, error) {
 	const instead = "edit spec.replicas of the RaftCluster; a member that has lost its data is replaced automatically"
 	if err := s.checkMayChange(instead); err != nil {
@@ -69,7 +73,7 @@ func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raf
 
 	added, ok := all.Find(x.ID)
 	if !ok {
-		return raft.Member{}, raft.Membership{}, outcome.ErrMemberNotFound // it was removed meanwhile
+		return raft.Member{}, raft.Membership{}, outcome.ErrMemberNotFound // it was removed in the meantime
 	}
 	return added, all, nil
 }
@@ -81,8 +85,8 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 		return raft.Member{}, err
 	}
 
-	// The machine may not exist yet, so the wait is short. An empty member that answers too late claims the new ID
-	// instead. Only a replacement depends on the answer.
+	// Wait only briefly, because the machine may not exist yet, and an empty member that answers too late is assigned
+	// the new ID later. Wait longer if the address is already in use, because a replacement depends on the answer.
 	timeout := min(s.ElectionTimeout, time.Second)
 	if checkAddressFree(s.Members(), addresses[0], 0) != nil {
 		timeout = promotionWait
@@ -96,7 +100,7 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 			return raft.Member{}, &outcome.JoinError{Problem: cause.Error()}
 		}
 
-		// A process with data, such as a member that was just removed, may still be replaced by an empty one.
+		// Ignore a process that has data, such as a member that was just removed. It may still be restarted empty.
 		if err == nil && peer.Cluster == 0 {
 			return newMember(peer, address), nil
 		}
@@ -109,7 +113,7 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 	}, nil
 }
 
-// newMember returns the entry in the membership for the peer that answers at an address.
+// newMember returns the membership entry for the peer that answers at address.
 func newMember(peer transport.Identity, address string) raft.Member {
 	return raft.Member{
 		ID:          peer.Member,
@@ -119,7 +123,7 @@ func newMember(peer transport.Identity, address string) raft.Member {
 	}
 }
 
-// checkAddition returns why a client cannot add a member to a membership, or nil.
+// checkAddition returns an error if a client may not add x to membership m.
 func checkAddition(m raft.Membership, x raft.Member) error {
 	replaced := predecessors(m, x)
 	switch {
@@ -146,8 +150,8 @@ func countUnassigned(m raft.Membership) (n int) {
 	return n
 }
 
-// promoteLearners promotes a learner that was added as a voter, and removes its predecessor. This member leads. The
-// core refuses the change until the learner has caught up, and the next call repeats it.
+// promoteLearners promotes a learner that was added as a voter, and removes its predecessor. It runs periodically on
+// the leader. The Raft core rejects the change until the learner has caught up, and the next call retries it.
 func (s *Service) promoteLearners(ctx context.Context, now *runner.Status) {
 	for _, x := range now.Membership.Members {
 		if x.Suffrage != raft.SuffrageLearner || !x.AutoPromote {
@@ -173,10 +177,10 @@ func promotion(m raft.Membership, id raft.MemberID) raft.Change {
 	return change
 }
 
-// predecessors returns the other members with the name and the address of a member.
+// predecessors returns the other members that have the same name and address as x.
 func predecessors(m raft.Membership, x raft.Member) (all []raft.Member) {
 	if x.Unassigned {
-		return nil // it has no name yet
+		return nil // an unassigned member has no name yet
 	}
 
 	for _, old := range m.Members {
@@ -188,7 +192,8 @@ func predecessors(m raft.Membership, x raft.Member) (all []raft.Member) {
 	return all
 }
 
-// addition returns the change that adds members as learners. It removes their predecessors that have no vote.
+// addition returns the change that adds the given members as learners. The change also removes their predecessors that
+// are learners.
 func addition(m raft.Membership, added ...raft.Member) raft.Change {
 	change := raft.Change{AddLearners: added}
 	for _, x := range added {

@@ -10,15 +10,18 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// This file has the two sides of a claim, by which an empty data directory gets the ID of a member that was added
-// before it started. claim.go in package raft describes the steps, and why they are safe.
+// A member can be added to the cluster before its process starts, as with `etcdctl member add`. Its ID is then
+// "unassigned". When an empty data directory starts at that member's address, the leader commits an assignment, which
+// gives the ID to that directory, and the directory adopts the ID. This file implements both sides. assignment.go in
+// package raft describes the steps and why they are safe.
 
-// ErrNewID stops a member that has taken the ID under which it was added. It must start again, because all its
+// ErrNewID stops a member that has adopted the ID under which it was added. The member must restart, because all its
 // components were created with its previous ID.
 var ErrNewID = errors.New("the member has taken the ID under which it was added, and must start again")
 
-// recordAssignments assigns an unassigned member to the empty directory at its address. This member leads. It only reads what
-// the transport has found in its attempts to connect, so an address that does not answer delays nothing.
+// recordAssignments assigns an unassigned member ID to the empty data directory that answers at that member's address.
+// It runs periodically on the leader. It uses only what the transport has learned from its own dials, so an
+// unresponsive address causes no delay.
 func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 	for _, p := range s.Transport.Peers() {
 		x, _ := now.Membership.Find(p.ID)
@@ -34,7 +37,7 @@ func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 			ClientURLs: transportURLs(found.ClientURLs),
 		}
 
-		// A change that the core refuses is repeated by the next call.
+		// If the Raft core rejects the change, the next call retries it.
 		if _, err := s.Change(ctx, raft.Change{ExpectedConfig: now.Config, Assignments: []raft.Assignment{claim}}); err == nil {
 			s.Logger.Info("an added member has started", "peer", found.Name, "member", x.ID.String())
 			return
@@ -42,7 +45,7 @@ func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 	}
 }
 
-// isExpected reports whether a membership has an unassigned member at this member's address.
+// isExpected reports whether m has an unassigned member at this member's address.
 func (b *Bootstrapper) isExpected(m raft.Membership, seen survey) bool {
 	self := b.service.Self
 	return slices.ContainsFunc(m.Members, func(x raft.Member) bool {
@@ -51,8 +54,8 @@ func (b *Bootstrapper) isExpected(m raft.Membership, seen survey) bool {
 	})
 }
 
-// takeAssignedID gives this empty member the ID that it has assigned according to a peer, and stops the member. That
-// cannot be undone, so a quorum must confirm the claim first.
+// takeAssignedID makes this empty member adopt the ID that, according to a peer, was assigned to it, and then stops the
+// member so that it restarts. This cannot be undone, so a quorum must confirm the assignment first.
 func (b *Bootstrapper) takeAssignedID(
 	ctx context.Context,
 	cluster raft.ClusterID,
@@ -61,7 +64,8 @@ func (b *Bootstrapper) takeAssignedID(
 ) *obstacle {
 	s := b.service
 
-	// The peer URL may be a mistake, or long forgotten. That cluster must not come to depend on this member's vote.
+	// A cluster may have added this address by mistake, or long ago. If this member is configured for a new cluster,
+	// that other cluster must not come to depend on its vote.
 	belongsToCluster := func(listed InitialMember) bool { return seen.answers[listed.Address].Cluster == cluster }
 	if !b.joinOnly() && !slices.ContainsFunc(b.InitialCluster, belongsToCluster) {
 		return newObstacle("this member is configured for a new cluster, but an existing cluster has added it: "+

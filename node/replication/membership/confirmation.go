@@ -13,18 +13,23 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// PendingReport is a peer's statement about this member that would stop the member or change its data directory.
+// A peer can report things about this member that would stop the member or change its data directory, for example that
+// it was removed or that its volume was rolled back. A single faulty peer must not have that power. Such a report
+// therefore stays pending while the member polls the other members, and takes effect only once a quorum confirms it.
+// reports.go defines the effect of each kind of report.
+
+// PendingReport is a peer's report about this member that has not been confirmed yet.
 type PendingReport struct {
-	// Question is sent to the other members. For a removal and a divergence only its Report must be set.
+	// Question is sent to the other members. For a removal or a divergence, only Question.Report needs to be set.
 	Question raft.Question
-	// Supported, if set, is called whenever at least one member at a known address agrees. Its effect must be
-	// reversible.
+	// Supported, if set, is called after each poll in which at least one member at a known address agrees. Its effect
+	// must be reversible.
 	Supported func()
 	// Confirmed is called when a quorum agrees, at most once for each kind of report.
 	Confirmed func()
 }
 
-// Isolation says why a member has closed its peer connections until its next start.
+// Isolation describes why a member has closed its peer connections until it restarts.
 type Isolation struct {
 	Report  raft.Report // 0 if the cause is another cluster
 	Problem string
@@ -48,7 +53,7 @@ func newPendingReports() *PendingReports {
 	return c
 }
 
-// Add adds a report, which replaces an earlier report of its kind. It returns at once.
+// Add adds a report, replacing any earlier report of the same kind. It does not block.
 func (c *PendingReports) Add(report PendingReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,6 +64,7 @@ func (c *PendingReports) Add(report PendingReport) {
 	}
 }
 
+// moveTo moves the newly added reports into open.
 func (c *PendingReports) moveTo(open map[raft.Report]PendingReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,8 +72,8 @@ func (c *PendingReports) moveTo(open map[raft.Report]PendingReport) {
 	clear(c.mu.added)
 }
 
-// CheckReports polls the other members about the open reports until ctx ends: at once, and then twice per election
-// timeout.
+// CheckReports polls the other members about the pending reports until ctx is done. It polls as soon as a report is
+// added, and then twice per election timeout.
 func (s *Service) CheckReports(ctx context.Context) {
 	open := map[raft.Report]PendingReport{}
 	confirmed := map[raft.Report]bool{}
@@ -97,7 +103,7 @@ func (s *Service) CheckReports(ctx context.Context) {
 	}
 }
 
-// checkReport polls the other members about a report once, and starts the effects of the result.
+// checkReport polls the other members about a report once, and calls the report's callbacks according to the result.
 func (s *Service) checkReport(ctx context.Context, report PendingReport) transport.PollResult {
 	result := s.poll(ctx, report.Question)
 	if result.Supported && report.Supported != nil {
@@ -109,7 +115,7 @@ func (s *Service) checkReport(ctx context.Context, report PendingReport) transpo
 	return result
 }
 
-// poll completes a question from this member's own state, and asks the other members.
+// poll fills in the question from this member's own state, and asks the other members.
 func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResult {
 	own, err := s.Runner.CoreStatus(ctx)
 	if err != nil {
@@ -126,7 +132,8 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 		if own.Diverged == (raft.Divergence{}) {
 			return transport.PollResult{Refuted: true} // a snapshot has replaced the state
 		}
-		// A checksum covers all earlier commands, and the others keep only their newest ones.
+		// Ask about the newest checksum. It covers all earlier commands, and the other members keep only recent
+		// checksums.
 		q.Index, q.Sum = own.StateHash.Index, own.StateHash.Sum
 	}
 

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// reports returns the Reports of a member, and the number of times that it has rejected its clients.
+// reports returns a Reports for s, and a counter of its RejectClients calls.
 func (s *testService) reports() (Reports, *atomic.Int64) {
 	var rejections atomic.Int64
 	return Reports{
@@ -23,7 +23,7 @@ func (s *testService) reports() (Reports, *atomic.Int64) {
 	}, &rejections
 }
 
-// A false report of a removal has no effect, and does not keep a true one from being confirmed later.
+// A false removal report has no effect, and does not prevent a later true report from being confirmed.
 func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
 	t.Parallel()
 	a := startLeader(t, "a")
@@ -46,7 +46,7 @@ func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
 	}
 }
 
-// The first report isolates a member at once, and is the one that its status shows.
+// The first report isolates the member immediately, and later reports do not replace it in the status.
 func TestFirstReportIsolates(t *testing.T) {
 	t.Parallel()
 	s := startLeader(t, "a")
@@ -61,7 +61,7 @@ func TestFirstReportIsolates(t *testing.T) {
 	}
 }
 
-// Once they are confirmed, the reports stop the member with the errors by which its supervisor recognizes them.
+// A report stops the member only once it is confirmed, and does so with an error that identifies the cause.
 func TestConfirmedReportsStopTheMember(t *testing.T) {
 	t.Parallel()
 	s := startLeader(t, "a")

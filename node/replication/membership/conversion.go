@@ -11,8 +11,9 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// A conversion is a bootstrap in which the members start on the files of a stopped etcd cluster. For etcd's voters a, b
-// and c, of which b has the newest database:
+// This file converts an etcd cluster in place. A conversion is a bootstrap in which the members start on the data files
+// of a stopped etcd cluster. "Locking etcd out" changes a member's data directory so that etcd can no longer start on
+// it. For etcd's voters a, b and c, of which b has the newest database:
 //
 //	step                                    taken by     voters   etcd can start on
 //	wait until all answer as Raftsman       all          -        a b c
@@ -21,34 +22,38 @@ import (
 //	lock etcd out                           all          a b c    -
 //	open the cluster to clients             the leader   a b c    -
 //
-// Until etcd is locked out, the user may put etcd back on any members, write to it, and try again. So a conversion
-// keeps no record of its decisions. Before every step, a member asks all voters about etcd's files and computes the
-// plan again (conversion_plan.go). The ID of the new cluster is a hash of those answers. If it differs from the ID of
-// the member's own cluster, that cluster has outdated data, and the member deletes its copy.
+// Until etcd is locked out, the user may go back to etcd on any of the members, write to it, and try again. A
+// conversion therefore never records its decisions. Before every step, a member asks all voters about their etcd files
+// and computes the plan again (conversion_plan.go). The new cluster's ID is a hash of the answers. If that hash differs
+// from the ID of the cluster that the member already belongs to, the imported data is outdated, and the member deletes
+// it.
 //
 // Invariants:
-//   - The cluster opens only after every voter has locked etcd out, and all their files still lead to its ID. Those
-//     files can no longer change, so the cluster has every write that etcd acknowledged.
-//   - A member deletes its data only while it has not locked etcd out. Its cluster has then never been open.
-//   - A member locks etcd out only after all voters have the data. A failure before that leaves the way back open.
+//   - The cluster opens only after every voter has locked etcd out, and only if their files still hash to the cluster's
+//     ID. Those files can no longer change, so the cluster contains every write that etcd acknowledged.
+//   - A member deletes its imported data only if it has not locked etcd out. In that case its cluster has never been
+//     open.
+//   - A member locks etcd out only after all voters have the data. After an earlier failure, the user can still roll
+//     back to etcd.
 
-// ConversionRefused begins every error and log message which says that the data cannot be converted.
+// ConversionRefused is the prefix of every error and log message that reports that the data cannot be converted.
 const ConversionRefused = "cannot convert etcd's data"
 
-// ErrConversionOutdated stops a member that has given up its copy of etcd's data. It must start again.
+// ErrConversionOutdated stops a member that has discarded its outdated copy of etcd's data. The member must restart.
 var ErrConversionOutdated = errors.New("the conversion begins again")
 
-// ImportOrder stops the member that has the newest of etcd's databases. It must import that database as the only voter
-// of a closed cluster, and start again.
+// ImportOrder is the error that stops the member with the newest etcd database. It instructs the caller to import that
+// database, with this member as the only voter of a cluster that is not open yet, and then to restart the member.
 type ImportOrder struct {
 	Cluster raft.ClusterID
-	// PeerAddress is the address at which the other members reach this one.
+	// PeerAddress is the address at which the other members reach this member.
 	PeerAddress string
 }
 
 func (*ImportOrder) Error() string { return "the member must import etcd's database" }
 
-// Conversion says what this member waits for while it converts etcd's data. It returns "" for any other member.
+// Conversion describes what this member is waiting for while it converts etcd's data. It returns "" if the member is
+// not converting.
 func (b *Bootstrapper) Conversion() string {
 	if b.Etcd == nil || b.IsOpen() {
 		return ""
@@ -69,7 +74,7 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 
 	own := s.Local.Cluster()
 	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Open && a.Cluster == own }) {
-		return &obstacle{} // the leader will send the opening
+		return &obstacle{} // the cluster is open, and the leader will replicate that entry
 	}
 
 	plan, blocked := planConversion(s.Self, b.Etcd, seen)
@@ -86,8 +91,8 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	return b.followConversion(ctx, plan)
 }
 
-// surveyEtcd requests the descriptions of etcd's members. The only member of a cluster does not dial itself, because
-// its peer URL often is etcd's default, which has never been used.
+// surveyEtcd requests the descriptions of all members in etcd's member list. A single-member cluster does not dial
+// itself, because its peer URL is often etcd's default and has never been used.
 func (b *Bootstrapper) surveyEtcd(ctx context.Context) survey {
 	if !b.Etcd.isAlone() {
 		return b.surveyAt(ctx, b.Etcd.addresses())
@@ -101,7 +106,7 @@ func (b *Bootstrapper) surveyEtcd(ctx context.Context) survey {
 	return survey{answers: map[string]answer{address: own}}
 }
 
-// importOrWait is the step of a member without a cluster.
+// importOrWait is the step for a member that has no cluster yet.
 func (b *Bootstrapper) importOrWait(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	if plan.founder.ID != s.Self.ID {
@@ -118,7 +123,7 @@ func (b *Bootstrapper) importOrWait(ctx context.Context, plan conversionPlan) *o
 	return nil
 }
 
-// abandon is the step of a member whose cluster was created from files that have changed since.
+// abandon is the step for a member whose cluster was created from etcd files that have changed since.
 func (b *Bootstrapper) abandon(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	if slices.Contains(plan.lockedOut, s.Self.ID) {
@@ -139,7 +144,7 @@ func abandonConversion(dir *datadir.Dir) error {
 	return dir.AbandonConversion(raft.MemberID(datadir.RandomID()))
 }
 
-// leadConversion is the step of the leader.
+// leadConversion is the step for the leader of the new cluster.
 func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	now := s.Runner.Status()
@@ -166,7 +171,7 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 	return retryAfter(s.OpenToClients(ctx))
 }
 
-// followConversion is the step of any other member of the new cluster.
+// followConversion is the step for the other members of the new cluster.
 func (b *Bootstrapper) followConversion(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	isLockedOut := slices.Contains(plan.lockedOut, s.Self.ID)
@@ -192,10 +197,10 @@ func (b *Bootstrapper) lockOutEtcd() *obstacle {
 	return nil
 }
 
-// finishConversion records that the cluster is open. If that fails, the next start repeats it.
+// finishConversion records on disk that the conversion is over. If that fails, the next start tries again.
 func (b *Bootstrapper) finishConversion() {
 	s := b.service
-	hasConverted, err := s.Local.isEtcdLockedOut() // a converted cluster opens only after that
+	hasConverted, err := s.Local.isEtcdLockedOut() // a converted cluster opens only after the lock-out
 	if err == nil {
 		err = s.Local.changeDir((*datadir.Dir).FinishConversion)
 	}
@@ -214,8 +219,9 @@ func (b *Bootstrapper) finishConversion() {
 	}
 }
 
-// checkNoConversion keeps an empty member from founding a cluster in place of an etcd cluster that lists it. Its own
-// list may not lead to the other members: that of kubeadm's first member has only itself. But they dial it.
+// checkNoConversion keeps an empty member from founding a new cluster while it is a member of an etcd cluster that is
+// being converted. Its own --initial-cluster may not include the other members: with kubeadm, the first member lists
+// only itself. However, the converting members dial this member, so it asks the members that have dialed it.
 func (b *Bootstrapper) checkNoConversion(ctx context.Context, seen survey) *obstacle {
 	isKnown := func(address string) bool { return seen.answers[address].Member != 0 || seen.errors[address] != nil }
 	others := b.surveyAt(ctx, slices.DeleteFunc(b.service.Transport.Inquirers(), isKnown))

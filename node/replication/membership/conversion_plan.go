@@ -10,26 +10,30 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file decides whether a stopped etcd cluster can be converted to Raftsman without losing data, and which member's
+// database to import. Only etcd's database is imported, not its log. The plan is a pure function of the members'
+// answers, so all members compute the same plan. conversion.go carries it out.
+
 // EtcdState describes the files of a stopped etcd member. All IDs and indexes are etcd's.
 type EtcdState struct {
 	Member  uint64 `json:"member"`
 	Cluster uint64 `json:"cluster"`
-	// Applied is the index of the last entry in the database, and Revision its revision.
+	// Applied is the index of the last entry that was applied to the database, and Revision is the database's revision.
 	Applied  uint64 `json:"applied"`
 	Revision int64  `json:"revision"`
-	// LastRequest is the index of the last entry in the log that changes data or the membership, or else Applied.
+	// LastRequest is the index of the last log entry that changes data or the membership, or Applied if there is none.
 	LastRequest uint64 `json:"lastRequest"`
-	// Last is the index of the last entry of any kind, and at least Applied.
+	// Last is the index of the last log entry of any kind. It is at least Applied.
 	Last uint64 `json:"last"`
-	// NeverRan says that the member has never had a leader, as after `etcdutl snapshot restore`.
+	// NeverRan is true if the member has never had a leader, as after `etcdutl snapshot restore`.
 	NeverRan bool `json:"neverRan"`
-	// Checksum covers the leases, users and roles, which change without a new revision.
+	// Checksum covers the leases, users and roles, which can change without a new revision.
 	Checksum uint32 `json:"checksum"`
 	// Members is the member list at Applied.
 	Members []EtcdPeer `json:"members"`
 }
 
-// EtcdPeer is an entry of etcd's member list.
+// EtcdPeer is an entry in etcd's member list.
 type EtcdPeer struct {
 	ID      uint64 `json:"id"`
 	Name    string `json:"name"`
@@ -37,7 +41,7 @@ type EtcdPeer struct {
 	Learner bool   `json:"learner"`
 }
 
-// isSamePeer ignores the names, because a member publishes its name at every start.
+// isSamePeer compares IDs and addresses. It ignores names, because an etcd member publishes its name at every start.
 func isSamePeer(a, b EtcdPeer) bool { return a.ID == b.ID && a.Address == b.Address }
 
 func (e *EtcdState) isAlone() bool { return len(e.Members) == 1 && e.Members[0].ID == e.Member }
@@ -49,7 +53,7 @@ func (e *EtcdState) addresses() (all []string) {
 	return all
 }
 
-// Check returns why the files of this member prevent a conversion, whatever the other members have, or nil.
+// Check returns an error if this member's own files prevent a conversion, regardless of the other members' files.
 func (e *EtcdState) Check() error {
 	if i := slices.IndexFunc(e.Members, func(x EtcdPeer) bool { return x.Learner }); i >= 0 {
 		return fmt.Errorf("member %s is a learner: start etcd again, and promote or remove that member",
@@ -67,19 +71,20 @@ const (
 	flushAdvice = "start etcd again on all members, stop the clients, write any key, and stop etcd with SIGTERM"
 )
 
-// conversionPlan is what follows from the answers of all voters of an etcd cluster.
+// conversionPlan describes the cluster to create. It is computed from the answers of all voters of the etcd cluster.
 type conversionPlan struct {
 	// cluster is the ID that the new cluster must have.
 	cluster raft.ClusterID
-	// voters are its members, and founder is the one with the newest database.
+	// voters are the new cluster's members, and founder is the voter with the newest database.
 	voters  []raft.Member
 	founder raft.Member
-	// lockedOut are the members on which etcd can no longer start, and joined the names of those that have a cluster.
+	// lockedOut lists the members on which etcd can no longer start. joined lists the names of the members that already
+	// belong to a Raftsman cluster.
 	lockedOut []raft.MemberID
 	joined    []string
 }
 
-// planConversion returns the plan, or why there is none. own describes the files of the member self.
+// planConversion returns the plan, or the obstacle that prevents one. own describes the etcd files of the member self.
 func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPlan, *obstacle) {
 	voters, blocked := findVoters(self, own, seen)
 	if blocked != nil {
@@ -112,12 +117,12 @@ func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPl
 	return plan, nil
 }
 
-// findVoters returns the answer of each listed member. That a member answers as Raftsman proves that its etcd has
-// stopped.
+// findVoters returns the answer from each member in etcd's member list. An answer in Raftsman's protocol proves that
+// etcd has stopped on that member.
 //
-// All members must have the same list. etcd's --force-new-cluster keeps the IDs of the cluster and of the survivor, so
-// only the lists show that some members belong to the cluster that it has replaced. A change of the list that no
-// database has yet is a request like any other, for which checkNothingLost refuses.
+// All members must have the same member list. etcd's --force-new-cluster preserves the cluster ID and the survivor's
+// ID, so only the lists reveal that some members belong to the replaced cluster. A membership change that is in the
+// logs but not in any database is handled by checkNothingLost, like any other request.
 func findVoters(self raft.Member, own *EtcdState, seen survey) ([]answer, *obstacle) {
 	if !slices.ContainsFunc(own.Members, func(x EtcdPeer) bool { return x.ID == own.Member }) {
 		return nil, refusal("this member is not in etcd's member list, so it was removed or has never joined",
@@ -169,8 +174,9 @@ func findVoters(self raft.Member, own *EtcdState, seen survey) ([]answer, *obsta
 	return voters, nil
 }
 
-// checkSameHistory refuses databases that are not states of one history. A restore begins a new history under the same
-// cluster ID. If it has missed a member, the old database of that member would look like the newest, and would undo it.
+// checkSameHistory rejects databases that do not come from a single history. Restoring an etcd snapshot starts a new
+// history under the same cluster ID. If one member was not restored, its old database would look like the newest, and
+// importing it would undo the restore.
 func checkSameHistory(founder answer, voters []answer) *obstacle {
 	const advice = "restore the same snapshot with the same flags on all members; if you have restored nothing, " +
 		"start etcd again on all members, and compare them with `etcdctl endpoint hashkv --cluster`"
@@ -192,8 +198,8 @@ func checkSameHistory(founder answer, voters []answer) *obstacle {
 		}
 	}
 
-	// The founder has applied only committed entries, and those are in the logs of a majority. Otherwise that majority
-	// has begun another history, in which etcd may have acknowledged writes since.
+	// The founder has applied only committed entries, so a majority must have those entries in their logs. If they do
+	// not, that majority has started another history, in which etcd may have acknowledged writes.
 	if 2*confirmed <= len(voters) {
 		return refusal(fmt.Sprintf("member %s is ahead of the logs of the majority, so they have different data",
 			founder.Name), advice)
@@ -201,15 +207,15 @@ func checkSameHistory(founder answer, voters []answer) *obstacle {
 	return nil
 }
 
-// checkNothingLost refuses if the founder's database may lack a request that etcd has committed. Such a request is in
-// the logs of a majority:
+// checkNothingLost rejects the conversion if the founder's database may lack a request that etcd has committed. A
+// committed request is in the logs of a majority:
 //
-//	last request in the logs   newest database   result
-//	7 7 9                      7                 8 and 9 are in one log, so no client has seen them succeed
-//	7 8 9                      7                 8 may be committed
+//	last request in each log   newest database   result
+//	7 7 9                      7                 accepted: 8 and 9 are in only one log, so no client saw them succeed
+//	7 8 9                      7                 rejected: 8 may be committed
 //
-// Exactly half of the logs is also enough to refuse. etcd changes its quorum only when it applies a change of the
-// membership, so two of four voters may have committed a request while there were three.
+// A request in exactly half of the logs also causes a rejection. etcd changes its quorum only when it applies a
+// membership change, so two of four voters may have committed a request while there were still three.
 func checkNothingLost(founder answer, voters []answer) *obstacle {
 	var ahead []string
 	for _, a := range voters {
@@ -224,8 +230,8 @@ func checkNothingLost(founder answer, voters []answer) *obstacle {
 	return nil
 }
 
-// convertedClusterID returns a cluster ID that changes whenever etcd has changed a member's data, or a member has lost
-// its copy. It is as random as the members' IDs.
+// convertedClusterID returns a cluster ID that changes whenever etcd changes a member's data, or a member loses its
+// imported copy and with it its member ID. The result is as random as the member IDs.
 func convertedClusterID(voters []answer) raft.ClusterID {
 	hash := sha256.New()
 	for _, a := range voters {
@@ -234,7 +240,8 @@ func convertedClusterID(voters []answer) raft.ClusterID {
 	return raft.ClusterID(max(1, binary.LittleEndian.Uint64(hash.Sum(nil))))
 }
 
-// nextChange returns the change that adds the missing voters as learners, or else the one that promotes them.
+// nextChange returns the change that adds the missing voters as learners or, if none are missing, the change that
+// promotes the learners.
 func (p conversionPlan) nextChange(m raft.Membership) raft.Change {
 	var add, promote raft.Change
 	for _, planned := range p.voters {
@@ -252,13 +259,15 @@ func (p conversionPlan) nextChange(m raft.Membership) raft.Change {
 	return promote
 }
 
-// isComplete reports whether all members have a vote. The leader promotes a member only after it has the data.
+// isComplete reports whether all planned members are voters in m. The leader promotes a member only after it has the
+// data.
 func (p conversionPlan) isComplete(m raft.Membership) bool {
 	change := p.nextChange(m)
 	return len(change.AddLearners)+len(change.Promote) == 0
 }
 
-// refusal returns the obstacle of a conversion that needs a person. All members keep running, so that each can log it.
+// refusal returns an obstacle that requires human intervention. All members keep running, so that each of them can log
+// it.
 func refusal(reason, advice string) *obstacle {
 	o := newObstacle(ConversionRefused, "reason", reason+": "+advice, "guide", "docs/guides/convert.md")
 	o.needsPerson = true

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// stoppedEtcd returns the answers of members whose databases and logs all end at index 7. Member i has the name and the
-// address "a", "b" and so on.
+// stoppedEtcd returns the answers of a stopped etcd cluster whose databases and logs all end at index 7. The members
+// use "a", "b" and so on as both their names and their addresses.
 func stoppedEtcd(size int) survey {
 	var peers []EtcdPeer
 	for i := range size {
@@ -34,7 +34,7 @@ func stoppedEtcd(size int) survey {
 	return seen
 }
 
-// planOfA returns the plan of member a, or the text of its obstacle.
+// planOfA returns the plan that member a computes, or the text of its obstacle.
 func planOfA(seen survey) (conversionPlan, string) {
 	plan, blocked := planConversion(raft.Member{ID: 101, PeerAddress: "own"}, seen.answers["a"].Etcd, seen)
 	if blocked != nil {
@@ -43,10 +43,11 @@ func planOfA(seen survey) (conversionPlan, string) {
 	return plan, ""
 }
 
+// Each case gives, for every member, the applied index of its database and the last request in its log.
 func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 	for _, test := range []struct {
 		applied, logged []uint64
-		founder         string // "" for a refusal
+		founder         string // "" if the conversion must be rejected
 	}{
 		{[]uint64{7}, []uint64{7}, "a"},
 		{[]uint64{7}, []uint64{8}, ""},
@@ -73,6 +74,7 @@ func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 	}
 }
 
+// Each case maps part of the expected obstacle text to a change that breaks an otherwise convertible cluster.
 func TestConversionObstacles(t *testing.T) {
 	change := func(seen survey, address string, f func(*answer)) {
 		a := seen.answers[address]
@@ -82,11 +84,12 @@ func TestConversionObstacles(t *testing.T) {
 
 	for want, cause := range map[string]func(survey){
 		"waitingFor: [c at c]": func(seen survey) { delete(seen.answers, "c") },
-		"member b at b has another member list": func(seen survey) { // etcd has recovered b with --force-new-cluster
+		"member b at b has another member list": func(seen survey) { // b was recovered with --force-new-cluster
 			b := seen.answers["b"].Etcd
 			b.Members = b.Members[1:2]
 		},
-		"member c is ahead of the logs of the majority": func(seen survey) { // etcd has run on the restored a and b
+		"member c is ahead of the logs of the majority": func(seen survey) {
+			// A and b were restored, and etcd ran on them.
 			seen.answers["c"].Etcd.Applied = 5000
 			seen.answers["c"].Etcd.Last = 5000
 		},
@@ -107,7 +110,7 @@ func TestConversionObstacles(t *testing.T) {
 		},
 		"not in etcd's member list": func(seen survey) { seen.answers["a"].Etcd.Member = 9 },
 		"have different data":       func(seen survey) { seen.answers["c"].Etcd.Revision-- },
-		"was restored from a snapshot": func(seen survey) { // the restore has missed c
+		"was restored from a snapshot": func(seen survey) { // c was not restored
 			seen.answers["a"].Etcd.NeverRan = true
 			seen.answers["b"].Etcd.NeverRan = true
 			seen.answers["c"].Etcd.Applied = 5000

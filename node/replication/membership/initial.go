@@ -8,14 +8,14 @@ import (
 // InitialMember is one entry of an InitialCluster.
 type InitialMember struct {
 	Name string
-	// Address is the host:port at which the other members reach this one.
+	// Address is the host:port at which the other members reach this member.
 	Address string
 }
 
-// InitialCluster lists the first members of a cluster. The order of the list has no meaning.
+// InitialCluster lists the first members of a cluster, as given by --initial-cluster. The order does not matter.
 type InitialCluster []InitialMember
 
-// Address returns the address of the member with a name, or "" if it is not listed.
+// Address returns the address of the named member, or "" if that member is not listed.
 func (c InitialCluster) Address(name string) string {
 	for _, x := range c {
 		if x.Name == name {
@@ -34,7 +34,7 @@ func (c InitialCluster) Addresses() []string {
 	return all
 }
 
-// String returns NAME=HOST:PORT of all members, sorted and separated by commas.
+// String returns NAME=HOST:PORT for each member, sorted and separated by commas.
 func (c InitialCluster) String() string {
 	var all []string
 	for _, x := range c {
@@ -45,7 +45,8 @@ func (c InitialCluster) String() string {
 	return strings.Join(all, ",")
 }
 
-// founder returns the member that bootstraps the cluster: the first by name. The list must not be empty.
+// founder returns the member that bootstraps the cluster, which is the one whose name sorts first. The list must not be
+// empty.
 func (c InitialCluster) founder() InitialMember {
 	return slices.MinFunc(c, func(a, b InitialMember) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// Local holds the cluster that this member belongs to, and records changes on disk. It is safe for concurrent use.
+// Local tracks which cluster this member belongs to, and serializes changes to the member's identity in the data
+// directory. It is safe for concurrent use.
 type Local struct {
 	dir     *datadir.Dir
 	logger  logr.Logger
@@ -21,7 +22,7 @@ type Local struct {
 	joined  wait.Signal
 }
 
-// NewLocal reads the cluster from the data directory's identity.
+// NewLocal returns a Local with the cluster ID that is recorded in the data directory.
 func NewLocal(dir *datadir.Dir, logger logr.Logger) *Local {
 	l := &Local{dir: dir, logger: logger}
 	l.cluster.Store(uint64(dir.Identity().Cluster))
@@ -48,31 +49,31 @@ func (l *Local) Join(cluster raft.ClusterID) error {
 	return nil
 }
 
-// changeDir changes the data directory while no other change is in progress.
+// changeDir calls change while no other change to the data directory is in progress.
 func (l *Local) changeDir(change func(*datadir.Dir) error) error {
 	l.joining.Lock()
 	defer l.joining.Unlock()
 	return change(l.dir)
 }
 
-// takeID is datadir.Dir.TakeID.
+// takeID calls datadir.Dir.TakeID under the lock.
 func (l *Local) takeID(id raft.MemberID) error {
 	return l.changeDir(func(dir *datadir.Dir) error { return dir.TakeID(id) })
 }
 
-// isEtcdLockedOut is datadir.Dir.IsEtcdLockedOut. It waits for a change that is in progress, which may not be durable
-// yet.
+// isEtcdLockedOut calls datadir.Dir.IsEtcdLockedOut under the lock, so that it never sees a change that is still in
+// progress and may not be durable yet.
 func (l *Local) isEtcdLockedOut() (bool, error) {
 	l.joining.Lock()
 	defer l.joining.Unlock()
 	return l.dir.IsEtcdLockedOut()
 }
 
-// awaitCluster returns once the member belongs to a cluster. Errors: the context's.
+// awaitCluster waits until the member belongs to a cluster, or returns the context's error.
 func (l *Local) awaitCluster(ctx context.Context) error {
 	return l.joined.Until(ctx, func() bool { return l.Cluster() != 0 })
 }
 
-// MarkRemoved records that the cluster has removed this member, so that the next start creates a new identity. It
-// returns the error of the disk.
+// MarkRemoved records that the cluster has removed this member, so that the next start creates a new identity. Errors
+// come from the disk.
 func (l *Local) MarkRemoved() error { return l.changeDir((*datadir.Dir).MarkRemoved) }

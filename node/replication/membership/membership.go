@@ -1,12 +1,12 @@
 // Package membership bootstraps clusters and changes their membership: it adds, promotes, moves, replaces and removes
-// members. Without an operator, a Bootstrapper creates the cluster, or converts an etcd cluster (conversion.go). The
-// package also finalizes upgrades.
+// members. When there is no Kubernetes operator, a Bootstrapper creates the cluster or converts an etcd cluster
+// (conversion.go). The package also finalizes upgrades.
 //
-// The leader makes every change through the log. A change may name the configuration index on which it was planned. The
-// leader rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint
-// configuration is complete once the final configuration is committed.
+// The leader makes every change through the log. A change may specify the index of the configuration on which it was
+// planned, and the leader then rejects it if a different configuration is current (raft.Change.ExpectedConfig). A
+// change that uses a joint configuration is complete once the final configuration is committed.
 //
-// A member does not believe a single peer that it was removed, or that its data cannot be used: see PendingReports.
+// A member does not trust a single peer's report that it was removed or that its data is unusable. See PendingReports.
 package membership
 
 import (
@@ -27,10 +27,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// requestTimeout is how long a change waits for another one that is in progress. It is etcd's request timeout.
+// requestTimeout is how long a change waits for another change that is in progress. It equals etcd's request timeout.
 const requestTimeout = 5 * time.Second
 
-// retryInterval is the longest pause before a change or a leadership transfer is requested from the core again.
+// retryInterval is the longest pause before a membership change or a leadership transfer is retried.
 const retryInterval = 20 * time.Millisecond
 
 // Config configures a Service.
@@ -39,11 +39,11 @@ type Config struct {
 	Runner    *runner.Runner
 	Transport *transport.Transport
 	Store     *kv.Store
-	// Self describes this member in the membership of a new cluster.
+	// Self is this member's entry in the membership of a new cluster.
 	Self raft.Member
-	// PeerTLS says that the members connect to each other with TLS.
+	// PeerTLS is true if the members connect to each other with TLS.
 	PeerTLS bool
-	// Managed says that an operator manages the membership.
+	// Managed is true if an operator manages the membership.
 	Managed         bool
 	ElectionTimeout time.Duration
 	Logger          logr.Logger
@@ -56,14 +56,14 @@ type Service struct {
 	bootstrapping  sync.Mutex
 }
 
-// New creates the service of a member.
+// New creates a member's membership service.
 func New(cfg Config) *Service { return &Service{Config: cfg, PendingReports: newPendingReports()} }
 
 // Members returns the current membership.
 func (s *Service) Members() raft.Membership { return s.Runner.Status().Membership }
 
-// SettledMembers returns a committed membership that is not joint and holds every change that was committed before the
-// call. It waits at most requestTimeout. Errors: from runner.Runner.Barrier.
+// SettledMembers returns a committed, non-joint membership that includes every change committed before the call. It
+// waits at most requestTimeout. Errors come from runner.Runner.Barrier.
 func (s *Service) SettledMembers(ctx context.Context) (raft.Membership, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -78,8 +78,8 @@ func (s *Service) SettledMembers(ctx context.Context) (raft.Membership, error) {
 	return now.Membership, nil
 }
 
-// Change starts a membership change and returns the log position of its first entry. Errors: *replica.RefusedError,
-// outcome.ErrStopped, or the context's.
+// Change starts a membership change and returns the log position of its first entry. The error is a
+// *replica.RefusedError, outcome.ErrStopped, or the context's error.
 func (s *Service) Change(ctx context.Context, c raft.Change) (raft.Position, error) {
 	return s.Runner.ChangeMembership(ctx, c)
 }
@@ -87,17 +87,17 @@ func (s *Service) Change(ctx context.Context, c raft.Change) (raft.Position, err
 // A changePlan checks a client's request against a membership, and returns the change that fulfills the request.
 type changePlan func(raft.Membership) (raft.Change, error)
 
-// always returns the plan for a change that needs no checks besides those of the core.
+// always returns a plan that yields c without any checks other than those of the Raft core.
 func always(c raft.Change) changePlan {
 	return func(raft.Membership) (raft.Change, error) { return c, nil }
 }
 
-// changeAndWait makes a change. It returns once the change is committed and no joint configuration is in force, or with
-// outcome.ErrLeaderChanged once a later leader's log turns out to lack it.
+// changeAndWait makes a change, and waits until it is committed and the configuration is no longer joint. It returns
+// outcome.ErrLeaderChanged if a later leader's log does not contain the change.
 func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Membership, error) {
 	c, at, err := s.startChange(ctx, plan)
 	if refusalOf(err) == raft.RefusedNoQuorum {
-		// The client only gets etcd's text, "unhealthy cluster".
+		// Log the reason, because the client receives only etcd's message, "unhealthy cluster".
 		logging.Warn(s.Logger, "rejected a membership change, because the active voters would not be a quorum after it",
 			"next", "start or remove the failed members first")
 	}
@@ -115,7 +115,7 @@ func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Memb
 		return raft.Membership{}, err
 	}
 
-	// A later leader may have replaced the entry by a change of its own, so the index alone proves nothing then.
+	// A later leader may have replaced the entry with a change of its own, so check the effect as well as the index.
 	inForce := now.ConfigSettled() && hasEffect(now.Membership, c)
 	if now.Term > at.Term && !inForce {
 		return raft.Membership{}, outcome.ErrLeaderChanged
@@ -123,7 +123,7 @@ func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Memb
 	return now.Membership, nil
 }
 
-// hasEffect reports whether a membership is one that a client's change asks for.
+// hasEffect reports whether membership m reflects everything that the change c asks for.
 func hasEffect(m raft.Membership, c raft.Change) bool {
 	for _, added := range c.AddLearners {
 		if _, ok := m.Find(added.ID); !ok {
@@ -152,7 +152,8 @@ func hasEffect(m raft.Membership, c raft.Change) bool {
 	return true
 }
 
-// startChange plans a change on the membership in force, and starts it. It plans again after a refusal that may pass.
+// startChange plans a change against the current membership, and starts it. After a temporary rejection it plans again
+// and retries.
 func (s *Service) startChange(ctx context.Context, plan changePlan) (raft.Change, raft.Position, error) {
 	began := time.Now()
 	for {
@@ -168,23 +169,25 @@ func (s *Service) startChange(ctx context.Context, plan changePlan) (raft.Change
 			return c, at, err
 		}
 
-		// Most refusals end with a commit. In an idle cluster, the answer of a voter changes no status.
+		// Most rejections end with the next commit. The timeout covers an idle cluster, in which a voter's reply does
+		// not change the status.
 		s.awaitStatus(ctx, retryInterval, func(next *runner.Status) bool { return next.Commit > now.Commit })
 	}
 }
 
-// retryTime returns for how long a change is retried while the core refuses it for a reason.
+// retryTime returns how long a change is retried while the Raft core rejects it for the given reason.
 func (s *Service) retryTime(reason raft.Refusal) time.Duration {
 	switch reason {
 	case raft.RefusedInFlight, raft.RefusedStaleConfig:
-		return requestTimeout // other clients make changes too, and so does the leader itself: see Maintain
+		return requestTimeout // other clients and the leader itself (see Maintain) also make changes
 	case raft.RefusedNoQuorum:
 		return s.ElectionTimeout // after an election or a restart, a healthy voter may not have answered yet
 	}
 	return 0
 }
 
-// refusalOf returns why the core has refused a request, or raft.NotRefused for nil and for any other error.
+// refusalOf returns the reason why the Raft core rejected a request. It returns raft.NotRefused for nil and for any
+// other error.
 func refusalOf(err error) raft.Refusal {
 	if refused, ok := errors.AsType[*replica.RefusedError](err); ok {
 		return refused.Reason
@@ -192,7 +195,8 @@ func refusalOf(err error) raft.Refusal {
 	return raft.NotRefused
 }
 
-// awaitStatus reports whether the status has met a condition before the timeout, the end of ctx and the runner's stop.
+// awaitStatus waits until the status meets condition. It returns false if the timeout expires, ctx is done or the
+// runner stops first.
 func (s *Service) awaitStatus(ctx context.Context, timeout time.Duration, condition func(*runner.Status) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -201,7 +205,7 @@ func (s *Service) awaitStatus(ctx context.Context, timeout time.Duration, condit
 	return err == nil
 }
 
-// clientError translates a refusal of the core to an error of package outcome.
+// clientError translates a rejection by the Raft core into an error from package outcome.
 func clientError(err error) error {
 	reason := refusalOf(err)
 	if reason == raft.NotRefused {
@@ -220,8 +224,9 @@ func clientError(err error) error {
 	return cmp.Or(known[reason], outcome.ErrUnhealthy)
 }
 
-// Transfer transfers leadership to a voter, or to any voter if to is 0. It waits for the new leader, at most two
-// election timeouts. Errors: outcome.ErrTransferFailed if no such voter leads by then, and the errors of Change.
+// Transfer transfers leadership to the given voter, or to any voter if to is 0. It waits up to two election timeouts
+// for the new leader, and returns outcome.ErrTransferFailed if the transfer has not happened by then. It may also
+// return the same errors as Change.
 func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	if err := s.Runner.TransferLeadership(ctx, to); err != nil {
 		return err
@@ -237,14 +242,14 @@ func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	return nil
 }
 
-// GiveUpLeadership transfers leadership before this member stops. It waits until another member leads, at most for the
-// timeout. This member must run until then, because the next leader may need its vote. If this member only steps down
-// because it has lost its quorum, GiveUpLeadership does not wait for another leader.
+// GiveUpLeadership transfers leadership before this member stops. It waits until another member is the leader, for at
+// most timeout. This member must keep running until then, because the next leader may need its vote. If this member
+// steps down only because it has lost its quorum, GiveUpLeadership does not wait for another leader.
 func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	var ledTerm raft.Term // 0 if this member has not led during this call
+	var ledTerm raft.Term // 0 if this member has not been the leader during this call
 	for ctx.Err() == nil {
 		now := s.Runner.Status()
 		electing := ledTerm != 0 && now.Term > ledTerm && now.OtherLeader() == 0
@@ -255,8 +260,8 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 			ledTerm = now.Term
 		}
 
-		// The request has no effect during a transfer or an election. The core ends a transfer after an election
-		// timeout, or as soon as its target exits, and this request then starts a transfer to another voter.
+		// The request has no effect during a transfer or an election. The Raft core aborts a transfer after an election
+		// timeout, or as soon as the target exits. Repeating the request then starts a transfer to another voter.
 		if err := s.Runner.TransferLeadership(ctx, 0); errors.Is(err, outcome.ErrStopped) {
 			return
 		}
@@ -264,7 +269,8 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// canElectSuccessor reports whether there is another voter, and a quorum of voters that are not known to have exited.
+// canElectSuccessor reports whether there is another voter, and whether the voters that are not known to have exited
+// form a quorum.
 func (s *Service) canElectSuccessor(m raft.Membership) bool {
 	mayRun := map[raft.MemberID]bool{s.Self.ID: true}
 	for _, p := range s.Transport.Peers() {

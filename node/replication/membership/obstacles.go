@@ -17,13 +17,19 @@ import (
 	"raftsman.dev/node/shell"
 )
 
-// obstacle says why a Bootstrapper waits, and what a person can do about it. One without a message passes by itself.
+// This file works out why a bootstrap cannot proceed, and explains it to the user. The input is a survey, which holds
+// the self-descriptions of all members that could be reached (survey.go). The "founder" is the member that creates the
+// cluster, and a "listed" member is one in --initial-cluster.
+
+// obstacle describes why a Bootstrapper is waiting, and what the user can do about it. An obstacle without a message
+// resolves itself and is not logged.
 type obstacle struct {
 	message string
 	values  []any
-	// cause may change while the obstacle stays the same: the error of a connection names its port.
+	// cause is the underlying error. It is kept apart because it can change while the obstacle stays the same. For
+	// example, a connection error contains a port number.
 	cause string
-	// needsPerson says that waiting does not help. An obstacle with a command in its values implies it.
+	// needsPerson is true if waiting will not help. That is also implied if values has a "command" key.
 	needsPerson bool
 }
 
@@ -40,7 +46,7 @@ func (o *obstacle) String() string {
 	return text
 }
 
-// retryAfter returns the obstacle of a step that has failed, or nil if err is nil.
+// retryAfter returns the obstacle for a failed step, or nil if err is nil.
 func retryAfter(err error) *obstacle {
 	if err == nil {
 		return nil
@@ -51,7 +57,8 @@ func retryAfter(err error) *obstacle {
 // repeatInterval is how often an obstacle is logged again, so that it stays near the end of the log.
 const repeatInterval = 30 * time.Second
 
-// obstacleLog logs the obstacles that last. Others are normal while members start or elect a leader.
+// obstacleLog logs obstacles that persist for longer than delay. Shorter ones are normal while members start or elect a
+// leader.
 type obstacleLog struct {
 	logger logr.Logger
 	delay  time.Duration
@@ -60,7 +67,7 @@ type obstacleLog struct {
 	due     time.Time
 }
 
-// report takes the result of a step.
+// report records the result of a step, and logs the obstacle if it is due.
 func (l *obstacleLog) report(o *obstacle, now time.Time) {
 	if o == nil || o.message == "" {
 		l.current = ""
@@ -87,7 +94,8 @@ func (l *obstacleLog) report(o *obstacle, now time.Time) {
 	logging.Warn(l.logger, o.message, values...)
 }
 
-// checkNew returns why this member, whose log is empty, must not found a cluster now, or nil if it must.
+// checkNew is called on a member whose log is empty. It returns nil if this member should found the cluster now, and
+// otherwise the obstacle.
 func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	self := b.service.Self
 	if newest, exists := seen.newest(); exists {
@@ -124,10 +132,12 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	return nil
 }
 
-// checkNoTrace looks for signs of a cluster that lives on without the listed members. That happens if it has grown:
+// checkNoTrace looks for signs of an existing cluster that continues without the listed members. That can happen if the
+// cluster has grown beyond --initial-cluster. For example, with a as the only listed member:
 //
-//	--initial-cluster a    members a b c    a loses its disk      b and c dial the address of a
-//	--initial-cluster a    members b c      b has recovered it    a has moved its data aside (--abandoned-clusters)
+//	actual members   what happened                    sign
+//	a b c            a has lost its disk              b and c dial a's address
+//	b c              the cluster was recovered on b   a has moved its data aside (--abandoned-clusters)
 func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 	delayed := false
 	for _, listed := range b.InitialCluster {
@@ -157,7 +167,7 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 	return nil
 }
 
-// problemOf returns why a listed member cannot become a member of the new cluster, or "".
+// problemOf returns the reason why a listed member cannot join the new cluster, or "" if it can.
 func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
 	s := b.service
 	a, answered := seen.answers[listed.Address]
@@ -184,14 +194,15 @@ func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
 	return ""
 }
 
-// awaitMembers returns the obstacle for the problems of listed members.
+// awaitMembers returns the obstacle that reports the listed members' problems.
 func (b *Bootstrapper) awaitMembers(problems []string, seen survey) *obstacle {
 	o := newObstacle("waiting for all members of --initial-cluster", "problems", problems)
 	o.cause = seen.causes(b.InitialCluster.Addresses())
 	return o
 }
 
-// explainCluster says how this member, whose log is empty, gets into the cluster of another member.
+// explainCluster is called when this member's log is empty and a cluster already exists. It explains how this member
+// can join that cluster. newest is the answer of the cluster's most up-to-date member.
 func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	cluster := newest.Cluster.String()
 	_, isMember := newest.membership.Find(b.service.Self.ID)
@@ -216,7 +227,7 @@ func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	return b.explainJoining(newest, seen)
 }
 
-// explainLostFounder is for members that have joined a cluster, of which none has received an entry.
+// explainLostFounder handles the case that some members have joined a cluster, but none of them has received an entry.
 func (b *Bootstrapper) explainLostFounder(seen survey) *obstacle {
 	var silent, joined []string
 	for _, listed := range b.InitialCluster {
@@ -238,7 +249,8 @@ func (b *Bootstrapper) explainLostFounder(seen survey) *obstacle {
 		"members", joined)
 }
 
-// explainNoLeader tells a cluster whose members are down from one whose quorum is lost for good.
+// explainNoLeader distinguishes a cluster whose members are merely down from a cluster that has permanently lost its
+// quorum.
 func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	var lost, silent []string
 	votes := map[raft.MemberID]bool{}
@@ -246,7 +258,7 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 		_, addressAnswers := seen.answers[x.PeerAddress]
 		switch {
 		case seen.answered(x.ID) || x.Unassigned:
-		case addressAnswers: // with another ID
+		case addressAnswers: // with another ID, so the member's data is lost
 			votes[x.ID] = false
 			lost = append(lost, x.Name)
 		default:
@@ -276,7 +288,7 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 		"command", command)
 }
 
-// explainJoining returns the commands that make this member a voter of a cluster that serves clients.
+// explainJoining returns an obstacle with the commands that add this member as a voter to a running cluster.
 func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	self := b.service.Self
 	endpoints := map[string]bool{}
@@ -287,7 +299,7 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 		}
 	}
 
-	// etcdctl rejects --endpoints in a shell that has the variable.
+	// Use the environment variable, because etcdctl rejects --endpoints if the user's shell already sets that variable.
 	endpointList := strings.Join(slices.Sorted(maps.Keys(endpoints)), ",")
 	etcdctl := "ETCDCTL_ENDPOINTS=" + shell.Quote(endpointList) + " etcdctl "
 
@@ -311,7 +323,8 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 			"command", etcdctl+b.addArguments(self, self.PeerAddress))
 	}
 
-	// A member is replaced at its address. The membership may have another name for this one, or an earlier address.
+	// A replacement must be added at its predecessor's address. If that address is just another name for this member's
+	// address, use it. If it is an outdated address, update it first.
 	old := newest.membership.Members[i]
 	command := etcdctl + b.addArguments(self, old.PeerAddress)
 	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
@@ -326,12 +339,12 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 		"command", command)
 }
 
-// addArguments returns the arguments with which etcdctl adds a member at an address.
+// addArguments returns the etcdctl arguments that add member x at address.
 func (b *Bootstrapper) addArguments(x raft.Member, address string) string {
 	return fmt.Sprintf("member add %s --peer-urls=%s", shell.Quote(x.Name), shell.Quote(b.service.PeerURL(address)))
 }
 
-// updateArguments returns the arguments with which etcdctl moves a member to this member's address.
+// updateArguments returns the etcdctl arguments that move member id to this member's address.
 func (b *Bootstrapper) updateArguments(id raft.MemberID) string {
 	s := b.service
 	return fmt.Sprintf("member update %v --peer-urls=%s", id, shell.Quote(s.PeerURL(s.Self.PeerAddress)))

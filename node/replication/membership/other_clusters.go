@@ -15,41 +15,44 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// A recovery turns one member into a new cluster, but the lost members may come back and still be a quorum:
+// This file prevents split brain after a disaster recovery. A recovery turns one surviving member into a new cluster,
+// but the lost members may come back and still form a quorum:
 //
 //	cluster 1   a b c      b and c lose power
-//	cluster 2   a          a starts with --force-new-cluster. Its store records cluster 1 as an ancestor
+//	cluster 2   a          a starts with --force-new-cluster, and its store records cluster 1 as an ancestor
 //	cluster 1     b c      the power returns, and b and c could accept writes that a never sees
 //
-// So a member that finds a descendant of its own cluster at the address of one of its voters isolates itself. It looks
-// before it serves its first client, and then for as long as it runs. Every member of cluster 2 can give that answer,
-// because the ancestors are part of the replicated state. A copy at other addresses has the same ancestors, but no
-// voter's address leads to it.
+// A member therefore isolates itself (stops serving peers and clients) if it finds a descendant of its own cluster at
+// the address of one of its voters. It checks before it serves its first client, and then for as long as it runs. Every
+// member of cluster 2 can report the ancestors, because they are part of the replicated state. A clone of the cluster
+// at other addresses has the same ancestors, but has no effect because no voter's address leads to it.
 //
-// One peer's word is enough, because the isolation changes nothing on disk. The member does not exit: a supervisor
-// would restart it until it happens to start while the survivor is down.
+// A single peer's answer is enough, because isolation changes nothing on disk. The member does not exit, because a
+// supervisor would restart it until it happened to start while the survivor is down.
 //
 // Under an operator, other clusters are only reported. The operator decides which cluster continues, and it may undo a
-// restore, after which the ancestor is the right one.
+// restore, in which case the ancestor is the right cluster.
 
 const (
-	// startCheckTimeout bounds how long the start of a member waits for voters that do not answer.
+	// startCheckTimeout limits how long startup waits for voters that do not answer.
 	startCheckTimeout = time.Second
-	// listedCheckInterval is the number of election timeouts between two requests to the addresses in the initial
-	// cluster that no member has. Most of these belong to members that were removed long ago.
+	// listedCheckInterval is the number of election timeouts between two checks of the --initial-cluster addresses that
+	// are not in the membership. Most of them belong to members that were removed long ago.
 	listedCheckInterval = 5
-	// maxDescribedAncestors bounds the size of a description. Each recovery and each restore adds an ancestor.
+	// maxDescribedAncestors limits the size of a member's description. Each recovery and each restore adds an ancestor.
 	maxDescribedAncestors = 64
 )
 
-// lineage says from which data a cluster began. It is empty for a cluster that began without data.
+// lineage describes the data from which a cluster was restored or recovered. It is empty for a cluster that started
+// without data.
 type lineage struct {
-	// Inherited and Ancestors are as in kv.Origin.
+	// Inherited is the revision at which the cluster started, and Ancestors are the clusters that its data came from.
+	// See kv.Origin.
 	Inherited int64            `json:"inherited"`
 	Ancestors []raft.ClusterID `json:"ancestors"`
-	// Established says that the cluster has taken the place of its ancestors. Until its first successful start it has
-	// not, and it is the one that gives way (checkNoSecondCluster). Otherwise a user who restores a backup to repair
-	// one member would stop the healthy members, and take the clients back to the state of the backup.
+	// Established is true once the cluster has replaced its ancestors, which happens at its first successful start.
+	// Until then, the new cluster is the one that must yield (see checkNoSecondCluster). Otherwise a user who restores
+	// a backup in order to repair one member would stop the healthy members, and roll the clients back to the backup.
 	Established bool `json:"established"`
 }
 
@@ -57,8 +60,8 @@ func (l lineage) replaces(cluster raft.ClusterID) bool {
 	return l.Established && slices.Contains(l.Ancestors, cluster)
 }
 
-// hasSameSource reports whether two clusters were made from the same cluster. A snapshot in etcd's format does not name
-// its cluster, so the same revision counts too.
+// hasSameSource reports whether two clusters were created from the same cluster. A snapshot in etcd's format does not
+// include a cluster ID, so the same inherited revision also counts as a match.
 func (l lineage) hasSameSource(other lineage) bool {
 	if len(l.Ancestors) > 0 && len(other.Ancestors) > 0 && l.Ancestors[0] == other.Ancestors[0] {
 		return true
@@ -66,14 +69,14 @@ func (l lineage) hasSameSource(other lineage) bool {
 	return l.Inherited != 0 && l.Inherited == other.Inherited
 }
 
-// otherClusters is the part of a Bootstrapper that this file uses.
+// otherClusters holds the Bootstrapper's state for the checks in this file.
 type otherClusters struct {
 	established atomic.Bool
 	problem     atomic.Pointer[string] // see OtherClusters
 }
 
-// lineage returns the lineage of this member's cluster. If the store cannot be read, the lineage is empty: such a store
-// is reported elsewhere, and must not keep the member from describing itself.
+// lineage returns the lineage of this member's cluster. If the store cannot be read, it returns an empty lineage. That
+// failure is reported elsewhere, and must not keep the member from describing itself.
 func (b *Bootstrapper) lineage() lineage {
 	view := b.service.Store.View()
 	defer view.Close()
@@ -90,8 +93,8 @@ func (b *Bootstrapper) lineage() lineage {
 	return l
 }
 
-// loadEstablished sets lineage.Established for the time before the checks of this start have passed. As in etcd,
-// --force-new-cluster takes effect even if the other members are running.
+// loadEstablished initializes lineage.Established, before the startup checks have run. As in etcd, --force-new-cluster
+// takes effect even if the other members are running.
 func (b *Bootstrapper) loadEstablished() error {
 	s := b.service
 	if s.Managed {
@@ -103,15 +106,16 @@ func (b *Bootstrapper) loadEstablished() error {
 	return err
 }
 
-// checkOtherClusters runs before the member serves clients. It isolates a member whose cluster was replaced, and
-// returns the error of checkNoSecondCluster.
+// checkOtherClusters runs before the member serves clients. It isolates the member if its cluster was replaced, and
+// returns any error from checkNoSecondCluster.
 func (b *Bootstrapper) checkOtherClusters(ctx context.Context) error {
 	s := b.service
 	if s.Managed {
 		return nil
 	}
 
-	// In the conversion of a larger cluster, the other members may still have the cluster of an earlier attempt.
+	// Skip this check while a larger etcd cluster is being converted, because the other members may still belong to the
+	// cluster from an earlier attempt.
 	staysAlone := len(s.Members().Members) == 1 && (b.Etcd == nil || b.Etcd.isAlone())
 	if staysAlone && len(b.InitialCluster) > 1 {
 		if err := b.checkNoSecondCluster(b.survey(ctx)); err != nil {
@@ -129,7 +133,7 @@ func (b *Bootstrapper) checkOtherClusters(ctx context.Context) error {
 	return nil
 }
 
-// establish records that the cluster has passed the checks of a start.
+// establish records that the cluster has passed the startup checks.
 func (b *Bootstrapper) establish() {
 	s := b.service
 	b.others.established.Store(true)
@@ -146,8 +150,9 @@ func (b *Bootstrapper) establish() {
 	}
 }
 
-// WatchOtherClusters looks for other clusters at the addresses of the members and of the initial cluster, until ctx
-// ends or the member is isolated. It logs them, and isolates the member if it must not serve beside one of them.
+// WatchOtherClusters looks for other clusters at the addresses in the membership and in --initial-cluster, until ctx is
+// done or the member is isolated. It logs the clusters that it finds, and isolates the member if one of them supersedes
+// the member's cluster.
 func (b *Bootstrapper) WatchOtherClusters(ctx context.Context) {
 	s := b.service
 	var fault logging.Fault
@@ -155,7 +160,7 @@ func (b *Bootstrapper) WatchOtherClusters(ctx context.Context) {
 
 	for round := 0; wait.Sleep(ctx, wait.Aligned(s.ElectionTimeout)) == nil; round++ {
 		if s.Local.Cluster() == 0 {
-			continue // Run logs what an empty member finds
+			continue // Run already logs what an empty member finds
 		}
 
 		if round%listedCheckInterval == 0 {
@@ -170,7 +175,8 @@ func (b *Bootstrapper) WatchOtherClusters(ctx context.Context) {
 			return
 		}
 
-		// Earlier answers are only reported. Their address may have become that of a voter since.
+		// Answers from earlier rounds are reported but not acted on, because their address may have passed to a voter
+		// since.
 		maps.Copy(found, listed)
 		problem := describeOtherClusters(found)
 		b.others.problem.Store(&problem)
@@ -182,7 +188,8 @@ func (b *Bootstrapper) WatchOtherClusters(ctx context.Context) {
 	}
 }
 
-// OtherClusters says which other clusters WatchOtherClusters has found, and what to do. It returns "" for none.
+// OtherClusters describes the other clusters that WatchOtherClusters has found, and what to do about them. It returns
+// "" if there are none.
 func (b *Bootstrapper) OtherClusters() string {
 	if problem := b.others.problem.Load(); problem != nil {
 		return *problem
@@ -214,8 +221,8 @@ func (b *Bootstrapper) voterAddresses() (all []string) {
 	return all
 }
 
-// occupiedAddresses returns the addresses of members at which the transport has met another cluster. The transport
-// dials these addresses anyway, so a healthy cluster needs no further requests.
+// occupiedAddresses returns the member addresses at which the transport has reached another cluster. The transport
+// dials these addresses anyway, so a healthy cluster needs no additional requests.
 func (b *Bootstrapper) occupiedAddresses() (all []string) {
 	for _, p := range b.service.Transport.Peers() {
 		if b.isOtherCluster(p.Occupant.Cluster) {
@@ -225,7 +232,7 @@ func (b *Bootstrapper) occupiedAddresses() (all []string) {
 	return all
 }
 
-// unusedListedAddresses returns the addresses in the initial cluster that no member has.
+// unusedListedAddresses returns the --initial-cluster addresses that are not in the membership.
 func (b *Bootstrapper) unusedListedAddresses() []string {
 	members := b.service.Members().Members
 	return slices.DeleteFunc(b.InitialCluster.Addresses(), func(address string) bool {
@@ -237,13 +244,13 @@ func (b *Bootstrapper) isOtherCluster(cluster raft.ClusterID) bool {
 	return cluster != 0 && cluster != b.service.Local.Cluster()
 }
 
-// findOtherClusters returns the answers of the members of other clusters at some addresses, by address.
+// findOtherClusters asks the given addresses, and returns the answers from members of other clusters, keyed by address.
 func (b *Bootstrapper) findOtherClusters(ctx context.Context, addresses []string) map[string]answer {
 	answers := make([]answer, len(addresses))
 	var requests sync.WaitGroup
 	for i, address := range addresses {
 		requests.Go(func() {
-			// A description waits for the peer's main loop, so it is requested only from other clusters.
+			// Request a description only from other clusters, because producing it involves the peer's main loop.
 			peer, err := b.service.Transport.RequestIdentity(ctx, address)
 			if err == nil && b.isOtherCluster(peer.Cluster) {
 				answers[i], _ = b.request(ctx, address) // the answer is empty after an error
@@ -261,8 +268,8 @@ func (b *Bootstrapper) findOtherClusters(ctx context.Context, addresses []string
 	return found
 }
 
-// isolateIfSuperseded isolates this member if one of the other clusters has replaced its cluster, or if this member has
-// started before an earlier copy of its data.
+// isolateIfSuperseded isolates this member if one of the other clusters has replaced its cluster, or if it has found a
+// member that was restored from the same data and takes precedence (see isEarlierCopy).
 func (b *Bootstrapper) isolateIfSuperseded(found map[string]answer) {
 	s := b.service
 	if s.Managed {
@@ -288,7 +295,8 @@ func (b *Bootstrapper) isolateIfSuperseded(found map[string]answer) {
 	}
 }
 
-// isolate closes the peer connections and rejects clients until the next start, unless the member is isolated already.
+// isolate closes the peer connections and rejects clients until the next start. It does nothing if the member is
+// already isolated.
 func (b *Bootstrapper) isolate(problem error) {
 	s := b.service
 	if !s.PendingReports.Isolation.CompareAndSwap(nil, &Isolation{Problem: problem.Error()}) {

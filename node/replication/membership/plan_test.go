@@ -8,7 +8,8 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// The founder has lost its disk before the opening. It had advertised another spelling of its listed address.
+// The founder a (ID 1) has lost its disk before the cluster was opened, and has returned as learner 4. It had
+// advertised a different spelling of its listed address, so the old entry can only be found by name.
 func TestPlanReplacesTheFounderByName(t *testing.T) {
 	list := InitialCluster{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}
 	b := NewBootstrapper(&Service{}, BootstrapConfig{InitialCluster: list})

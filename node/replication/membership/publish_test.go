@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// If member 3 got its new name before its promotion, member 2 would stay a voter with the same address.
+// Learner 3 is replacing voter 2. If it were renamed before its promotion, the promotion would not find member 2, which
+// would remain a voter with the same address.
 func TestRenameWaitsForAReplacement(t *testing.T) {
 	members := raft.Membership{Members: []raft.Member{
 		{ID: 1, Name: "a", PeerAddress: "a:1", Suffrage: raft.SuffrageVoter},

@@ -9,23 +9,26 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// Reports submits the reports of peers about this member for confirmation, and defines the effect of each.
+// Reports handles what peers report about this member: that its volume was rolled back, that it is a copy, that it was
+// removed, or that its log conflicts with the leader's. Each method submits the report for confirmation by a quorum
+// (see PendingReports), and defines what happens then. Some reports isolate the member immediately, which means that it
+// stops serving peers and clients but changes no data.
 type Reports struct {
 	Service     *Service
 	Incarnation raft.Incarnation
-	// Program and DataDir appear in errors.
+	// Program and DataDir are used in error messages.
 	Program, DataDir string
-	// RejectClients ends the clients' streams, fails the requests that wait for a leader, and drains the client port,
+	// RejectClients ends client streams, fails requests that are waiting for a leader, and drains the client port,
 	// which stays closed until the next start. It does not wait for running requests.
 	RejectClients func()
-	// Fail stops an isolated member, and StorageFailed one whose disk has failed.
+	// Fail stops an isolated member. StorageFailed stops a member whose disk has failed.
 	Fail, StorageFailed func(error)
-	// RemovalRecorded is called once the removal of this member is on its disk.
+	// RemovalRecorded is called once this member's removal has been recorded on its disk.
 	RemovalRecorded func()
 }
 
-// RolledBack handles a peer's report of a newer state of this member. Once a quorum confirms it, the member stops, and
-// a mark on disk makes later starts fail, too.
+// RolledBack handles a peer's report that it has seen a newer state of this member. Once a quorum confirms the report,
+// the member stops, and a marker file makes later starts fail too.
 func (r Reports) RolledBack(reason error) {
 	err := fmt.Errorf("member %s: the volume of data directory %s was rolled back to an older state "+
 		"and may lack votes and acknowledgements that the member has sent: %w; "+
@@ -43,8 +46,8 @@ func (r Reports) RolledBack(reason error) {
 	})
 }
 
-// Copied handles a peer's report that another process runs with this member's identity. Once a quorum confirms it, the
-// member stops. Its volume is not marked: the other process may be the copy.
+// Copied handles a peer's report that another process is running with this member's identity. Once a quorum confirms
+// the report, the member stops. No marker file is written, because the other process may be the copy.
 func (r Reports) Copied(reason error) {
 	self := r.Service.Self
 	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; "+
@@ -60,7 +63,8 @@ func (r Reports) Copied(reason error) {
 	})
 }
 
-// isolated makes a member whose transport is isolated reject clients, and report the problem on its admin port.
+// isolated is called after the transport was isolated. It makes the member reject clients and report the problem on its
+// admin port.
 func (r Reports) isolated(report raft.Report, problem error) {
 	isolation := &Isolation{Report: report, Problem: problem.Error()}
 	first := r.Service.PendingReports.Isolation.CompareAndSwap(nil, isolation)
@@ -78,8 +82,9 @@ func (r Reports) isolated(report raft.Report, problem error) {
 	}
 }
 
-// Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used
-// again. Its clients must move to other members at once: under an operator, the process may run much longer.
+// Removed handles a report that the cluster has removed this member. Once a quorum confirms it, the removal is recorded
+// on disk so that the ID is never used again. Clients are rejected immediately so that they move to other members,
+// because under an operator the process may keep running for a long time.
 func (r Reports) Removed() {
 	r.Service.PendingReports.Add(PendingReport{
 		Question: raft.Question{Report: raft.ReportRemoved},
@@ -97,7 +102,8 @@ func (r Reports) Removed() {
 	})
 }
 
-// Conflict isolates this member if another one has committed the leader's entry, and stops it if a quorum has.
+// Conflict handles a leader whose entry differs from an entry that this member has committed. It isolates this member
+// if one other member has committed the leader's entry, and stops it if a quorum has.
 func (r Reports) Conflict(e raft.CommittedConflict) {
 	err := fmt.Errorf("member %s (%v): entry %d is committed here, but the leader %s has a different one: the "+
 		"volumes of some members were rolled back to an older state. If the other members still serve clients, "+

@@ -11,16 +11,19 @@ import (
 )
 
 // A member that is alone in its cluster is a quorum by itself. If it was meant to belong to another cluster, its
-// clients read and write other data than all other clients. This file has the checks that stop such a member.
+// clients read and write different data from all other clients (split brain). This file has the checks that stop such a
+// member.
 
-// checkNoSecondCluster is for the only member of a cluster, as a restore leaves it. etcd's users restore a snapshot on
-// every member, which here gives each a cluster of its own. Of any two that start at the same time, at least one gets
-// an answer from the other, because a member answers before it asks.
+// checkNoSecondCluster runs on the only member of a cluster, which is what a restore produces. It returns an error if
+// another member in --initial-cluster serves a different cluster. etcd users are used to restoring a snapshot on every
+// member, but in Raftsman that gives each member its own cluster. If two such members start at the same time, at least
+// one of them detects the other, because a member starts answering before it asks.
 //
-// The remains of a cluster without a quorum do not count: they accept no writes, and must not block a recovery. Nor
-// does a cluster that this one has replaced, because its members stop (see other_clusters.go). Nor does a member with
-// another list, which has only taken over an address, unless it is an earlier copy of the same data or its cluster has
-// added this member.
+// These members are ignored:
+//   - Members of a cluster without a quorum. They accept no writes, and must not block a recovery.
+//   - Members of a cluster that this cluster has replaced. They stop by themselves (see other_clusters.go).
+//   - A member with a different --initial-cluster, which has merely taken over an address. However, it does count if
+//     isEarlierCopy is true for it, or if its cluster has added this member.
 func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 	own := b.service.Local.Cluster()
 	origin := b.lineage()
@@ -41,14 +44,15 @@ func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 	return nil
 }
 
-// isEarlierCopy reports whether a member of another cluster was restored from the same data as this member, and comes
-// before it in a cluster that was built member by member. With kubeadm, each list ends with its own member:
+// isEarlierCopy reports whether a, a member of another cluster, was restored from the same data as this member and
+// precedes it in a cluster that was built one member at a time. With kubeadm, each member's list ends with itself:
 //
 //	a   --initial-cluster a        knows of no other member, and serves
 //	b   --initial-cluster a,b      finds a, and must not serve
 //	c   --initial-cluster a,b,c    finds a or b, and must not serve
 //
-// The lists alone would not be enough: a may have been removed, and its machine reused for an unrelated cluster.
+// Comparing only the lists would not be enough, because a may have been removed and its machine reused for an unrelated
+// cluster.
 func (b *Bootstrapper) isEarlierCopy(a answer) bool {
 	own := strings.Split(b.InitialCluster.String(), ",")
 	theirs := strings.Split(a.InitialCluster, ",")
@@ -65,15 +69,17 @@ func (b *Bootstrapper) secondClusterError(a answer) error {
 		b.service.Local.Cluster(), a.Name, a.Cluster)
 }
 
-// watchForFirstCluster stops a member that has founded a cluster of one in place of its lost predecessor. It returns at
-// once for any other member, and when the cluster grows.
+// watchForFirstCluster stops a member that has founded a new single-member cluster after losing its disk, while its
+// original cluster still exists. It returns immediately on any member that is not such a founder, and otherwise once
+// the cluster grows.
 //
-// kubeadm's first member keeps a list with only itself after the cluster has grown. If it loses its disk, and the
-// others cannot reach it during BootstrapConfig.Delay, it learns of them only after it has founded a second cluster.
+// With kubeadm, the first member's --initial-cluster lists only itself, even after the cluster has grown. If that
+// member loses its disk, and the others cannot reach it during BootstrapConfig.Delay, it learns about them only after
+// it has founded a second cluster.
 func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
 	s := b.service
 	if s.Local.Cluster() != ClusterFoundedBy(s.Self.ID) {
-		return // a restore or a recovery is meant to replace the first cluster
+		return // a restore or a recovery is meant to replace the original cluster
 	}
 
 	for len(s.Members().Members) == 1 && wait.Sleep(ctx, wait.Aligned(s.ElectionTimeout)) == nil {
@@ -92,7 +98,8 @@ func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
 	}
 }
 
-// clusterOfPredecessor returns a cluster of which a quorum reports a voting predecessor of this member, or 0.
+// clusterOfPredecessor returns the cluster in which, according to a quorum, another voter has this member's name and
+// address. It returns 0 if there is none.
 func (b *Bootstrapper) clusterOfPredecessor(seen survey) raft.ClusterID {
 	reports := map[raft.MemberID]bool{}
 	for _, a := range seen.all() {

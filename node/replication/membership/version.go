@@ -13,12 +13,17 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// ErrCannotFinalize matches the errors of Finalize that name a member which is in the way. Nothing was proposed.
+// The cluster version determines which formats and features the members use. It stays the same during a rolling
+// upgrade, so that the upgrade can be rolled back. Finalizing the upgrade raises the cluster version for good.
+
+// ErrCannotFinalize is wrapped by the errors that Finalize returns when a member blocks the upgrade. Nothing has been
+// proposed in that case.
 var ErrCannotFinalize = errors.New("cannot finalize the upgrade")
 
-// Finalize raises the cluster version, unless it is that high already. Every member must be connected to this one and
-// support the version. The recorded versions are not enough: a member that is down may be on its way back to the
-// previous release, and could not return. Errors: ErrCannotFinalize, and the errors of runner.Runner.Propose.
+// Finalize raises the cluster version to the given version, unless it is already that high. Every member must be
+// connected to this member and support the version. The versions recorded in the store are not enough, because a member
+// that is down may be in the middle of a rollback to the previous release, and could then never rejoin. The error
+// matches ErrCannotFinalize or comes from runner.Runner.Propose.
 func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 	now, err := s.SettledMembers(ctx)
 	if err != nil {
@@ -57,9 +62,9 @@ func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 	return nil
 }
 
-// FinalizeUpgrade is Finalize for a client, to the newest release of any member. If this member still has the previous
-// release it therefore fails, instead of reporting that all is done. Under an operator it returns
-// *outcome.ManagedError.
+// FinalizeUpgrade serves a client's request to finalize. It calls Finalize with the newest version that any member
+// supports. If this member still runs the previous release, it therefore fails instead of reporting that there is
+// nothing to do. Under an operator it returns *outcome.ManagedError.
 func (s *Service) FinalizeUpgrade(ctx context.Context) (from, to version.Version, _ error) {
 	if s.Managed {
 		return 0, 0, &outcome.ManagedError{Instead: "run `kubectl raft finalize-upgrade -n NAMESPACE NAME`"}
@@ -73,7 +78,8 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (from, to version.Version
 	return from, to, s.Finalize(ctx, to)
 }
 
-// answers reports whether a member answers now. Its connection outlasts a frozen or lost machine by some seconds.
+// answers reports whether member id answers right now. Being connected is not enough, because a connection to a frozen
+// or lost machine stays open for a few seconds.
 func (s *Service) answers(ctx context.Context, id raft.MemberID) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout/2)
 	defer cancel()
@@ -87,15 +93,15 @@ func (s *Service) answers(ctx context.Context, id raft.MemberID) bool {
 	return id == s.Self.ID
 }
 
-// finalizeNew gives a new cluster the version of this release. If a member is in the way, the cluster keeps its
-// version, and is finalized later like an upgraded one.
+// finalizeNew raises a new cluster's version to this release's version. If a member blocks that, the cluster keeps its
+// version, and is finalized later like an upgraded cluster.
 func (s *Service) finalizeNew(ctx context.Context) error {
 	highest := s.Store.SupportedVersions().Highest
 	if s.Store.Version() >= highest {
 		return nil
 	}
 
-	// A store that is behind the log may not have applied the opening yet. The cluster is not new then.
+	// The cluster is not new if it is already open, which a lagging store may not have applied yet.
 	if err := s.Runner.Barrier(ctx); err != nil || s.Store.OpenToClients() {
 		return err
 	}
@@ -105,28 +111,29 @@ func (s *Service) finalizeNew(ctx context.Context) error {
 	return nil
 }
 
-// publishVersions keeps the record of the members' versions up to date.
+// publishVersions updates the store's record of the versions that each member supports.
 func (s *Service) publishVersions(ctx context.Context, now raft.Membership) {
 	members := s.versionsOf(now, s.connectedVersions())
 	if !slices.Equal(members, s.Store.MemberVersions()) {
-		// After an error it is retried at a later tick.
+		// After an error, a later tick retries the proposal.
 		_, _ = s.Runner.Propose(ctx, command.Command{Versions: &command.VersionChange{Members: members}})
 	}
 }
 
-// connectedVersions returns what this member and the connected peers support.
+// connectedVersions returns the versions that this member and the connected peers support.
 func (s *Service) connectedVersions() map[raft.MemberID]version.Range {
 	all := map[raft.MemberID]version.Range{s.Self.ID: s.Store.SupportedVersions()}
 	for _, p := range s.Transport.Peers() {
 		if p.Connected {
-			// The range of a handshake begins at the version that the peer had applied then.
+			// The range in the handshake starts at the version that the peer had applied, so ignore its lower bound.
 			all[p.ID] = version.Range{Lowest: version.First, Highest: p.Versions.Highest}
 		}
 	}
 	return all
 }
 
-// versionsOf returns the record for a membership. A member that is not connected keeps its last one, if it has one.
+// versionsOf returns the supported versions for each member of m. For a member that is not connected, it uses the last
+// recorded versions, if there are any.
 func (s *Service) versionsOf(m raft.Membership, connected map[raft.MemberID]version.Range) []command.MemberVersions {
 	var all []command.MemberVersions
 	for _, x := range m.Members {
@@ -138,7 +145,7 @@ func (s *Service) versionsOf(m raft.Membership, connected map[raft.MemberID]vers
 	return all
 }
 
-// RecordedVersions returns what a member supported when the leader last saw it, or the zero range.
+// RecordedVersions returns the versions that member id supported when the leader last saw it, or the zero range.
 func (s *Service) RecordedVersions(id raft.MemberID) version.Range {
 	for _, m := range s.Store.MemberVersions() {
 		if m.Member == uint64(id) {
