@@ -30,7 +30,7 @@ func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 			continue
 		}
 
-		claim := raft.Assignment{
+		assignment := raft.Assignment{
 			ID:         x.ID,
 			Assignee:   found.Member,
 			Name:       found.Name,
@@ -38,7 +38,8 @@ func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 		}
 
 		// If the Raft core rejects the change, the next call retries it.
-		if _, err := s.Change(ctx, raft.Change{ExpectedConfig: now.Config, Assignments: []raft.Assignment{claim}}); err == nil {
+		change := raft.Change{ExpectedConfig: now.Config, Assignments: []raft.Assignment{assignment}}
+		if _, err := s.Change(ctx, change); err == nil {
 			s.Logger.Info("an added member has started", "peer", found.Name, "member", x.ID.String())
 			return
 		}

@@ -17,7 +17,7 @@ func (s *testService) reports() (Reports, *atomic.Int64) {
 		Service:         s.Service,
 		Incarnation:     1,
 		RejectClients:   func() { rejections.Add(1) },
-		Fail:            func(err error) { s.t.Errorf("the member stops: %v", err) },
+		Fail:            func(err error) { s.t.Errorf("unexpected call of Fail: %v", err) },
 		StorageFailed:   s.StorageFailed,
 		RemovalRecorded: func() {},
 	}, &rejections
@@ -33,8 +33,11 @@ func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
 
 	reports.Removed()
 	b.awaitLogged("a quorum refutes the report")
-	if b.Runner.Status().Removed || rejections.Load() != 0 {
-		t.Fatal("the member acts on a false report")
+	if b.Runner.Status().Removed {
+		t.Fatal("Removed = true after a false report, want false")
+	}
+	if n := rejections.Load(); n != 0 {
+		t.Fatalf("clients were rejected %d times after a false report, want 0", n)
 	}
 
 	_, err := a.Remove(testContext(t), b.Self.ID)
@@ -56,8 +59,11 @@ func TestFirstReportIsolates(t *testing.T) {
 	reports.RolledBack(errors.New("a later incarnation was seen"))
 
 	isolation := s.PendingReports.Isolation.Load()
-	if isolation == nil || isolation.Report != raft.ReportCopy || rejections.Load() != 1 {
-		t.Errorf("isolation %+v, and clients were rejected %d times", isolation, rejections.Load())
+	if isolation == nil || isolation.Report != raft.ReportCopy {
+		t.Errorf("Isolation = %+v, want one with ReportCopy", isolation)
+	}
+	if n := rejections.Load(); n != 1 {
+		t.Errorf("clients were rejected %d times, want once", n)
 	}
 }
 
@@ -73,7 +79,7 @@ func TestConfirmedReportsStopTheMember(t *testing.T) {
 	reports.Copied(reason)
 	reports.RolledBack(reason)
 	if failure != nil {
-		t.Fatalf("the member stops without a confirmation: %v", failure)
+		t.Fatalf("Fail was called with %v, want no call before a confirmation", failure)
 	}
 
 	open := map[raft.Report]PendingReport{}

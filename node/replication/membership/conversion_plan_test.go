@@ -67,9 +67,13 @@ func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 		}
 
 		plan, obstacle := planOfA(seen)
-		if plan.founder.Name != test.founder || strings.Contains(obstacle, lacksWrites) != (test.founder == "") {
-			t.Errorf("databases %v, logs %v: got the founder %q and the obstacle %q, want the founder %q",
+		if plan.founder.Name != test.founder {
+			t.Errorf("databases %v, logs %v: founder = %q (obstacle %q), want %q",
 				test.applied, test.logged, plan.founder.Name, obstacle, test.founder)
+		}
+		if want := test.founder == ""; strings.Contains(obstacle, lacksWrites) != want {
+			t.Errorf("databases %v, logs %v: obstacle = %q, want it to report missing writes = %t",
+				test.applied, test.logged, obstacle, want)
 		}
 	}
 }

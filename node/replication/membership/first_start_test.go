@@ -17,11 +17,14 @@ func TestBootstrapIsRepeatableForOneCluster(t *testing.T) {
 	must(t, s.Bootstrap(ctx, 7))
 	must(t, s.Bootstrap(ctx, 7))
 	if err := s.Bootstrap(ctx, 8); !errors.Is(err, datadir.ErrForeign) {
-		t.Errorf("the bootstrap of another cluster: %v", err)
+		t.Errorf("Bootstrap of another cluster: error = %v, want ErrForeign", err)
 	}
 
-	if inMemory, onDisk := s.Local.Cluster(), s.Local.dir.Identity().Cluster; inMemory != 7 || onDisk != 7 {
-		t.Errorf("the member belongs to cluster %v, and its directory to %v", inMemory, onDisk)
+	if got := s.Local.Cluster(); got != 7 {
+		t.Errorf("cluster ID in memory = %v, want 7", got)
+	}
+	if got := s.Local.dir.Identity().Cluster; got != 7 {
+		t.Errorf("cluster ID in the data directory = %v, want 7", got)
 	}
 }
 
@@ -37,7 +40,10 @@ func TestJoinEndsTheWaitForACluster(t *testing.T) {
 		}
 	})
 	s.awaitOperator(ctx)
-	if ctx.Err() != nil || s.logged("no cluster yet") {
-		t.Errorf("the wait ended with %v, or the member asks for a cluster", ctx.Err())
+	if ctx.Err() != nil {
+		t.Error("awaitOperator ran until the test timed out, want it to return after Join")
+	}
+	if s.logged("no cluster yet") {
+		t.Error("the member logged that it has no cluster, although it has joined one")
 	}
 }

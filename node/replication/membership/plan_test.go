@@ -26,7 +26,10 @@ func TestPlanReplacesTheFounderByName(t *testing.T) {
 	}
 
 	change, _ := b.plan(members, seen)
-	if !slices.Equal(change.Promote, []raft.MemberID{4}) || !slices.Equal(change.Remove, []raft.MemberID{1}) {
-		t.Errorf("the change is %+v", change)
+	if !slices.Equal(change.Promote, []raft.MemberID{4}) {
+		t.Errorf("Promote = %v, want only member 4", change.Promote)
+	}
+	if !slices.Equal(change.Remove, []raft.MemberID{1}) {
+		t.Errorf("Remove = %v, want only member 1", change.Remove)
 	}
 }
