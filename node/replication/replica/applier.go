@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Applier applies committed entries to the store: in each iteration as many queued entries as fit into one store
-// batch. The owner of the Replica queues entries, and the applier's own goroutine calls Run.
+// Applier applies committed entries to the store. Each iteration applies as many queued entries as fit into one store
+// batch. The Replica's owner queues the entries, and a separate goroutine calls Run.
 type Applier struct {
 	store     *kv.Store
 	proposals *proposalTracker
@@ -20,17 +20,19 @@ type Applier struct {
 		bytes int
 	}
 	taken  takenEntries
-	buffer []kv.Entry // of taken, reused
+	buffer []kv.Entry // the backing array of taken.entries, kept for reuse
 }
 
-// takenEntries have left the queue and are not applied yet. The fields are the arguments of kv.Store.Apply.
+// takenEntries are entries that were removed from the queue but are not applied yet. The fields are the arguments for
+// kv.Store.Apply.
 type takenEntries struct {
 	entries    []kv.Entry
 	config     uint64
 	membership []byte
 }
 
-// applyWork is a run of committed entries, or a switch to a received snapshot.
+// applyWork is one item in the Applier's queue: either consecutive committed entries, or a received snapshot to
+// install.
 type applyWork struct {
 	entries []raft.Entry
 	install *kv.Import
@@ -43,7 +45,7 @@ type ApplyResult struct {
 	StateHashes []raft.StateHash // state checksums computed in this iteration
 }
 
-// maxApplyBytes is the payload beyond which take adds no further run of entries to a store batch.
+// maxApplyBytes limits the size of a store batch. Once its payload exceeds this size, take adds no more work items.
 const maxApplyBytes = 4 << 20
 
 func (a *Applier) queue(work applyWork) {
@@ -53,15 +55,15 @@ func (a *Applier) queue(work applyWork) {
 	a.mu.bytes += raft.PayloadBytes(work.entries)
 }
 
-// backlog returns the payload that waits to be applied, in bytes.
+// backlog returns the number of payload bytes that are waiting to be applied.
 func (a *Applier) backlog() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.bytes
 }
 
-// Run does one iteration. It returns a zero Index if there was nothing to do. It returns the errors of the store, after
-// which the member must stop.
+// Run performs one iteration. The result's Index is 0 if there was nothing to do. Errors come from the store, and the
+// member must stop after any error.
 func (a *Applier) Run() (ApplyResult, error) {
 	if len(a.taken.entries) == 0 {
 		if install := a.take(); install != nil {
@@ -73,7 +75,7 @@ func (a *Applier) Run() (ApplyResult, error) {
 		a.proposals.markUnneededAnswers(a.taken.entries)
 	}
 
-	// The iteration ends with the store's batch, so that reads do not wait for entries after their read index.
+	// Return after one store batch, so that reads do not wait for entries beyond their read index.
 	n, err := a.apply(a.taken.entries, a.taken.config, a.taken.membership)
 	if err != nil {
 		return ApplyResult{}, err
@@ -111,24 +113,24 @@ func (a *Applier) apply(entries []kv.Entry, config uint64, membership []byte) (n
 		}
 	}
 
-	// GC follows the results, so that these clients do not wait for it. It runs in every iteration, because under a
-	// steady load the applier is never idle, and compacted history would pile up.
+	// Run GC after delivering the results, so that these clients do not wait for it. GC must run in every iteration,
+	// because the applier is never idle under steady load, and compacted history would pile up.
 	if _, err := a.store.GC(gcFactor * a.store.AddedEvents()); err != nil {
 		return 0, fmt.Errorf("remove compacted history after entry %d: %w", entries[len(results)-1].Index, err)
 	}
 	return len(results), nil
 }
 
-// gcFactor is how many events of compacted history an iteration removes for each event that it adds: more than one, so
-// that history is removed faster than it grows. gcIdleEvents is how many an iteration removes if there is nothing to
-// apply.
+// gcFactor is the number of compacted history events that an iteration removes for each event that it adds. It is
+// greater than one, so that history is removed faster than it grows. gcIdleEvents is the number of events that one GC
+// call removes while there is nothing to apply.
 const (
 	gcFactor     = 2
 	gcIdleEvents = 256
 )
 
-// GC removes some of the compacted history. The applier's goroutine calls it when there is nothing to apply. more is
-// set if some is left. Errors as for Run.
+// GC removes some of the compacted history. The applier's goroutine calls it when there is nothing to apply. more
+// reports whether compacted history remains. As with Run, the member must stop after an error.
 func (a *Applier) GC() (more bool, err error) {
 	more, err = a.store.GC(gcIdleEvents)
 	if err != nil {
@@ -146,7 +148,8 @@ func stateHashes(store *kv.Store) []raft.StateHash {
 	return all
 }
 
-// take removes the next work from the queue. It returns a snapshot, or else sets taken to as many entries as fit.
+// take removes the next work from the queue. If that is a snapshot, take returns it. Otherwise it moves as many entries
+// as fit into a.taken, and returns nil.
 func (a *Applier) take() (install *kv.Import) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// payloads returns a run of committed commands after an index, with payloads of the given sizes.
+// payloads returns a work item with committed commands that follow the index behind and have the given payload sizes.
 func payloads(behind raft.Index, sizes ...int) applyWork {
 	var w applyWork
 	for i, n := range sizes {
@@ -24,8 +24,8 @@ func payloads(behind raft.Index, sizes ...int) applyWork {
 	return w
 }
 
-// TestApplyBatchIsBounded: an iteration takes at least one whole run of entries, and as many as fit. They then no
-// longer count as backlog.
+// An iteration takes at least one whole work item, and then as many more as fit. Taken entries no longer count as
+// backlog.
 func TestApplyBatchIsBounded(t *testing.T) {
 	var a Applier
 	half := maxApplyBytes/2 + 1
@@ -65,8 +65,7 @@ func TestApplyBatchIsBounded(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsAppliedInOrder: entries that were committed before a snapshot are applied before the switch, later
-// ones after it.
+// Entries that were queued before a snapshot are applied before the switch, and later entries after it.
 func TestSnapshotIsAppliedInOrder(t *testing.T) {
 	var a Applier
 	image := &kv.Import{}
@@ -88,8 +87,8 @@ func TestSnapshotIsAppliedInOrder(t *testing.T) {
 	}
 }
 
-// TestEntriesForTheStore: the store receives every entry with its index and term, commands with their payload, and
-// beside them the newest membership of the iteration.
+// The store receives the index and term of every entry, the payload of every command, and the newest membership among
+// the entries.
 func TestEntriesForTheStore(t *testing.T) {
 	var a Applier
 	a.queue(applyWork{entries: []raft.Entry{
@@ -117,7 +116,7 @@ func TestEntriesForTheStore(t *testing.T) {
 	}
 }
 
-// TestIterationEndsWithTheBatch: if small entries fill several batches of the store, each batch is reported by itself.
+// If the queued entries fill several store batches, each iteration applies and reports only one batch.
 func TestIterationEndsWithTheBatch(t *testing.T) {
 	store, err := kv.Open("store", kv.Options{Engine: memory.New()})
 	if err != nil {
@@ -145,8 +144,8 @@ func TestIterationEndsWithTheBatch(t *testing.T) {
 	}
 }
 
-// TestGCKeepsUpWithWrites: compacted history is removed as fast as it grows, even under large transactions,
-// several in each iteration, with no pause between iterations.
+// Compacted history is removed as fast as it grows, even if every iteration applies several large transactions and the
+// applier is never idle.
 func TestGCKeepsUpWithWrites(t *testing.T) {
 	store, err := kv.Open("store", kv.Options{Engine: memory.New()})
 	if err != nil {

@@ -14,8 +14,8 @@ const (
 	backlogValue = 1000
 )
 
-// TestSlowFollowerTakesNoMoreEntries: a follower whose applier hangs keeps a bounded part of the log in memory while
-// the others continue, and catches up afterwards.
+// A follower whose applier hangs keeps only a bounded backlog in memory while the other members continue. It catches up
+// once the applier resumes.
 func TestSlowFollowerTakesNoMoreEntries(t *testing.T) {
 	w := newCluster(t, 31, 3, Tuning{MaxApplyBacklogBytes: backlogBound})
 	slow := w.followers()[0]
@@ -35,7 +35,7 @@ func TestSlowFollowerTakesNoMoreEntries(t *testing.T) {
 	w.checkEqual()
 }
 
-// TestSlowLeaderDelaysWrites: while the leader's applier hangs, the writes of all members wait, and fail only at their
+// While the leader's applier hangs and its backlog is full, writes on all members wait, and fail only at their
 // deadline.
 func TestSlowLeaderDelaysWrites(t *testing.T) {
 	w := newCluster(t, 32, 3, Tuning{MaxApplyBacklogBytes: backlogBound})

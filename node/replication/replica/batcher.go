@@ -2,31 +2,34 @@ package replica
 
 import "raftsman.dev/node/raft"
 
-// maxDelayedProposals is how many proposals the batcher holds back at most.
+// maxDelayedProposals is the maximum number of proposals that the batcher holds back.
 const maxDelayedProposals = 512
 
-// proposalBatcher batches proposals on the leader. While the Writer writes a batch, the next batch cannot begin anyway:
-// new proposals wait for it, and then share one append to each peer, one fsync and one iteration of every member.
-// Proposals also wait while they are fewer than the uncommitted entries: with 100 entries in flight, 3 proposals wait
-// until 97 entries are committed or 97 more proposals have arrived. So with many clients few batches are in flight,
-// and with few clients a proposal mostly waits only for the Writer. No timer is involved: with nothing in flight a
-// proposal passes at once. Where a disk or a quorum hangs, proposals pass with the next tick, or when there are
-// maxDelayedProposals of them.
+// proposalBatcher holds back proposals on the leader, so that they share one append to each peer, one fsync, and one
+// main loop iteration on every member. Proposals are held back in two cases:
+//
+//   - The Writer is writing a batch. The next batch could not start anyway.
+//   - There are fewer waiting proposals than uncommitted entries. For example, with 100 entries in flight, 3 proposals
+//     wait until 97 entries are committed or 97 more proposals have arrived.
+//
+// With many clients, only a few large batches are therefore in flight. With few clients, a proposal mostly waits just
+// for the Writer. There is no timer, so a proposal passes immediately if nothing is in flight. If a disk or the quorum
+// hangs, proposals pass at the next tick, or once maxDelayedProposals are waiting.
 type proposalBatcher struct {
 	proposals []*Proposal
-	forwards  []raft.Message // proposals of other members
-	count     int            // of proposals in both
-	ticked    bool           // since the last iteration
+	forwards  []raft.Message // proposals forwarded by other members
+	count     int            // the total number of proposals in both slices
+	ticked    bool           // whether a tick has passed since the last iteration
 }
 
-// Propose accepts registered proposals. They reach the core with one of the next calls of Pump.
+// Propose submits proposals that were returned by Register. A later call of Pump passes them to the Raft core.
 func (r *Replica) Propose(ps []*Proposal) {
 	r.batcher.proposals = append(r.batcher.proposals, ps...)
 	r.batcher.count += len(ps)
 }
 
-// Receive passes messages of peers, which have passed CheckMessage, to the core.
-// Forwarded proposals reach it with one of the next calls of Pump.
+// Receive passes messages from peers to the Raft core. The messages must have passed CheckMessage. Forwarded proposals
+// are batched, and reach the core in a later call of Pump.
 func (r *Replica) Receive(msgs []raft.Message) {
 	for i := range msgs {
 		if f, ok := msgs[i].Body.(raft.Forward); ok {
@@ -67,8 +70,8 @@ func (r *Replica) releaseProposals() {
 	b.count = 0
 }
 
-// delaysProposals reports whether this member leads and should hold back the given number of waiting proposals: while
-// the Writer is writing a batch, and while there are more uncommitted entries than waiting proposals.
+// delaysProposals reports whether this member is the leader and should hold back the given number of waiting proposals.
+// See proposalBatcher for the rules.
 func (r *Replica) delaysProposals(waiting int) bool {
 	b := r.core.BasicStatus()
 	return b.Role == raft.RoleLeader && (r.written < r.queued || uint64(b.Last-b.Commit) > uint64(waiting))
@@ -77,7 +80,7 @@ func (r *Replica) delaysProposals(waiting int) bool {
 // maxReusedCapacity is the largest capacity, in elements, of a slice that Reuse keeps.
 const maxReusedCapacity = 1 << 12
 
-// Reuse empties a slice for the next iteration. It keeps the memory, unless a burst has made it large.
+// Reuse empties a slice for the next iteration. It keeps the backing array, unless a burst has made the array large.
 func Reuse[T any](s []T) []T {
 	if cap(s) > maxReusedCapacity {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Forwarded proposals wait at the batcher in their order; other messages pass at once.
+// The batcher holds forwarded proposals in their order of arrival, and does not hold other messages.
 func TestForwardedProposalsAreBatched(t *testing.T) {
 	r := newWorld(t, 1, Tuning{}).add(1).replica
 	forward := func(refs ...uint64) raft.Message {

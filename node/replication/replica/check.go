@@ -8,11 +8,13 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// CheckMessage returns an error if no member sends such a message. The error matches raft.ErrMalformed or
-// kv.ErrMalformed. Every message must pass it before Replica.Receive: a command in the log that does not decode would
-// stop every member at every start. It needs no state, so that it can run on the goroutine that reads the connection.
+// CheckMessage returns an error if no correct member could have sent m. The error matches raft.ErrMalformed or
+// kv.ErrMalformed. Every message must pass this check before Replica.Receive, because an undecodable command in the log
+// would stop every member at every start. The check is stateless, so that it can run on the goroutine that reads the
+// connection.
 //
-// It also rejects the commands of a cluster version that this member does not support, with a version.UnsupportedError.
+// CheckMessage also returns a version.UnsupportedError for a command with a cluster version that this member does not
+// support.
 func CheckMessage(m *raft.Message, supported version.Range) error {
 	if err := m.Check(); err != nil {
 		return err
@@ -27,7 +29,8 @@ func CheckMessage(m *raft.Message, supported version.Range) error {
 		return checkForwarded(m, b.Proposals, supported)
 	case raft.ForwardRefused:
 		for _, ref := range b.Refs {
-			// Replica.answer goes by the range of a ref, and would refuse a read or a membership change.
+			// Replica.answer dispatches on the range that a ref is in, so a higher ref would fail an unrelated read or
+			// membership change.
 			if ref >= firstReadRef {
 				return fmt.Errorf("refusal of %d, which is not a proposal: %w", ref, raft.ErrMalformed)
 			}
@@ -36,7 +39,7 @@ func CheckMessage(m *raft.Message, supported version.Range) error {
 	return nil
 }
 
-// checkForwarded verifies that the proposals of a message are commands of its sender.
+// checkForwarded verifies that the forwarded proposals in m are valid commands that originate from m's sender.
 func checkForwarded(m *raft.Message, proposals []raft.Proposal, supported version.Range) error {
 	var commands command.Checker
 	for i := range proposals {
@@ -45,7 +48,8 @@ func checkForwarded(m *raft.Message, proposals []raft.Proposal, supported versio
 			return fmt.Errorf("forwarded proposal: %w", err)
 		}
 
-		// After a command with a later incarnation, the store would drop the commands of that origin as duplicates.
+		// A command that falsely carried a later incarnation would make the store drop that member's real commands as
+		// duplicates.
 		if id.Origin != uint64(m.From) || id.Incarnation != uint64(m.FromIncarnation) {
 			return fmt.Errorf("forwarded proposal is of another member or incarnation than its sender: %w", raft.ErrMalformed)
 		}
@@ -65,7 +69,8 @@ func checkCommands(entries []raft.Entry, supported version.Range) error {
 	return nil
 }
 
-// MessageRejected is the event for a message that is impossible in the core's state. Its connection must be closed.
+// MessageRejected is the event for a message that is invalid in the Raft core's current state. The connection that
+// delivered it must be closed.
 type MessageRejected struct {
 	From   raft.MemberID
 	Reason error
@@ -76,10 +81,10 @@ func (e MessageRejected) String() string {
 	return fmt.Sprintf("rejects a message of %v: %v", e.From, e.Reason)
 }
 
-// Answer answers the question of another member: see raft.Core.Answer.
+// Answer answers another member's question. See raft.Core.Answer.
 func (r *Replica) Answer(from raft.MemberID, q raft.Question) raft.Answer {
 	return r.core.Answer(from, q)
 }
 
-// ClearDivergence reports that a quorum has the same state as this member.
+// ClearDivergence records that a quorum has confirmed that this member's state matches theirs.
 func (r *Replica) ClearDivergence() { r.core.ClearDivergence() }

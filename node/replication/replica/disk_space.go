@@ -2,7 +2,10 @@ package replica
 
 import "raftsman.dev/node/raft"
 
-// ReportSpace passes the free space of this member's disk to the core. While it is low, the log keeps only its newest
+// This file decides how far to compact the log when the disk is nearly full. A disk is "low on space" or "out of space"
+// below two thresholds that package storage defines. log_compaction.go covers the normal case.
+
+// ReportSpace passes this member's disk space state to the Raft core. While space is low, the log keeps only its newest
 // segments.
 func (r *Replica) ReportSpace(s raft.Space) {
 	s.Low = s.Low || s.Out
@@ -13,28 +16,30 @@ func (r *Replica) ReportSpace(s raft.Space) {
 	}
 }
 
-// ReportLogRoom reports how many segments the log may have without bringing the disk close to being low on space. Until
-// the first call there is no such bound.
+// ReportLogRoom sets how many segments the log may use without bringing the disk close to being low on space. There is
+// no limit until the first call.
 //
-// The owner calls it periodically. So the log also shrinks in an idle cluster, after an absent member has caught up.
+// The owner calls it periodically, and each call may start a compaction. The log therefore also shrinks in an idle
+// cluster once an absent member has caught up.
 func (r *Replica) ReportLogRoom(segments int) {
 	r.logRoom = segments
 	r.maybeCompactLog()
 }
 
-// logHasRoom reports whether the disk can afford the log at its present size.
+// logHasRoom reports whether the disk has enough space for the log at its current size.
 func (r *Replica) logHasRoom() bool { return !r.space.Low && r.log.Stats().Segments <= r.logRoom }
 
-// The segments that the log keeps while the disk is low on space, and out of space. The segment that is being written
-// cannot be removed.
+// The number of segments that the log keeps while the disk is low on space or out of space. The minimum is one, because
+// the segment that is being written cannot be removed.
 const (
 	lowSpaceSegments   = 2
 	outOfSpaceSegments = 1
 )
 
-// compactionPointWithoutRoom returns the index up to which the log is compacted while it has no room, or 0. It goes by
-// bytes, not by entries: so the log returns the space of every command, whatever its size. Every member, not only the
-// leader, keeps what others still need, because they could store a snapshot only in place of their stores.
+// compactionPointWithoutRoom returns the index up to which to compact the log while it has no room, or 0. It counts
+// segments instead of entries, so that the log frees space regardless of the size of the commands. Every member, not
+// just the leader, keeps the entries that other members still need, because those members would have to delete their
+// stores to make room for a snapshot.
 func (r *Replica) compactionPointWithoutRoom() raft.Index {
 	keep := r.logRoom
 	if r.space.Low {
@@ -54,10 +59,11 @@ func (r *Replica) compactionPointWithoutRoom() raft.Index {
 	return r.log.EndOfSegment(limit, keep)
 }
 
-// reserveSegments is more than the log can grow while the disk is low on space, with the default sizes.
+// reserveSegments is more segments than the log can gain while the disk is low on space, with the default sizes.
 const reserveSegments = 10
 
-// lagsBeyondReserve reports whether a member whose log ends at an index fell behind before space became low.
+// lagsBeyondReserve reports whether a member whose log ends at match is more than reserveSegments behind. Such a member
+// must have fallen behind before space became low, and the log is not kept for it.
 func (r *Replica) lagsBeyondReserve(match raft.Index) bool {
 	return r.log.EndOfSegment(r.applied, reserveSegments) > match
 }

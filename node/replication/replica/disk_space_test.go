@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// remove proposes a transaction that deletes keys at a member.
+// remove proposes a transaction on h that deletes the given keys.
 func (h *host) remove(keys ...string) (*Proposal, error) {
 	var deletes []command.Op
 	for _, key := range keys {
@@ -28,8 +28,8 @@ func (h *host) remove(keys ...string) (*Proposal, error) {
 	return p, err
 }
 
-// While the leader is low on space, puts are refused at every member: by the member itself if it knows the state,
-// otherwise by the leader. Deletes are accepted, and puts as well once there is space.
+// While the leader is low on space, puts are rejected on every member: by the member itself if it already knows the
+// state, and otherwise by the leader. Deletes are accepted, and puts are accepted again once there is space.
 func TestNoSpaceIsReported(t *testing.T) {
 	w := newCluster(t, 5, 3, Tuning{})
 	l := w.leader()
@@ -74,8 +74,8 @@ func TestNoSpaceIsReported(t *testing.T) {
 	w.checkEqual()
 }
 
-// While the disk is low on space, the log keeps only two segments, however few entries they hold. While it is
-// out of space, the log keeps one.
+// While the disk is low on space, the log keeps only two segments, regardless of how few entries they hold. While it is
+// out of space, the log keeps one segment.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	w, h := singleMember(t, 6, Tuning{KeepEntries: 1000})
 	for i := range 300 {
@@ -144,8 +144,8 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 	}
 }
 
-// A follower that is low on space keeps the entries that another one lacks: as the next leader it could not send that
-// member a snapshot. It compacts its log once the other has caught up.
+// A follower that is low on space keeps the entries that another follower lacks, because as the next leader it could
+// not send that member a snapshot. It compacts its log once the other follower has caught up.
 func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 	w := newCluster(t, 5, 3, Tuning{KeepEntries: 1000})
 	l := w.leader()
@@ -175,7 +175,7 @@ func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 
 	out.ReportSpace(raft.Space{})
 	w.until("a cut", func() bool {
-		low.ReportSpace(raft.Space{Low: true}) // as after each measurement
+		low.ReportSpace(raft.Space{Low: true}) // as the runner does after each measurement
 		return low.log.Stats().Segments <= 2
 	})
 }

@@ -9,15 +9,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// deliverLate delivers a copy of a forwarded command to the leader, as a network may do after a long delay. The copy
-// must be appended to the log, or the test shows nothing, and must have no effect there.
+// deliverLate delivers a duplicate of a forwarded command to the leader, as a network might after a long delay. It
+// checks that the duplicate is appended to the log, because the test would prove nothing otherwise, and that it has no
+// effect on any store.
 func (w *world) deliverLate(m raft.Message, to *host) {
 	w.t.Helper()
 	w.checkEqual()
 	last, revision := to.replica.BasicStatus().Last, to.store.Revision()
 
-	// The core drops messages of earlier incarnations and of the member itself. The window of command IDs does not rely on
-	// that, so the copy gets another sender.
+	// The Raft core drops messages from earlier incarnations and from the member itself. Duplicate detection must not
+	// rely on that, so give the message a sender that the core accepts.
 	from := w.hosts[to.id%3+1]
 	m.From = from.id
 	m.FromIncarnation = from.incarnation
@@ -39,14 +40,14 @@ func (w *world) deliverLate(m raft.Message, to *host) {
 	}
 }
 
-// waitForLeader waits until a member other than the given one leads.
+// waitForLeader waits until a member other than not is the leader.
 func (w *world) waitForLeader(not raft.MemberID) *host {
 	w.t.Helper()
 	w.until("another leader", func() bool { l := w.leader(); return l != nil && l.id != not })
 	return w.leader()
 }
 
-// writeMany writes enough at a member to make it compact a short log.
+// writeMany performs enough writes on h to make it compact its log, given a small KeepEntries.
 func (w *world) writeMany(h *host) {
 	w.t.Helper()
 	for i := range 60 {
@@ -58,8 +59,8 @@ func (w *world) writeMany(h *host) {
 	}
 }
 
-// TestForwardedCommandIsAppliedOnce: copies of a forwarded command have no effect, at the leader that has applied it,
-// at the next leader, at a leader that knows of it only from a snapshot, and after a restart of all members.
+// A duplicate of a forwarded command has no effect on the leader that applied the original, on the next leader, on a
+// leader that knows the original only from a snapshot, and after a restart of all members.
 func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 	for seed := range uint64(4) {
 		w := newCluster(t, seed, 3, Tuning{KeepEntries: 8})
@@ -80,7 +81,7 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		}
 		w.deliverLate(copied, first)
 
-		w.partitioned[first.id] = true // it misses entries that the others compact
+		w.partitioned[first.id] = true // so that it misses entries that the others compact, and needs a snapshot
 		second := w.waitForLeader(first.id)
 		w.writeMany(second)
 		clear(w.partitioned)
@@ -108,7 +109,7 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 	}
 }
 
-// TestWindowLimitsProposals: New fails if MaxProposals is larger than the store's window for detecting duplicates.
+// New fails if MaxProposals is larger than the store's window for detecting duplicates.
 func TestWindowLimitsProposals(t *testing.T) {
 	w := newWorld(t, 1, Tuning{})
 	h := w.add(1)

@@ -5,32 +5,35 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Env is the environment of a Replica. Every method starts an effect and returns at once.
+// Env is the interface through which a Replica causes side effects. Every method only starts its work, and must return
+// without blocking.
 type Env interface {
 	// Send passes messages to the transport, which may lose them.
 	Send(msgs []raft.Message)
-	// WriterReady and ApplierReady report that Writer.Run and Applier.Run have something to do.
+	// WriterReady and ApplierReady signal that Writer.Run and Applier.Run, respectively, have work to do.
 	WriterReady()
 	ApplierReady()
 	// Fetch reads old entries from the log. The result is passed to Replica.Fetched.
 	Fetch(f raft.Fetch)
 	// SendSnapshot streams this member's state to a peer. The result is passed to Replica.SnapshotSent.
 	SendSnapshot(to raft.MemberID)
-	// CompactLog compacts the log up to start, once the store has made everything up to there durable. It may flush the
-	// store for that. The result is passed to Replica.LogCompacted.
+	// CompactLog compacts the log up to start, once the store has made everything up to that point durable. It may
+	// flush the store to achieve that. The result is passed to Replica.LogCompacted.
 	//
-	// Applied does not mean durable: the store has no write-ahead log of its own, and replays this log after a crash.
-	// If it has applied 900 and flushed 500, a compaction up to 800 and a power failure would lose 501 to 800.
+	// Applied does not mean durable, because the store has no write-ahead log of its own and replays this log after a
+	// crash. If the store had applied entry 800 but flushed only up to 500, then compacting up to 800 and losing power
+	// would lose entries 501 to 800.
 	CompactLog(start raft.LogStart)
-	// MembershipChanged reports the membership in force, for the transport.
+	// MembershipChanged reports the current membership, so that the transport can update its peers.
 	MembershipChanged(m raft.Membership)
 	// Removed passes on a report that this member was removed from the cluster.
 	Removed()
-	// Events reports changes of the core's state.
+	// Events reports changes in the Raft core's state.
 	Events(events []raft.Event)
 }
 
-// RefusedError reports that the core has refused a membership change or a transfer, which has no effect.
+// RefusedError reports that the Raft core rejected a membership change or a leadership transfer. The request had no
+// effect.
 type RefusedError struct{ Reason raft.Refusal }
 
 // Error returns the reason.
@@ -51,8 +54,8 @@ var reasons = [...]string{
 	raft.RefusedNoQuorum:      "the active voters would not be a quorum after the change",
 }
 
-// Outcome is the answer to a proposal. If Err is nil, Result is the result of the command; otherwise Err is an
-// error of package outcome.
+// Outcome is the final result of a proposal. If Err is nil, Result is the command's result. Otherwise Err is an error
+// from package outcome.
 type Outcome struct {
 	Result kv.Result
 	Err    error

@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestBatchesWaitForInstall: while the store switches to a snapshot, the log receives no batches, and replies that
-// depend on them are not sent. Afterwards both continue, complete and in order.
+// While the store is switching to a snapshot, no batches reach the Writer, and neither do the replies that depend on
+// them. Afterwards all of them are queued in order.
 func TestBatchesWaitForInstall(t *testing.T) {
 	w, h := singleMember(t, 22, Tuning{})
 	r := h.replica
@@ -56,8 +56,8 @@ func TestBatchesWaitForInstall(t *testing.T) {
 	}
 }
 
-// TestRestartedLogKeepsVote: a log that restarts at the store's position keeps a vote in the term of that position.
-// Otherwise the member could vote twice in it.
+// When the log is reset to the store's position, a vote in that position's term is kept. Otherwise the member could
+// vote twice in that term.
 func TestRestartedLogKeepsVote(t *testing.T) {
 	w, h := singleMember(t, 23, Tuning{})
 	w.until("an entry is applied", func() bool { return h.store.Applied().Index > 0 })
@@ -70,8 +70,7 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 	}
 }
 
-// TestCompactionWaitsForQueuedBatches: after a snapshot, the log is compacted only when the entries before it are
-// written.
+// After a snapshot, the log is compacted only once the batches that were queued earlier are written.
 func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	_, h := singleMember(t, 24, Tuning{})
 	r := h.replica
@@ -88,8 +87,8 @@ func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	}
 }
 
-// TestSnapshotFollowsAppendInOneIteration: a member that waits for a store receives entries, and a snapshot that covers
-// them, before the owner calls Pump. The snapshot must not compact entries that the log has not got yet.
+// A member that has lost its store receives entries, and then a snapshot that covers them, before the owner calls Pump.
+// The snapshot must not compact entries that have not reached the log yet.
 func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 	w := newCluster(t, 12, 3, Tuning{KeepEntries: 8})
 	w.load(60)

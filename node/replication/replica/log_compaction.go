@@ -7,23 +7,24 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Every byte of the log takes disk space on each member, and is read at each start. So the log keeps applied entries
-// only for members that may lack them. These are the bounds with the default settings and segments of 64 MiB:
+// This file decides how much of the log to retain. Every byte of the log takes disk space on each member and is read at
+// each start, so applied entries are kept only for members that may still need them. With the default settings and 64
+// MiB segments, the log retains:
 //
 //	all members are up to date             10,000 to 20,000 entries, but at most 256 MiB
-//	a member lags or receives a snapshot   what it lacks, up to 2 GiB or the size of the store, whichever is more
-//	a member is down                       the same, but more than 10,000 entries only up to the size of the store
+//	a member lags or receives a snapshot   the entries that it lacks, up to 2 GiB or the store size if that is larger
+//	a member is down                       the same, but beyond 10,000 entries only up to the store size
 //	the disk is short of space             see disk_space.go
 
-// ordinarySegments is how many segments the log keeps at most while no member is known to need them. The newest one may
-// be almost empty, and the other three cover a few seconds of the heaviest load: the time that a new leader needs to
-// find out where its followers are.
+// ordinarySegments is the maximum number of segments that the log keeps while no member is known to need them. The
+// newest segment may be almost empty. The other three cover a few seconds of peak load, which is the time that a new
+// leader needs to learn its followers' positions.
 const ordinarySegments = 4
 
-// maybeCompactLog starts a compaction of the log if one is due.
+// maybeCompactLog starts a log compaction if one is due.
 func (r *Replica) maybeCompactLog() {
-	// Only one operation at a time moves the start of the log, and a snapshot moves it too. A compaction must also not
-	// overtake a queued repair: the log rejects the repair of an entry that it no longer has.
+	// Only one operation at a time may move the start of the log, and installing a snapshot moves it too. A compaction
+	// must also not overtake a queued repair, because the log rejects a repair for an entry that it no longer has.
 	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired {
 		return
 	}
@@ -43,13 +44,14 @@ func (r *Replica) maybeCompactLog() {
 	r.env.CompactLog(start)
 }
 
-// attemptsPerKeepEntries is how often a compaction is tried while KeepEntries entries are applied. A compaction that a
-// lagging follower or the store holds back stays due, and would otherwise be tried after every applied batch.
+// attemptsPerKeepEntries is the number of compaction attempts per KeepEntries applied entries. A compaction that is
+// blocked by a lagging follower or by the store remains due, and would otherwise be attempted after every applied
+// batch.
 const attemptsPerKeepEntries = 4
 
-// compactionPoint returns the index up to which the log is compacted now, or an index below first if nothing is to be
-// compacted. With enough disk space that happens once twice KeepEntries have been applied since the start of the log,
-// and whenever there are excess segments: few large entries can fill those.
+// compactionPoint returns the index up to which the log should be compacted now, or an index below first if nothing
+// should be compacted. With enough disk space, a compaction is due once the log holds twice KeepEntries applied
+// entries. It is also due whenever there are too many segments, which a few large entries can fill.
 func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	if !r.logHasRoom() {
 		return r.compactionPointWithoutRoom()
@@ -66,7 +68,7 @@ func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	return min(r.applied-keep, r.compactionLimit())
 }
 
-// endOfExcessSegments returns the last index of the applied segments that the log does not keep, or 0. These are the
+// endOfExcessSegments returns the last index in the applied segments that the log should drop, or 0. These are the
 // segments beyond keepSegments, and the segments beyond ordinarySegments that no member needs.
 func (r *Replica) endOfExcessSegments() raft.Index {
 	segments := r.log.Stats().Segments
@@ -85,15 +87,15 @@ func (r *Replica) endOfExcessSegments() raft.Index {
 	return r.log.EndOfSegment(limit, ordinarySegments)
 }
 
-// snapshotPeer is a peer that receives a snapshot, and from where on it will need the log.
+// snapshotPeer tracks a peer that is receiving a snapshot, and the part of the log that it will need afterwards.
 type snapshotPeer struct {
-	from      raft.Index // the index of the snapshot is at least this
+	from      raft.Index // a lower bound for the snapshot's index
 	streams   int        // streams in progress
-	untilTick uint64     // tick at which the log is no longer kept for the peer, if no stream is in progress
+	untilTick uint64     // once no stream is in progress, the log is kept for the peer until this tick
 }
 
-// trackSnapshot records that a snapshot is about to be sent. A second stream may continue the first, with the same old
-// state.
+// trackSnapshot records that a snapshot is about to be sent. It keeps an existing lower bound, because a second stream
+// may resume the first one with the same old state.
 func (r *Replica) trackSnapshot(to raft.MemberID) {
 	peer := r.snapshotPeers[to]
 	if peer == nil {
@@ -103,8 +105,8 @@ func (r *Replica) trackSnapshot(to raft.MemberID) {
 	peer.streams++
 }
 
-// SnapshotSent reports the result of Env.SendSnapshot: the peer now holds the state at that position, or the stream
-// failed.
+// SnapshotSent reports the result of Env.SendSnapshot. If ok is true, the peer now holds the state at position at.
+// Otherwise the stream failed.
 func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 	if peer := r.snapshotPeers[to]; peer != nil {
 		peer.streams--
@@ -116,13 +118,15 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 	r.core.SnapshotSent(to, at, ok)
 }
 
-// compactionLimit returns the highest index up to which no follower needs the log. A peer that receives a snapshot
-// needs the entries after it: while the stream is in progress, while it may be resumed after a break, and until the
-// peer has acknowledged the snapshot. If the log were compacted up to 800 while a snapshot at 500 is on its way, the
-// peer would need the next snapshot as soon as it has installed the first.
+// compactionLimit returns the highest index up to which no follower needs the log.
 //
-// Beyond keepSegments nothing is kept for others, and little if the log has no room: one follower must not make the
-// whole cluster refuse writes. It gets a snapshot then.
+// A peer that receives a snapshot needs the entries after the snapshot. They are kept while the stream is in progress,
+// while an interrupted stream may be resumed, and until the peer has acknowledged the snapshot. If the log were
+// compacted up to 800 while a snapshot at 500 is in transit, the peer would need another snapshot right after
+// installing the first.
+//
+// Nothing is kept for other members beyond keepSegments, and only little if the log has no room, because one follower
+// must not make the whole cluster reject writes. That follower gets a snapshot instead.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 	for _, p := range r.core.Status().Progress {
@@ -150,11 +154,11 @@ func (r *Replica) compactionLimit() raft.Index {
 	return lowest
 }
 
-// keepsLogFor reports whether the leader keeps the entries that a follower lacks.
+// keepsLogFor reports whether the leader keeps the entries that follower p lacks.
 //
-// For a follower that is down it keeps KeepEntries entries, and more while the log is smaller than the store: until
-// then the entries are less to send than a snapshot. With a store of 10 GB, a follower that has missed a million small
-// writes gets 100 MB.
+// For a follower that is down, the leader keeps KeepEntries entries, and more as long as the log is smaller than the
+// store, because until then the entries are cheaper to send than a snapshot. For example, with a 10 GB store, a
+// follower that has missed a million small writes receives only 100 MB.
 func (r *Replica) keepsLogFor(p raft.Progress) bool {
 	if p.Mode == raft.ModeSnapshot {
 		return false
@@ -164,30 +168,30 @@ func (r *Replica) keepsLogFor(p raft.Progress) bool {
 	}
 
 	compacted := r.core.BasicStatus().First - 1
-	needsSnapshot := p.Match != 0 && p.Match < compacted // 0: unknown to this leader
+	needsSnapshot := p.Match != 0 && p.Match < compacted // a Match of 0 means that this leader does not know
 	lacksFewEntries := r.applied <= max(p.Match, compacted)+raft.Index(r.tuning.KeepEntries)
 	smallerThanStore := r.log.Stats().Segments <= r.storeSegments()
 	return !needsSnapshot && r.logHasRoom() && (lacksFewEntries || smallerThanStore)
 }
 
-// keepSegments returns how many segments the log keeps for other members at most: KeepSegments, or the size of the
-// store if that is more. With a fixed bound, the writes during the transfer of a large snapshot would exceed it every
-// time, and the receiver would never catch up. With the store's size as the bound, it catches up if the snapshot is
-// sent faster than the log grows.
+// keepSegments returns the maximum number of segments that the log keeps for other members: KeepSegments, or the store
+// size if that is larger. With a fixed limit, the writes during a large snapshot transfer would exceed the limit every
+// time, and the receiver would never catch up. With the store size as the limit, the receiver catches up as long as the
+// snapshot is sent faster than the log grows.
 func (r *Replica) keepSegments() int {
 	return max(r.tuning.KeepSegments, r.storeSegments())
 }
 
-// storeSegments returns the size of the store, in segments of the log.
+// storeSegments returns the store size, expressed as a number of log segments.
 func (r *Replica) storeSegments() int { return int(r.storeBytes / r.log.SegmentBytes()) }
 
-// ReportStoreSize reports the size of the store on disk, in bytes. The owner does not measure it itself, because that
-// may wait for the disk.
+// ReportStoreSize sets the store's size on disk, in bytes. The size is measured elsewhere, because the owner's
+// goroutine must not wait for the disk.
 func (r *Replica) ReportStoreSize(bytes int64) { r.storeBytes = bytes }
 
-// LogCompacted reports the result of Env.CompactLog: the log now begins after start, or err says why it could not be
-// compacted. ErrNotDurable is not a failure: the log is compacted later, when more entries have been applied. It
-// returns any other error, after which the member must stop.
+// LogCompacted reports the result of Env.CompactLog. If err is nil, the log now begins after start. ErrNotDurable is
+// not a failure, and the compaction is retried after more entries have been applied. LogCompacted returns any other
+// error, after which the member must stop.
 func (r *Replica) LogCompacted(start raft.LogStart, err error) error {
 	r.compacting = false
 	defer r.startPendingCompaction()

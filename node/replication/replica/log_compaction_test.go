@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// singleMember returns a cluster of one member.
+// singleMember returns a single-member cluster.
 func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
 	t.Helper()
 	w := newWorld(t, seed, tuning)
@@ -22,7 +22,7 @@ func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
 	return w, h
 }
 
-// putWithoutTicks writes one value at a member and waits for the answer. Messages are delivered and disks work, but no
+// putWithoutTicks writes one value on h and waits for the outcome. Messages are delivered and disk work is done, but no
 // tick passes.
 func (w *world) putWithoutTicks(h *host, key string) {
 	w.t.Helper()
@@ -48,7 +48,7 @@ func (w *world) putWithoutTicks(h *host, key string) {
 	w.t.Fatalf("%s is not answered", key)
 }
 
-// putWithHeartbeat is putWithoutTicks, after a tick of the leader.
+// putWithHeartbeat ticks the leader, so that it can send a heartbeat, and then calls putWithoutTicks.
 func (w *world) putWithHeartbeat(leader *host, key string) {
 	w.t.Helper()
 	leader.replica.Tick()
@@ -56,8 +56,7 @@ func (w *world) putWithHeartbeat(leader *host, key string) {
 	w.putWithoutTicks(leader, key)
 }
 
-// TestLogIsCompacted: the log is compacted once it has twice KeepEntries applied entries, and then keeps
-// KeepEntries.
+// The log is compacted once it has twice KeepEntries applied entries, and then retains KeepEntries.
 func TestLogIsCompacted(t *testing.T) {
 	const keep = 8
 	w, l := singleMember(t, 21, Tuning{KeepEntries: keep})
@@ -78,8 +77,8 @@ func TestLogIsCompacted(t *testing.T) {
 	}
 }
 
-// TestLogOfLargeEntriesIsCompacted: while all members are up to date, their logs stay within ordinarySegments, however
-// few entries those hold and however large the store is.
+// While all members are up to date, their logs stay near ordinarySegments, no matter how few entries the segments hold
+// or how large the store is.
 func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	w := newCluster(t, 21, 3, Tuning{KeepEntries: 10_000})
 	l := w.leader()
@@ -90,7 +89,7 @@ func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	for i := range 2000 {
 		w.putWithHeartbeat(l, fmt.Sprint("k", i%50))
 
-		// A follower's segments end at other entries than the leader's, so it may need one more.
+		// A follower's segments end at different entries than the leader's, so it may need one more.
 		for id, h := range w.hosts {
 			if got, most := h.wal.Stats().Segments, ordinarySegments+2; got > most {
 				t.Fatalf("member %v has %d segments after write %d, want at most %d", id, got, i, most)
@@ -103,7 +102,7 @@ func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	}
 }
 
-// TestLogIsKeptForLaggingFollower: the log keeps what a reachable follower lacks, up to KeepSegments.
+// The log retains the entries that an active follower lacks, up to KeepSegments.
 func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	const keep = 8
 	w := newCluster(t, 22, 3, Tuning{KeepEntries: keep})
@@ -136,8 +135,7 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	}
 }
 
-// TestFailedCompaction: if the store is not durable far enough, the compaction is retried later. Any other error is
-// returned.
+// ErrNotDurable only postpones a compaction. Any other error is returned.
 func TestFailedCompaction(t *testing.T) {
 	_, l := singleMember(t, 23, Tuning{KeepEntries: 8})
 	start := raft.LogStart{Position: raft.Position{Index: 1, Term: 1}}
@@ -156,7 +154,7 @@ func TestFailedCompaction(t *testing.T) {
 	}
 }
 
-// TestTuningDefaults pins the defaults, and that set values are kept.
+// TestTuningDefaults pins the default values, and checks that Default keeps explicit values.
 func TestTuningDefaults(t *testing.T) {
 	var got Tuning
 	got.Default()
@@ -193,8 +191,8 @@ func TestTuningDefaults(t *testing.T) {
 	}
 }
 
-// TestBusyLeader: a leader is busy while its writer has not acknowledged a batch, and while more entries are
-// uncommitted than proposals wait. A follower never is.
+// A leader holds back proposals while its Writer has an unfinished batch, and while there are more uncommitted entries
+// than waiting proposals. A follower never does.
 func TestBusyLeader(t *testing.T) {
 	w := newCluster(t, 24, 3, Tuning{})
 	l := w.leader()
@@ -205,7 +203,7 @@ func TestBusyLeader(t *testing.T) {
 
 	l.wantBusy(1, false, "with nothing to do")
 	for _, key := range []string{"b", "c"} {
-		l.replica.batcher.ticked = true // so that no proposal waits at the batcher
+		l.replica.batcher.ticked = true // so that the batcher releases the proposal
 		if _, err := l.put(key, "v"); err != nil {
 			t.Fatal(err)
 		}
@@ -231,8 +229,8 @@ func (h *host) wantBusy(waiting int, want bool, when string) {
 	}
 }
 
-// TestWhenCompactionStarts: no compaction starts during another one or during a switch to a snapshot. Not every applied
-// entry leads to a new attempt.
+// A compaction does not start during another compaction or during a switch to a snapshot, and is not attempted after
+// every applied entry.
 func TestWhenCompactionStarts(t *testing.T) {
 	const keep = 8
 	for name, c := range map[string]struct {
@@ -268,7 +266,7 @@ func TestWhenCompactionStarts(t *testing.T) {
 	}
 }
 
-// TestAnswersMatchRequests: refs distinguish proposals, reads and changes, also at the limits of their ranges.
+// The core's answers reach the right proposal, read or membership change, even for the first ref in each range.
 func TestAnswersMatchRequests(t *testing.T) {
 	_, l := singleMember(t, 27, Tuning{})
 	r := l.replica
@@ -295,7 +293,7 @@ func TestAnswersMatchRequests(t *testing.T) {
 		t.Fatalf("the outcome of the first change is %+v", o)
 	}
 
-	// A second time: the request is no longer there.
+	// A repeated answer is ignored, because the request no longer exists.
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
 	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedNoSpace}})
 	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrNoSpace) {
@@ -309,8 +307,7 @@ func TestAnswersMatchRequests(t *testing.T) {
 	}
 }
 
-// TestNewTermRepeatsRequests: waiting requests are sent again when another member leads, and when the same one leads in
-// another term.
+// Waiting requests are resent when the leader changes, and when the same leader starts a new term.
 func TestNewTermRepeatsRequests(t *testing.T) {
 	w := newCluster(t, 28, 3, Tuning{})
 	for _, id := range w.ids {
@@ -359,7 +356,7 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 	}
 }
 
-// TestEventsMatchStatus: the last RoleChanged event of a member matches its current role and term.
+// Each member's last RoleChanged event matches its current role and term.
 func TestEventsMatchStatus(t *testing.T) {
 	w := newCluster(t, 29, 3, Tuning{})
 	w.hosts[w.leader().id].crash()

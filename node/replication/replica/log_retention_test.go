@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestLogIsKeptForASnapshot: while a snapshot is sent to a peer, and for SnapshotTicks after the stream has failed, the
-// log keeps the entries after that snapshot, up to KeepSegments or the size of the store.
+// While a snapshot is being sent to a peer, and for SnapshotTicks after the stream has ended, the log retains the
+// entries after that snapshot, up to KeepSegments or the store size.
 func TestLogIsKeptForASnapshot(t *testing.T) {
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10, KeepSegments: 1000, SnapshotTicks: 1 << 40})
 	l := w.leader()
@@ -83,8 +83,8 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	}
 }
 
-// TestLogIsKeptForAFollowerThatIsDown: the leader keeps what the follower lacks while the log is smaller than the store
-// and has room, and no longer.
+// The leader retains the entries that an unreachable follower lacks only while the log is smaller than the store and
+// has room on disk.
 func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 	for name, endRetention := range map[string]func(*host){
 		"the log outgrows the store": func(l *host) { l.replica.ReportStoreSize(l.wal.SegmentBytes()) },
@@ -119,8 +119,8 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 	}
 }
 
-// TestOneFollowerDoesNotFillTheLeadersDisk: the log stays within its room, although one follower answers and takes no
-// entries, and another one never completes its snapshot.
+// The leader's log stays within its room, although one follower responds but accepts no entries, and another peer never
+// completes its snapshot.
 func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 	const room = reserveSegments + 2
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10_000})
@@ -140,9 +140,8 @@ func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 	}
 }
 
-// TestLargeEntriesAreKeptForAMemberThatIsDown: the leader and the other follower both keep what an absent member lacks,
-// although their logs exceed ordinarySegments and the size of the store. Once it has caught up, the logs shrink without
-// a further write.
+// The leader and the other follower both retain the entries that an absent member lacks, even though their logs exceed
+// ordinarySegments and the store size. Once the member has caught up, the logs shrink without any further write.
 func TestLargeEntriesAreKeptForAMemberThatIsDown(t *testing.T) {
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10_000})
 	l := w.leader()

@@ -13,42 +13,44 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Proposal is one command of this member's clients from its registration to its outcome.
+// Proposal tracks one command from this member's clients, from its registration to its outcome.
 //
-// When a leader fails, this member cannot know whether the command has reached the log, and sends it again. So the log
-// may hold it twice. Every copy has the same ID (member, incarnation, sequence number), and the store applies only the first
-// copy. These are the sessions of thesis §6.3, with one incarnation of a member as the client.
+// When a leader fails, this member cannot know whether the command has reached the log, and sends it again. The log may
+// therefore contain the command twice. Every copy has the same ID (member, incarnation, sequence number), and the store
+// applies only the first copy. This is the session mechanism from §6.3 of the Raft thesis, with one incarnation (run)
+// of a member acting as the client.
 type Proposal struct {
 	seq       uint64
 	encoded   raft.Proposal
 	done      chan Outcome
 	abandoned atomic.Bool
-	// Guarded by the lock of proposalTracker:
-	attempts     int    // attempts whose result is unknown
-	deadlineTick uint64 // tick at which it times out
-	retryTick    uint64 // tick at which it is proposed again; 0 before its first attempt, inFlight during an attempt
-	busy         bool   // the last attempt was refused as busy
+	// These fields are guarded by the proposalTracker's lock.
+	attempts     int    // the number of attempts that may still take effect
+	deadlineTick uint64 // the tick at which the proposal times out
+	retryTick    uint64 // the tick of the next attempt; 0 before the first, inFlight during an attempt
+	busy         bool   // the last attempt was rejected as busy
 }
 
-// A proposal is sent again only if it was refused or may be lost: the leader has changed, or the connection to it was
-// replaced. That it takes long is no reason. On a link that is saturated for two seconds, every waiting proposal would
-// be sent twice, the copies would saturate the link for longer, and no write would succeed until the load ends.
+// A proposal is resent only if it was rejected or may have been lost, because the leader changed or the connection to
+// the leader was replaced. It is never resent just because it is slow. Otherwise, on a link that is saturated for two
+// seconds, every waiting proposal would be sent twice, the copies would keep the link saturated, and no write would
+// succeed until the load ended.
 
-// inFlight is the retryTick of a proposal that waits for the result of an attempt.
+// inFlight is the retryTick of a proposal that is waiting for the result of an attempt.
 const inFlight = math.MaxUint64
 
-// maxRefusalDoublings bounds how often the pause after a leader's refusal doubles, which gives 1, 2, 4 and then always
-// 8 ticks.
+// maxRefusalDoublings limits the exponential backoff after a leader's rejection. The pauses are 1, 2, 4, and then
+// always 8 ticks.
 const maxRefusalDoublings = 3
 
-// Done delivers the outcome, once.
+// Done returns a channel that receives the outcome exactly once.
 func (p *Proposal) Done() <-chan Outcome { return p.done }
 
-// Abandon reports that the client no longer waits for the answer, so that the store need not build it.
+// Abandon records that the client is no longer waiting, so that the store does not have to build the response.
 func (p *Proposal) Abandon() { p.abandoned.Store(true) }
 
-// proposalTracker holds the proposals that have no outcome yet. It is shared by the owner, the applier and the
-// goroutines of clients. There is no IO under its lock.
+// proposalTracker holds the proposals that have no outcome yet. It is shared by the Replica's owner, the applier and
+// the client goroutines. No I/O happens under its lock.
 type proposalTracker struct {
 	mu struct {
 		sync.Mutex
@@ -71,9 +73,9 @@ func newProposalTracker(origin raft.MemberID, incarnation raft.Incarnation, maxC
 	return t
 }
 
-// register assigns an ID to the command and encodes it. A sequence number is always less than maxCount above the lowest
-// number without an outcome, so the replicated window of command IDs stays bounded. kind has the flags of the proposal.
-// A preferred proposal is exempt from maxBytes.
+// register assigns an ID to the command and encodes it. It keeps every sequence number less than maxCount above the
+// lowest number without an outcome, so that the store's window of command IDs stays bounded. kind supplies the
+// proposal's flags. A preferred proposal is exempt from maxBytes.
 func (t *proposalTracker) register(
 	cmd command.Command,
 	kind raft.Proposal,
@@ -98,7 +100,7 @@ func (t *proposalTracker) register(
 
 	p := &Proposal{seq: t.mu.next, encoded: kind, done: make(chan Outcome, 1), deadlineTick: deadline}
 	cmd.ID = command.ID{Origin: uint64(t.origin), Incarnation: uint64(t.incarnation), Seq: p.seq}
-	cmd.Floor = t.mu.low // the store may forget the IDs below it, and rejects late copies of them
+	cmd.Floor = t.mu.low // the store may forget lower IDs, and rejects late copies of those commands
 	p.encoded.Ref = p.seq
 	p.encoded.Payload = cmd.AppendTo(nil)
 	t.mu.next++
@@ -107,13 +109,13 @@ func (t *proposalTracker) register(
 	return p, nil
 }
 
-// isOwn reports whether id belongs to a command of this member in this incarnation. Safe for concurrent use.
+// isOwn reports whether id belongs to a command from this incarnation of this member. It is safe for concurrent use.
 func (t *proposalTracker) isOwn(id command.ID) bool {
 	return id.Origin == uint64(t.origin) && id.Incarnation == uint64(t.incarnation)
 }
 
-// markUnneededAnswers marks the entries for which no client waits on this member. Every member applies every command,
-// but only the member that proposed it needs the response.
+// markUnneededAnswers sets NoAnswer on the entries that no client of this member is waiting for. Every member applies
+// every command, but only the member that proposed a command needs its response.
 func (t *proposalTracker) markUnneededAnswers(entries []kv.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +130,7 @@ func (t *proposalTracker) markUnneededAnswers(entries []kv.Entry) {
 	}
 }
 
-// applied delivers results of this incarnation's commands to their proposals.
+// applied delivers the result of an applied command to its proposal, if this incarnation proposed the command.
 func (t *proposalTracker) applied(id command.ID, result kv.Result) {
 	if !t.isOwn(id) {
 		return
@@ -149,8 +151,8 @@ func (t *proposalTracker) finishLocked(p *Proposal, o Outcome) {
 	p.done <- o
 }
 
-// recordAttempt records one more attempt for each proposal, and returns the proposals that are to be sent. It skips
-// those that have an outcome, since their clients may have got an error which means that the command has no effect.
+// recordAttempt records one more attempt for each proposal, and returns the proposals to send. It skips proposals that
+// already have an outcome, because their clients may have been told that the command had no effect.
 func (t *proposalTracker) recordAttempt(ps []*Proposal) []*Proposal {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -168,12 +170,14 @@ func (t *proposalTracker) recordAttempt(ps []*Proposal) []*Proposal {
 	return waiting
 }
 
-// refusedByLeader makes a proposal that another member has refused wait, longer after each refusal. The refusal is
-// about one copy of the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a
-// lack of space and no other copy was sent, the proposal fails at once, and the client decides about a retry.
+// refusedByLeader handles a forwarded proposal that another member has rejected. The proposal is retried after a
+// backoff. However, if the reason is lack of space and the proposal was sent only once, it fails immediately, and the
+// client decides whether to retry.
 //
-// That is why attempts does not decrease here. The network may duplicate a Forward: the leader appends the first copy,
-// loses its role, and refuses the second copy. The next leader can still commit the command.
+// The rejection applies to only one copy of the proposal, and another copy may have been accepted. The outcome
+// therefore stays unknown, and attempts is not decremented. For example, the network may duplicate a Forward message.
+// The leader appends the first copy, steps down, and rejects the second copy. The next leader can still commit the
+// command.
 func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -187,8 +191,9 @@ func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now u
 	}
 }
 
-// refused ends one attempt that this member's own core has refused, and which therefore cannot be applied. Unless
-// space is lacking, the proposal waits for the next tick: the writes that keep the leader busy may be another user's.
+// refused handles an attempt that this member's own Raft core has rejected, and that therefore cannot take effect.
+// Unless the reason is lack of space, the proposal is retried at the next tick. It does not fail on a busy leader,
+// because the load may come from another user.
 func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -208,12 +213,13 @@ func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	p.retryTick = now + 1
 }
 
-// due fails the proposals that are past their deadline. It returns, in order, those that are to be proposed again now.
-// If all is set, because the leader or the connection to it has changed, these are all that were proposed before.
+// due fails the proposals that are past their deadline, and returns the proposals that should be resent now, in order.
+// The caller sets all if the leader or the connection to it has changed, and then gets every proposal that was sent
+// before.
 //
-// ErrBusy and ErrNoLeader promise that the command has no effect, so they require that this member's own core has
-// refused every attempt. Any other attempt may still be committed after the deadline, and a client that repeated the
-// write would apply it twice. It gets ErrUnknown.
+// ErrBusy and ErrNoLeader promise that the command had no effect, so they are used only if this member's own Raft core
+// has rejected every attempt. Any other attempt may still be committed after the deadline, and a client that retried
+// the write would apply it twice. That client gets ErrUnknown.
 func (t *proposalTracker) due(now uint64, all bool) []*Proposal {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -244,7 +250,7 @@ func (t *proposalTracker) count() int {
 	return len(t.mu.pending)
 }
 
-// stop answers everything that still waits with ErrStopped.
+// stop fails all waiting proposals with ErrStopped, and rejects new ones.
 func (t *proposalTracker) stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

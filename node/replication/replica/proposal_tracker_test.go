@@ -38,7 +38,7 @@ func mustRegister(t *testing.T, w *proposalTracker, deadline uint64) *Proposal {
 	return p
 }
 
-// due returns the sequence numbers of the proposals that are to be sent again.
+// due returns the sequence numbers of the proposals that the tracker wants to resend.
 func due(w *proposalTracker, now uint64, all bool) []uint64 {
 	var seqs []uint64
 	for _, p := range w.due(now, all) {
@@ -47,8 +47,8 @@ func due(w *proposalTracker, now uint64, all bool) []uint64 {
 	return seqs
 }
 
-// TestSequencesAndFloors: sequence numbers grow by one. Each command carries the lowest one without an outcome at the
-// time of its registration.
+// Sequence numbers increase by one. Each command's Floor is the lowest sequence number that had no outcome when the
+// command was registered.
 func TestSequencesAndFloors(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)
 	var ps []*Proposal
@@ -82,7 +82,7 @@ func TestSequencesAndFloors(t *testing.T) {
 		t.Fatalf("floor %d after 1 and 2, want 3", floor(p))
 	}
 
-	answer(2) // a second time
+	answer(2) // a repeated result is ignored
 	for _, p := range ps[:2] {
 		if o := outcomeOf(p); o == nil || o.Err != nil || o.Result.Revision != kv.Revision(p.seq) {
 			t.Fatalf("the outcome of sequence %d is %+v", p.seq, o)
@@ -94,8 +94,8 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 }
 
-// TestOnlyOwnResultsCount: results of another origin or another incarnation, and of duplicates, do not answer a
-// proposal.
+// A proposal is not completed by a result for another origin, incarnation or sequence number, or by a duplicate's
+// result.
 func TestOnlyOwnResultsCount(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)
 	p := mustRegister(t, w, 100)
@@ -108,8 +108,8 @@ func TestOnlyOwnResultsCount(t *testing.T) {
 	}
 }
 
-// TestRoomForProposals: the number and the bytes of waiting proposals stay within their limits, and answered ones make
-// room for new ones.
+// The number and total size of waiting proposals stay within their limits, and completed proposals make room for new
+// ones.
 func TestRoomForProposals(t *testing.T) {
 	w := newProposalTracker(7, 3, 2, 1<<20)
 	first := mustRegister(t, w, 100)
@@ -117,7 +117,7 @@ func TestRoomForProposals(t *testing.T) {
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("a third of two: %v", err)
 	}
-	// An answer to sequence 2 makes no room: the window begins at the lowest sequence number without an outcome.
+	// Completing proposal 2 makes no room, because the window starts at the lowest sequence number without an outcome.
 	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("a third of two behind a hole: %v", err)
@@ -143,7 +143,7 @@ func TestRoomForProposals(t *testing.T) {
 	}
 }
 
-// TestAttemptsAndOutcomes: the outcome of a proposal depends on whether any attempt may still succeed.
+// The error of a proposal that times out depends on whether any of its attempts may still take effect.
 func TestAttemptsAndOutcomes(t *testing.T) {
 	w := newProposalTracker(7, 3, 100, 1<<20)
 	var ps []*Proposal
@@ -160,11 +160,11 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 		t.Fatalf("%v are tried again with a new leader; 1 was never tried", got)
 	}
 
-	w.refused(3, raft.RefusedNoLeader, 30) // refused by this member's own core: that attempt is over
+	w.refused(3, raft.RefusedNoLeader, 30) // rejected by this member's own core, so that attempt is over
 	w.refused(4, raft.RefusedBusy, 30)
 	w.refused(6, raft.RefusedBusy, 30) // one of two attempts
-	w.refused(1, raft.RefusedBusy, 30) // never sent: there is no attempt to end
-	w.refused(9, raft.RefusedBusy, 30) // unknown
+	w.refused(1, raft.RefusedBusy, 30) // never sent, so there is no attempt to end
+	w.refused(9, raft.RefusedBusy, 30) // an unknown proposal
 	w.refusedByLeader(5, raft.RefusedNoLeader, 40)
 	w.refusedByLeader(9, raft.RefusedNoLeader, 40)
 
@@ -191,7 +191,7 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	}
 }
 
-// TestStopAnswersAllProposals: stop answers each waiting proposal once, and no new ones are accepted.
+// stop fails each waiting proposal exactly once, and new proposals are rejected afterwards.
 func TestStopAnswersAllProposals(t *testing.T) {
 	w := newProposalTracker(7, 3, 100, 1<<20)
 	a := mustRegister(t, w, 50)

@@ -6,16 +6,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ErrNotEmpty: a member whose log is not empty cannot bootstrap a cluster.
+// ErrNotEmpty is returned if a member whose log is not empty tries to bootstrap a cluster.
 var ErrNotEmpty = errors.New("the member is not empty")
 
-// ErrSnapshotStale: the received snapshot was no longer needed.
+// ErrSnapshotStale is returned for a received snapshot that is no longer needed.
 var ErrSnapshotStale = errors.New("the snapshot is no longer needed")
 
-// ErrNotDurable: the store has not yet made durable what is to be removed from the log.
+// ErrNotDurable is returned if the log cannot be compacted because the store has not made those entries durable yet.
 var ErrNotDurable = errors.New("the store has not made these entries durable")
 
-// Pump starts the effects that the core returns, in this order, until there are none left. It never blocks.
+// Pump takes the Raft core's output and starts the resulting work, until no output is left. It never blocks. The order
+// of the steps matters.
 func (r *Replica) Pump() {
 	r.releaseProposals()
 	for {
@@ -25,15 +26,15 @@ func (r *Replica) Pump() {
 
 		out := r.core.Take()
 
-		// Appends leave before the leader's own write, so that all disks work in parallel (thesis §10.2.1). That is
+		// Send appends before the leader's own write, so that all disks work in parallel (Raft thesis §10.2.1). This is
 		// safe because the core counts the leader's copy only after HandleWritten.
 		r.send(out.Messages)
 
-		// install must precede write and apply: it makes write hold back the batch that restarts the log, and it queues
-		// the snapshot ahead of the committed entries that follow it.
+		// install must run before write and apply. It makes write hold back the batch that resets the log, and it
+		// queues the snapshot ahead of the committed entries that follow it.
 		//
 		// Votes and acks go through the Writer. If they were sent here, a power failure could make this member vote
-		// twice in a term, or lose an entry that the leader has committed on its ack (thesis §3.8).
+		// twice in a term, or lose an entry that the leader committed because of this member's ack (Raft thesis §3.8).
 		r.install(out.Install)
 		r.write(out.Persist, out.MessagesAfterPersist)
 		r.apply(out.Commit)
@@ -62,7 +63,7 @@ func (r *Replica) send(msgs []raft.Message) {
 	}
 }
 
-// install queues the switch to a received snapshot. The log follows once the store has switched.
+// install queues the store's switch to a received snapshot. The log is updated after the store has switched.
 func (r *Replica) install(in *raft.Install) {
 	if in == nil {
 		r.discardStale()
@@ -76,7 +77,7 @@ func (r *Replica) install(in *raft.Install) {
 // switching reports whether the store is switching to a snapshot.
 func (r *Replica) switching() bool { return r.received != nil && r.received.switching }
 
-// discardStale drops a received snapshot that the core has not installed.
+// discardStale drops a received snapshot that the core has decided not to install.
 func (r *Replica) discardStale() {
 	if r.received != nil && !r.received.switching {
 		r.received.image.Discard()
@@ -90,31 +91,32 @@ func (r *Replica) installed() {
 	snapshot := r.received
 	r.received = nil
 	snapshot.done <- nil
-	// The order must be kept: each batch continues or overwrites the log that the previous batch leaves.
+	// Queue the held batches in order, because each one continues or overwrites the log that the previous one leaves.
 	for _, h := range snapshot.held {
 		r.queue(h.batch, h.delayed)
 	}
 
 	if snapshot.keepLog {
-		// The state at start is durable. If power fails before the log is compacted, the log has more entries than the
-		// store needs at the next start, which is valid.
+		// The store is durable at start, so the log can be compacted. If power fails first, the log merely has more
+		// entries than the store needs at the next start, which is valid.
 		r.pendingCompaction = &pendingCompaction{start: snapshot.start, after: r.queued}
 		r.startPendingCompaction()
 	}
 }
 
-// write passes a batch and the messages that depend on it to the Writer, or holds both back while the store switches to
-// a snapshot. Store and log cannot change atomically, and only one order survives a crash in between. With a store at
-// index 100 and a snapshot at 500:
+// write passes a batch, and the messages that must wait for it, to the Writer. While the store is switching to a
+// snapshot, write holds both back. The store and the log cannot change atomically, and only one order survives a crash
+// in between. For example, with the store at index 100 and a snapshot at 500:
 //
-//	store first    the store is at 500, ahead of the log: reconcile restarts the log there
-//	log first      the log begins after 500, the store is at 100: the entries in between are gone
+//	store first    the store is at 500, ahead of the log, and reconcile resets the log to 500
+//	log first      the log begins after 500 and the store is at 100, so the entries in between are lost
 func (r *Replica) write(b raft.Batch, delayed []raft.Message) {
 	if b.Empty() && len(delayed) == 0 {
 		return
 	}
 
-	// This cannot wait until this member applies the entries: a faster member may acknowledge a revocation first.
+	// Record lease revocations now rather than when they are applied, because a faster member may acknowledge a
+	// revocation to its client before this member applies it.
 	r.revocations.add(b.Entries)
 	if r.switching() {
 		r.received.held = append(r.received.held, heldBatch{b, delayed})
@@ -140,14 +142,14 @@ func (r *Replica) grant(grants []raft.ReadGrant) {
 	}
 }
 
-// The ref of a proposal is its sequence number. The refs of reads and changes have their own ranges above that, so that
-// an answer can be matched to its request.
+// A ref is the number that matches the core's answer to a request. A proposal's ref is its sequence number. Reads and
+// membership changes use separate ranges above that, so the ref also identifies the kind of request.
 const (
 	firstReadRef   = 1 << 62
 	firstChangeRef = 1 << 63
 )
 
-// answer delivers the core's answers to the requests.
+// answer delivers the core's acceptances and rejections to the corresponding requests.
 func (r *Replica) answer(accepted []raft.Accepted, refused []raft.Refused) {
 	for _, a := range accepted {
 		r.finishChange(a.Ref, ChangeOutcome{At: a.At})
@@ -193,7 +195,7 @@ func (r *Replica) report(out raft.Output) {
 	r.observe()
 }
 
-// observe detects a new membership, term or leader. When there is a new leader, it sends all waiting requests again:
+// observe detects a new membership, term or leader. If there is a new leader, it resends all waiting requests, because
 // they may not have reached the old leader, or their entries may be overwritten. Proposal explains why a second copy is
 // harmless.
 func (r *Replica) observe() {
@@ -211,8 +213,8 @@ func (r *Replica) observe() {
 	}
 }
 
-// hasMoreWork reports whether the core may have more work at once. One Take returns only a bounded amount of committed
-// entries, and an answered read round makes room for the next round.
+// hasMoreWork reports whether the core may have more output right away. Take returns only a limited amount of committed
+// entries at a time, and a completed read round makes room for the next round.
 func (r *Replica) hasMoreWork(out raft.Output) bool {
 	return !out.Persist.Empty() || len(out.Messages) > 0 || len(out.Commit) > 0 || len(out.Reads) > 0 ||
 		len(out.Refused) > 0

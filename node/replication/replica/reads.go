@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Barrier is one request for a linearizable read. Done delivers nil once this member's store has applied everything
-// that was committed when the barrier was requested.
+// Barrier is a request for a linearizable read. It completes once this member's store has applied everything that was
+// committed when the barrier was requested.
 type Barrier struct {
 	done      chan error
 	deadline  uint64
@@ -20,46 +20,49 @@ type Barrier struct {
 // NewBarrier returns a barrier for Replica.Barrier.
 func NewBarrier() *Barrier { return &Barrier{done: make(chan error, 1)} }
 
-// NewConfirmation returns a barrier that only waits until a quorum has confirmed the leader, and not for the store.
+// NewConfirmation returns a barrier that waits only until a quorum has confirmed the leader, and does not wait for the
+// store.
 func NewConfirmation() *Barrier { return &Barrier{done: make(chan error, 1), skipApply: true} }
 
-// Done delivers the result, once: nil, ErrStopped, or after the timeout ErrNoLeader or, with a leader, ErrUnknown.
+// Done returns a channel that receives the result exactly once. The result is nil on success, or ErrStopped. After a
+// timeout it is ErrNoLeader if there is no leader, and ErrUnknown otherwise.
 func (b *Barrier) Done() <-chan error { return b.done }
 
-// maxRounds is the number of read rounds in flight from which barriers wait, and share the next round. That round
-// begins with an answer, or else with the next tick: on a slow link, waiting for an answer would double the time of a
-// read. Tuning.RetryTicks bounds these further rounds.
+// maxRounds limits the number of read rounds in flight. At the limit, new barriers wait and share the next round. That
+// round starts when an earlier round is answered, or at the next tick at the latest, because on a slow link waiting for
+// an answer would double the read latency. Tuning.RetryTicks bounds the number of these extra rounds.
 const maxRounds = 4
 
-// readRounds batches barriers: all that have arrived since the last round was started share the next round
-// (thesis §6.4). A round here is one call of Core.Read, which on a follower sends one request to the leader.
-// A barrier never joins a round in flight:
+// readRounds batches linearizable reads (ReadIndex, Raft thesis §6.4). A round is one call of Core.Read, which on a
+// follower sends one request to the leader. All barriers that have arrived since the last round started share the next
+// round. A barrier must never join a round that is already in flight:
 //
-//	the leader notes read index 7 for round 1
-//	a write is committed at 8 and acknowledged
-//	a barrier arrives: it must see 8, but round 1 will grant 7
+//	the leader records read index 7 for round 1
+//	a write is committed at index 8 and acknowledged
+//	a barrier arrives and must see index 8, but round 1 will grant 7
 //
-// For the same reason no ref is used twice in one incarnation: the late grant of an abandoned round must match no newer round.
+// For the same reason, a round's ref (its request number) is never reused within an incarnation. A late grant for an
+// abandoned round must not match a newer round.
 type readRounds struct {
 	waiting []*Barrier           // not in a round yet
 	rounds  map[uint64]readRound // in flight, by ref
-	refused []*Barrier           // retried with the next tick or leader
-	granted []*Barrier           // read index known, but not applied yet
+	refused []*Barrier           // to be retried at the next tick or leader change
+	granted []*Barrier           // the read index is known, but not applied yet
 	next    uint64
-	begun   uint64 // tick at which the newest round began
+	begun   uint64 // the tick at which the newest round started
 	stopped bool
 }
 
 type readRound struct {
 	barriers []*Barrier
-	started  uint64 // tick at which the round began
+	started  uint64 // the tick at which the round started
 }
 
 func newReadRounds() readRounds {
 	return readRounds{rounds: map[uint64]readRound{}, next: firstReadRef}
 }
 
-// add makes barriers wait for the next round. deadline is the tick at which they time out.
+// add queues barriers for the next round. deadline is the tick at which they time out.
 func (r *readRounds) add(bs []*Barrier, deadline uint64) {
 	for _, b := range bs {
 		if r.stopped {
@@ -86,7 +89,7 @@ func (r *readRounds) begin(now uint64) (ref uint64, ok bool) {
 	return ref, true
 }
 
-// grant sets the read index of a round's barriers, and answers them if the store has applied it.
+// grant sets the read index for a round's barriers, and completes them if the store has applied that index.
 func (r *readRounds) grant(g raft.ReadGrant, applied raft.Index) {
 	for _, b := range r.rounds[g.Ref].barriers {
 		if !b.skipApply {
@@ -98,25 +101,26 @@ func (r *readRounds) grant(g raft.ReadGrant, applied raft.Index) {
 	r.serve(applied)
 }
 
-// refuse makes the barriers of a refused round wait for the next tick or leader: no leader would accept them sooner.
+// refuse makes the barriers of a rejected round wait for the next tick or leader change, because an earlier retry would
+// be rejected too.
 func (r *readRounds) refuse(ref uint64) {
 	r.refused = append(r.refused, r.rounds[ref].barriers...)
 	delete(r.rounds, ref)
 }
 
-// requeueRefused adds the refused barriers to the next round.
+// requeueRefused adds the barriers of rejected rounds to the next round.
 func (r *readRounds) requeueRefused() {
 	r.waiting = append(r.waiting, r.refused...)
 	r.refused = nil
 }
 
-// serve answers every barrier whose read index has been applied. The grant alone is not enough: another member may have
-// acknowledged the write at that index while this store still has the old value.
+// serve completes every barrier whose read index has been applied. The grant alone is not enough, because another
+// member may have acknowledged the write at that index while this store still has the old value.
 func (r *readRounds) serve(applied raft.Index) {
 	r.granted = answerSome(r.granted, nil, func(b *Barrier) bool { return b.index <= applied })
 }
 
-// answerSome sends a result to some of the barriers, and returns the others.
+// answerSome sends result to the barriers that which selects, and returns the remaining barriers.
 func answerSome(bs []*Barrier, result error, which func(*Barrier) bool) []*Barrier {
 	return slices.DeleteFunc(bs, func(b *Barrier) bool {
 		answered := which(b)
@@ -127,8 +131,8 @@ func answerSome(bs []*Barrier, result error, which func(*Barrier) bool) []*Barri
 	})
 }
 
-// abandon gives up the rounds that have waited for at least ticks, or all rounds if ticks is 0. Their barriers are
-// retried, which is always safe: the index of a later round covers all that they must see.
+// abandon gives up the rounds that have been in flight for at least ticks, or all rounds if ticks is 0. Their barriers
+// are retried. That is always safe, because a later round's read index covers everything that they must see.
 func (r *readRounds) abandon(now, ticks uint64) {
 	for _, ref := range slices.Sorted(maps.Keys(r.rounds)) {
 		if now >= r.rounds[ref].started+ticks {
@@ -137,7 +141,7 @@ func (r *readRounds) abandon(now, ticks uint64) {
 	}
 }
 
-// tick retries rounds that have no answer, and fails barriers that are past their deadline.
+// tick retries unanswered rounds, and fails barriers that are past their deadline.
 func (r *readRounds) tick(now, retryTicks uint64, hasLeader bool) {
 	r.abandon(now, retryTicks)
 	r.requeueRefused()
@@ -151,7 +155,7 @@ func (r *readRounds) tick(now, retryTicks uint64, hasLeader bool) {
 	r.granted = answerSome(r.granted, timeout, expired)
 }
 
-// stop answers all waiting and later barriers with ErrStopped.
+// stop fails all waiting and future barriers with ErrStopped.
 func (r *readRounds) stop() {
 	for _, round := range r.rounds {
 		r.waiting = append(r.waiting, round.barriers...)

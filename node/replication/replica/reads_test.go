@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// answerOf returns whether a barrier has been answered, and the answer.
+// answerOf returns whether a barrier has completed, and its result.
 func answerOf(b *Barrier) (bool, error) {
 	select {
 	case err := <-b.Done():
@@ -18,6 +18,7 @@ func answerOf(b *Barrier) (bool, error) {
 	}
 }
 
+// wantAnswer fails the test unless the barrier's completion state is want and its result matches is.
 func wantAnswer(t *testing.T, what string, b *Barrier, want bool, is error) {
 	t.Helper()
 	if got, err := answerOf(b); got != want || !errors.Is(err, is) {
@@ -25,7 +26,7 @@ func wantAnswer(t *testing.T, what string, b *Barrier, want bool, is error) {
 	}
 }
 
-// addBarrier adds a barrier with a deadline.
+// addBarrier adds a waiting barrier with the given deadline.
 func addBarrier(r *readRounds, deadline uint64) *Barrier {
 	b := NewBarrier()
 	b.deadline = deadline
@@ -33,8 +34,7 @@ func addBarrier(r *readRounds, deadline uint64) *Barrier {
 	return b
 }
 
-// TestRoundsOfReads: barriers that arrive together share a round, the number of rounds in flight is limited, and no ref
-// is used twice.
+// Barriers that arrive together share a round, the number of rounds in flight is limited, and no ref is used twice.
 func TestRoundsOfReads(t *testing.T) {
 	r := newReadRounds()
 	if _, ok := r.begin(1); ok {
@@ -76,13 +76,13 @@ func TestRoundsOfReads(t *testing.T) {
 	}
 
 	wantAnswer(t, "granted at what the store holds", delayed, true, nil)
-	r.grant(raft.ReadGrant{Ref: first, Index: 1}, 5) // a second time: no barrier waits for it
+	r.grant(raft.ReadGrant{Ref: first, Index: 1}, 5) // a repeated grant is ignored
 	if len(r.granted) != 0 || len(r.rounds) != maxRounds-1 {
 		t.Fatalf("%d granted, %d rounds in flight; want none and %d", len(r.granted), len(r.rounds), maxRounds-1)
 	}
 }
 
-// TestReadsOnSlowLink: while no round is answered, a barrier waits for its own round only until the next tick.
+// Even if maxRounds rounds are unanswered, a new barrier gets its own round at the next tick.
 func TestReadsOnSlowLink(t *testing.T) {
 	r := newReadRounds()
 	for range maxRounds {
@@ -100,8 +100,8 @@ func TestReadsOnSlowLink(t *testing.T) {
 	}
 }
 
-// TestReadsAreRetried: a round that was refused or has no answer is retried with the next tick under another ref. A
-// barrier past its deadline fails.
+// A round that was rejected or got no answer is retried at a later tick with a new ref. A barrier fails at its
+// deadline.
 func TestReadsAreRetried(t *testing.T) {
 	r := newReadRounds()
 	refused, silent := addBarrier(&r, 50), (*Barrier)(nil)
@@ -129,7 +129,7 @@ func TestReadsAreRetried(t *testing.T) {
 		t.Fatalf("round %d of 10 is still out at 30, %d barriers are waiting", second, len(r.waiting))
 	}
 
-	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // an answer that comes too late
+	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // a grant that arrives too late
 	wantAnswer(t, "an answer to a round that was given up", silent, false, nil)
 	r.grant(raft.ReadGrant{Ref: again, Index: 9}, 1)
 	r.tick(49, 20, true)
@@ -146,7 +146,8 @@ func TestReadsAreRetried(t *testing.T) {
 	}
 }
 
-// TestLateGrantServesNoNewerRead: the grant of an abandoned round may be older than a write that a later read must see.
+// The grant for an abandoned round must not complete a newer read, because it may be older than a write that the newer
+// read must see.
 func TestLateGrantServesNoNewerRead(t *testing.T) {
 	r := newReadRounds()
 	addBarrier(&r, 50)
@@ -158,7 +159,7 @@ func TestLateGrantServesNoNewerRead(t *testing.T) {
 	wantAnswer(t, "a read that began after the abandoned round", newer, false, nil)
 }
 
-// TestStoppedReads: all barriers are answered, in every state.
+// stop fails every barrier, whatever state it is in.
 func TestStoppedReads(t *testing.T) {
 	r := newReadRounds()
 	out := addBarrier(&r, 50)
@@ -178,8 +179,8 @@ func TestStoppedReads(t *testing.T) {
 	}
 }
 
-// TestAnsweredRoundStartsNext: barriers that wait because all rounds are in flight get a round as soon as one is
-// answered, without a tick.
+// Barriers that are waiting because maxRounds rounds are in flight get a round as soon as one is answered, without
+// waiting for a tick.
 func TestAnsweredRoundStartsNext(t *testing.T) {
 	w := newCluster(t, 1, 3, Tuning{})
 	w.until("settled", w.settled)

@@ -11,7 +11,7 @@ import (
 
 const logSalt = 0x5a17
 
-// walOptions returns the log's options, with the position that the store covers.
+// walOptions returns the options for opening the log, including the position up to which the store covers it.
 func (h *host) walOptions() wal.Options {
 	o := wal.Options{Create: h.incarnation == 1, Salt: logSalt, SegmentBytes: 16 << 10, KeepBytes: 256}
 	if applied := h.store.Applied(); applied.Index > 0 {
@@ -26,7 +26,7 @@ func (h *host) loseStore() {
 	h.disk = pebblefs.NewCrashableMem()
 }
 
-// load writes values until logs have been compacted.
+// load writes n values on the leader, and waits until all members have applied them.
 func (w *world) load(n int) {
 	w.t.Helper()
 	for i := range n {
@@ -50,8 +50,8 @@ func (w *world) followers() []*host {
 	return all
 }
 
-// TestStoresAreRebuilt: one lost store, or two of three at once, are rebuilt from a peer's snapshot. The logs are kept
-// and compacted up to the snapshot.
+// If one or two of three members lose their stores, the stores are rebuilt from a peer's snapshot. The members keep
+// their logs, and compact them up to the snapshot.
 func TestStoresAreRebuilt(t *testing.T) {
 	for n := 1; n <= 2; n++ {
 		w := newCluster(t, 12, 3, Tuning{KeepEntries: 8})

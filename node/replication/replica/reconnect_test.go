@@ -6,7 +6,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestReconnectRepeatsRequests: after a new connection to the leader, the requests that may be lost are sent again.
+// After a new connection to the leader, a follower resends the write and the read that may have been lost. A new
+// connection to another member resends nothing.
 func TestReconnectRepeatsRequests(t *testing.T) {
 	for _, toLeader := range []bool{false, true} {
 		w := newCluster(t, 1, 3, Tuning{})

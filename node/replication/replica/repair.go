@@ -7,15 +7,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// pendingCompaction is a compaction of the log that is due after the store has switched to a snapshot and the log has
-// been kept. It waits until everything is durable that the Writer had been given by then: this may include entries
-// before the snapshot, and restored entries. The compaction does not go through the Writer's queue, and fails if the
-// log on disk ends before start.
+// pendingCompaction is a log compaction that becomes due when the store switches to a snapshot and the log is kept, as
+// happens when a damaged store is rebuilt. It must wait until every batch that was queued for the Writer at that time
+// is durable, because those batches may contain entries from before the snapshot, or repaired entries. The compaction
+// bypasses the Writer's queue, and would fail if the log on disk ended before start.
 type pendingCompaction struct {
 	start raft.LogStart
-	after uint64 // the batch that must be durable first
+	after uint64 // the sequence number of the batch that must be durable first
 }
 
+// startPendingCompaction starts the pending compaction, if there is one and it no longer has to wait.
 func (r *Replica) startPendingCompaction() {
 	if k := r.pendingCompaction; k != nil && !r.compacting && r.written >= k.after {
 		r.pendingCompaction, r.compacting = nil, true
@@ -23,8 +24,8 @@ func (r *Replica) startPendingCompaction() {
 	}
 }
 
-// StoreBehindLog returns the error for a store that ends before its log begins: the entries in between are lost. It
-// matches kv.ErrCorrupt.
+// StoreBehindLog returns the error for a store that ends before its log begins, which means that the entries in between
+// are lost. The error matches kv.ErrCorrupt.
 func StoreBehindLog(start raft.LogStart, applied kv.Applied) error {
 	return fmt.Errorf(
 		"the log begins after %v, but the store ends at %d@%d: it is damaged or belongs to another member: %w",

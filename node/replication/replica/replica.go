@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Config configures a Replica. Log and Store are open, and Restored is what the log contained.
+// Config configures a Replica. Log and Store must be open, and Restored is the log's content at startup.
 type Config struct {
 	Core     raft.Config
 	Log      *wal.Log
@@ -23,27 +23,28 @@ type Config struct {
 	Tuning   Tuning
 }
 
-// Tuning holds the settings that change speed and timeouts, never data.
+// Tuning holds the settings that affect performance and timeouts, but never the data.
 type Tuning struct {
-	// RequestTicks is the timeout of a proposal or barrier. Default 70.
+	// RequestTicks is the timeout for a proposal or a barrier. The default is 70.
 	RequestTicks uint64
-	// RetryTicks is how long a read round may wait for an answer before it is sent again. Default 20.
+	// RetryTicks is how long a read round waits for an answer before it is retried. The default is 20.
 	RetryTicks uint64
-	// MaxProposals and MaxProposalBytes bound the proposals that wait on this member. More are refused as busy.
-	// MaxProposals is at most kv.MaxInFlight. Defaults 8192 and 64 MiB.
+	// MaxProposals and MaxProposalBytes limit the proposals that are waiting on this member. Further proposals are
+	// rejected as busy. MaxProposals must not exceed kv.MaxInFlight. The defaults are 8192 and 64 MiB.
 	MaxProposals     int
 	MaxProposalBytes int
-	// MaxApplyBacklogBytes bounds the committed entries that the store has not applied. Beyond it this member takes no
-	// further entries, see raft.Core.Backlogged. Default 64 MiB.
+	// MaxApplyBacklogBytes limits the committed entries that the store has not applied yet. Above the limit, this
+	// member accepts no further entries (see raft.Core.Backlogged). The default is 64 MiB.
 	MaxApplyBacklogBytes int
-	// KeepEntries is how many applied entries the log keeps although no follower is known to need them. It is compacted
-	// when it has twice as many, or earlier if it exceeds ordinarySegments. Default 10000.
+	// KeepEntries is the number of applied entries that the log retains even if no follower is known to need them. The
+	// log is compacted when it has twice as many, or earlier if it exceeds ordinarySegments. The default is 10000.
 	KeepEntries uint64
-	// KeepSegments bounds the size of the log, in segments, that is kept for followers that lag, are down or receive a
-	// snapshot. Beyond it they may need a snapshot, or a second snapshot. If the store is larger, its size is the
-	// bound. Default 32, which is 2 GiB.
+	// KeepSegments limits the number of log segments that are retained for followers that lag, are down, or are
+	// receiving a snapshot. Beyond the limit, such a follower may need a snapshot, or a second snapshot. If the store
+	// is larger, its size is the limit instead. The default is 32, which is 2 GiB.
 	KeepSegments int
-	// SnapshotTicks is how long the log is kept for a peer after its snapshot stream has ended or failed. Default 3000.
+	// SnapshotTicks is how long the log is retained for a peer after its snapshot stream has ended or failed. The
+	// default is 3000.
 	SnapshotTicks uint64
 }
 
@@ -59,8 +60,8 @@ func (t *Tuning) Default() {
 	t.SnapshotTicks = cmp.Or(t.SnapshotTicks, 3000)
 }
 
-// Replica connects one member's core with its log and its store. It has one owner, which calls its methods from one
-// goroutine. Register, Writer and Applier are exceptions: see there.
+// Replica connects one member's Raft core to its log and its store. It has a single owner, which calls its methods from
+// one goroutine. The exceptions are Register, Writer and Applier, as documented on those methods.
 type Replica struct {
 	core        *raft.Core
 	coreCfg     raft.Config
@@ -73,12 +74,12 @@ type Replica struct {
 	reads       readRounds
 	batcher     proposalBatcher
 	revocations revocations
-	// The state of the cluster's free disk space, shared with the goroutines of clients.
+	// clusterSpace is the cluster's disk space state. Client goroutines read it too.
 	clusterSpace atomic.Pointer[raft.Space]
-	space        raft.Space // of this member's own disk
+	space        raft.Space // the state of this member's own disk
 
 	now        uint64 // ticks since the start
-	resendAt   uint64 // tick at which all unanswered requests are sent again
+	resendAt   uint64 // the tick at which all unanswered requests are resent
 	applied    raft.Index
 	lastStatus raft.BasicStatus // as of the last call of observe
 
@@ -90,39 +91,42 @@ type Replica struct {
 	compacting            bool
 	pendingCompaction     *pendingCompaction
 	snapshotPeers         map[raft.MemberID]*snapshotPeer
-	queued                uint64     // newest batch that was given to the Writer
-	written               uint64     // newest batch that the Writer has made durable
-	repaired              uint64     // newest batch that restores lost entries
-	lastCompactionAttempt raft.Index // applied index at the last attempt to compact the log
+	queued                uint64     // the newest batch that was passed to the Writer
+	written               uint64     // the newest batch that the Writer has made durable
+	repaired              uint64     // the newest batch that repairs unreadable entries
+	lastCompactionAttempt raft.Index // the applied index at the last attempt to compact the log
 }
 
-// receivedSnapshot is a received snapshot, complete and durable, to which the store has not switched yet.
+// receivedSnapshot is a snapshot that was received completely and durably, but that the store has not switched to yet.
 type receivedSnapshot struct {
 	image     *kv.Import
 	start     raft.LogStart
 	done      chan<- error
-	switching bool        // the core has decided to install it, and the Applier switches the store
+	switching bool        // the core has decided to install it, and the Applier is switching the store
 	keepLog   bool        // the log continues after the snapshot
-	held      []heldBatch // until the store has switched
+	held      []heldBatch // batches that must wait until the store has switched
 }
 
-// heldBatch is a batch for the log, with the messages that depend on it.
+// heldBatch is a log batch together with the messages that may be sent only after it is durable.
 type heldBatch struct {
 	batch   raft.Batch
 	delayed []raft.Message
 }
 
-// ChangeOutcome is the answer to a membership change or a transfer. Err is nil once it has begun.
+// ChangeOutcome is the answer to a membership change or a leadership transfer. Err is nil if the operation has started.
 type ChangeOutcome struct {
 	At  raft.Position
 	Err error
 }
 
-// New creates a replica from the state of the disk. It reconciles log and store first. If the process died between
-// switching to a snapshot and restarting the log, the store is ahead of the log, and the log is restarted at the
-// store's position. If the store is empty and the log was compacted, the store is rebuilt from a peer's snapshot. Any
-// other store that ends before its log begins is damaged, and New returns an error that matches kv.ErrCorrupt. Other
-// errors come from the log, raft.New, or an invalid Tuning.
+// New creates a replica from the state on disk. It first reconciles the log and the store:
+//
+//   - If the process died after switching to a snapshot but before resetting the log, the store is ahead of the log.
+//     The log is then reset to the store's position.
+//   - If the store is empty and the log was compacted, the store is rebuilt from a peer's snapshot.
+//   - Any other store that ends before its log begins is damaged, and the error matches kv.ErrCorrupt.
+//
+// Other errors come from the log, from raft.New, or from an invalid Tuning.
 func New(cfg Config) (*Replica, error) {
 	cfg.Tuning.Default()
 	if cfg.Tuning.MaxProposals > kv.MaxInFlight {
@@ -165,7 +169,7 @@ func New(cfg Config) (*Replica, error) {
 	return r, nil
 }
 
-// reconcile makes log and store consistent at start, as described at New.
+// reconcile makes the log and the store consistent at startup, as described for New.
 func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Restored, error) {
 	at := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
 	found.Applied = at.Index
@@ -185,9 +189,9 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 		return found, err
 	}
 	if found.Hard.Term < at.Term {
-		// The store switched to a snapshot of a later term, and the process died before that term was durable in the
-		// log. This member has not voted in that term: a vote is durable before it is sent. If the terms are equal, the
-		// vote must stay, or the member could vote twice.
+		// The store switched to a snapshot from a later term, and the process died before that term was durable in the
+		// log. This member cannot have voted in that term, because a vote is durable before it is sent. If the terms
+		// are equal, the vote must be kept, or the member could vote twice.
 		found.Hard = raft.HardState{Term: at.Term}
 	}
 
@@ -198,8 +202,8 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 	return found, nil
 }
 
-// LogStartOf returns the start of a log that begins where the store ends. It is also the start of a snapshot of that
-// store. The error matches raft.ErrMalformed if the store's membership does not decode.
+// LogStartOf returns the LogStart for a log that begins where the store ends. It also describes a snapshot of that
+// store. The error matches raft.ErrMalformed if the store's membership cannot be decoded.
 func LogStartOf(applied kv.Applied) (raft.LogStart, error) {
 	at := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
 	membership, err := raft.DecodeMembership(applied.Membership)
@@ -209,20 +213,20 @@ func LogStartOf(applied kv.Applied) (raft.LogStart, error) {
 	return raft.LogStart{Position: at, Config: raft.Index(applied.ConfigIndex), Membership: membership}, nil
 }
 
-// Writer returns the part that writes the log. It runs on a goroutine of its own.
+// Writer returns the worker that writes the log. It runs on its own goroutine.
 func (r *Replica) Writer() *Writer { return &r.writer }
 
-// Applier returns the part that writes the store. It runs on a goroutine of its own.
+// Applier returns the worker that writes the store. It runs on its own goroutine.
 func (r *Replica) Applier() *Applier { return &r.applier }
 
-// Register assigns an ID to a command and adds it to the waiting proposals. The owner then passes it to Propose. Safe
-// for concurrent use. Errors: ErrBusy, ErrNoSpace, ErrStopped, or an error that matches kv.ErrMalformed; the command
-// has no effect then.
+// Register assigns an ID to a command and starts tracking it. The owner must then pass the proposal to Propose.
+// Register is safe for concurrent use. The error matches ErrBusy, ErrNoSpace, ErrStopped or kv.ErrMalformed, and always
+// means that the command had no effect.
 func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
 	kind := raft.Proposal{Grows: cmd.Grows(), Repairs: r.applier.store.Repairs(&cmd)}
 	space := r.clusterSpace.Load()
 	if !space.Accepts(kind) {
-		return nil, outcome.ErrNoSpace // the leader would refuse it
+		return nil, outcome.ErrNoSpace // the leader would reject it
 	}
 
 	cmd.Version = max(cmd.Version, r.applier.store.Version())
@@ -247,7 +251,8 @@ func (r *Replica) propose(ps []*Proposal) {
 	}
 }
 
-// reportBacklog precedes each call that can add entries to the core's log, and follows each iteration of the Applier.
+// reportBacklog tells the core whether too many entries are waiting to be applied. Call it before every call that can
+// add entries to the core's log, and after every iteration of the Applier.
 func (r *Replica) reportBacklog() {
 	r.core.Backlogged(r.applier.backlog() > r.tuning.MaxApplyBacklogBytes)
 }
@@ -272,15 +277,16 @@ func (r *Replica) Tick() {
 // Now returns the number of ticks so far, for Register.
 func (r *Replica) Now() uint64 { return r.now }
 
-// Fetched reports the result of Env.Fetch: see raft.Core.Fetched.
+// Fetched reports the result of Env.Fetch. See raft.Core.Fetched.
 func (r *Replica) Fetched(f raft.Fetch, s raft.Span) { r.core.Fetched(f, s) }
 
-// oneFullTick is how many calls of Tick it takes until a whole tick has surely passed: the first may come at once.
+// oneFullTick is the number of Tick calls after which at least one whole tick has passed. It is 2 because the first
+// call may come immediately.
 const oneFullTick = 2
 
-// Connected reports a new connection to a peer, and the incarnation that the peer runs. Requests to the leader may have been
-// lost with the previous connection. They are sent again after one full tick, in which the leader can reconnect for its
-// answers, too.
+// Connected reports a new connection to the given incarnation of a peer. Requests to the leader may have been lost with
+// the previous connection. They are resent after one full tick, which gives the leader time to reconnect for its
+// replies.
 func (r *Replica) Connected(peer raft.MemberID, incarnation raft.Incarnation) {
 	r.core.RecordIncarnation(peer, incarnation)
 	if peer == r.lastStatus.Leader {
@@ -288,8 +294,8 @@ func (r *Replica) Connected(peer raft.MemberID, incarnation raft.Incarnation) {
 	}
 }
 
-// Accepted reports a new connection from a peer. The leader's answers to reads may have been lost with the previous
-// connection, as after a pause of this process. So the reads are requested again with the next tick.
+// Accepted reports a new connection from a peer. The leader's replies to read requests may have been lost with the
+// previous connection, for example after this process was paused. The reads are therefore retried at the next tick.
 func (r *Replica) Accepted(peer raft.MemberID) {
 	if peer == r.lastStatus.Leader {
 		r.reads.abandon(r.now, 0)
@@ -299,18 +305,18 @@ func (r *Replica) Accepted(peer raft.MemberID) {
 // Unreachable reports that messages to a peer were lost.
 func (r *Replica) Unreachable(peer raft.MemberID) { r.core.Unreachable(peer) }
 
-// PeerStopped reports that the process of a peer seems to have ended: see raft.Core.PeerStopped.
+// PeerStopped reports that a peer's process seems to have exited. See raft.Core.PeerStopped.
 func (r *Replica) PeerStopped(peer raft.MemberID) { r.core.PeerStopped(peer) }
 
-// ReportDelay reports by how much this member would delay writes as the leader: see raft.Core.ReportDelay.
+// ReportDelay reports how much this member would delay writes if it were the leader. See raft.Core.ReportDelay.
 func (r *Replica) ReportDelay(ticks int) { r.core.ReportDelay(ticks) }
 
-// Change requests a membership change. The outcome reports whether it has begun.
+// Change requests a membership change. The outcome reports whether the change has started.
 func (r *Replica) Change(c raft.Change, done chan<- ChangeOutcome) {
 	r.core.ChangeMembership(r.registerChange(done), c)
 }
 
-// Transfer requests a leadership transfer. The outcome reports whether it has begun.
+// Transfer requests a leadership transfer. The outcome reports whether the transfer has started.
 func (r *Replica) Transfer(to raft.MemberID, done chan<- ChangeOutcome) {
 	r.core.Transfer(r.registerChange(done), to)
 }
@@ -331,14 +337,15 @@ func (r *Replica) InstallSnapshot(from raft.MemberID, start raft.LogStart, image
 		return
 	}
 
-	// A snapshot must be the only input between two calls of Take, and the owner passes several inputs at a time.
+	// The core requires a snapshot to be the only input between two calls of Take, but the owner may already have
+	// passed other inputs. Pump them out first.
 	r.Pump()
 	r.received = &receivedSnapshot{image: image, start: start, done: done}
 	r.core.SnapshotReceived(from, start)
 	r.Pump()
 }
 
-// HandleWritten handles the result of an iteration of the Writer.
+// HandleWritten handles the result of one Writer iteration.
 func (r *Replica) HandleWritten(w WriteResult) {
 	if w.Seq != 0 {
 		// Only w.Seq is durable, not r.queued: more batches may have been queued during the fsync.
@@ -348,7 +355,7 @@ func (r *Replica) HandleWritten(w WriteResult) {
 	}
 }
 
-// HandleApplied handles the result of an iteration of the Applier.
+// HandleApplied handles the result of one Applier iteration.
 func (r *Replica) HandleApplied(t ApplyResult) {
 	r.applied = max(r.applied, t.Index)
 	if t.Installed {
@@ -361,9 +368,9 @@ func (r *Replica) HandleApplied(t ApplyResult) {
 	r.maybeCompactLog()
 }
 
-// Bootstrap bootstraps a new cluster with this member as its only voter. It writes the first entry to the log before it
-// returns. Only here does the owner wait for the disk: it has nothing else to do at that time. Errors: an error that
-// matches ErrNotEmpty, or the error of the log.
+// Bootstrap creates a new cluster with this member as its only voter. It writes the first log entry before it returns.
+// This is the only place where the owner waits for the disk, which is acceptable because it has nothing else to do yet.
+// The error matches ErrNotEmpty or comes from the log.
 func (r *Replica) Bootstrap(self raft.Member) error {
 	if s := r.core.Status(); s.Last != 0 || s.Term != 0 {
 		return fmt.Errorf("bootstrap a cluster: the log ends at %d and the term is %d: %w", s.Last, s.Term, ErrNotEmpty)
@@ -387,16 +394,16 @@ func (r *Replica) Bootstrap(self raft.Member) error {
 // BasicStatus returns the part of the core's status that is cheap to read.
 func (r *Replica) BasicStatus() raft.BasicStatus { return r.core.BasicStatus() }
 
-// Applied returns the applied index of the store, as last reported by HandleApplied.
+// Applied returns the store's applied index, as last reported to HandleApplied.
 func (r *Replica) Applied() raft.Index { return r.applied }
 
-// Status returns the complete status of the core.
+// Status returns the core's complete status.
 func (r *Replica) Status() raft.Status { return r.core.Status() }
 
 // PendingProposals returns the number of proposals that have no outcome yet.
 func (r *Replica) PendingProposals() int { return r.proposals.count() }
 
-// Stop answers all waiting proposals, barriers and changes with ErrStopped, and later proposals and barriers, too. A
+// Stop fails all waiting proposals, barriers and changes with ErrStopped, as well as future proposals and barriers. A
 // snapshot that is being installed gets no answer. The owner may continue to call all methods.
 func (r *Replica) Stop() {
 	r.proposals.stop()

@@ -28,8 +28,7 @@ func (w *world) outcome(p *Proposal) Outcome {
 	return *got
 }
 
-// A write that is proposed at any member is answered there, and a later barrier on another member makes it visible
-// there.
+// A write can be proposed on any member, and is visible on another member after a read barrier there.
 func TestWriteAndReadEverywhere(t *testing.T) {
 	w := newCluster(t, 1, 3, Tuning{})
 	for i, id := range w.ids {
@@ -62,8 +61,8 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 	w.checkEqual()
 }
 
-// Without a quorum nothing is acknowledged, and every request gets an answer: the outcome of a proposal that is in the
-// log is unknown, one that no leader has accepted is refused, and a barrier fails.
+// Without a quorum nothing is acknowledged, but every request gets an answer. A proposal that is in the log fails with
+// ErrUnknown. A proposal that no leader has accepted, and a barrier, fail with ErrNoLeader.
 func TestWithoutQuorum(t *testing.T) {
 	w := newCluster(t, 2, 3, Tuning{})
 	l := w.leader()
@@ -105,8 +104,8 @@ func TestWithoutQuorum(t *testing.T) {
 	}
 }
 
-// A proposal that times out between its registration and Propose has no effect, as its error ErrNoLeader says, and is
-// not proposed later.
+// A proposal that times out between Register and Propose fails with ErrNoLeader, which promises that it has no effect.
+// It must not be proposed afterwards.
 func TestProposedTooLate(t *testing.T) {
 	w := newCluster(t, 4, 3, Tuning{})
 	l := w.leader()
@@ -130,7 +129,7 @@ func TestProposedTooLate(t *testing.T) {
 	}
 }
 
-// Proposals beyond MaxProposals are refused and have no effect. All accepted ones are answered.
+// Proposals beyond MaxProposals are rejected, and all accepted proposals succeed.
 func TestBusy(t *testing.T) {
 	w := newCluster(t, 3, 3, Tuning{MaxProposals: 4})
 	l := w.leader()
@@ -187,8 +186,8 @@ func TestStopAnswers(t *testing.T) {
 	}
 }
 
-// The process stopped between the store's switch to a snapshot and the restart of the log, when even the snapshot's
-// term was not durable: the log is restarted at the store's position.
+// The test simulates a crash after the store has switched to a snapshot, but before the log was reset and the
+// snapshot's term was durable. On restart, the log must be reset to the store's position.
 func TestStoreAheadOfLog(t *testing.T) {
 	w := newCluster(t, 5, 3, Tuning{})
 	l := w.leader()

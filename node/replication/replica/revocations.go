@@ -8,15 +8,16 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// revocations holds the leases that entries of the log revoke, until this member has applied those entries. Another
-// member may have applied and acknowledged a revocation already, so the leader must not renew such a lease. All other
-// leases it can renew however far its applier lags.
+// revocations tracks the leases that are revoked by log entries which this member has not applied yet. Another member
+// may already have applied and acknowledged such a revocation, so the leader must not renew those leases. The leader
+// can safely renew all other leases, no matter how far its applier lags.
 type revocations struct {
 	mu      sync.Mutex
-	byLease map[int64]raft.Index // the last entry that revokes the lease
+	byLease map[int64]raft.Index // the index of the last entry that revokes the lease
 }
 
-// add records new entries of the log. An entry that is truncated later stays until its index is applied.
+// add records the revocations in new log entries. If an entry is truncated later, its revocations stay recorded until
+// that index is applied.
 func (r *revocations) add(entries []raft.Entry) {
 	for i := range entries {
 		e := &entries[i]
@@ -31,15 +32,15 @@ func (r *revocations) add(entries []raft.Entry) {
 	}
 }
 
-// forget drops the entries that are applied.
+// forget drops the revocations that have been applied.
 func (r *revocations) forget(applied raft.Index) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.byLease, func(_ int64, index raft.Index) bool { return index <= applied })
 }
 
-// MayRevoke reports whether an entry that this process has appended to its log, and has not applied yet, may revoke a
-// lease. It is safe for concurrent use.
+// MayRevoke reports whether the lease may be revoked by an entry that this process has appended to its log but has not
+// applied yet. It is safe for concurrent use.
 func (r *Replica) MayRevoke(lease int64) bool {
 	r.revocations.mu.Lock()
 	defer r.revocations.mu.Unlock()

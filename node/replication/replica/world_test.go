@@ -16,8 +16,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// world is a group of replicas with real logs and real stores on in-memory disks. The seed decides which member runs
-// next, and the order of messages. Each test injects its own faults; the search with random faults is package sim.
+// world is a deterministic test cluster of replicas with real logs and real stores on in-memory disks. The seed decides
+// which member runs next and the order in which messages are delivered. Each test injects its own faults. Testing with
+// random faults is done in package sim.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -29,7 +30,7 @@ type world struct {
 	tuning      Tuning
 }
 
-// host is one member: its disks, which survive a power failure, and its running parts, which do not.
+// host is one member of a world. Its disks (log and disk) survive a crash, and the other state does not.
 type host struct {
 	w           *world
 	id          raft.MemberID
@@ -153,7 +154,8 @@ func (h *host) Events(events []raft.Event) {
 	h.events = append(h.events, events...)
 }
 
-// step lets one part of a member run one iteration: its writer, its applier, its disk, its snapshots, or none.
+// step performs at most one piece of a member's background work: a Writer or Applier iteration, a log fetch, a log
+// compaction, or a snapshot transfer.
 func (h *host) step() {
 	switch {
 	case !h.up():
@@ -225,7 +227,8 @@ func (h *host) runCompaction() {
 	h.replica.Pump()
 }
 
-// snapshot copies a member's state to a peer at once, or fails if the peer cannot be reached.
+// snapshot performs the next requested snapshot transfer synchronously. The transfer fails if the peer is unreachable,
+// and also at random.
 func (h *host) snapshot() {
 	to := h.snapshots[0]
 	h.snapshots = h.snapshots[1:]
@@ -268,7 +271,8 @@ func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 	return at, false
 }
 
-// deliver delivers one of the oldest messages. It is lost if its receiver is down or either end is partitioned.
+// deliver delivers one of the 8 oldest messages. The message is lost if its receiver is down or either end is
+// partitioned.
 func (w *world) deliver() {
 	if len(w.inflight) == 0 {
 		return
@@ -287,7 +291,7 @@ func (w *world) deliver() {
 	h.replica.Pump()
 }
 
-// iterate delivers some messages, lets every member take a step, and may tick one of them.
+// iterate delivers some messages, lets every member take a step, and may tick one member.
 func (w *world) iterate() {
 	for range 4 + len(w.inflight)/2 {
 		w.deliver()
@@ -302,7 +306,7 @@ func (w *world) iterate() {
 	}
 }
 
-// until runs the world without faults until the condition holds.
+// until runs the world, without injecting faults, until the condition holds. what describes the condition.
 func (w *world) until(what string, holds func() bool) {
 	w.t.Helper()
 	for range 200_000 {
@@ -333,7 +337,7 @@ func (w *world) leader() *host {
 	return best
 }
 
-// newCluster bootstraps a cluster on the first member and adds the others, up to n, in one joint change.
+// newCluster bootstraps a cluster on member 1, adds members 2 to n as learners, and promotes them in one joint change.
 func newCluster(t *testing.T, seed uint64, n int, tuning Tuning) *world {
 	t.Helper()
 	w := newWorld(t, seed, tuning)
@@ -381,7 +385,7 @@ func (w *world) change(c raft.Change) {
 	})
 }
 
-// settled reports whether every member that is up has applied all that the leader has committed.
+// settled reports whether every member is up and has applied the leader's whole log.
 func (w *world) settled() bool {
 	l := w.leader()
 	if l == nil {
@@ -395,7 +399,7 @@ func (w *world) settled() bool {
 	return true
 }
 
-// checkEqual checks that all members have the same state.
+// checkEqual waits until the cluster has settled, and checks that all members have the same state hash.
 func (w *world) checkEqual() {
 	w.t.Helper()
 	w.until("all members settled", w.settled)
@@ -412,7 +416,7 @@ func (w *world) checkEqual() {
 	}
 }
 
-// put proposes one write at a member.
+// put proposes one write on h.
 func (h *host) put(key, value string) (*Proposal, error) {
 	p, err := h.replica.Register(command.Command{
 		Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte(key), Value: []byte(value)}}}},
@@ -424,7 +428,7 @@ func (h *host) put(key, value string) (*Proposal, error) {
 	return p, err
 }
 
-// value reads from a member's own store.
+// value returns a key's value and version from h's local store.
 func (h *host) value(key string) (string, int64) {
 	res, err := h.store.Read(context.Background(), command.Txn{
 		Success: []command.Op{{Range: &command.RangeRequest{Key: []byte(key)}}},

@@ -9,8 +9,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Writer makes batches durable: everything that was queued since its last iteration with one write and one fdatasync.
-// The owner of the Replica queues batches, and the writer's own goroutine calls Run. They share only the queue.
+// Writer writes batches to the log with group commit: each iteration makes everything queued since the last iteration
+// durable with one write and one fdatasync. The Replica's owner queues the batches, and a separate goroutine calls Run.
+// The two share only the queue. Each batch may come with delayed messages, such as votes and acks, which must not be
+// sent before the batch is durable.
 type Writer struct {
 	log *wal.Log
 	mu  struct {
@@ -18,13 +20,13 @@ type Writer struct {
 		batches []raft.Batch
 		delayed []raft.Message
 	}
-	// Slices of the last iteration, reused so that a steady load allocates nothing.
+	// The slices from the last iteration. They are reused so that a steady load causes no allocations.
 	batches []raft.Batch
 	delayed []raft.Message
 }
 
-// WriteResult reports what an iteration of the Writer has made durable: every batch up to Seq. The messages in
-// MessagesAfterPersist may be sent now.
+// WriteResult reports that every batch up to Seq is durable, and that the messages in MessagesAfterPersist may now be
+// sent.
 type WriteResult struct {
 	Seq                  uint64
 	MessagesAfterPersist []raft.Message
@@ -47,8 +49,8 @@ func (w *Writer) queue(b raft.Batch, delayed []raft.Message) {
 	}
 }
 
-// supersedes reports whether an ack replaces the previous ack: both are sent after the same sync, and an ack covers
-// everything up to its match.
+// supersedes reports whether the ack m makes the preceding ack redundant. Both would be sent after the same sync, and
+// an ack covers all entries up to its Match.
 func supersedes(m, before *raft.Message) bool {
 	if m.To != before.To || m.Term != before.Term || m.ToIncarnation != before.ToIncarnation {
 		return false
@@ -58,17 +60,18 @@ func supersedes(m, before *raft.Message) bool {
 	return ok && was && !a.Rejected && !b.Rejected && a.Match >= b.Match
 }
 
-// Run does one iteration. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was
-// written: the writer has kept everything, and the next iteration tries it again. After any other error the log is
-// unusable and the process must stop: after a failed fsync the kernel may have dropped the data, so a retry that
-// succeeds proves nothing. Nothing that was acknowledged is lost. The messages of an iteration are valid until the next
-// iteration.
+// Run performs one iteration. It returns the zero WriteResult if there was nothing to do. The returned messages are
+// valid until the next iteration.
+//
+// If the error is wal.ErrNoSpace, nothing was written, and the next iteration retries the same batches. After any other
+// error, the log is unusable and the process must stop. The kernel may drop the data after a failed fsync, so a
+// successful retry would prove nothing. No acknowledged data is lost.
 func (w *Writer) Run() (WriteResult, error) {
-	// Release the payloads of the last iteration now. After the swap below, the owner appends to this array.
+	// Release the last iteration's payloads now, because after the swap below the owner appends to this array.
 	clear(w.batches[:cap(w.batches)])
 	w.mu.Lock()
 
-	// Batches and messages are taken together. A message taken later might depend on a batch that this write lacks.
+	// Take batches and messages together. A message taken later might depend on a batch that is not part of this write.
 	batches, delayed := w.mu.batches, w.mu.delayed
 	w.mu.batches, w.mu.delayed = w.batches[:0], w.delayed[:0]
 	w.mu.Unlock()
@@ -99,7 +102,7 @@ func (w *Writer) Run() (WriteResult, error) {
 	return WriteResult{Seq: batches[len(batches)-1].Seq, MessagesAfterPersist: delayed}, nil
 }
 
-// putBack puts the unwritten batches of an iteration and all its messages back at the front of the queue.
+// putBack returns the current iteration's unwritten batches, and all its messages, to the front of the queue.
 func (w *Writer) putBack(written int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// Consecutive acks to the same leader in the same term are merged into the newest, if they wait for the same sync.
 func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	ack := func(to raft.MemberID, term raft.Term, match raft.Index) raft.Message {
 		return raft.Message{To: to, Term: term, Body: raft.AppendReply{Match: match}}
@@ -63,8 +64,8 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	}
 }
 
-// TestWriterKeepsWhatIsQueuedMeanwhile queues batches while the writer runs its iterations. Then it reads the log: all
-// entries that were reported durable must be there.
+// The test queues batches while the Writer is running, and then reopens the log. All entries that were reported as
+// durable must be there.
 func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	entries := seeds.Count(20_000)
 
