@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 
 	"raftsman.dev/node/raft"
@@ -34,7 +35,7 @@ func TestApplyBatchIsBounded(t *testing.T) {
 	} {
 		a.queue(w)
 		if a.backlog() == 0 {
-			t.Fatalf("nothing waits after run %d", i)
+			t.Fatalf("backlog after queuing item %d = 0, want more", i)
 		}
 	}
 
@@ -44,24 +45,29 @@ func TestApplyBatchIsBounded(t *testing.T) {
 	}{{1, 3, 5 + 2*maxApplyBytes + 1}, {4, 5, 1}, {6, 6, 0}} {
 		install := a.take()
 		entries := a.taken.entries
-		config, membership := a.taken.config, a.taken.membership
-		if install != nil || config != 0 || membership != nil {
-			t.Fatalf("iteration %d: %v, %d, %v beside commands", i, install, config, membership)
+		if install != nil {
+			t.Fatalf("iteration %d: take returned a snapshot, want nil", i)
+		}
+		if config, membership := a.taken.config, a.taken.membership; config != 0 || membership != nil {
+			t.Fatalf("iteration %d: membership = %v at index %d, want none", i, membership, config)
 		}
 		if n := len(entries); n == 0 || entries[0].Index != want.first || entries[n-1].Index != want.last {
-			t.Fatalf("iteration %d takes %d entries, want %d to %d", i, n, want.first, want.last)
+			t.Fatalf("iteration %d took %d entries, want entries %d to %d", i, n, want.first, want.last)
 		}
 		if got := a.backlog(); got != want.left {
-			t.Fatalf("after iteration %d %d bytes wait, want %d", i, got, want.left)
+			t.Fatalf("backlog after iteration %d = %d bytes, want %d", i, got, want.left)
 		}
 	}
 
 	a.take()
-	if entries := a.taken.entries; len(entries) != 0 || len(a.mu.work) != 0 {
-		t.Fatalf("%d entries out of nothing, %d runs kept", len(entries), len(a.mu.work))
+	if n := len(a.taken.entries); n != 0 {
+		t.Fatalf("take on an empty queue took %d entries, want 0", n)
 	}
-	if result, err := a.Run(); err != nil || result.Index != 0 || result.Installed || result.StateHashes != nil {
-		t.Fatalf("an iteration without work: %+v, %v", result, err)
+	if n := len(a.mu.work); n != 0 {
+		t.Fatalf("%d work items remain queued, want 0", n)
+	}
+	if result, err := a.Run(); err != nil || !reflect.DeepEqual(result, ApplyResult{}) {
+		t.Fatalf("Run without work = %+v, %v; want the zero result and nil", result, err)
 	}
 }
 
@@ -83,7 +89,7 @@ func TestSnapshotIsAppliedInOrder(t *testing.T) {
 	}
 
 	if got[0] != 2 || got[1] != image || got[2] != 1 || got[3] != 0 {
-		t.Fatalf("iterations %v, want two entries, the switch, one entry, nothing", got)
+		t.Fatalf("iterations took %v, want 2 entries, the snapshot, 1 entry, and nothing", got)
 	}
 }
 
@@ -99,20 +105,18 @@ func TestEntriesForTheStore(t *testing.T) {
 	}})
 
 	a.take()
-	entries := a.taken.entries
-	config, membership := a.taken.config, a.taken.membership
-	if len(entries) != 4 || config != 7 || string(membership) != "new" {
-		t.Fatalf("%d entries, membership %q of %d; want 4 and \"new\" of 7", len(entries), membership, config)
+	want := takenEntries{
+		entries: []kv.Entry{
+			{Index: 4, Term: 2},
+			{Index: 5, Term: 2},
+			{Index: 6, Term: 2, Command: []byte("c")},
+			{Index: 7, Term: 3},
+		},
+		config:     7,
+		membership: []byte("new"),
 	}
-
-	for i, e := range entries {
-		if e.Index != uint64(4+i) || (e.Command != nil) != (i == 2) {
-			t.Errorf("entry %d reaches the store as %+v", i, e)
-		}
-	}
-
-	if entries[3].Term != 3 || string(entries[2].Command) != "c" {
-		t.Errorf("the entries reach the store as %+v", entries)
+	if !reflect.DeepEqual(a.taken, want) {
+		t.Errorf("taken = %+v, want %+v", a.taken, want)
 	}
 }
 
@@ -189,9 +193,10 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 	}
 
 	if at := store.Compacted(); at < 8*(iterations-2) {
-		t.Fatalf("compacted at %d of %d", at, store.Revision())
+		t.Fatalf("compacted revision = %d of %d, want at least %d", at, store.Revision(), 8*(iterations-2))
 	}
 
+	// Count how much compacted history the iterations have left behind.
 	steps := 1
 	for more := true; more; steps++ {
 		if more, err = a.GC(); err != nil {
@@ -200,6 +205,6 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 	}
 
 	if left := steps * gcIdleEvents; left > events/8 {
-		t.Errorf("of %d events some %d that were compacted had not been removed", events, left)
+		t.Errorf("about %d of %d events were left for idle GC, want at most %d", left, events, events/8)
 	}
 }

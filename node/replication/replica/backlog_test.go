@@ -27,7 +27,7 @@ func TestSlowFollowerTakesNoMoreEntries(t *testing.T) {
 		slow.must(w.outcome(p).Err)
 	}
 	if got := slow.replica.applier.backlog(); got <= backlogBound || got > 2*backlogBound {
-		t.Errorf("%d bytes wait for the applier, want a little more than %d", got, backlogBound)
+		t.Errorf("backlog = %d bytes, want more than %d and at most %d", got, backlogBound, 2*backlogBound)
 	}
 
 	slow.applierHangs = false
@@ -42,6 +42,7 @@ func TestSlowLeaderDelaysWrites(t *testing.T) {
 	leader, follower := w.leader(), w.followers()[0]
 	leader.applierHangs = true
 
+	// Fill the leader's backlog.
 	for leader.replica.applier.backlog() <= backlogBound {
 		p, err := follower.put("k", strings.Repeat("v", backlogValue))
 		follower.must(err)
@@ -49,12 +50,14 @@ func TestSlowLeaderDelaysWrites(t *testing.T) {
 	}
 	last := leader.replica.BasicStatus().Last
 
+	// A write that waits until its deadline fails.
 	late, err := leader.put("late", "v")
 	leader.must(err)
 	if o := w.outcome(late); !errors.Is(o.Err, outcome.ErrBusy) {
-		t.Errorf("a write that the leader never took: %+v, want %v", o, outcome.ErrBusy)
+		t.Errorf("outcome of a write that the leader never accepted = %+v, want %v", o, outcome.ErrBusy)
 	}
 
+	// Writes that are still waiting when the applier resumes succeed.
 	own, err := leader.put("own", "v")
 	leader.must(err)
 	forwarded, err := follower.put("forwarded", "v")
@@ -63,13 +66,13 @@ func TestSlowLeaderDelaysWrites(t *testing.T) {
 	began := leader.replica.Now()
 	w.until("ten ticks", func() bool { return leader.replica.Now() > began+10 })
 	if now := leader.replica.BasicStatus().Last; now != last {
-		t.Errorf("the log has grown from %d to %d", last, now)
+		t.Errorf("last log index = %d while the backlog is full, want it to stay %d", now, last)
 	}
 
 	leader.applierHangs = false
 	leader.must(w.outcome(own).Err)
 	follower.must(w.outcome(forwarded).Err)
 	if got, _ := leader.value("late"); got != "" {
-		t.Error("the refused write was applied")
+		t.Errorf("value of the rejected write = %q, want none", got)
 	}
 }

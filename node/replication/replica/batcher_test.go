@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"testing"
 
 	"raftsman.dev/node/raft"
@@ -31,7 +32,10 @@ func TestForwardedProposalsAreBatched(t *testing.T) {
 		}
 	}
 
-	if len(refs) != 3 || refs[0] != 7 || refs[1] != 8 || refs[2] != 9 || r.batcher.count != 3 {
-		t.Errorf("waiting are %v, counted %d; want 7 8 9", refs, r.batcher.count)
+	if want := []uint64{7, 8, 9}; !slices.Equal(refs, want) {
+		t.Errorf("refs of the waiting proposals = %v, want %v", refs, want)
+	}
+	if r.batcher.count != 3 {
+		t.Errorf("count = %d, want 3", r.batcher.count)
 	}
 }

@@ -51,7 +51,8 @@ func checkForwarded(m *raft.Message, proposals []raft.Proposal, supported versio
 		// A command that falsely carried a later incarnation would make the store drop that member's real commands as
 		// duplicates.
 		if id.Origin != uint64(m.From) || id.Incarnation != uint64(m.FromIncarnation) {
-			return fmt.Errorf("forwarded proposal is of another member or incarnation than its sender: %w", raft.ErrMalformed)
+			return fmt.Errorf("forwarded proposal is of another member or incarnation than its sender: %w",
+				raft.ErrMalformed)
 		}
 	}
 	return nil

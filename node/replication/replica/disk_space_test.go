@@ -41,24 +41,28 @@ func TestNoSpaceIsReported(t *testing.T) {
 	p, err := l.put("k", "v")
 	l.must(err)
 	w.outcome(p)
+
+	// The follower has not learned the state yet, so it forwards the put and the leader rejects it.
 	l.replica.ReportSpace(raft.Space{Low: true})
 	l.replica.Pump()
 	p, err = other.put("k", "sent on")
 	other.must(err)
 	if o := w.outcome(p); !errors.Is(o.Err, outcome.ErrNoSpace) || !errors.Is(o.Err, outcome.ErrUnknown) {
-		t.Errorf("a put that was sent on: %+v", o)
+		t.Errorf("outcome of a forwarded put = %+v, want both ErrNoSpace and ErrUnknown", o)
 	}
 
 	for _, id := range w.ids {
 		h := w.hosts[id]
-		w.until(fmt.Sprint("member ", id, " knows it"), func() bool { return h.replica.BasicStatus().Space.Low })
+		w.until(fmt.Sprint("member ", id, " knows of low space"), func() bool {
+			return h.replica.BasicStatus().Space.Low
+		})
 		if _, err := h.put("k", "w"); !errors.Is(err, outcome.ErrNoSpace) {
-			t.Errorf("a put at member %d: %v", id, err)
+			t.Errorf("put on member %d: error = %v, want ErrNoSpace", id, err)
 		}
 		p, err := h.remove("k")
 		h.must(err)
 		if o := w.outcome(p); o.Err != nil {
-			t.Errorf("a delete at member %d: %v", id, o.Err)
+			t.Errorf("delete on member %d: error = %v, want nil", id, o.Err)
 		}
 	}
 
@@ -68,7 +72,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 	p, err = other.put("k", "again")
 	other.must(err)
 	if o := w.outcome(p); o.Err != nil {
-		t.Errorf("a put once there is space: %v", o.Err)
+		t.Errorf("put once there is space: error = %v, want nil", o.Err)
 	}
 
 	w.checkEqual()
@@ -85,16 +89,16 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 	}
 
 	if first := h.replica.BasicStatus().First; first != 1 {
-		t.Fatalf("the log was cut to %d before it was to be", first)
+		t.Fatalf("first log index = %d before space is low, want 1", first)
 	}
 
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
-	w.until("a cut to two segments", func() bool { return h.replica.log.Stats().Segments == 2 })
+	w.until("the log has two segments", func() bool { return h.replica.log.Stats().Segments == 2 })
 
 	h.replica.ReportSpace(raft.Space{Out: true})
 	h.replica.Pump()
-	w.until("a cut to one segment", func() bool { return h.replica.log.Stats().Segments == 1 })
+	w.until("the log has one segment", func() bool { return h.replica.log.Stats().Segments == 1 })
 
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
@@ -103,7 +107,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 		h.must(err)
 		w.outcome(p)
 	}
-	w.until("a cut after large entries", func() bool { return h.replica.log.Stats().Segments <= 2 })
+	w.until("the log is compacted after large entries", func() bool { return h.replica.log.Stats().Segments <= 2 })
 }
 
 // If the log has no space, the writer keeps the batches in order and writes them once there is space.
@@ -121,26 +125,26 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 		}
 		h.must(err)
 		if i > 2000 {
-			t.Fatal("no write fails on a full disk")
+			t.Fatal("2000 writes succeeded on a full disk, want ErrNoSpace")
 		}
 	}
 
 	more, err := h.put("k", "last word")
 	h.must(err)
 	if _, err := h.replica.Writer().Run(); !errors.Is(err, wal.ErrNoSpace) {
-		t.Errorf("a second try: %v", err)
+		t.Errorf("second Run on a full disk: error = %v, want ErrNoSpace", err)
 	}
 
 	h.log.SetSize(0)
 	h.writing = true
 	for _, p := range []*Proposal{last, more} {
 		if o := w.outcome(p); o.Err != nil {
-			t.Errorf("once there is space: %v", o.Err)
+			t.Errorf("put once there is space: error = %v, want nil", o.Err)
 		}
 	}
 
 	if got, _ := h.value("k"); got != "last word" {
-		t.Errorf("the store holds %q", got)
+		t.Errorf("value = %q, want \"last word\"", got)
 	}
 }
 
@@ -170,11 +174,11 @@ func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 	later := low.Now() + 5
 	w.until("some heartbeats", func() bool { return low.Now() > later })
 	if first, last := low.BasicStatus().First, out.BasicStatus().Last; first > last+1 {
-		t.Fatalf("the log begins at %d, and the other follower's log ends at %d", first, last)
+		t.Fatalf("first log index = %d, want at most %d, the next entry that the other follower needs", first, last+1)
 	}
 
 	out.ReportSpace(raft.Space{})
-	w.until("a cut", func() bool {
+	w.until("the log is compacted", func() bool {
 		low.ReportSpace(raft.Space{Low: true}) // as the runner does after each measurement
 		return low.log.Stats().Segments <= 2
 	})

@@ -27,15 +27,17 @@ func (w *world) deliverLate(m raft.Message, to *host) {
 	to.replica.Receive([]raft.Message{m})
 	to.replica.Pump()
 	if got := to.replica.BasicStatus().Last; got != last+1 {
-		w.t.Fatalf("member %d did not take the copy: its log ends at %d after %d", to.id, got, last)
+		w.t.Fatalf("member %d: last log index after the duplicate = %d, want %d", to.id, got, last+1)
 	}
 
 	w.checkEqual()
 	for _, id := range w.ids {
 		h := w.hosts[id]
-		if value, version := h.value("once"); value != "v" || version != 1 || h.store.Revision() != revision {
-			w.t.Fatalf("member %d has %q in version %d at revision %d, which was %d",
-				id, value, version, h.store.Revision(), revision)
+		if value, version := h.value("once"); value != "v" || version != 1 {
+			w.t.Fatalf("member %d: value = %q in version %d, want \"v\" in version 1", id, value, version)
+		}
+		if got := h.store.Revision(); got != revision {
+			w.t.Fatalf("member %d: revision after the duplicate = %d, want it to stay %d", id, got, revision)
 		}
 	}
 }
@@ -43,7 +45,10 @@ func (w *world) deliverLate(m raft.Message, to *host) {
 // waitForLeader waits until a member other than not is the leader.
 func (w *world) waitForLeader(not raft.MemberID) *host {
 	w.t.Helper()
-	w.until("another leader", func() bool { l := w.leader(); return l != nil && l.id != not })
+	w.until("another leader", func() bool {
+		l := w.leader()
+		return l != nil && l.id != not
+	})
 	return w.leader()
 }
 
@@ -65,6 +70,8 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 	for seed := range uint64(4) {
 		w := newCluster(t, seed, 3, Tuning{KeepEntries: 8})
 		first := w.leader()
+
+		// Capture the Forward message of a follower's put, and replay it to the same leader.
 		origin := w.hosts[first.id%3+1]
 		p, err := origin.put("once", "v")
 		origin.must(err)
@@ -73,13 +80,15 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 			return ok && m.From == origin.id
 		})
 		if at < 0 {
-			t.Fatalf("seed %d: nothing was forwarded", seed)
+			t.Fatalf("seed %d: no Forward message is in flight, want one from member %d", seed, origin.id)
 		}
 		copied := w.inflight[at]
 		if o := w.outcome(p); o.Err != nil || o.Result.Duplicate {
-			t.Fatalf("seed %d: %+v", seed, o)
+			t.Fatalf("seed %d: outcome of the original = %+v, want success and no duplicate", seed, o)
 		}
 		w.deliverLate(copied, first)
+
+		// Replay it to the next leader.
 
 		w.partitioned[first.id] = true // so that it misses entries that the others compact, and needs a snapshot
 		second := w.waitForLeader(first.id)
@@ -87,17 +96,22 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		clear(w.partitioned)
 		w.checkEqual()
 		second = w.waitForLeader(0)
-		if second.id == first.id || first.installed == 0 {
-			t.Fatalf("seed %d: member %d leads; %d had %d snapshots", seed, second.id, first.id, first.installed)
+		if second.id == first.id {
+			t.Fatalf("seed %d: member %d is the leader again, want another member", seed, first.id)
+		}
+		if first.installed == 0 {
+			t.Fatalf("seed %d: member %d installed no snapshot, want at least one", seed, first.id)
 		}
 		w.deliverLate(copied, second)
 
+		// Replay it to a leader that has installed a snapshot.
 		done := make(chan ChangeOutcome, 1)
 		second.replica.Transfer(first.id, done)
 		second.replica.Pump()
-		w.until("the one with the snapshot leads", func() bool { l := w.leader(); return l == first && w.settled() })
+		w.until("the member with the snapshot leads", func() bool { return w.leader() == first && w.settled() })
 		w.deliverLate(copied, first)
 
+		// Replay it after a restart of all members.
 		for _, id := range w.ids {
 			w.hosts[id].crash()
 		}
@@ -123,7 +137,7 @@ func TestWindowLimitsProposals(t *testing.T) {
 	}
 
 	if _, err := New(cfg); err == nil {
-		t.Fatal("it starts")
+		t.Fatal("New with MaxProposals above kv.MaxInFlight succeeded, want an error")
 	}
 
 	cfg.Tuning.MaxProposals--

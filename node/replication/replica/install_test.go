@@ -29,7 +29,7 @@ func TestBatchesWaitForInstall(t *testing.T) {
 	}
 
 	if n := len(r.writer.mu.batches) + len(r.writer.mu.delayed); n != 0 {
-		t.Errorf("%d batches and answers do not wait for the switch", n)
+		t.Errorf("%d batches and messages reached the Writer during the switch, want 0", n)
 	}
 
 	first := r.queued + 1
@@ -40,7 +40,7 @@ func TestBatchesWaitForInstall(t *testing.T) {
 	}
 
 	if want := []uint64{first, first + 1, first + 2}; !slices.Equal(seqs, want) {
-		t.Errorf("the log is given batches %v, want %v", seqs, want)
+		t.Errorf("queued batches = %v, want %v", seqs, want)
 	}
 
 	var to []raft.MemberID
@@ -49,10 +49,13 @@ func TestBatchesWaitForInstall(t *testing.T) {
 	}
 
 	if want := []raft.MemberID{2, 3, 4}; !slices.Equal(to, want) {
-		t.Errorf("answers to %v wait for the log, want %v", to, want)
+		t.Errorf("receivers of the queued messages = %v, want %v", to, want)
 	}
-	if err := <-done; err != nil || r.switching() {
-		t.Errorf("the switch is not over: %v", err)
+	if err := <-done; err != nil {
+		t.Errorf("snapshot result = %v, want nil", err)
+	}
+	if r.switching() {
+		t.Error("switching = true after the snapshot was installed, want false")
 	}
 }
 
@@ -64,9 +67,12 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 	at := h.store.Applied()
 	voted := raft.HardState{Term: raft.Term(at.Term), Vote: 7}
 	restored, err := reconcile(w.add(9).wal, raft.Restored{Hard: voted}, at)
-	if err != nil || restored.Hard != voted || uint64(restored.LogStart.Position.Index) != at.Index {
-		t.Fatalf("log from %v with %+v (%v), want index %d and %+v",
-			restored.LogStart.Position, restored.Hard, err, at.Index, voted)
+	h.must(err)
+	if restored.Hard != voted {
+		t.Errorf("hard state = %+v, want %+v", restored.Hard, voted)
+	}
+	if got := uint64(restored.LogStart.Position.Index); got != at.Index {
+		t.Errorf("log start = %d, want the store's index %d", got, at.Index)
 	}
 }
 
@@ -77,13 +83,13 @@ func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	r.pendingCompaction = &pendingCompaction{after: r.written + 1}
 	r.startPendingCompaction()
 	if len(h.compactions) != 0 {
-		t.Fatal("the log is compacted while a batch is queued")
+		t.Fatalf("%d compactions started while a batch is queued, want 0", len(h.compactions))
 	}
 
 	r.written++
 	r.startPendingCompaction()
 	if len(h.compactions) != 1 {
-		t.Fatal("the log is not compacted after the batch is written")
+		t.Fatalf("%d compactions started after the batch was written, want 1", len(h.compactions))
 	}
 }
 
@@ -114,7 +120,7 @@ func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 
 	for attempt := 0; h.installed == 0; attempt++ { // a transfer may fail at random
 		if attempt == 20 {
-			t.Fatal("the snapshot is never installed")
+			t.Fatal("the snapshot was not installed in 20 attempts")
 		}
 		leader.transferSnapshot(h)
 	}

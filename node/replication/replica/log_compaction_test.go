@@ -45,7 +45,7 @@ func (w *world) putWithoutTicks(h *host, key string) {
 		}
 	}
 
-	w.t.Fatalf("%s is not answered", key)
+	w.t.Fatalf("put %s got no outcome", key)
 }
 
 // putWithHeartbeat ticks the leader, so that it can send a heartbeat, and then calls putWithoutTicks.
@@ -60,20 +60,25 @@ func (w *world) putWithHeartbeat(leader *host, key string) {
 func TestLogIsCompacted(t *testing.T) {
 	const keep = 8
 	w, l := singleMember(t, 21, Tuning{KeepEntries: keep})
-	cuts, first := 0, l.replica.BasicStatus().First
+	compactions, first := 0, l.replica.BasicStatus().First
 	for i := range 100 {
 		w.putWithoutTicks(l, fmt.Sprint("k", i))
 		b := l.replica.BasicStatus()
 		if b.First != first {
-			cuts, first = cuts+1, b.First
+			compactions, first = compactions+1, b.First
 		}
-		if kept := int(l.replica.Applied()) - int(b.First) + 1; kept > 2*keep+keep/2 || (cuts > 0 && kept < keep) {
-			t.Fatalf("%d applied entries are kept after write %d, want %d to %d and a little", kept, i, keep, 2*keep)
+
+		kept := int(l.replica.Applied()) - int(b.First) + 1
+		if most := 2*keep + keep/2; kept > most {
+			t.Fatalf("%d applied entries are kept after write %d, want at most %d", kept, i, most)
+		}
+		if compactions > 0 && kept < keep {
+			t.Fatalf("%d applied entries are kept after write %d, want at least %d", kept, i, keep)
 		}
 	}
 
-	if cuts < 100/(keep+keep/2)-2 {
-		t.Errorf("%d cuts in 100 writes", cuts)
+	if least := 100/(keep+keep/2) - 2; compactions < least {
+		t.Errorf("%d compactions in 100 writes, want at least %d", compactions, least)
 	}
 }
 
@@ -120,8 +125,7 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	l.replica.tuning.KeepSegments = 3
 	for i := 0; l.wal.Stats().Segments <= 3; i++ {
 		if first := l.replica.BasicStatus().First; first > last+1 {
-			t.Fatalf("the log begins at %d after write %d, and the log of a reachable follower ends at %d",
-				first, i, last)
+			t.Fatalf("first log index after write %d = %d, want at most %d for the follower", i, first, last+1)
 		}
 		w.putWithoutTicks(l, fmt.Sprint("k", i%50))
 	}
@@ -131,7 +135,7 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	}
 
 	if first := l.replica.BasicStatus().First; first <= last+1 {
-		t.Fatalf("the log still begins at %d, for a follower %d entries behind", first, l.replica.Applied()-last)
+		t.Fatalf("first log index beyond KeepSegments = %d, want more than %d", first, last+1)
 	}
 }
 
@@ -141,16 +145,19 @@ func TestFailedCompaction(t *testing.T) {
 	start := raft.LogStart{Position: raft.Position{Index: 1, Term: 1}}
 	l.replica.compacting = true
 	err := l.replica.LogCompacted(start, fmt.Errorf("later: %w", ErrNotDurable))
-	if err != nil || l.replica.compacting {
-		t.Fatalf("%v, cutting %v; want to go on", err, l.replica.compacting)
+	if err != nil {
+		t.Fatalf("LogCompacted with ErrNotDurable = %v, want nil", err)
+	}
+	if l.replica.compacting {
+		t.Fatal("compacting = true after LogCompacted, want false")
 	}
 	if first := l.replica.BasicStatus().First; first != 1 {
-		t.Fatalf("the core takes the log to begin at %d, and nothing was cut", first)
+		t.Fatalf("first log index after a postponed compaction = %d, want 1", first)
 	}
 
 	broken := errors.New("broken")
 	if err := l.replica.LogCompacted(start, broken); !errors.Is(err, broken) {
-		t.Fatalf("error %v, want %v", err, broken)
+		t.Fatalf("LogCompacted = %v, want %v", err, broken)
 	}
 }
 
@@ -170,7 +177,7 @@ func TestTuningDefaults(t *testing.T) {
 		SnapshotTicks:        3000,
 	}
 	if got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("defaults = %+v, want %+v", got, want)
 	}
 
 	given := Tuning{
@@ -187,13 +194,13 @@ func TestTuningDefaults(t *testing.T) {
 	kept := given
 	kept.Default()
 	if kept != given {
-		t.Errorf("%+v became %+v", given, kept)
+		t.Errorf("explicit values after Default = %+v, want %+v", kept, given)
 	}
 }
 
 // A leader holds back proposals while its Writer has an unfinished batch, and while there are more uncommitted entries
 // than waiting proposals. A follower never does.
-func TestBusyLeader(t *testing.T) {
+func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	w := newCluster(t, 24, 3, Tuning{})
 	l := w.leader()
 	w.putWithoutTicks(l, "a")
@@ -201,7 +208,7 @@ func TestBusyLeader(t *testing.T) {
 		l.write()
 	}
 
-	l.wantBusy(1, false, "with nothing to do")
+	l.checkDelays(1, false, "with nothing in flight")
 	for _, key := range []string{"b", "c"} {
 		l.replica.batcher.ticked = true // so that the batcher releases the proposal
 		if _, err := l.put(key, "v"); err != nil {
@@ -209,23 +216,23 @@ func TestBusyLeader(t *testing.T) {
 		}
 	}
 
-	l.wantBusy(9, true, "with a batch at its writer")
+	l.checkDelays(9, true, "with a batch in the Writer")
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h != l {
 			h.replica.queued, h.replica.written = 9, 1
-			h.wantBusy(1, false, "as a follower")
+			h.checkDelays(1, false, "on a follower")
 		}
 	}
 
 	l.write()
-	l.wantBusy(1, true, "for one while two are to be committed")
-	l.wantBusy(2, false, "for two while two are to be committed")
+	l.checkDelays(1, true, "with two uncommitted entries")
+	l.checkDelays(2, false, "with two uncommitted entries")
 }
 
-func (h *host) wantBusy(waiting int, want bool, when string) {
+func (h *host) checkDelays(waiting int, want bool, when string) {
 	h.w.t.Helper()
-	if h.replica.delaysProposals(waiting) != want {
-		h.w.t.Errorf("busy %v %s", !want, when)
+	if got := h.replica.delaysProposals(waiting); got != want {
+		h.w.t.Errorf("delaysProposals(%d) %s = %t, want %t", waiting, when, got, want)
 	}
 }
 
@@ -234,17 +241,17 @@ func (h *host) wantBusy(waiting int, want bool, when string) {
 func TestWhenCompactionStarts(t *testing.T) {
 	const keep = 8
 	for name, c := range map[string]struct {
-		hold func(r *Replica)
-		cuts int
+		prepare func(r *Replica)
+		want    int // compactions
 	}{
-		"nothing in the way": {func(*Replica) {}, 1},
-		"a cut under way":    {func(r *Replica) { r.compacting = true }, 0},
-		"a switch under way": {func(r *Replica) { r.received = &receivedSnapshot{switching: true} }, 0},
-		"looked just now":    {func(r *Replica) { r.lastCompactionAttempt = r.applied - keep/4 + 1 }, 0},
-		"looked before that": {func(r *Replica) { r.lastCompactionAttempt = r.applied - keep/4 }, 1},
-		"one entry short":    {func(r *Replica) { r.applied = r.core.BasicStatus().First + 2*keep - 1 }, 0},
-		"just enough":        {func(r *Replica) { r.applied = r.core.BasicStatus().First + 2*keep }, 1},
-		"a snapshot is sent": {func(r *Replica) { r.snapshotPeers[7] = &snapshotPeer{streams: 1} }, 0},
+		"no obstacle":         {func(*Replica) {}, 1},
+		"already compacting":  {func(r *Replica) { r.compacting = true }, 0},
+		"switching the store": {func(r *Replica) { r.received = &receivedSnapshot{switching: true} }, 0},
+		"attempted recently":  {func(r *Replica) { r.lastCompactionAttempt = r.applied - keep/4 + 1 }, 0},
+		"attempted long ago":  {func(r *Replica) { r.lastCompactionAttempt = r.applied - keep/4 }, 1},
+		"one entry too few":   {func(r *Replica) { r.applied = r.core.BasicStatus().First + 2*keep - 1 }, 0},
+		"just enough entries": {func(r *Replica) { r.applied = r.core.BasicStatus().First + 2*keep }, 1},
+		"sending a snapshot":  {func(r *Replica) { r.snapshotPeers[7] = &snapshotPeer{streams: 1} }, 0},
 	} {
 		w, l := singleMember(t, 26, Tuning{KeepEntries: 1000})
 		for i := range 3 * keep {
@@ -253,15 +260,24 @@ func TestWhenCompactionStarts(t *testing.T) {
 
 		r := l.replica
 		r.tuning.KeepEntries = keep
-		c.hold(r)
+		c.prepare(r)
 		r.maybeCompactLog()
-		if len(l.compactions) != c.cuts {
-			t.Errorf("%s: %d cuts, want %d", name, len(l.compactions), c.cuts)
+		if len(l.compactions) != c.want {
+			t.Errorf("%s: %d compactions, want %d", name, len(l.compactions), c.want)
+			continue
 		}
-		if c.cuts == 1 && (l.compactions[0].Position.Index != r.applied-keep || !r.compacting ||
-			r.lastCompactionAttempt != r.applied) {
-			t.Errorf("%s: cut at %v of %d applied, cutting %v",
-				name, l.compactions[0].Position, r.applied, r.compacting)
+		if c.want == 0 {
+			continue
+		}
+
+		if got := l.compactions[0].Position.Index; got != r.applied-keep {
+			t.Errorf("%s: compaction up to %d, want %d", name, got, r.applied-keep)
+		}
+		if !r.compacting {
+			t.Errorf("%s: compacting = false, want true", name)
+		}
+		if r.lastCompactionAttempt != r.applied {
+			t.Errorf("%s: lastCompactionAttempt = %d, want %d", name, r.lastCompactionAttempt, r.applied)
 		}
 	}
 }
@@ -279,31 +295,31 @@ func TestAnswersMatchRequests(t *testing.T) {
 	done := make(chan ChangeOutcome, 1)
 	change := r.registerChange(done)
 	if ref != firstReadRef || change != firstChangeRef {
-		t.Fatalf("refs %d and %d", ref, change)
+		t.Fatalf("read ref = %d and change ref = %d, want firstReadRef and firstChangeRef", ref, change)
 	}
 
 	r.answer(nil, []raft.Refused{{Ref: ref, Reason: raft.RefusedBusy}})
 	if len(r.reads.refused) != 1 || r.reads.refused[0] != b {
-		t.Fatal("the first read is not refused")
+		t.Fatalf("refused barriers = %v, want only the test's barrier", r.reads.refused)
 	}
 
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
 	var refused *RefusedError
 	if o := <-done; !errors.As(o.Err, &refused) || refused.Reason != raft.RefusedExists {
-		t.Fatalf("the outcome of the first change is %+v", o)
+		t.Fatalf("outcome of the first change = %+v, want RefusedExists", o)
 	}
 
 	// A repeated answer is ignored, because the request no longer exists.
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
 	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedNoSpace}})
 	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrNoSpace) {
-		t.Fatalf("the outcome of the proposal is %+v", o)
+		t.Fatalf("outcome of the proposal = %+v, want ErrNoSpace", o)
 	}
 
 	again := r.registerChange(done)
 	r.answer([]raft.Accepted{{Ref: again, At: raft.Position{Index: 9, Term: 2}}}, nil)
 	if o := <-done; o.Err != nil || o.At.Index != 9 {
-		t.Fatalf("the outcome of the second change is %+v", o)
+		t.Fatalf("outcome of the second change = %+v, want success at index 9", o)
 	}
 }
 
@@ -336,22 +352,22 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 		}
 
 		before := forwards()
-		if pumpTwice() != before {
-			t.Fatal("proposed again without need")
+		if got := pumpTwice(); got != before {
+			t.Fatalf("Forward messages without any change = %d, want %d", got, before)
 		}
 
 		h.replica.lastStatus.Term--
-		if pumpTwice() != before+1 {
-			t.Fatal("not proposed again in another term of the leader")
+		if got := pumpTwice(); got != before+1 {
+			t.Fatalf("Forward messages after a term change = %d, want %d", got, before+1)
 		}
 
 		h.replica.reads.refused = []*Barrier{NewBarrier()}
 		h.replica.lastStatus.Leader++
-		if pumpTwice() != before+2 {
-			t.Fatal("not proposed again to another leader")
+		if got := pumpTwice(); got != before+2 {
+			t.Fatalf("Forward messages after a leader change = %d, want %d", got, before+2)
 		}
-		if len(h.replica.reads.rounds) != 1 {
-			t.Fatal("a refused read is not sent to another leader")
+		if got := len(h.replica.reads.rounds); got != 1 {
+			t.Fatalf("read rounds after a leader change = %d, want 1 for the refused read", got)
 		}
 	}
 }
@@ -375,7 +391,7 @@ func TestEventsMatchStatus(t *testing.T) {
 		}
 
 		if b := h.replica.BasicStatus(); last.Role != b.Role || last.Term != b.Term {
-			t.Errorf("member %d is %v in term %d, the last event says %v", id, b.Role, b.Term, last)
+			t.Errorf("member %d: last event = %v, want role %v in term %d", id, last, b.Role, b.Term)
 		}
 	}
 }

@@ -24,63 +24,67 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 		}
 	}
 
-	first := func() raft.Index { return l.replica.BasicStatus().First }
+	// from is the index of the current snapshot.
+	var from raft.Index
+	requireRetained := func(when string) {
+		t.Helper()
+		if first := l.replica.BasicStatus().First; first > from+1 {
+			t.Fatalf("%s: first log index = %d, want at most %d", when, first, from+1)
+		}
+	}
+	requireCompacted := func(when string) {
+		t.Helper()
+		if first := l.replica.BasicStatus().First; first <= from+1 {
+			t.Fatalf("%s: first log index = %d, want more than %d", when, first, from+1)
+		}
+	}
+
+	// A follower receives a snapshot and acknowledges it.
 	write(50)
-	from := l.replica.Applied()
+	from = l.replica.Applied()
 	follower := l.replica.Status().Progress[0].ID
 	l.replica.trackSnapshot(follower)
 	write(150)
-	if first() > from+1 {
-		t.Fatalf("on its way to a follower: the log begins at %d, the snapshot goes to %d", first(), from)
-	}
+	requireRetained("while sending to a follower")
 
 	l.replica.SnapshotSent(follower, raft.Position{Index: from, Term: 1}, true)
 	write(50)
-	if first() <= from+1 {
-		t.Fatalf("acknowledged: the log still begins at %d", first())
-	}
+	requireCompacted("after the follower's acknowledgement")
 
+	// The stream to peer 7 fails twice, and the peer never returns.
 	from = l.replica.Applied()
 	l.replica.trackSnapshot(7)
 	write(150)
-	if first() > from+1 {
-		t.Fatalf("on its way: the log begins at %d, the snapshot goes to %d", first(), from)
-	}
+	requireRetained("while sending to peer 7")
 
 	l.replica.SnapshotSent(7, raft.Position{}, false)
 	l.replica.trackSnapshot(7) // the stream is resumed with the same state
 	l.replica.SnapshotSent(7, raft.Position{}, false)
 	write(150)
-	if first() > from+1 {
-		t.Fatalf("cut: the log begins at %d, the snapshot goes to %d", first(), from)
-	}
+	requireRetained("after the stream failed")
 
 	l.replica.snapshotPeers[7].untilTick = l.replica.Now()
 	write(50)
-	if first() <= from+1 || len(l.replica.snapshotPeers) != 0 {
-		t.Fatalf("given up: the log still begins at %d, %d peers are awaited", first(), len(l.replica.snapshotPeers))
+	requireCompacted("after SnapshotTicks")
+	if n := len(l.replica.snapshotPeers); n != 0 {
+		t.Fatalf("%d snapshot peers are tracked after SnapshotTicks, want 0", n)
 	}
 
+	// Peer 8 receives a snapshot but never acknowledges it, so only the size limits end the retention.
 	from = l.replica.Applied()
 	l.replica.trackSnapshot(8)
 	l.replica.SnapshotSent(8, raft.Position{Index: from, Term: 1}, true)
 	write(100)
-	if first() > from+1 {
-		t.Fatalf("arrived: the log begins at %d, the snapshot goes to %d", first(), from)
-	}
+	requireRetained("before the acknowledgement")
 
 	l.replica.tuning.KeepSegments = 1
 	l.replica.ReportStoreSize(1000 * l.wal.SegmentBytes())
 	write(600)
-	if first() > from+1 {
-		t.Fatalf("less log than store: the log begins at %d, the snapshot goes to %d", first(), from)
-	}
+	requireRetained("while the log is smaller than the store")
 
 	l.replica.ReportStoreSize(l.wal.SegmentBytes())
 	write(50)
-	if first() <= from+1 {
-		t.Fatalf("too much log: it still begins at %d, in %d segments", first(), l.wal.Stats().Segments)
-	}
+	requireCompacted("once the log is larger than the store")
 }
 
 // The leader retains the entries that an unreachable follower lacks only while the log is smaller than the store and
@@ -98,7 +102,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 		down := w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]
 		w.partitioned[down] = true
 		last := w.hosts[down].replica.BasicStatus().Last
-		w.until("a leader that misses the follower", func() bool {
+		w.until("the leader considers the follower inactive", func() bool {
 			return slices.ContainsFunc(l.replica.Status().Progress, func(p raft.Progress) bool { return !p.Active })
 		})
 
@@ -106,7 +110,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 			w.putWithoutTicks(l, "k")
 		}
 		if first := l.replica.BasicStatus().First; first > last+1 {
-			t.Fatalf("%s: the log begins at %d, and the follower's log ends at %d", name, first, last)
+			t.Fatalf("before %s: first log index = %d, want at most %d", name, first, last+1)
 		}
 
 		endRetention(l)
@@ -114,7 +118,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 			w.putWithoutTicks(l, "k")
 		}
 		if first := l.replica.BasicStatus().First; first <= last+1 {
-			t.Errorf("%s, but it still begins at %d", name, first)
+			t.Errorf("after %s: first log index = %d, want more than %d", name, first, last+1)
 		}
 	}
 }
@@ -135,7 +139,7 @@ func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 	for l.replica.BasicStatus().First == 1 {
 		w.putWithoutTicks(l, "k")
 		if got := l.wal.Stats().Segments; got > room+1 {
-			t.Fatalf("the log has %d segments, and room for %d", got, room)
+			t.Fatalf("the log has %d segments, want at most %d", got, room+1)
 		}
 	}
 }
@@ -150,7 +154,7 @@ func TestLargeEntriesAreKeptForAMemberThatIsDown(t *testing.T) {
 	down := w.hosts[w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]]
 	w.partitioned[down.id] = true
 	last := down.replica.BasicStatus().Last
-	w.until("a leader that misses the follower", func() bool {
+	w.until("the leader considers the follower inactive", func() bool {
 		return slices.ContainsFunc(l.replica.Status().Progress, func(p raft.Progress) bool { return !p.Active })
 	})
 

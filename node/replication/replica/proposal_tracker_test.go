@@ -56,16 +56,22 @@ func TestSequencesAndFloors(t *testing.T) {
 	floor := func(p *Proposal) uint64 {
 		t.Helper()
 		c, err := command.Decode(p.encoded.Payload)
-		if err != nil || c.ID != (command.ID{Origin: 7, Incarnation: 3, Seq: p.seq}) {
-			t.Fatalf("command %+v: %v", c.ID, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want := (command.ID{Origin: 7, Incarnation: 3, Seq: p.seq}); c.ID != want {
+			t.Fatalf("command ID = %+v, want %+v", c.ID, want)
 		}
 		return c.Floor
 	}
 
 	for i := range 3 {
 		ps = append(ps, mustRegister(t, w, 100))
-		if got := floor(ps[i]); ps[i].seq != uint64(i+1) || got != 1 {
-			t.Fatalf("command %d has sequence %d and floor %d", i, ps[i].seq, got)
+		if ps[i].seq != uint64(i+1) {
+			t.Fatalf("command %d: sequence number = %d, want %d", i, ps[i].seq, i+1)
+		}
+		if got := floor(ps[i]); got != 1 {
+			t.Fatalf("command %d: Floor = %d, want 1", i, got)
 		}
 	}
 
@@ -74,23 +80,26 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 	answer(2)
 	if p := mustRegister(t, w, 100); floor(p) != 1 {
-		t.Fatalf("floor %d while 1 waits", floor(p))
+		t.Fatalf("Floor while proposal 1 is waiting = %d, want 1", floor(p))
 	}
 
 	answer(1)
 	if p := mustRegister(t, w, 100); floor(p) != 3 {
-		t.Fatalf("floor %d after 1 and 2, want 3", floor(p))
+		t.Fatalf("Floor after proposals 1 and 2 completed = %d, want 3", floor(p))
 	}
 
 	answer(2) // a repeated result is ignored
 	for _, p := range ps[:2] {
 		if o := outcomeOf(p); o == nil || o.Err != nil || o.Result.Revision != kv.Revision(p.seq) {
-			t.Fatalf("the outcome of sequence %d is %+v", p.seq, o)
+			t.Fatalf("outcome of proposal %d = %+v, want success at revision %[1]d", p.seq, o)
 		}
 	}
 
-	if w.count() != 3 || outcomeOf(ps[2]) != nil {
-		t.Fatalf("%d wait, want 3", w.count())
+	if got := w.count(); got != 3 {
+		t.Fatalf("count = %d, want 3", got)
+	}
+	if o := outcomeOf(ps[2]); o != nil {
+		t.Fatalf("outcome of proposal 3 = %+v, want none", o)
 	}
 }
 
@@ -115,12 +124,12 @@ func TestRoomForProposals(t *testing.T) {
 	first := mustRegister(t, w, 100)
 	mustRegister(t, w, 100)
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
-		t.Fatalf("a third of two: %v", err)
+		t.Fatalf("third proposal with a limit of 2: error = %v, want ErrBusy", err)
 	}
 	// Completing proposal 2 makes no room, because the window starts at the lowest sequence number without an outcome.
 	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
-		t.Fatalf("a third of two behind a hole: %v", err)
+		t.Fatalf("third proposal while the first is waiting: error = %v, want ErrBusy", err)
 	}
 	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
@@ -130,16 +139,20 @@ func TestRoomForProposals(t *testing.T) {
 	mustRegister(t, w, 100)
 	mustRegister(t, w, 100) // reaches the limit
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
-		t.Fatalf("bytes over the bound: %v", err)
+		t.Fatalf("proposal above the byte limit: error = %v, want ErrBusy", err)
 	}
 	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 	if w.mu.bytes != 2*size {
 		t.Fatalf("%d bytes are counted, want %d", w.mu.bytes, 2*size)
 	}
+}
+
+func TestMalformedCommandIsNotRegistered(t *testing.T) {
+	w := newProposalTracker(7, 3, 100, 1<<20)
 	empty := command.Command{Txn: command.Txn{Success: []command.Op{{}}}}
 	if _, err := w.register(empty, raft.Proposal{}, false, 100); !errors.Is(err, kv.ErrMalformed) {
-		t.Fatalf("a command that is none: %v", err)
+		t.Fatalf("register with an empty operation: error = %v, want ErrMalformed", err)
 	}
 }
 
@@ -154,10 +167,10 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	w.recordAttempt(ps[1:])
 	w.recordAttempt(ps[5:]) // a second attempt
 	if got := due(w, 29, false); len(got) != 0 {
-		t.Fatalf("%v are tried again only because they take long", got)
+		t.Fatalf("due while in flight = %v, want none: slow proposals must not be resent", got)
 	}
 	if got := due(w, 5, true); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
-		t.Fatalf("%v are tried again with a new leader; 1 was never tried", got)
+		t.Fatalf("due after a leader change = %v, want 2 to 6: proposal 1 was never sent", got)
 	}
 
 	w.refused(3, raft.RefusedNoLeader, 30) // rejected by this member's own core, so that attempt is over
@@ -169,16 +182,16 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	w.refusedByLeader(9, raft.RefusedNoLeader, 40)
 
 	if got := due(w, 31, false); !slices.Equal(got, []uint64{3, 4, 6}) {
-		t.Fatalf("%v are tried again at 31", got)
+		t.Fatalf("due at tick 31 = %v, want [3 4 6]", got)
 	}
 	if got := due(w, 41, false); !slices.Equal(got, []uint64{3, 4, 5, 6}) {
-		t.Fatalf("%v are tried again at 41", got)
+		t.Fatalf("due at tick 41 = %v, want [3 4 5 6]", got)
 	}
 	if got := due(w, 49, false); len(got) != 4 || w.count() != 6 {
-		t.Fatalf("%v tried again, %d wait just before the deadline", got, w.count())
+		t.Fatalf("just before the deadline: due = %v and count = %d, want 4 due and count 6", got, w.count())
 	}
 	if got := due(w, 50, false); len(got) != 0 || w.count() != 0 {
-		t.Fatalf("%v tried again, %d wait at the deadline", got, w.count())
+		t.Fatalf("at the deadline: due = %v and count = %d, want none due and count 0", got, w.count())
 	}
 
 	for i, want := range []error{
@@ -202,14 +215,17 @@ func TestStopAnswersAllProposals(t *testing.T) {
 
 	for _, p := range []*Proposal{a, c} {
 		if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrStopped) {
-			t.Errorf("the outcome of proposal %d is %+v", p.seq, o)
+			t.Errorf("outcome of proposal %d = %+v, want ErrStopped", p.seq, o)
 		}
 	}
 
 	if o := outcomeOf(b); o == nil || o.Err != nil {
-		t.Errorf("the outcome of the answered one is %+v", o)
+		t.Errorf("outcome of the proposal that was applied before the stop = %+v, want success", o)
 	}
-	if _, err := w.register(put(), raft.Proposal{}, false, 50); !errors.Is(err, outcome.ErrStopped) || w.count() != 0 {
-		t.Errorf("registered after the stop: %v, %d wait", err, w.count())
+	if _, err := w.register(put(), raft.Proposal{}, false, 50); !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("register after stop: error = %v, want ErrStopped", err)
+	}
+	if got := w.count(); got != 0 {
+		t.Errorf("count after stop = %d, want 0", got)
 	}
 }

@@ -38,13 +38,13 @@ func addBarrier(r *readRounds, deadline uint64) *Barrier {
 func TestRoundsOfReads(t *testing.T) {
 	r := newReadRounds()
 	if _, ok := r.begin(1); ok {
-		t.Fatal("a round begins without barriers")
+		t.Fatal("begin started a round without barriers, want none")
 	}
 
 	a, b := addBarrier(&r, 100), addBarrier(&r, 100)
 	first, ok := r.begin(1)
 	if !ok || first < firstReadRef || first >= firstChangeRef {
-		t.Fatalf("round %d, %v", first, ok)
+		t.Fatalf("begin = %d, %t; want a ref in the range for reads, and true", first, ok)
 	}
 
 	seen := map[uint64]bool{first: true}
@@ -52,30 +52,31 @@ func TestRoundsOfReads(t *testing.T) {
 		addBarrier(&r, 100)
 		ref, ok := r.begin(1)
 		if !ok || seen[ref] {
-			t.Fatalf("round %d, %v", ref, ok)
+			t.Fatalf("begin = %d, %t; want an unused ref, and true", ref, ok)
 		}
 		seen[ref] = true
 	}
 
 	delayed := addBarrier(&r, 100)
 	if _, ok := r.begin(1); ok {
-		t.Fatalf("more than %d rounds are out", maxRounds)
+		t.Fatalf("begin started another round with %d in flight, want it to wait", maxRounds)
 	}
 
 	r.grant(raft.ReadGrant{Ref: first, Index: 5}, 4)
-	wantAnswer(t, "the store is one short", a, false, nil)
+	wantAnswer(t, "first barrier, store one entry behind", a, false, nil)
 	r.serve(4)
-	wantAnswer(t, "the store is one short still", b, false, nil)
+	wantAnswer(t, "second barrier, store one entry behind", b, false, nil)
 	r.serve(5)
-	wantAnswer(t, "the store is there", a, true, nil)
-	wantAnswer(t, "the store is there for the other", b, true, nil)
-	if ref, ok := r.begin(1); !ok || seen[ref] {
-		t.Fatalf("round %d, %v after one has ended", ref, ok)
-	} else {
-		r.grant(raft.ReadGrant{Ref: ref, Index: 5}, 5)
-	}
+	wantAnswer(t, "first barrier, store caught up", a, true, nil)
+	wantAnswer(t, "second barrier, store caught up", b, true, nil)
 
-	wantAnswer(t, "granted at what the store holds", delayed, true, nil)
+	ref, ok := r.begin(1)
+	if !ok || seen[ref] {
+		t.Fatalf("begin after a round has ended = %d, %t; want an unused ref, and true", ref, ok)
+	}
+	r.grant(raft.ReadGrant{Ref: ref, Index: 5}, 5)
+
+	wantAnswer(t, "granted at the store's applied index", delayed, true, nil)
 	r.grant(raft.ReadGrant{Ref: first, Index: 1}, 5) // a repeated grant is ignored
 	if len(r.granted) != 0 || len(r.rounds) != maxRounds-1 {
 		t.Fatalf("%d granted, %d rounds in flight; want none and %d", len(r.granted), len(r.rounds), maxRounds-1)
@@ -92,11 +93,11 @@ func TestReadsOnSlowLink(t *testing.T) {
 
 	addBarrier(&r, 100)
 	if _, ok := r.begin(2); !ok {
-		t.Error("a barrier waits for the answer to an earlier round")
+		t.Error("begin started no round in a new tick, want one extra round")
 	}
 	addBarrier(&r, 100)
 	if _, ok := r.begin(2); ok {
-		t.Error("two further rounds begin in one tick")
+		t.Error("begin started a second extra round in the same tick, want only one")
 	}
 }
 
@@ -104,45 +105,53 @@ func TestReadsOnSlowLink(t *testing.T) {
 // deadline.
 func TestReadsAreRetried(t *testing.T) {
 	r := newReadRounds()
-	refused, silent := addBarrier(&r, 50), (*Barrier)(nil)
+	refused := addBarrier(&r, 50)
 	first, _ := r.begin(10)
-	silent = addBarrier(&r, 60)
+	silent := addBarrier(&r, 60)
 	second, _ := r.begin(10)
+
+	// The first round is rejected, and is retried at the next tick.
 	r.refuse(first)
 	if _, ok := r.begin(10); ok || len(r.rounds) != 1 {
-		t.Fatal("a refused round is asked again at once")
+		t.Fatalf("begin in the same tick = %t with %d rounds in flight, want false and 1", ok, len(r.rounds))
 	}
 
 	r.tick(11, 20, true)
 	again, ok := r.begin(11)
 	if !ok || again == first || again == second {
-		t.Fatalf("asked again as %d (%v), the rounds before were %d and %d", again, ok, first, second)
+		t.Fatalf("begin in the next tick = %d, %t; want a ref other than %d and %d, and true", again, ok, first, second)
 	}
 
+	// The second round gets no answer, and is abandoned after 20 ticks.
 	r.tick(29, 20, true)
 	if len(r.rounds) != 2 {
-		t.Fatal("a round is given up before its time")
+		t.Fatalf("%d rounds are in flight at tick 29, want 2", len(r.rounds))
 	}
 
 	r.tick(30, 20, true)
-	if _, still := r.rounds[second]; still || len(r.waiting) != 1 {
-		t.Fatalf("round %d of 10 is still out at 30, %d barriers are waiting", second, len(r.waiting))
+	if _, inFlight := r.rounds[second]; inFlight {
+		t.Fatal("the unanswered round is still in flight at tick 30, want it abandoned")
+	}
+	if len(r.waiting) != 1 {
+		t.Fatalf("%d barriers are waiting at tick 30, want 1", len(r.waiting))
 	}
 
 	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // a grant that arrives too late
-	wantAnswer(t, "an answer to a round that was given up", silent, false, nil)
+	wantAnswer(t, "grant for an abandoned round", silent, false, nil)
+
+	// Both barriers fail at their deadlines.
 	r.grant(raft.ReadGrant{Ref: again, Index: 9}, 1)
 	r.tick(49, 20, true)
 	wantAnswer(t, "before the deadline", refused, false, nil)
 	r.tick(50, 20, true)
-	wantAnswer(t, "granted, but the store is not there at the deadline", refused, true, outcome.ErrUnknown)
+	wantAnswer(t, "granted, but not applied by the deadline", refused, true, outcome.ErrUnknown)
 	r.tick(59, 20, false)
 	wantAnswer(t, "before its deadline", silent, false, nil)
 	r.tick(60, 20, false)
 	wantAnswer(t, "at its deadline, without a leader", silent, true, outcome.ErrNoLeader)
 	r.serve(100)
 	if ok, _ := answerOf(refused); ok {
-		t.Fatal("answered twice")
+		t.Fatal("a barrier that had timed out received a second result")
 	}
 }
 
@@ -162,19 +171,19 @@ func TestLateGrantServesNoNewerRead(t *testing.T) {
 // stop fails every barrier, whatever state it is in.
 func TestStoppedReads(t *testing.T) {
 	r := newReadRounds()
-	out := addBarrier(&r, 50)
-	refused := (*Barrier)(nil)
-	granted := (*Barrier)(nil)
+	inFlight := addBarrier(&r, 50)
 	r.begin(1)
-	refused = addBarrier(&r, 50)
+	refused := addBarrier(&r, 50)
 	ref, _ := r.begin(1)
 	r.refuse(ref)
-	granted = addBarrier(&r, 50)
+	granted := addBarrier(&r, 50)
 	ref, _ = r.begin(1)
 	r.grant(raft.ReadGrant{Ref: ref, Index: 9}, 1)
 	waiting := addBarrier(&r, 50)
+
 	r.stop()
-	for name, b := range map[string]*Barrier{"out": out, "refused": refused, "granted": granted, "waiting": waiting} {
+	barriers := map[string]*Barrier{"in flight": inFlight, "refused": refused, "granted": granted, "waiting": waiting}
+	for name, b := range barriers {
 		wantAnswer(t, name, b, true, outcome.ErrStopped)
 	}
 }
@@ -207,7 +216,7 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 
 	out := requested()
 	if len(out) != maxRounds {
-		t.Fatalf("rounds %v are out, want %d", out, maxRounds)
+		t.Fatalf("read requests = %v, want %d of them", out, maxRounds)
 	}
 
 	s := f.replica.BasicStatus()
@@ -223,6 +232,6 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 	f.replica.Receive([]raft.Message{reply})
 	f.replica.Pump()
 	if now := requested(); len(now) != maxRounds+1 {
-		t.Errorf("rounds %v after the answer to one, want another", now)
+		t.Errorf("read requests after one reply = %v, want %d of them", now, maxRounds+1)
 	}
 }

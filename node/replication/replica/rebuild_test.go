@@ -65,11 +65,11 @@ func TestStoresAreRebuilt(t *testing.T) {
 		for _, h := range damaged {
 			h.start()
 			if b := h.replica.BasicStatus(); !b.Rebuilding || b.First < 2 || h.replica.Applied() != 0 {
-				t.Fatalf("member %d: %+v, want it to wait for a snapshot", h.id, b)
+				t.Fatalf("member %d: status = %+v, want it rebuilding with a compacted log and an empty store", h.id, b)
 			}
 		}
 
-		w.until("stores", func() bool {
+		w.until("the stores are rebuilt", func() bool {
 			for _, h := range damaged {
 				if h.replica.BasicStatus().Rebuilding || h.replica.pendingCompaction != nil || len(h.compactions) > 0 {
 					return false
@@ -81,13 +81,17 @@ func TestStoresAreRebuilt(t *testing.T) {
 		w.load(10)
 		for _, h := range damaged {
 			if h.installed == 0 {
-				t.Errorf("member %d has a store again without a snapshot", h.id)
+				t.Errorf("member %d installed no snapshot, want at least one", h.id)
 			}
 			first := h.replica.BasicStatus().First
 			h.crash()
 			h.start()
-			if b := h.replica.BasicStatus(); b.Rebuilding || b.First < first {
-				t.Errorf("member %d after one more restart: %+v, its log began at %d before", h.id, b, first)
+			status := h.replica.BasicStatus()
+			if status.Rebuilding {
+				t.Errorf("member %d: Rebuilding = true after another restart, want false", h.id)
+			}
+			if status.First < first {
+				t.Errorf("member %d: First after another restart = %d, want at least %d", h.id, status.First, first)
 			}
 		}
 

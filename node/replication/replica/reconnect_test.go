@@ -34,7 +34,7 @@ func TestReconnectRepeatsRequests(t *testing.T) {
 			}
 		}
 		if repeated != want {
-			t.Errorf("connected to the leader: %v: %d requests are repeated, want %d", toLeader, repeated, want)
+			t.Errorf("reconnect to the leader = %t: %d requests were resent, want %d", toLeader, repeated, want)
 		}
 	}
 }

@@ -145,7 +145,8 @@ func New(cfg Config) (*Replica, error) {
 		return nil, fmt.Errorf("start the core: %w", err)
 	}
 
-	proposals := newProposalTracker(cfg.Core.ID, cfg.Core.Incarnation, cfg.Tuning.MaxProposals, cfg.Tuning.MaxProposalBytes)
+	proposals := newProposalTracker(
+		cfg.Core.ID, cfg.Core.Incarnation, cfg.Tuning.MaxProposals, cfg.Tuning.MaxProposalBytes)
 	r := &Replica{
 		core:          core,
 		coreCfg:       cfg.Core,

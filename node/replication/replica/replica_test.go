@@ -36,7 +36,7 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 		p, err := h.put("k", fmt.Sprint(id))
 		h.must(err)
 		if o := w.outcome(p); o.Err != nil || o.Result.Revision != kv.Revision(i+2) {
-			t.Fatalf("member %d: %+v", id, o)
+			t.Fatalf("put on member %d: outcome = %+v, want success at revision %d", id, o, i+2)
 		}
 
 		reader := w.hosts[w.ids[(i+1)%len(w.ids)]]
@@ -54,8 +54,9 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 			}
 		})
 
-		if got, _ := reader.value("k"); answer != nil || got != fmt.Sprint(id) {
-			t.Fatalf("member %d reads %q after a barrier (%v), %d was written", reader.id, got, answer, id)
+		reader.must(answer)
+		if got, _ := reader.value("k"); got != fmt.Sprint(id) {
+			t.Fatalf("member %d: value after a barrier = %q, want %q", reader.id, got, fmt.Sprint(id))
 		}
 	}
 	w.checkEqual()
@@ -78,7 +79,7 @@ func TestWithoutQuorum(t *testing.T) {
 	l.replica.Barrier([]*Barrier{b})
 	l.replica.Pump()
 	if o := w.outcome(early); !errors.Is(o.Err, outcome.ErrUnknown) {
-		t.Errorf("a write in the log of a leader without a quorum: %+v", o)
+		t.Errorf("outcome of a write in the log of a leader without a quorum = %+v, want ErrUnknown", o)
 	}
 
 	var answer error
@@ -91,28 +92,28 @@ func TestWithoutQuorum(t *testing.T) {
 		}
 	})
 	if !errors.Is(answer, outcome.ErrNoLeader) {
-		t.Errorf("a barrier without a quorum: %v", answer)
+		t.Errorf("barrier without a quorum: error = %v, want ErrNoLeader", answer)
 	}
 
 	delayed, err := l.put("k", "late")
 	l.must(err)
 	if o := w.outcome(delayed); !errors.Is(o.Err, outcome.ErrNoLeader) {
-		t.Errorf("a write while no leader is known: %+v", o)
+		t.Errorf("outcome of a write while there is no leader = %+v, want ErrNoLeader", o)
 	}
 	if got, _ := l.value("k"); got != "" {
-		t.Errorf("%q was applied without a quorum", got)
+		t.Errorf("value = %q, want none: nothing may be applied without a quorum", got)
 	}
 }
 
 // A proposal that times out between Register and Propose fails with ErrNoLeader, which promises that it has no effect.
 // It must not be proposed afterwards.
-func TestProposedTooLate(t *testing.T) {
+func TestTimedOutProposalIsNotProposed(t *testing.T) {
 	w := newCluster(t, 4, 3, Tuning{})
 	l := w.leader()
 	p, err := l.replica.Register(put(), l.replica.Now())
 	l.must(err)
 	if o := w.outcome(p); !errors.Is(o.Err, outcome.ErrNoLeader) {
-		t.Fatalf("out of time: %+v", o)
+		t.Fatalf("outcome after the timeout = %+v, want ErrNoLeader", o)
 	}
 
 	l.replica.Propose([]*Proposal{p})
@@ -125,12 +126,12 @@ func TestProposedTooLate(t *testing.T) {
 
 	w.checkEqual()
 	if got, _ := l.value("k"); got != "" {
-		t.Errorf("%q was written, although its client got outcome.ErrNoLeader", got)
+		t.Errorf("value = %q, want none, because the client got ErrNoLeader", got)
 	}
 }
 
 // Proposals beyond MaxProposals are rejected, and all accepted proposals succeed.
-func TestBusy(t *testing.T) {
+func TestProposalsBeyondTheLimitAreRejected(t *testing.T) {
 	w := newCluster(t, 3, 3, Tuning{MaxProposals: 4})
 	l := w.leader()
 	var accepted []*Proposal
@@ -149,7 +150,7 @@ func TestBusy(t *testing.T) {
 	}
 
 	if len(accepted) != 4 || refused != 6 {
-		t.Fatalf("%d accepted, %d refused of 10 at a bound of 4", len(accepted), refused)
+		t.Fatalf("%d proposals were accepted and %d rejected, want 4 and 6", len(accepted), refused)
 	}
 
 	for _, p := range accepted {
@@ -160,7 +161,7 @@ func TestBusy(t *testing.T) {
 }
 
 // A member that stops answers all waiting requests.
-func TestStopAnswers(t *testing.T) {
+func TestStopAnswersWaitingRequests(t *testing.T) {
 	w := newCluster(t, 4, 3, Tuning{})
 	l := w.leader()
 	p, err := l.put("k", "v")
@@ -169,20 +170,20 @@ func TestStopAnswers(t *testing.T) {
 	l.replica.Barrier([]*Barrier{b})
 	l.replica.Stop()
 	if o := <-p.Done(); !errors.Is(o.Err, outcome.ErrStopped) {
-		t.Errorf("proposal: %+v", o)
+		t.Errorf("outcome of a waiting proposal = %+v, want ErrStopped", o)
 	}
 
 	if err := <-b.Done(); !errors.Is(err, outcome.ErrStopped) {
-		t.Errorf("barrier: %v", err)
+		t.Errorf("waiting barrier: error = %v, want ErrStopped", err)
 	}
 	if _, err := l.put("k", "v"); !errors.Is(err, outcome.ErrStopped) {
-		t.Errorf("a proposal after the stop: %v", err)
+		t.Errorf("put after Stop: error = %v, want ErrStopped", err)
 	}
 
 	l.replica.Change(raft.Change{}, done)
 	l.replica.Pump()
 	if o := <-done; o.Err == nil {
-		t.Errorf("an empty change: %+v", o)
+		t.Errorf("outcome of an empty change = %+v, want an error", o)
 	}
 }
 
@@ -198,6 +199,8 @@ func TestStoreAheadOfLog(t *testing.T) {
 	}
 
 	w.checkEqual()
+
+	// Install a snapshot in a new member's store only, and restart that member.
 	empty := w.add(9)
 	view := l.store.View()
 	image, err := empty.store.BeginImport()
@@ -210,11 +213,19 @@ func TestStoreAheadOfLog(t *testing.T) {
 	at := empty.store.Applied()
 	empty.crash()
 	empty.start()
+
 	s := empty.replica.Status()
-	if s.First != raft.Index(at.Index)+1 || s.Last != raft.Index(at.Index) || uint64(s.Term) < at.Term || s.Vote != 0 {
-		t.Fatalf("log from %d to %d of term %d after a store at %d@%d", s.First, s.Last, s.Term, at.Index, at.Term)
+	if start := raft.Index(at.Index); s.First != start+1 || s.Last != start {
+		t.Fatalf("log covers %d to %d, want an empty log after index %d", s.First, s.Last, start)
+	}
+	if uint64(s.Term) < at.Term {
+		t.Fatalf("Term = %d, want at least the snapshot's term %d", s.Term, at.Term)
+	}
+	if s.Vote != 0 {
+		t.Fatalf("Vote = %v, want none", s.Vote)
 	}
 
+	// The member can join the cluster and catch up from there.
 	w.change(raft.Change{AddLearners: []raft.Member{{ID: 9, Name: "m9"}}})
 	p, err := l.put("more", "v")
 	l.must(err)
@@ -253,6 +264,6 @@ func TestStoreBehindLog(t *testing.T) {
 		Restored: raft.Restored{LogStart: start, Hard: raft.HardState{Term: 2}},
 	})
 	if !errors.Is(err, kv.ErrCorrupt) {
-		t.Fatalf("accepted: %v", err)
+		t.Fatalf("New error = %v, want ErrCorrupt", err)
 	}
 }

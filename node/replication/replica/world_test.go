@@ -149,7 +149,7 @@ func (h *host) Removed()                            {}
 
 func (h *host) Events(events []raft.Event) {
 	if len(events) == 0 {
-		h.w.t.Fatalf("seed %d: member %d reports an empty list of events", h.w.seed, h.id)
+		h.w.t.Fatalf("seed %d: member %d: Events was called with an empty list", h.w.seed, h.id)
 	}
 	h.events = append(h.events, events...)
 }
@@ -220,7 +220,7 @@ func (h *host) runCompaction() {
 	durable, err := h.store.DurableIndex()
 	h.must(err)
 	if durable < uint64(start.Position.Index) {
-		h.w.t.Fatalf("seed %d: member %d holds %d durably after a flush, the cut is at %v",
+		h.w.t.Fatalf("seed %d: member %d: durable index after a flush = %d, want at least the compaction point %v",
 			h.w.seed, h.id, durable, start.Position)
 	}
 	h.must(h.replica.LogCompacted(start, h.wal.Compact(start)))
@@ -267,7 +267,7 @@ func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 		}
 	}
 
-	h.w.t.Fatalf("seed %d: member %d never answers a snapshot from %d", h.w.seed, to.id, h.id)
+	h.w.t.Fatalf("seed %d: member %d never finished installing the snapshot from %d", h.w.seed, to.id, h.id)
 	return at, false
 }
 
@@ -322,7 +322,7 @@ func (w *world) until(what string, holds func() bool) {
 		}
 	}
 
-	w.t.Fatalf("seed %d: not reached: %s", w.seed, what)
+	w.t.Fatalf("seed %d: timed out waiting for: %s", w.seed, what)
 }
 
 func (w *world) leader() *host {
@@ -411,7 +411,8 @@ func (w *world) checkEqual() {
 			first = hash
 		}
 		if hash != first {
-			w.t.Fatalf("seed %d: member %d has state %x at %d, member %d has %x", w.seed, id, hash, at, w.ids[0], first)
+			w.t.Fatalf("seed %d: member %d: state hash = %x at %d, want member %d's hash %x",
+				w.seed, id, hash, at, w.ids[0], first)
 		}
 	}
 }

@@ -20,19 +20,19 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	for name, c := range map[string]struct {
 		late, want []raft.Message
 	}{
-		"the newest says it all": {
+		"ascending acks are merged": {
 			[]raft.Message{ack(1, 3, 5), ack(1, 3, 6), ack(1, 3, 8)},
 			[]raft.Message{ack(1, 3, 8)},
 		},
-		"an older one does not": {
+		"a lower ack does not replace a higher one": {
 			[]raft.Message{ack(1, 3, 8), ack(1, 3, 6)},
 			[]raft.Message{ack(1, 3, 8), ack(1, 3, 6)},
 		},
-		"nor does another receiver's": {
+		"acks to different members are kept": {
 			[]raft.Message{ack(1, 3, 5), ack(2, 3, 6)},
 			[]raft.Message{ack(1, 3, 5), ack(2, 3, 6)},
 		},
-		"nor one of another term": {
+		"acks in different terms are kept": {
 			[]raft.Message{ack(1, 3, 5), ack(1, 4, 6)},
 			[]raft.Message{ack(1, 3, 5), ack(1, 4, 6)},
 		},
@@ -40,11 +40,11 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 			[]raft.Message{ack(1, 3, 5), rejected, ack(1, 3, 6)},
 			[]raft.Message{ack(1, 3, 5), rejected, ack(1, 3, 6)},
 		},
-		"a vote in between stays": {
+		"a vote between two acks keeps both": {
 			[]raft.Message{ack(1, 3, 5), vote, ack(1, 3, 6)},
 			[]raft.Message{ack(1, 3, 5), vote, ack(1, 3, 6)},
 		},
-		"one that came first survives": {[]raft.Message{vote, ack(1, 3, 5)}, []raft.Message{vote, ack(1, 3, 5)}},
+		"a vote before an ack is kept": {[]raft.Message{vote, ack(1, 3, 5)}, []raft.Message{vote, ack(1, 3, 5)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var w Writer
@@ -105,6 +105,6 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(restored.Entries) != entries {
-		t.Errorf("%d entries were reported durable, %d are in the log", entries, len(restored.Entries))
+		t.Errorf("the log has %d entries, want the %d that were reported as durable", len(restored.Entries), entries)
 	}
 }
