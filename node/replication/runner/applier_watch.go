@@ -7,22 +7,27 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ApplierStatus says how long the applier has been working on its current iteration. Times are counted in ticks, so a
-// pause of the whole process does not count.
+// This file detects a stuck applier. At every tick, the main loop checks whether the applier goroutine has made
+// progress, and publishes the result in Status.Applier.
+
+// ApplierStatus reports how long the applier has been working on its current iteration. Durations are counted in ticks,
+// so that a pause of the whole process does not count.
 type ApplierStatus struct {
-	// Busy is the time since the iteration began or last applied an entry; 0 between iterations.
+	// Busy is the time since the iteration started or last applied an entry. It is 0 between iterations.
 	Busy time.Duration
-	// Stalled is the last part of Busy, in which the store has written nothing and has not waited for disk space.
+	// Stalled is the most recent part of Busy, during which the store has neither written anything nor waited for disk
+	// space.
 	Stalled time.Duration
-	// Replaying says that the store lacks entries that were in the log when the member started.
+	// Replaying is true while the store has not yet applied all entries that were in the log at startup.
 	Replaying bool
 }
 
 // applierWatch measures the applier's iterations.
 type applierWatch struct {
-	edges atomic.Uint64 // beginnings and ends of iterations: odd during an iteration
+	edges atomic.Uint64 // incremented when an iteration starts and ends, so it is odd during one
 
-	// Only the main loop uses these.
+	// Only the main loop uses these fields. lastAtStart is the last log index at startup, and the others are the values
+	// seen at the previous tick.
 	lastAtStart raft.Index
 	seenEdges   uint64
 	seenApplied uint64
@@ -51,7 +56,7 @@ func (r *Runner) watchApplier() {
 	w.seenWork = work
 }
 
-// watched runs one iteration of the applier.
+// watched runs one applier iteration, and records its start and end for watchApplier and Config.OnApply.
 func watched[T any](r *Runner, iterate func() (T, error)) (T, error) {
 	if r.cfg.OnApply != nil {
 		r.cfg.OnApply(true)

@@ -9,7 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The status shows an applier that hangs, and that writes of the store are progress. An idle applier is not busy.
+// The status reports a hanging applier as stalled, counts a store write as progress, and shows an idle applier as not
+// busy.
 func TestStuckApplierIsReported(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// awaitInBackground starts AwaitStatus, and returns once the condition was checked for the first time.
+// awaitInBackground calls AwaitStatus on a new goroutine, and returns once the condition has been checked for the first
+// time.
 func awaitInBackground(ctx context.Context, r *Runner, condition func(*Status) bool) <-chan error {
 	checked := make(chan struct{})
 	reportCheck := sync.OnceFunc(func() { close(checked) })
@@ -67,7 +68,8 @@ func TestAwaitStatusEndsWithTheContextAndAtStop(t *testing.T) {
 	}
 }
 
-// The purge of a long history takes many iterations of an idle applier, which do not change the status.
+// Purging a long history takes many iterations of an idle applier. They do not change the status, but AwaitPurged must
+// still wake up.
 func TestAwaitPurged(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -6,19 +6,20 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// Commands offers the replicated log to packages that propose commands without a client's request: lease and compactor.
+// Commands adapts a Runner for the packages that propose commands on their own, without a client request: lease and
+// compactor.
 type Commands struct{ *Runner }
 
-// ConfirmLeader is Barrier without the wait for this member's store.
+// ConfirmLeader is like Barrier, but does not wait for this member's store to catch up.
 func (c Commands) ConfirmLeader(ctx context.Context) error {
 	return c.awaitBarrier(ctx, replica.NewConfirmation())
 }
 
-// MayRevoke reports whether an entry that this member has not applied yet may revoke a lease.
+// MayRevoke reports whether the lease may be revoked by an entry that this member has not applied yet.
 func (c Commands) MayRevoke(lease int64) bool { return c.replica.MayRevoke(lease) }
 
-// Leads reports whether this member leads.
+// Leads reports whether this member is the leader.
 func (c Commands) Leads() bool { return c.Status().Leads() }
 
-// LeaderTerm returns the term in which this member leads, or 0 if it does not lead.
+// LeaderTerm returns the current term if this member is the leader, and 0 otherwise.
 func (c Commands) LeaderTerm() uint64 { return uint64(c.Status().LeaderTerm()) }

@@ -1,16 +1,15 @@
-// Package runner runs one replica: it owns the goroutines around it and offers the replicated log to the rest of the
-// member.
+// Package runner runs one replica (see package replica) on goroutines, and offers the replicated log to the rest of the
+// member through Propose, Barrier and Status.
 //
 // # Goroutines
 //
-//	main loop    owns the replica: passes all new input to it, then starts the effects that the replica requests
-//	log writer   makes batches durable, then sends the messages that depend on them; compacts the log
+//	main loop    owns the replica: passes all new input to it, and then starts the work that the replica requests
+//	log writer   makes batches durable and then sends the messages that depend on them; also compacts the log
 //	             and allocates segments
-//	applier      applies committed entries to the store and wakes the requests that wait for them
-//	disk watch   measures the free space of the volume
-//	reclaimer    frees the space of purged history while the volume is low on space
-//	flusher      flushes the store if applying its newest entries again would take long
+//	applier      applies committed entries to the store, and wakes the requests that are waiting for them
+//	disk watch   measures the free space on the volume
+//	reclaimer    frees the disk space of purged history when the volume is low on space
+//	flusher      flushes the store if replaying its unflushed entries after a crash would take too long
 //
-// The other goroutines put their input for the main loop into the inbox and wake the loop. The main loop never waits
-// for a disk or a peer.
+// All other goroutines pass input to the main loop through the inbox. The main loop never waits for a disk or a peer.
 package runner

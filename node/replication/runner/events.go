@@ -5,7 +5,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// LogEvent logs an event of the core, except raft.CommittedConflict, which is logged once another member supports it.
+// LogEvent logs an event from the Raft core. It skips raft.CommittedConflict, which is logged only once another member
+// confirms the conflict.
 func (r *Runner) LogEvent(e raft.Event) {
 	log := r.cfg.Logger
 	name := r.Status().Name

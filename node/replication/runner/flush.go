@@ -2,14 +2,15 @@ package runner
 
 import "time"
 
-// A member that has crashed applies all entries since the last flush of its store again. The store flushes by the size
-// of its writes, but entries can take long and write little. The flusher therefore also flushes by time.
+// After a crash, a member replays all entries since its store's last flush. The store flushes based on the amount of
+// data written, but some entries take long to apply and write little. To bound the replay time, the flusher also
+// flushes based on the time that the applier has spent working.
 
-// flushEvery is the applier's working time between two checks. A start repeats at most twice as much work, and one
-// iteration. It decides only when a state becomes durable, never what that state is.
+// flushEvery is the applier's working time between two checks by the flusher. A restart replays at most twice that much
+// work, plus one iteration. The timing affects only when a state becomes durable, never the state itself.
 const flushEvery = 1500 * time.Millisecond
 
-// noteApplyTime records the duration of one iteration of the applier. Only the applier calls it.
+// noteApplyTime records the duration of one applier iteration. Only the applier calls it.
 func (r *Runner) noteApplyTime(took time.Duration) {
 	r.uncheckedWork += took
 	if r.uncheckedWork >= flushEvery {
@@ -18,7 +19,8 @@ func (r *Runner) noteApplyTime(took time.Duration) {
 	}
 }
 
-// runFlusher flushes the store if it has not flushed by itself since the previous check.
+// runFlusher is the flusher's loop. At each check it flushes the store, unless the store has flushed on its own since
+// the previous check.
 func (r *Runner) runFlusher() {
 	store := r.disk.Store
 	checked := store.Applied().Index

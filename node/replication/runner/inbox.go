@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// inbox collects the input of the main loop. It has no size limit of its own: the replica bounds the proposals, and the
-// transport the messages (Peers.AwaitReceived).
+// inbox collects input for the main loop. It needs no size limit, because the replica limits the number of proposals
+// and the transport limits the messages (see Peers.AwaitReceived).
 type inbox struct {
 	wake chan struct{}
 	mu   struct {
@@ -29,8 +29,8 @@ type arrivals struct {
 
 func newInbox() *inbox { return &inbox{wake: make(chan struct{}, 1)} }
 
-// put adds to the arrivals and wakes the main loop. add runs under the lock. It does not escape, so that a function
-// literal costs no allocation.
+// put calls add under the lock to add input, and wakes the main loop. add does not escape, so passing a function
+// literal does not allocate.
 func (i *inbox) put(add func(*arrivals)) {
 	i.mu.Lock()
 	add(&i.mu.arrivals)
@@ -38,12 +38,12 @@ func (i *inbox) put(add func(*arrivals)) {
 	signal(i.wake)
 }
 
-// call runs f on the main loop, after the other input of that iteration.
+// call schedules f to run on the main loop, after that iteration's other input.
 func (i *inbox) call(f func(*replica.Replica)) {
 	i.put(func(a *arrivals) { a.calls = append(a.calls, f) })
 }
 
-// take returns the arrivals and replaces them by an empty set that reuses the memory of spare.
+// take returns the collected input, and replaces it with an empty set that reuses the memory of spare.
 func (i *inbox) take(spare arrivals) arrivals {
 	empty := arrivals{
 		written:   replica.Reuse(spare.written),
@@ -62,7 +62,7 @@ func (i *inbox) take(spare arrivals) arrivals {
 	return a
 }
 
-// deliver passes the arrivals to the replica. The results of its log writer and applier come first.
+// deliver passes the input to the replica, starting with the results from the log writer and the applier.
 func (a *arrivals) deliver(r *replica.Replica) {
 	for _, w := range a.written {
 		r.HandleWritten(w)
@@ -80,7 +80,7 @@ func (a *arrivals) deliver(r *replica.Replica) {
 	}
 }
 
-// signal wakes a loop, unless a signal to it is pending already.
+// signal wakes the loop that reads c, unless a wake-up is already pending.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -12,16 +12,18 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Propose replicates a command and returns its result once this member has applied it. Errors: ErrBusy, ErrNoSpace,
-// ErrNoLeader, ErrUnknown or ErrStopped of package outcome, one of command.Command.Check, or the context's. After
-// ErrUnknown, ErrStopped or the context's error, the command may still be applied. limit.ErrWork is usually in
-// the result, but is the error if a deletion exceeds it while its disk space is measured.
+// Propose replicates a command, and returns its result once this member has applied it.
+//
+// The error is the context's error, an error from command.Command.Check, or one of ErrBusy, ErrNoSpace, ErrNoLeader,
+// ErrUnknown and ErrStopped from package outcome. After ErrUnknown, ErrStopped or the context's error, the command may
+// still be applied. limit.ErrWork is usually reported in the result, but it is returned as the error if a deletion
+// exceeds the work limit while its disk space is being measured.
 func (r *Runner) Propose(ctx context.Context, c command.Command) (kv.Result, error) {
 	return r.ProposeThen(ctx, c, func() {})
 }
 
-// ProposeThen is Propose, and calls ended once the command has its outcome. If ctx ends first, that is after it has
-// returned: the command keeps its place in memory and in the log also without a client.
+// ProposeThen is like Propose, but also calls ended once the command has an outcome. If ctx is done first, ended is
+// called after ProposeThen has returned, because the command still occupies memory and log space without its client.
 func (r *Runner) ProposeThen(ctx context.Context, c command.Command, ended func()) (kv.Result, error) {
 	result, err := r.propose(ctx, c, ended)
 	if err != nil {
@@ -31,8 +33,8 @@ func (r *Runner) ProposeThen(ctx context.Context, c command.Command, ended func(
 }
 
 func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (kv.Result, error) {
-	// Disk space is reserved first, while the command can still be refused. Once it is committed, every member must
-	// apply it.
+	// Reserve disk space first, while the command can still be rejected. Once it is committed, every member must apply
+	// it.
 	status := r.Status()
 	cluster := storage.Cluster{Members: len(status.Membership.Members), Space: status.Space}
 	reservation, err := r.disk.ReserveFor(ctx, &c, cluster)
@@ -46,8 +48,8 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 		ended()
 	}
 
-	// The command gets an ID by which the applier finds this request. A log index would not do: a follower does not
-	// know which index the leader assigns, and a later leader may put another entry there.
+	// Give the command an ID, by which the applier finds this request. A log index would not work, because a follower
+	// does not know which index the leader assigns, and a later leader may put a different entry at that index.
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
 		release()
@@ -62,7 +64,7 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 		release()
 		return o.Result, o.Err
 	case <-ctx.Done():
-		// An entry cannot be taken back, so the command may still use what was reserved for it.
+		// A proposal cannot be withdrawn, so keep its reservation until it has an outcome.
 		go func() {
 			<-p.Done()
 			release()
@@ -71,10 +73,12 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 	}
 }
 
-// Barrier returns once this member has applied everything that was committed when it was called, so that a read of its
-// store is linearizable (ReadIndex, thesis §6.4). Clients' reads use it through ClientBarrier; the start of a member,
-// probes, leases and the admin endpoint use it as well. Errors: outcome.ErrNoLeader or, with a leader, ErrUnknown after
-// the timeout; outcome.ErrStopped, or the context's.
+// Barrier waits until this member has applied everything that was committed at the time of the call, so that a
+// subsequent read from the store is linearizable (ReadIndex, Raft thesis §6.4). Client reads use it through
+// ClientBarrier. Startup, probes, leases and the admin endpoint call it directly.
+//
+// After a timeout, the error is outcome.ErrNoLeader if there is no leader, and outcome.ErrUnknown otherwise. Barrier
+// may also return outcome.ErrStopped or the context's error.
 func (r *Runner) Barrier(ctx context.Context) error { return r.awaitBarrier(ctx, replica.NewBarrier()) }
 
 func (r *Runner) awaitBarrier(ctx context.Context, b *replica.Barrier) error {
@@ -83,8 +87,8 @@ func (r *Runner) awaitBarrier(ctx context.Context, b *replica.Barrier) error {
 	return cmp.Or(err, result)
 }
 
-// ClientBarrier is Barrier for a linearizable read of a client, and counts it in the metrics. Probes, leases and the
-// operator's status requests use Barrier: they are not counted. Errors as for Barrier.
+// ClientBarrier is like Barrier, but also counts the call in the metrics for linearizable client reads. Probes, leases
+// and the operator's status requests use Barrier, so that they are not counted.
 func (r *Runner) ClientBarrier(ctx context.Context) error {
 	began := time.Now()
 	err := r.Barrier(ctx)
@@ -93,7 +97,8 @@ func (r *Runner) ClientBarrier(ctx context.Context) error {
 		r.counters.slowReads.Add(1)
 	}
 
-	// A client that cancels its read early, for example because it exits, is no sign of a problem in the cluster.
+	// Do not count a read as failed if the client cancels it early, for example because it exits. That does not
+	// indicate a problem in the cluster.
 	abandoned := ctx.Err() != nil && !slow
 	if err == nil {
 		r.counters.reads.Add(1)
@@ -103,24 +108,24 @@ func (r *Runner) ClientBarrier(ctx context.Context) error {
 	return err
 }
 
-// RejectRequests makes all waiting and later proposals and barriers fail with outcome.ErrStopped. It is for a member
-// that no leader will answer again, and returns at once.
+// RejectRequests makes all waiting and future proposals and barriers fail with outcome.ErrStopped. Use it on a member
+// that will never hear from a leader again. It does not block.
 func (r *Runner) RejectRequests() { r.inbox.call((*replica.Replica).Stop) }
 
-// ChangeMembership starts a membership change on the leader and returns the log position of its first entry. Errors:
-// *replica.RefusedError, outcome.ErrStopped, or the context's.
+// ChangeMembership starts a membership change on the leader, and returns the log position of its first entry. The error
+// is a *replica.RefusedError, outcome.ErrStopped, or the context's error.
 func (r *Runner) ChangeMembership(ctx context.Context, c raft.Change) (raft.Position, error) {
 	return r.request(ctx, func(x *replica.Replica, done chan<- replica.ChangeOutcome) { x.Change(c, done) })
 }
 
-// TransferLeadership starts a transfer of leadership to a voter, or to any voter if to is 0. It does not wait until
-// that voter leads. Errors as for ChangeMembership.
+// TransferLeadership starts a leadership transfer to the given voter, or to any voter if to is 0. It does not wait for
+// the transfer to complete. It returns the same errors as ChangeMembership.
 func (r *Runner) TransferLeadership(ctx context.Context, to raft.MemberID) error {
 	_, err := r.request(ctx, func(x *replica.Replica, done chan<- replica.ChangeOutcome) { x.Transfer(to, done) })
 	return err
 }
 
-// request runs start on the main loop, and waits until the core has accepted or refused the change.
+// request runs start on the main loop, and waits until the Raft core has accepted or rejected the change.
 func (r *Runner) request(
 	ctx context.Context,
 	start func(*replica.Replica, chan<- replica.ChangeOutcome),
@@ -131,22 +136,22 @@ func (r *Runner) request(
 	return o.At, cmp.Or(err, o.Err)
 }
 
-// ReportDelay is raft.Core.ReportDelay for a duration. It returns at once.
+// ReportDelay converts delay to ticks and passes it to raft.Core.ReportDelay. It does not block.
 func (r *Runner) ReportDelay(delay time.Duration) {
 	ticks := int(delay.Round(r.cfg.TickInterval) / r.cfg.TickInterval)
 	r.inbox.call(func(x *replica.Replica) { x.ReportDelay(ticks) })
 }
 
-// LogWriteWait returns the age of the oldest unfinished write to the log; 0 if there is none.
+// LogWriteWait returns the age of the oldest unfinished log write, or 0 if there is none.
 func (r *Runner) LogWriteWait() time.Duration {
 	return time.Duration(r.Status().WriteTicks) * r.cfg.TickInterval
 }
 
-// Purge makes an idle applier purge the history that the store no longer retains.
+// Purge wakes an idle applier, so that it purges the history that the store no longer retains.
 func (r *Runner) Purge() { signal(r.wakeApplier) }
 
-// AwaitPurged returns once the store has purged all history that compactions have made unreadable. Errors:
-// outcome.ErrStopped, or the context's.
+// AwaitPurged waits until the store has purged all history that compactions have made unreadable. The error is
+// outcome.ErrStopped or the context's error.
 func (r *Runner) AwaitPurged(ctx context.Context) error {
 	return r.await(ctx, &r.storeChanged, r.disk.Store.Purged)
 }

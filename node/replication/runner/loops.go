@@ -14,7 +14,7 @@ import (
 )
 
 // runReplica is the main loop. It owns the replica, so the Raft core needs no lock. It must never wait for a disk or a
-// peer: a leader would send no heartbeats meanwhile, and its followers would start an election.
+// peer, because a blocked leader would send no heartbeats and its followers would start an election.
 func (r *Runner) runReplica() {
 	ticker := time.NewTicker(r.cfg.TickInterval)
 	defer ticker.Stop()
@@ -33,8 +33,8 @@ func (r *Runner) runReplica() {
 		case <-r.inbox.wake:
 		}
 
-		// All input is delivered before one Pump starts the effects. This batches without a timer: a single put leaves
-		// at once, and 100 puts that have arrived during the last iteration leave together.
+		// Deliver all input before a single Pump starts the resulting work. This batches without a timer: a lone put is
+		// sent immediately, and 100 puts that arrived during the last iteration are sent together.
 		in = r.inbox.take(in)
 		r.activity.BeginIteration(in.messages)
 		in.deliver(r.replica)
@@ -50,21 +50,21 @@ func (r *Runner) runReplica() {
 	}
 }
 
-// recordTick records the time of a tick. A leader sends its heartbeats at every tick.
+// recordTick records the time of a tick, and counts late heartbeats. A leader sends heartbeats at every tick.
 func (r *Runner) recordTick(now time.Time) {
-	// After two intervals, a whole heartbeat is missing.
+	// A gap of two intervals means that a whole heartbeat was missed.
 	if r.Status().Leads() && now.Sub(r.state.LastTick) >= 2*r.cfg.TickInterval {
 		r.counters.lateHeartbeats.Add(1)
 	}
 	r.state.LastTick = now
 }
 
-// sealAfter is how long the log writer must be idle before it seals the log (wal.Log.Seal). Under load each write
-// proves the previous write, so a seal would be wasted. The delay is short, because until the seal, damage to the last
-// write cannot be told from a torn write.
+// sealAfter is how long the log writer must be idle before it seals the log (see wal.Log.Seal). A seal records that the
+// last write was complete. Under load each write does that for the previous write, so a seal would be wasted. The delay
+// is short, because until the log is sealed, corruption of the last write cannot be distinguished from a torn write.
 const sealAfter = 20 * time.Millisecond
 
-// runWriter is the log writer's loop. A failed write or fsync is never retried: the member stops.
+// runWriter is the log writer's loop. A failed write or fsync is never retried, and stops the member.
 func (r *Runner) runWriter() {
 	seal := time.NewTimer(sealAfter)
 	defer seal.Stop()
@@ -74,7 +74,7 @@ func (r *Runner) runWriter() {
 			return
 		case job := <-r.logJobs:
 			job()
-			seal.Reset(sealAfter) // a compaction leaves segments to release, and no write may follow it
+			seal.Reset(sealAfter) // a compaction leaves segments to release, even if no write follows
 		case <-seal.C:
 			more, err := r.sealLog()
 			if err != nil {
@@ -94,7 +94,7 @@ func (r *Runner) runWriter() {
 	}
 }
 
-// sealLog does the work on the log that can wait until the log writer is idle. more reports whether some of it is left.
+// sealLog performs the log maintenance that can wait until the log writer is idle. more reports whether work remains.
 func (r *Runner) sealLog() (more bool, err error) {
 	if err := r.disk.Log.Seal(); err != nil {
 		return false, fmt.Errorf("seal the log: %w", err)
@@ -110,13 +110,13 @@ func (r *Runner) sealLog() (more bool, err error) {
 	return more, nil
 }
 
-// writeAll runs the replica's writer until nothing is left to write.
+// writeAll runs the replica's Writer until nothing is left to write.
 func (r *Runner) writeAll() error {
 	r.disk.Space.SetUnwritten(false)
 	for {
 		w, err := r.replica.Writer().Run()
 		if errors.Is(err, wal.ErrNoSpace) {
-			// The replica's writer keeps the batch. It is retried after the next measurement.
+			// The Writer keeps the batch, and it is retried after the next free-space measurement.
 			r.disk.Space.SetUnwritten(true)
 			r.disk.Space.NoteLogFull(err)
 			return nil
@@ -129,14 +129,14 @@ func (r *Runner) writeAll() error {
 			return nil
 		}
 
-		// Run has synced the log, so acknowledgements and votes may leave (thesis §3.8). If a follower acknowledged
-		// entry 8 earlier and then lost power, the leader would commit an entry that no quorum has. They are sent from
-		// this goroutine, so that they do not wait for the main loop.
+		// Run has synced the log, so acks and votes may now be sent (Raft thesis §3.8). If a follower acknowledged an
+		// entry before the sync and then lost power, the leader could commit an entry that no quorum has. Send them
+		// from this goroutine, so that they do not wait for the main loop.
 		if len(w.MessagesAfterPersist) > 0 {
 			r.env.Send(w.MessagesAfterPersist)
 		}
 
-		// Only this result lets a leader count its own copy towards the quorum (thesis §10.2.1).
+		// A leader counts its own copy toward the quorum only after this result (Raft thesis §10.2.1).
 		if w.Seq != 0 {
 			r.inbox.put(func(a *arrivals) { a.written = append(a.written, replica.WriteResult{Seq: w.Seq}) })
 		}
@@ -157,7 +157,8 @@ func (r *Runner) runApplier() {
 			return
 		}
 
-		// Purging writes, too. It must not take the last space from the compactions that free space.
+		// Purging also writes to the disk. It must not take the last free space from the compactions that reclaim
+		// space.
 		if r.reclaiming.Load() && r.disk.Space.State().Out {
 			continue
 		}
@@ -169,14 +170,14 @@ func (r *Runner) runApplier() {
 		}
 		r.storeChanged.Notify()
 
-		// GC does one bounded step. A loop here would keep committed entries waiting until all history is purged.
+		// GC performs one bounded step. Looping here would keep committed entries waiting until all history is purged.
 		if more {
 			signal(r.wakeApplier)
 		}
 	}
 }
 
-// applyAll runs the replica's applier until nothing is left to apply.
+// applyAll runs the replica's Applier until nothing is left to apply.
 func (r *Runner) applyAll() error {
 	for {
 		began := time.Now()
@@ -186,7 +187,7 @@ func (r *Runner) applyAll() error {
 		}
 
 		r.noteApplyTime(time.Since(began))
-		r.storeChanged.Notify() // each iteration purges, too, and the applier may never become idle
+		r.storeChanged.Notify() // each iteration also purges, and the applier may never become idle
 		if result.Installed {
 			r.counters.installed.Add(1)
 		}
@@ -194,7 +195,7 @@ func (r *Runner) applyAll() error {
 	}
 }
 
-// runDiskWatch measures free space and reports it to the replica.
+// runDiskWatch periodically measures the free disk space and reports it to the replica.
 func (r *Runner) runDiskWatch() {
 	for {
 		select {
@@ -222,7 +223,7 @@ func (r *Runner) runDiskWatch() {
 	}
 }
 
-// replicaEnv implements replica.Env: it starts the effects that the replica requests.
+// replicaEnv implements replica.Env. It starts the work that the replica requests.
 type replicaEnv struct{ *Runner }
 
 func (e replicaEnv) Send(msgs []raft.Message) {
@@ -244,7 +245,7 @@ func (e replicaEnv) Events(events []raft.Event) {
 	e.env.Events(events)
 }
 
-// Fetch reads old entries of the log on a goroutine of its own, because the main loop must not wait for the disk.
+// Fetch reads old log entries on a separate goroutine, because the main loop must not wait for the disk.
 func (e replicaEnv) Fetch(f raft.Fetch) {
 	e.loops.Go(func() {
 		span, err := e.disk.Log.Read(f.From, f.MaxBytes)
@@ -258,10 +259,10 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 	})
 }
 
-// CompactLog compacts the log once the store holds the removed entries durably.
+// CompactLog compacts the log once the entries to be removed are durable in the store.
 //
-// The store commits without a sync, and relies on the log after a crash. Suppose it has applied entry 900, but flushed
-// only up to 500. If the log were cut at 800 first, a power loss would leave 501 to 800 in neither place.
+// The store commits without syncing, and relies on the log after a crash. Suppose that the store has applied entry 900
+// but flushed only up to 500. If the log were compacted up to 800 first, a power loss would lose entries 501 to 800.
 func (e replicaEnv) CompactLog(start raft.LogStart) {
 	e.storeWork.Go(func() {
 		began := time.Now()

@@ -8,10 +8,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// slowRead is the wait for a read index from which a read counts as slow, as in etcd.
+// slowRead is the wait for a read index at which a read counts as slow, as in etcd.
 const slowRead = 500 * time.Millisecond
 
-// RegisterMetrics adds the metrics of the replica and of its snapshots.
+// RegisterMetrics registers the replica and snapshot metrics.
 func (r *Runner) RegisterMetrics(to *metrics.Registry) {
 	r.registerRoleMetrics(to)
 	r.registerMembershipMetrics(to)
@@ -85,8 +85,8 @@ func countVoters(m raft.Membership) (n int) {
 	return n
 }
 
-// promotions counts the learners that become voters while this member leads. It compares settled memberships, because
-// a change that has only begun may still be lost with its leader.
+// promotions counts the learners that become voters while this member is the leader. It compares only settled
+// (committed, non-joint) memberships, because a change that has only started may still be lost with its leader.
 type promotions struct {
 	count atomic.Uint64
 
@@ -100,7 +100,7 @@ func (p *promotions) observe(now *Status) {
 		return
 	}
 
-	// The first membership after a start or a bootstrap has no predecessor, so its voters were not promoted here.
+	// The first membership after a start or a bootstrap has nothing to be compared with, and its voters do not count.
 	if now.Leads() && len(p.settled.Members) > 0 {
 		for _, x := range now.Membership.Members {
 			before, _ := p.settled.Find(x.ID)

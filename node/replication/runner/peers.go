@@ -7,10 +7,10 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// Peers passes input that comes from other members to a runner.
+// Peers adapts a Runner for the transport. Its methods pass input from other members to the replica.
 type Peers struct{ *Runner }
 
-// Receive passes messages to the replica. If one of them is impossible, it passes none and returns the error of
+// Receive passes messages to the replica. If any message is invalid, it passes none of them, and returns the error from
 // replica.CheckMessage.
 func (p Peers) Receive(msgs []raft.Message) error {
 	for i := range msgs {
@@ -22,13 +22,13 @@ func (p Peers) Receive(msgs []raft.Message) error {
 	return nil
 }
 
-// AwaitReceived returns once the replica has taken the messages of all earlier calls of Receive. Errors:
-// outcome.ErrStopped, or the context's.
+// AwaitReceived waits until the replica has processed the messages from all earlier calls of Receive. The error is
+// outcome.ErrStopped or the context's error.
 func (p Peers) AwaitReceived(ctx context.Context) error {
 	return p.runOnMainLoop(ctx, func(*replica.Replica) {})
 }
 
-// Connected reports the incarnation of a peer to which this member is connected.
+// Connected reports that this member has connected to the given incarnation of a peer.
 func (p Peers) Connected(peer raft.MemberID, incarnation raft.Incarnation) {
 	p.inbox.call(func(x *replica.Replica) { x.Connected(peer, incarnation) })
 }
@@ -46,23 +46,23 @@ func (p Peers) Unreachable(peer raft.MemberID) {
 	})
 }
 
-// PeerStopped reports that the process of a peer seems to have ended. The replica receives the report after the
-// messages of all earlier calls of Receive.
+// PeerStopped reports that a peer's process seems to have exited. The replica receives this report after the messages
+// from all earlier calls of Receive.
 func (p Peers) PeerStopped(peer raft.MemberID) {
 	p.inbox.call(func(x *replica.Replica) { x.PeerStopped(peer) })
 }
 
-// Answer answers the question of a peer. Errors: outcome.ErrStopped, or the context's.
+// Answer answers a peer's question. The error is outcome.ErrStopped or the context's error.
 func (p Peers) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
 	done := make(chan raft.Answer, 1)
 	p.inbox.call(func(x *replica.Replica) { done <- x.Answer(from, q) })
 	return awaitResult(ctx, p.Runner, done)
 }
 
-// ConfirmRemoval sets Status.Removed.
+// ConfirmRemoval sets Status.Removed, after a quorum has confirmed that this member was removed.
 func (p Peers) ConfirmRemoval() {
 	p.inbox.call(func(*replica.Replica) { p.state.Removed = true })
 }
 
-// ClearDivergence lets this member serve clients again, because a quorum has the same state.
+// ClearDivergence lets this member serve clients again, after a quorum has confirmed that it has the same state.
 func (p Peers) ClearDivergence() { p.inbox.call((*replica.Replica).ClearDivergence) }

@@ -2,32 +2,35 @@ package runner
 
 import "raftsman.dev/node/replication/replica"
 
-// The store's own compactions follow its writes. They leave the space of purged history in use if few writes follow,
-// as after a large deletion or on a full disk. The reclaimer frees it.
+// Purging compacted history from the store does not free disk space right away. The space is freed by the storage
+// engine's own compactions, which are triggered by writes. If few writes follow, as after a large deletion or on a full
+// disk, the space stays in use. The reclaimer then frees it by rewriting the store.
 
-// minWasteBytes is how many bytes the store may take in addition to twice its used size.
+// minWasteBytes is how far the store's size may exceed twice its used size before the store is rewritten.
 const minWasteBytes = 128 << 20
 
-// waste decides when the unused space of the store is worth rewriting it.
+// waste decides when the store has enough unused space to be worth rewriting.
 type waste struct {
-	// remaining is how many unused bytes the last rewrite has left. Readers such as a backup keep old rows alive.
+	// remaining is the number of unused bytes that the last rewrite could not free, because readers such as a backup
+	// keep old rows alive.
 	remaining int64
 }
 
-// tooMuch reports whether a rewrite would free more than it writes.
+// tooMuch reports whether a rewrite would free more bytes than it writes. size is the store's size on disk, and used is
+// the size of its live data.
 func (w *waste) tooMuch(size, used int64) bool {
 	unused := max(size-used, 0)
 	w.remaining = min(w.remaining, unused)
 	return unused > used+minWasteBytes+2*w.remaining
 }
 
-// runReclaimer frees the disk space of purged history while the disk is low on space, or most of the store is unused.
-// It also tells the replica the size of the store.
+// runReclaimer is the reclaimer's loop. It frees the disk space of purged history while the disk is low on space or
+// most of the store is unused. It also reports the store's size to the replica.
 func (r *Runner) runReclaimer() {
 	store := r.disk.Store
 	var waste waste
-	reclaimed := int64(-1) // an earlier process may have purged history
-	wasLow := false        // at the last rewrite. One more follows, for what GC has purged meanwhile
+	reclaimed := int64(-1) // PurgeSteps at the last rewrite; -1 because an earlier process may have purged
+	wasLow := false        // space was low at the last rewrite, so one more follows for what GC purged meanwhile
 
 	for {
 		select {
@@ -52,7 +55,7 @@ func (r *Runner) runReclaimer() {
 		}
 
 		if r.env.KeepsHistory() {
-			continue // a rewrite would free nothing now, and would not be repeated
+			continue // a rewrite now would free nothing, and would not be repeated later
 		}
 
 		r.reclaiming.Store(true)

@@ -13,35 +13,37 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// A snapshot is received beside the store that it replaces, so that the member has a store at every moment. But a
-// store that takes more than half of its volume leaves no room for that:
+// This file makes room for an incoming snapshot. A snapshot is normally received next to the store that it replaces, so
+// that the member always has a store. That is impossible if the store takes more than half of its volume:
 //
 //	volume 128 MiB:  | outdated store 73 | log 4 | free 51 |      the snapshot needs 73
 //
-// The member then gives up its store first, and waits for the snapshot like a member whose store was damaged: it keeps
-// its log and its vote. It does so only if the snapshot fits afterwards, and if a quorum of the other members confirms
-// that it holds the snapshot's state intact. Otherwise the outdated store may be one of the last copies, and it stays.
+// In that case the member deletes its store first, and waits for the snapshot like a member whose store was damaged,
+// keeping its log and its vote. It does so only if the snapshot will then fit, and if a quorum of the other members
+// confirms that they hold an intact copy of the snapshot's state. Otherwise the outdated store may be one of the last
+// copies, and is kept.
 
-// The sum of these times is below the 30 s for which the sender of a snapshot waits.
+// Together these must stay below the 30 s that a snapshot's sender waits for progress.
 const (
-	// confirmTimeout bounds the wait for the other members' confirmation, whatever the election timeout is.
+	// confirmTimeout limits the wait for the other members' confirmation, regardless of the election timeout.
 	confirmTimeout = 20 * time.Second
-	// noRoomPause is how long a member that cannot make room delays its refusal, and so the sender's next attempt.
+	// noRoomPause is how long a member that cannot make room delays its rejection, in order to slow down the sender's
+	// retries.
 	noRoomPause = 5 * time.Second
 )
 
-// errNoRoom: the volume has no room for a snapshot at the moment.
+// errNoRoom is returned if the volume currently has no room for a snapshot.
 var errNoRoom = errors.New("the volume has no room for the snapshot")
 
-// snapshotRoom records which snapshots did not fit.
+// snapshotRoom records whether the last offered snapshot failed to fit.
 type snapshotRoom struct {
-	ranOut     atomic.Bool   // the last snapshot filled the volume, although its estimated size did fit
+	ranOut     atomic.Bool   // the last snapshot filled the volume, although its estimated size fit
 	unfitBytes atomic.Int64  // see Stats.UnfitSnapshotBytes
-	index      atomic.Uint64 // of the last snapshot; the other fields count only until the member has applied it
+	index      atomic.Uint64 // the last snapshot's index; the other fields are void once it is applied
 }
 
-// needsLastSnapshot reports whether the member is still behind the last snapshot that a peer has offered. It may catch
-// up without it, from the longer log of a new leader.
+// needsLastSnapshot reports whether the member is still behind the last snapshot that a peer offered. The member may
+// catch up without that snapshot, from a new leader that has a longer log.
 func (r *Runner) needsLastSnapshot() bool { return uint64(r.Status().Applied) < r.room.index.Load() }
 
 // unfitSnapshotBytes returns Stats.UnfitSnapshotBytes.
@@ -55,8 +57,8 @@ func (r *Runner) unfitSnapshotBytes() int64 {
 // DiskFull reports whether this member has no room for new entries, or for the snapshot that it needs.
 func (r *Runner) DiskFull() bool { return r.disk.Space.State().Out || r.unfitSnapshotBytes() > 0 }
 
-// beginImport prepares the store for a snapshot. If the snapshot does not fit, it tries to make room for the sender's
-// next attempt, and returns an error that matches errNoRoom. Other errors come from the disk.
+// beginImport prepares the store for a snapshot. If the snapshot does not fit, beginImport tries to make room for the
+// sender's next attempt, and returns an error that matches errNoRoom. Other errors come from the disk.
 func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	err := r.checkRoom(meta)
 	if errors.Is(err, errNoRoom) {
@@ -68,7 +70,8 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	return r.disk.Store.BeginImport()
 }
 
-// checkRoom returns nil if a snapshot fits. Otherwise it acts and fails as beginImport describes.
+// checkRoom returns nil if the snapshot fits. Otherwise it tries to make room, and returns the errors described for
+// beginImport.
 func (r *Runner) checkRoom(meta snapshot.Meta) error {
 	needed := int64(meta.Bytes)
 	free, err := r.disk.SnapshotRoom()
@@ -100,7 +103,8 @@ func (r *Runner) checkRoom(meta snapshot.Meta) error {
 	return shortage
 }
 
-// makeRoom gives up the store for a snapshot that lacks some bytes of room. The error says why it does not.
+// makeRoom restarts the member without its store, to free the missing bytes for a snapshot. If it does not do that, the
+// error explains why.
 func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 	discardable := r.disk.DiscardableBytes()
 	if discardable == 0 {
@@ -122,6 +126,6 @@ func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 	logging.Warn(r.cfg.Logger, "restarting without the outdated store to make room for a snapshot",
 		"bytes", meta.Bytes, "applied", uint64(r.Status().Applied), "index", uint64(meta.LogStart.Position.Index))
 	r.env.DiscardStore()
-	<-r.running.Done() // no other snapshot begins meanwhile
+	<-r.running.Done() // block, so that no other snapshot starts before the member has stopped
 	return nil
 }

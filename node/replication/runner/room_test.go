@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// unconfirmed is an environment whose other members never confirm their stores.
+// unconfirmed is an Env in which the other members never confirm that they hold the snapshot's state.
 type unconfirmed struct {
 	alone
 	asked int
@@ -33,7 +33,7 @@ func (u *unconfirmed) OthersHold(ctx context.Context, _ raft.Index) bool {
 	return false
 }
 
-// applyUpTo makes a runner the only member, and writes until it has applied an index.
+// applyUpTo bootstraps r as a single-member cluster, and writes until r has applied index.
 func applyUpTo(t *testing.T, r *Runner, index raft.Index) {
 	t.Helper()
 	if err := r.Bootstrap(t.Context(), raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}); err != nil {
@@ -49,7 +49,7 @@ func applyUpTo(t *testing.T, r *Runner, index raft.Index) {
 	}
 }
 
-// snapshotAt returns the stream of another member's snapshot at an index.
+// snapshotAt returns the metadata and the stream of another member's snapshot at index.
 func snapshotAt(t *testing.T, index raft.Index) (snapshot.Meta, io.ReadWriter) {
 	t.Helper()
 	peer := newRunner(t)
@@ -72,7 +72,7 @@ func snapshotAt(t *testing.T, index raft.Index) (snapshot.Meta, io.ReadWriter) {
 	}{&stream, io.Discard}
 }
 
-// failSnapshot returns a runner whose volume has filled up while it received a snapshot that seemed to fit.
+// failSnapshot returns a runner whose volume filled up while it was receiving a snapshot that seemed to fit.
 func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
 	t.Helper()
 	var full atomic.Bool
@@ -95,7 +95,8 @@ func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
 	return r, meta
 }
 
-// After ENOSPC the next attempt tries to make room. The member reports the shortage until it has caught up.
+// After a snapshot has failed with ENOSPC, the next attempt tries to make room. The member reports the shortage until
+// it has caught up.
 func TestSnapshotFillsTheVolume(t *testing.T) {
 	env := &unconfirmed{alone: alone{t}}
 	r, meta := failSnapshot(t, env)
@@ -114,7 +115,7 @@ func TestSnapshotFillsTheVolume(t *testing.T) {
 	}
 }
 
-// A member that has caught up since an ENOSPC does not give up its store for a later snapshot that fits.
+// A member that has caught up since an ENOSPC does not delete its store for a later snapshot that fits.
 func TestEarlierShortageIsForgotten(t *testing.T) {
 	r, meta := failSnapshot(t, alone{t})
 	applyUpTo(t, r, meta.LogStart.Position.Index)

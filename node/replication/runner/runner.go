@@ -22,41 +22,41 @@ import (
 type Config struct {
 	Core   raft.Config
 	Tuning replica.Tuning
-	// TickInterval is the length of a tick: the core's unit of time, and the interval between heartbeats.
+	// TickInterval is the duration of a tick, which is the Raft core's unit of time and the heartbeat interval.
 	TickInterval time.Duration
-	// Cluster returns the cluster that the member belongs to, 0 for none.
+	// Cluster returns the cluster that the member belongs to, or 0 for none.
 	Cluster func() raft.ClusterID
-	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. 0 is no limit.
+	// SnapshotBytesPerSecond limits the total rate at which this member sends snapshots. 0 means no limit.
 	SnapshotBytesPerSecond int
-	// OnApply, if not nil, is called when the applier begins and ends to work. It must not block.
+	// OnApply, if not nil, is called when the applier starts and finishes an iteration. It must not block.
 	OnApply func(working bool)
 	Logger  logr.Logger
 }
 
-// Env is the environment of a Runner: the other components of the member. The main loop calls most methods, which
-// must return at once.
+// Env is a Runner's interface to the other components of the member. Most methods are called by the main loop, and must
+// not block.
 type Env interface {
-	// Send passes messages to the transport, which may lose them. The log writer calls it, too.
+	// Send passes messages to the transport, which may lose them. The log writer also calls it.
 	Send(msgs []raft.Message)
-	// SendSnapshot opens a connection to a peer for a snapshot, see snapshot.Connect. It returns when the connection
-	// has ended.
+	// SendSnapshot opens a snapshot connection to a peer, as described for snapshot.Connect. It returns when the
+	// connection has ended.
 	SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 	// MembershipChanged receives the new membership.
 	MembershipChanged(m raft.Membership)
 	// Removed is called for each report that the cluster has removed this member. See Peers.ConfirmRemoval.
 	Removed()
-	// Events receives the events of the core.
+	// Events receives the Raft core's events.
 	Events(events []raft.Event)
 	// StorageFailed stops the member. It may be called on any goroutine.
 	StorageFailed(err error)
-	// OthersHold reports whether a quorum of other members holds an index in intact stores. It waits for their
-	// answers, and the main loop does not call it.
+	// OthersHold reports whether a quorum of other members has applied index and has intact stores. It waits for their
+	// answers, and is never called by the main loop.
 	OthersHold(ctx context.Context, index raft.Index) bool
-	// DiscardStore stops the member, which must then open its disk with storage.Config.DiscardStore. It may be
-	// called on any goroutine.
+	// DiscardStore stops the member, which must then reopen its disk with storage.Config.DiscardStore. It may be called
+	// on any goroutine.
 	DiscardStore()
-	// KeepsHistory reports whether watchers keep purged history on the disk. On a disk that is low on space, that
-	// must end within seconds.
+	// KeepsHistory reports whether watchers are keeping purged history on disk. When the disk is low on space, they
+	// must release it within seconds.
 	KeepsHistory() bool
 }
 
@@ -72,7 +72,7 @@ type Runner struct {
 	room snapshotRoom
 
 	status           atomic.Pointer[Status]
-	state            Status // the fields that publish does not read from the replica; only the main loop uses it
+	state            Status // the fields that publish does not get from the replica; main loop only
 	endLeaderContext context.CancelFunc
 	counters         counters
 	applierWatch     applierWatch
@@ -84,17 +84,17 @@ type Runner struct {
 	wakeApplier   chan struct{}
 	wakeReclaimer chan struct{}
 	wakeFlusher   chan struct{}
-	logJobs       chan func()   // for the log writer
+	logJobs       chan func()   // functions to run on the log writer
 	reclaiming    atomic.Bool   // the reclaimer is working
 	uncheckedWork time.Duration // see noteApplyTime
 
-	running   context.Context // ends at Stop
+	running   context.Context // canceled by Stop
 	stop      context.CancelFunc
 	loops     sync.WaitGroup
-	storeWork sync.WaitGroup // goroutines that the store may block without a time limit
+	storeWork sync.WaitGroup // goroutines that the store may block indefinitely
 }
 
-// counters are documented at Stats and at RegisterMetrics.
+// counters backs Stats and the metrics, where the individual counters are documented.
 type counters struct {
 	iterations atomic.Uint64
 	forwarded  atomic.Uint64
@@ -110,16 +110,17 @@ type counters struct {
 	storeSaves      *metrics.Histogram
 }
 
-// Stats holds counters since the start, and the present number of proposals.
+// Stats holds counters since startup, and the current number of waiting proposals.
 type Stats struct {
 	Forwarded uint64 // proposals that were sent to a leader
 	Installed uint64 // snapshots that were installed
 	Waiting   int    // proposals that have no outcome yet
-	// UnfitSnapshotBytes is the size of a snapshot that the member needs and has no room for; 0 if there is none.
+	// UnfitSnapshotBytes is the size of a snapshot that the member needs but has no room for, or 0 if there is none.
 	UnfitSnapshotBytes int64
 }
 
-// New creates a runner for an open disk. Start starts its goroutines. Errors as for replica.New.
+// New creates a runner for an open disk. Call Start to start its goroutines. New returns the same errors as
+// replica.New.
 func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runner, error) {
 	r := &Runner{
 		cfg:              cfg,
@@ -174,19 +175,20 @@ func (r *Runner) Start() {
 	r.storeWork.Go(r.runFlusher)
 }
 
-// Stop makes the goroutines end and returns at once. Waiting requests fail with outcome.ErrStopped.
+// Stop tells the goroutines to exit, and returns without waiting for them. Waiting requests fail with
+// outcome.ErrStopped.
 func (r *Runner) Stop() {
 	r.stop()
 	r.statusChanged.Notify()
 	r.storeChanged.Notify()
 }
 
-// Wait waits after Stop until the main loop has ended and the log is no longer in use.
+// Wait, called after Stop, waits until the main loop has exited and the log is no longer in use.
 func (r *Runner) Wait() { r.loops.Wait() }
 
-// WaitForStore waits after Stop until the log is no longer in use, and then at most timeout until the store is no
-// longer in use. It returns false if the store still is: without free space Pebble may block a write without a time
-// limit, and cannot be closed meanwhile.
+// WaitForStore, called after Stop, waits until the log is no longer in use, and then waits up to timeout until the
+// store is no longer in use. It returns false if the store is still in use. That can happen because Pebble may block a
+// write indefinitely on a full disk, and cannot be closed in the meantime.
 func (r *Runner) WaitForStore(timeout time.Duration) bool {
 	r.Wait()
 	if err := r.DropInterrupted(); err != nil {
@@ -232,7 +234,7 @@ func (r *Runner) runOnMainLoop(ctx context.Context, f func(*replica.Replica)) er
 	return err
 }
 
-// awaitResult returns what done delivers. Errors: outcome.ErrStopped, or the context's.
+// awaitResult waits for a value from done. The error is outcome.ErrStopped or the context's error.
 func awaitResult[T any](ctx context.Context, r *Runner, done <-chan T) (result T, err error) {
 	select {
 	case result = <-done:
@@ -244,8 +246,8 @@ func awaitResult[T any](ctx context.Context, r *Runner, done <-chan T) (result T
 	return result, err
 }
 
-// await waits until done returns true. changed is the signal of the state that done reads. Errors: outcome.ErrStopped,
-// or the context's.
+// await waits until done returns true. changed is the signal that is notified when the state read by done changes. The
+// error is outcome.ErrStopped or the context's error.
 func (r *Runner) await(ctx context.Context, changed *wait.Signal, done func() bool) error {
 	reached := false
 	err := changed.Until(ctx, func() bool {
@@ -258,36 +260,37 @@ func (r *Runner) await(ctx context.Context, changed *wait.Signal, done func() bo
 	return err
 }
 
-// CoreStatus returns the full status of the core. It must wait for the main loop, so Status is cheaper. Errors:
-// outcome.ErrStopped, or the context's.
+// CoreStatus returns the Raft core's full status. It has to wait for the main loop, so prefer Status where possible.
+// The error is outcome.ErrStopped or the context's error.
 func (r *Runner) CoreStatus(ctx context.Context) (raft.Status, error) {
 	var s raft.Status
 	if err := r.runOnMainLoop(ctx, func(x *replica.Replica) { s = x.Status() }); err != nil {
-		return raft.Status{}, err // the main loop may be writing s
+		return raft.Status{}, err // do not read s, which the main loop may still be writing
 	}
 	return s, nil
 }
 
-// Bootstrap makes this empty member the only member of a new cluster. It does nothing if the member has been
-// bootstrapped before. Errors: one that matches replica.ErrNotEmpty, an error of the log, outcome.ErrStopped, or the
-// context's.
+// Bootstrap makes this empty member the only member of a new cluster. It does nothing if the member was already
+// bootstrapped. The error matches replica.ErrNotEmpty or outcome.ErrStopped, or comes from the log or the context.
 func (r *Runner) Bootstrap(ctx context.Context, self raft.Member) error {
 	var result error
 	err := r.runOnMainLoop(ctx, func(x *replica.Replica) {
 		if s := x.Status(); s.Last > 0 && s.Membership.Members != nil {
-			return // a repeated request: the response to an earlier request was lost
+			return // a retry, because the response to an earlier request was lost
 		}
-		// The main loop waits for the log writer here. An empty member has nothing else to do.
+		// The main loop waits for the log writer here. That is acceptable, because an empty member has nothing else to
+		// do.
 		result = r.runOnLogWriter(func() error { return x.Bootstrap(self) })
 	})
 	if err != nil {
-		return err // the main loop may be writing result
+		return err // do not read result, which the main loop may still be writing
 	}
 
 	return result
 }
 
-// runOnLogWriter runs f on the goroutine of the log writer, the only one that may change the log, and waits for it.
+// runOnLogWriter runs f on the log writer's goroutine, which is the only goroutine that may change the log, and waits
+// for f to return.
 func (r *Runner) runOnLogWriter(f func() error) error {
 	done := make(chan error, 1)
 	select {
@@ -295,11 +298,11 @@ func (r *Runner) runOnLogWriter(f func() error) error {
 	case <-r.running.Done():
 		return outcome.ErrStopped
 	}
-	// Also after Stop: f may use the replica, which the main loop must leave alone until f has returned.
+	// Wait even after Stop, because f may use the replica, and the main loop must not touch it until f has returned.
 	return <-done
 }
 
-// deleteQuarantined deletes the quarantined store after a new one has replaced it.
+// deleteQuarantined deletes the damaged store that was moved aside, once a new store has replaced it.
 func (r *Runner) deleteQuarantined() {
 	if err := r.disk.DeleteQuarantined(); err != nil {
 		r.cfg.Logger.Error(err,

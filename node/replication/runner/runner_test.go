@@ -22,7 +22,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// alone is the environment of a member without peers.
+// alone is the Env of a member without peers.
 type alone struct{ t *testing.T }
 
 func (alone) Send([]raft.Message) {}
@@ -40,19 +40,19 @@ func (alone) SendSnapshot(context.Context, raft.MemberID, func(io.ReadWriter) er
 	return errors.New("there is no peer")
 }
 
-// newRunner starts a runner on a real disk. Its disk is closed at the end of the test.
+// newRunner starts a runner on a real disk, and closes the disk at the end of the test.
 func newRunner(t *testing.T) *Runner {
 	t.Helper()
 	return newRunnerWith(t, nil)
 }
 
-// newRunnerWith is newRunner with a function that the applier calls after each batch.
+// newRunnerWith is like newRunner, but makes the applier call onChange after each batch.
 func newRunnerWith(t *testing.T, onChange func(kv.Changes)) *Runner {
 	t.Helper()
 	return newRunnerIn(t, alone{t}, kv.Options{OnChange: onChange})
 }
 
-// newRunnerIn is newRunner with an environment, and options for the store.
+// newRunnerIn is like newRunner, but with the given Env and store options.
 func newRunnerIn(t *testing.T, env Env, options kv.Options) *Runner {
 	t.Helper()
 	options.MemTableBytes = 4 << 20
@@ -120,14 +120,14 @@ func put(key string) command.Command {
 	}}}}}
 }
 
-// A member that is bootstrapped leads, applies commands and confirms reads. After Stop every request fails.
+// A bootstrapped member becomes the leader, applies commands and confirms reads. After Stop, a proposal fails.
 func TestRunner(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 
 	self := raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}
-	for range 2 { // repeated, it does nothing
+	for range 2 { // the second call does nothing
 		if err := r.Bootstrap(ctx, self); err != nil {
 			t.Fatal(err)
 		}
@@ -162,7 +162,7 @@ func TestRunner(t *testing.T) {
 	}
 }
 
-// A goroutine that the store blocks does not delay the end of a member without a bound.
+// WaitForStore gives up after its timeout if a goroutine is blocked in the store.
 func TestWaitIsBounded(t *testing.T) {
 	r := newRunner(t)
 	release := make(chan struct{})
@@ -174,7 +174,7 @@ func TestWaitIsBounded(t *testing.T) {
 	close(release)
 }
 
-// A command whose client has left ends only when it is applied.
+// If the client gives up, ProposeThen returns, but calls its callback only once the command has been applied.
 func TestProposeThenOutlastsTheClient(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

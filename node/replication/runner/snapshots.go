@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// ResumeTimeout is how long sender and receiver keep an interrupted snapshot so that it can be resumed.
+	// ResumeTimeout is how long the sender and the receiver keep an interrupted snapshot so that it can be resumed.
 	ResumeTimeout = 5 * time.Minute
 	// maxKeptSnapshots is how many interrupted snapshots a sender keeps.
 	maxKeptSnapshots = 4
 )
 
-// snapshots sends snapshots of this member's state to peers, and receives theirs.
+// snapshots holds the components that send this member's state to peers and receive snapshots from peers.
 type snapshots struct {
 	transfers  *snapshot.Transfers
 	sender     *snapshot.Sender
@@ -67,7 +67,7 @@ func newSnapshots(r *Runner) snapshots {
 	}
 }
 
-// pinState returns a view of the store's newest state, and its position in the log.
+// pinState returns a view of the store's current state, and the log position of that state.
 func (r *Runner) pinState() (*kv.View, raft.LogStart, error) {
 	view := r.disk.Store.View()
 	start, err := replica.LogStartOf(view.Applied())
@@ -80,13 +80,12 @@ func (r *Runner) pinState() (*kv.View, raft.LogStart, error) {
 // Transfers returns the snapshots that this member is sending or receiving.
 func (r *Runner) Transfers() *snapshot.Transfers { return r.snapshots.transfers }
 
-// DropInterrupted discards the interrupted snapshots. They can no longer be resumed. It returns the errors of the
-// store.
+// DropInterrupted discards the interrupted snapshots, which can then no longer be resumed. Errors come from the store.
 func (r *Runner) DropInterrupted() error { return errors.Join(r.sender.Close(), r.receiver.Close()) }
 
-// ReceiveSnapshot receives a peer's snapshot over a connection, and returns once log and store have switched to it.
-// Errors: from snapshot.Receiver.Receive, replica.ErrSnapshotStale, outcome.ErrBusy, outcome.ErrStopped, or
-// one that says that the volume has no room for it.
+// ReceiveSnapshot receives a peer's snapshot over c, and returns once the log and the store have switched to it. The
+// error comes from snapshot.Receiver.Receive, matches replica.ErrSnapshotStale, outcome.ErrBusy or outcome.ErrStopped,
+// or reports that the volume has no room for the snapshot.
 func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
 	err := r.snapshots.receiver.Receive(from, c)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
@@ -95,7 +94,8 @@ func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
 	return err
 }
 
-// installSnapshot passes a received snapshot to the replica. It returns nil once log and store have switched to it.
+// installSnapshot passes a received snapshot to the replica. It returns nil once the log and the store have switched to
+// it.
 func (r *Runner) installSnapshot(from raft.MemberID, start raft.LogStart, state *kv.Import) error {
 	done := make(chan error, 1)
 	r.inbox.call(func(x *replica.Replica) { x.InstallSnapshot(from, start, state, done) })
@@ -103,7 +103,7 @@ func (r *Runner) installSnapshot(from raft.MemberID, start raft.LogStart, state 
 	return cmp.Or(err, result)
 }
 
-// SendSnapshot sends a snapshot of this member's newest state over a separate connection.
+// SendSnapshot starts to send a snapshot of this member's current state over a separate connection.
 func (e replicaEnv) SendSnapshot(to raft.MemberID) {
 	term := e.Status().Term
 	e.loops.Go(func() {

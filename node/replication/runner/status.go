@@ -7,28 +7,28 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Status is the state of the replica after an iteration of the main loop. It is immutable; Runner.Status returns the
-// newest one.
+// Status is the replica's state after an iteration of the main loop. A Status is immutable, and Runner.Status returns
+// the latest one.
 type Status struct {
 	raft.BasicStatus
 	Self       raft.MemberID
 	Applied    raft.Index
-	Membership raft.Membership // the current one; empty while the member has no cluster
-	// Removed says that the cluster has removed this member.
+	Membership raft.Membership // the current membership; empty while the member has no cluster
+	// Removed is true if the cluster has removed this member.
 	Removed bool
-	// Ticks counts the ticks since the start; LastTick is the time of the last one.
+	// Ticks is the number of ticks since startup, and LastTick is the time of the latest tick.
 	Ticks    uint64
 	LastTick time.Time
 	// Applier is updated at every tick.
 	Applier ApplierStatus
-	// LeaderContext ends when the known leader changes. "No leader" counts as a value of its own.
+	// LeaderContext is canceled when the known leader changes, including a change to or from having no leader.
 	LeaderContext context.Context
 }
 
-// Leads reports whether this member leads.
+// Leads reports whether this member is the leader.
 func (s *Status) Leads() bool { return s.Role == raft.RoleLeader }
 
-// LeaderTerm returns the term in which this member leads, or 0 if it does not lead.
+// LeaderTerm returns the current term if this member is the leader, and 0 otherwise.
 func (s *Status) LeaderTerm() raft.Term {
 	if s.Leads() {
 		return s.Term
@@ -36,7 +36,7 @@ func (s *Status) LeaderTerm() raft.Term {
 	return 0
 }
 
-// OtherLeader returns the leader if it is another member, or 0.
+// OtherLeader returns the leader's ID if another member is the leader, and 0 otherwise.
 func (s *Status) OtherLeader() raft.MemberID {
 	if s.Leader == s.Self {
 		return 0
@@ -44,19 +44,21 @@ func (s *Status) OtherLeader() raft.MemberID {
 	return s.Leader
 }
 
-// IsDiverged reports whether this member's state differs from the majority's: it must not serve clients.
+// IsDiverged reports whether this member's state differs from the majority's, in which case it must not serve clients.
 func (s *Status) IsDiverged() bool { return s.Diverged != raft.Divergence{} }
 
-// ConfigSettled reports whether no membership change is in progress: the membership is committed, and is not joint.
+// ConfigSettled reports whether no membership change is in progress, meaning that the membership is committed and not
+// joint.
 func (s *Status) ConfigSettled() bool { return s.Config <= s.Commit && !s.Membership.Joint() }
 
-// Suffrage returns the suffrage of a member in the current membership, or 0 if it is not a member.
+// Suffrage returns member id's suffrage (voter, learner, ...) in the current membership, or 0 if it is not a member.
 func (s *Status) Suffrage(id raft.MemberID) raft.Suffrage {
 	x, _ := s.Membership.Find(id)
 	return x.Suffrage
 }
 
-// Name returns the name of a member for log messages, or its ID if it is not in the membership. It returns "" for ID 0.
+// Name returns member id's name for log messages, or its ID if it has no name in the membership. It returns "" for ID
+// 0.
 func (s *Status) Name(id raft.MemberID) string {
 	if id == 0 {
 		return ""
@@ -67,12 +69,12 @@ func (s *Status) Name(id raft.MemberID) string {
 	return id.String()
 }
 
-// Status returns the newest status. The result of a request can arrive before the status that shows its effect: a
-// caller that needs that status uses AwaitStatus.
+// Status returns the latest status. A request's result can arrive before the status that reflects it, so a caller that
+// needs that status must use AwaitStatus.
 func (r *Runner) Status() *Status { return r.status.Load() }
 
-// AwaitStatus waits until the status meets a condition, and returns that status. A status that is replaced soon may be
-// skipped. Errors: outcome.ErrStopped, or the context's; the status is then the last one that was checked.
+// AwaitStatus waits until the status meets condition, and returns that status. A short-lived status may be skipped. The
+// error is outcome.ErrStopped or the context's error, and comes with the last status that was checked.
 func (r *Runner) AwaitStatus(ctx context.Context, condition func(*Status) bool) (*Status, error) {
 	var now *Status
 	err := r.await(ctx, &r.statusChanged, func() bool {
@@ -82,13 +84,13 @@ func (r *Runner) AwaitStatus(ctx context.Context, condition func(*Status) bool) 
 	return now, err
 }
 
-// Committed returns the commit index, and a term that is not older than the one in which the index became known.
+// Committed returns the commit index, and a term no earlier than the term in which this member learned that index.
 func (r *Runner) Committed() (raft.Index, raft.Term) {
 	now := r.Status()
 	return now.Commit, now.Term
 }
 
-// publish updates the status after an iteration. Only the main loop and New call it.
+// publish stores a new Status after an iteration, if anything has changed. Only the main loop and New call it.
 func (r *Runner) publish() {
 	last := r.status.Load()
 	next := r.state
@@ -112,12 +114,12 @@ func (r *Runner) publish() {
 
 	r.counters.promotions.observe(&next)
 	r.status.Store(new(next))
-	endLast() // requests that this wakes read the new status
+	endLast() // cancel after the Store, so that the woken requests read the new status
 	r.statusChanged.Notify()
 }
 
-// sameAs reports whether nothing has changed since an earlier status. It need not compare the membership: a new one has
-// another Config, which BasicStatus holds.
+// sameAs reports whether nothing has changed since an earlier status. It does not have to compare the membership,
+// because a new membership has a different BasicStatus.Config.
 func (s *Status) sameAs(earlier *Status) bool {
 	return s.BasicStatus == earlier.BasicStatus &&
 		s.Applied == earlier.Applied &&
