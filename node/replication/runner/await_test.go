@@ -45,8 +45,11 @@ func TestAwaitStatusWakesAtAChange(t *testing.T) {
 
 	leads := awaitInBackground(ctx, r, (*Status).Leads)
 	bootstrap(ctx, t, r)
-	if err := <-leads; err != nil || !r.Status().Leads() {
-		t.Errorf("returned %v in role %v", err, r.Status().Role)
+	if err := <-leads; err != nil {
+		t.Errorf("AwaitStatus error = %v, want nil", err)
+	}
+	if role := r.Status().Role; role != raft.RoleLeader {
+		t.Errorf("role after AwaitStatus = %v, want leader", role)
 	}
 }
 
@@ -60,11 +63,11 @@ func TestAwaitStatusEndsWithTheContextAndAtStop(t *testing.T) {
 	stopped := awaitInBackground(ctx, r, (*Status).Leads)
 	cancelEarly()
 	if err := <-canceled; !errors.Is(err, context.Canceled) {
-		t.Errorf("after the end of the context: %v", err)
+		t.Errorf("AwaitStatus with a canceled context: error = %v, want context.Canceled", err)
 	}
 	r.Stop()
 	if err := <-stopped; !errors.Is(err, outcome.ErrStopped) {
-		t.Errorf("after Stop: %v", err)
+		t.Errorf("AwaitStatus after Stop: error = %v, want ErrStopped", err)
 	}
 }
 
@@ -90,11 +93,17 @@ func TestAwaitPurged(t *testing.T) {
 	}
 	newest := r.disk.Store.Revision()
 	compact := command.Command{Compact: &command.Compaction{Revision: newest}}
-	if _, err := r.Propose(ctx, compact); err != nil || r.disk.Store.Compacted() != newest {
-		t.Fatalf("compacted up to revision %d, want %d: %v", r.disk.Store.Compacted(), newest, err)
+	if _, err := r.Propose(ctx, compact); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.disk.Store.Compacted(); got != newest {
+		t.Fatalf("compacted revision = %d, want %d", got, newest)
 	}
 
-	if err := r.AwaitPurged(ctx); err != nil || !r.disk.Store.Purged() {
-		t.Errorf("returned %v, and Purged is %t", err, r.disk.Store.Purged())
+	if err := r.AwaitPurged(ctx); err != nil {
+		t.Errorf("AwaitPurged error = %v, want nil", err)
+	}
+	if !r.disk.Store.Purged() {
+		t.Error("Purged = false after AwaitPurged, want true")
 	}
 }

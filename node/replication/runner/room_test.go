@@ -28,7 +28,7 @@ type unconfirmed struct {
 func (u *unconfirmed) OthersHold(ctx context.Context, _ raft.Index) bool {
 	u.asked++
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline)+noRoomPause >= 30*time.Second {
-		u.t.Error("the member may wait for longer than the sender of the snapshot")
+		u.t.Error("OthersHold has no deadline that is short enough to answer the snapshot's sender within 30 s")
 	}
 	return false
 }
@@ -100,18 +100,21 @@ func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
 func TestSnapshotFillsTheVolume(t *testing.T) {
 	env := &unconfirmed{alone: alone{t}}
 	r, meta := failSnapshot(t, env)
-	if err := r.checkRoom(meta); !errors.Is(err, errNoRoom) || env.asked != 1 {
-		t.Fatalf("the next attempt asks the others %d times, and returns %v", env.asked, err)
+	if err := r.checkRoom(meta); !errors.Is(err, errNoRoom) {
+		t.Fatalf("checkRoom after ENOSPC = %v, want errNoRoom", err)
+	}
+	if env.asked != 1 {
+		t.Fatalf("OthersHold was called %d times, want 1", env.asked)
 	}
 
 	applyUpTo(t, r, meta.LogStart.Position.Index-1)
 	if r.Stats().UnfitSnapshotBytes == 0 {
-		t.Error("the member is behind the snapshot, and reports no shortage")
+		t.Error("UnfitSnapshotBytes = 0 while the member is behind the snapshot, want more")
 	}
 
 	applyUpTo(t, r, meta.LogStart.Position.Index)
 	if n := r.Stats().UnfitSnapshotBytes; n != 0 {
-		t.Errorf("the member has caught up from the log, and still needs %d bytes", n)
+		t.Errorf("UnfitSnapshotBytes = %d after catching up from the log, want 0", n)
 	}
 }
 
@@ -122,6 +125,6 @@ func TestEarlierShortageIsForgotten(t *testing.T) {
 
 	meta.LogStart.Position.Index += 100
 	if err := r.checkRoom(meta); err != nil {
-		t.Error(err)
+		t.Errorf("checkRoom = %v, want nil", err)
 	}
 }

@@ -121,7 +121,7 @@ func put(key string) command.Command {
 }
 
 // A bootstrapped member becomes the leader, applies commands and confirms reads. After Stop, a proposal fails.
-func TestRunner(t *testing.T) {
+func TestRunnerServesRequestsUntilStopped(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -139,7 +139,7 @@ func TestRunner(t *testing.T) {
 
 	res, err := r.Propose(ctx, put("k"))
 	if err != nil || res.Revision != 2 {
-		t.Fatalf("a put: revision %d, %v", res.Revision, err)
+		t.Fatalf("Propose = revision %d, %v; want revision 2 and nil", res.Revision, err)
 	}
 	if err := r.Barrier(ctx); err != nil {
 		t.Fatal(err)
@@ -148,17 +148,26 @@ func TestRunner(t *testing.T) {
 	applied := raft.Index(r.disk.Store.Applied().Index)
 	s, err := r.AwaitStatus(ctx, func(s *Status) bool { return s.Applied >= applied })
 	if err != nil {
-		t.Fatalf("the store has applied entry %d, and the status is %+v: %v", applied, s, err)
+		t.Fatalf("waiting for a status with applied index %d: %v; status: %+v", applied, err, s)
 	}
-	if s.Name(s.Self) != "a" || s.LeaderTerm() == 0 || s.OtherLeader() != 0 || s.Commit < applied {
-		t.Errorf("status %+v", s)
+	if got := s.Name(s.Self); got != "a" {
+		t.Errorf("Name = %q, want \"a\"", got)
+	}
+	if s.LeaderTerm() == 0 {
+		t.Error("LeaderTerm = 0 on the leader, want its term")
+	}
+	if got := s.OtherLeader(); got != 0 {
+		t.Errorf("OtherLeader = %v on the leader, want 0", got)
+	}
+	if s.Commit < applied {
+		t.Errorf("Commit = %d, want at least the applied index %d", s.Commit, applied)
 	}
 
 	r.Stop()
 	r.Wait()
 	_, err = r.Propose(ctx, put("late"))
 	if !errors.Is(err, outcome.ErrStopped) {
-		t.Errorf("a put after Stop: %v", err)
+		t.Errorf("Propose after Stop: error = %v, want ErrStopped", err)
 	}
 }
 
@@ -169,7 +178,7 @@ func TestWaitIsBounded(t *testing.T) {
 	r.storeWork.Go(func() { <-release })
 	r.Stop()
 	if r.WaitForStore(time.Millisecond) {
-		t.Error("WaitForStore reports that nothing uses the store, and a goroutine still does")
+		t.Error("WaitForStore = true while a goroutine is using the store, want false")
 	}
 	close(release)
 }
@@ -195,14 +204,17 @@ func TestProposeThenOutlastsTheClient(t *testing.T) {
 
 	ended := make(chan struct{}, 2)
 	_, err := r.ProposeThen(client, put("k"), func() { ended <- struct{}{} })
-	if !errors.Is(err, context.Canceled) || len(ended) > 0 {
-		t.Fatalf("%v; the command has ended with its client: %v", err, len(ended) > 0)
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("ProposeThen error = %v, want context.Canceled", err)
+	}
+	if len(ended) > 0 {
+		t.Fatal("the callback ran when the client left, want it to wait until the command is applied")
 	}
 
 	release()
 	select {
 	case <-ended:
 	case <-ctx.Done():
-		t.Fatal("the command has not ended")
+		t.Fatal("the callback did not run after the command was applied")
 	}
 }
