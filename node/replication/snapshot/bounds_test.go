@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzReaderAllocates: for arbitrary input the reader allocates at most a fixed multiple of its size, and one buffer.
+// FuzzReaderAllocates checks that for arbitrary input the reader allocates at most a fixed multiple of the input size,
+// plus one buffer.
 func FuzzReaderAllocates(f *testing.F) {
 	whole := sample(f)
 	f.Add(whole)

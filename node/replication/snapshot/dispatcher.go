@@ -12,28 +12,30 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// maxParallel is how many snapshots leave a member at a time; others wait. They share one rate.
+// maxParallel is the number of snapshots that a member sends at the same time. Further snapshots wait. All of them
+// share one rate limit.
 const maxParallel = 2
 
-// ErrRejected: the receiver has received the whole stream and does not accept it.
+// ErrRejected is returned if the receiver has read the whole stream and rejects the snapshot.
 var ErrRejected = errors.New("snapshot rejected")
 
-// Connect opens a connection to a member, runs protocol on it, and waits for the receiver's answer. A rejection matches
-// ErrRejected.
+// Connect opens a connection to a member, runs protocol on it, and waits for the receiver's result. If the receiver
+// rejects the snapshot, the error matches ErrRejected.
 type Connect func(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 
-// Dispatcher sends the snapshots of a Sender: one at a time to each peer, a few at a time in all, at the rate of a
-// Throttle. It is safe for concurrent use.
+// Dispatcher schedules the snapshots of a Sender. It sends at most one snapshot to each peer and maxParallel in total,
+// at the rate that a Throttle allows. It is safe for concurrent use.
 type Dispatcher struct {
 	sender   *Sender
 	throttle *Throttle
 	connect  Connect
 	sleep    func(context.Context, time.Duration) error
 	slots    chan struct{}
-	attempts singleflight.Group // one for each peer
+	attempts singleflight.Group // keyed by peer
 }
 
-// NewDispatcher returns a dispatcher. sleep waits, or returns the error of a context that has ended.
+// NewDispatcher returns a Dispatcher. sleep must wait for the duration, or return the context's error if the context is
+// done first.
 func NewDispatcher(
 	s *Sender,
 	t *Throttle,
@@ -49,10 +51,11 @@ func NewDispatcher(
 	}
 }
 
-// Send sends a snapshot, or the rest of an interrupted one, and returns the position that the peer holds then. If an
-// attempt to the same peer is in progress, it waits for that one; first reports that this call has made the attempt.
-// logStart returns where this member's log begins now. Errors: ErrBusy, ErrRejected, ErrMismatch, the errors of the
-// connection and of the store, or the context's.
+// Send sends a snapshot, or the rest of an interrupted snapshot, and returns the position that the peer then holds. If
+// an attempt for the same peer is already in progress, Send waits for it and returns its result. first is true for the
+// call that made the attempt. logStart must return the current first index of this member's log.
+//
+// The error matches ErrBusy, ErrRejected or ErrMismatch, or comes from the connection, the store or the context.
 func (d *Dispatcher) Send(
 	ctx context.Context,
 	to raft.MemberID,
@@ -103,7 +106,7 @@ func (d *Dispatcher) send(
 	return at, errors.Join(err, d.sender.Interrupt(out, err))
 }
 
-// isFinal reports whether resuming the snapshot would end with the same error.
+// isFinal reports whether resuming the snapshot would fail with the same error.
 func isFinal(err error) bool {
 	return errors.Is(err, ErrRejected) || errors.Is(err, ErrMismatch) || errors.Is(err, kv.ErrCorrupt)
 }

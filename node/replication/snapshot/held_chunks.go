@@ -8,29 +8,32 @@ import (
 	"io"
 )
 
+// A snapshot connection starts with a message from the receiver that specifies which chunks it already holds from an
+// interrupted transfer, so that the sender can resume. The package documentation describes the message format.
+
 const (
 	heldMagic = "\x00RAFTSR\x03"
 	heldSize  = 36
 )
 
-// ErrBusy: the receiver is busy with another snapshot.
+// ErrBusy is returned if the receiver is busy with another snapshot.
 var ErrBusy = errors.New("another snapshot is being received")
 
-// HeldChunks is what a receiver holds of a snapshot: the number of chunks from the first one on, and the combined
-// checksum of them. Sender and receiver both keep count. The zero value means nothing.
+// HeldChunks describes the prefix of a snapshot that a receiver holds: the number of chunks, and their combined
+// checksum. The sender and the receiver both keep track of it. The zero value means that no chunks are held.
 type HeldChunks struct {
 	ID     ID
 	Chunks uint64
 	Sum    uint32
 }
 
-// chunkSum returns the checksum of the next chunk.
+// chunkSum returns the checksum for b as the next chunk. It covers the chunk number as well as the content.
 func (h *HeldChunks) chunkSum(b []byte) uint32 {
 	n := binary.LittleEndian.AppendUint64(nil, h.Chunks)
 	return crc32.Update(crc32.Checksum(n, castagnoli()), castagnoli(), b)
 }
 
-// add adds the next chunk, given its checksum.
+// add records the next chunk, given its checksum.
 func (h *HeldChunks) add(sum uint32) {
 	h.Chunks++
 	h.Sum = crc32.Update(h.Sum, castagnoli(), binary.LittleEndian.AppendUint32(nil, sum))
@@ -41,8 +44,8 @@ func (h *HeldChunks) footerSum() uint32 {
 	return crc32.Checksum(binary.LittleEndian.AppendUint32(b, h.Sum), castagnoli())
 }
 
-// WriteHeldChunks sends the first message of a receiver. busy means that it is receiving another snapshot, and that the
-// sender must send nothing. It returns the error of w.
+// WriteHeldChunks sends the receiver's first message. If busy is true, the receiver is receiving another snapshot, and
+// the sender must not send anything. Errors come from w.
 func WriteHeldChunks(w io.Writer, h HeldChunks, busy bool) error {
 	b := []byte(heldMagic)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.ID))
@@ -60,7 +63,7 @@ func WriteHeldChunks(w io.Writer, h HeldChunks, busy bool) error {
 	return nil
 }
 
-// ReadHeldChunks reads the first message of a receiver. Errors match ErrBusy or ErrMalformed.
+// ReadHeldChunks reads the receiver's first message. Errors match ErrBusy or ErrMalformed.
 func ReadHeldChunks(r io.Reader) (HeldChunks, error) {
 	var b [heldSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {

@@ -7,7 +7,7 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// RegisterMetrics adds the metrics of the snapshots that go to and come from peers.
+// RegisterMetrics registers the metrics for sent and received snapshots.
 func (t *Transfers) RegisterMetrics(r *metrics.Registry) {
 	r.Counter("raftsman_snapshot_sent_bytes_total",
 		"Bytes of snapshots sent to other members.",
@@ -35,7 +35,8 @@ func (t *Transfers) RegisterMetrics(r *metrics.Registry) {
 
 func (t Transfer) isArriving() bool { return t.Direction == FromPeer && !t.IsInterrupted }
 
-// saved records that a received snapshot is durable. syncing is the time at which its last chunk had been written.
+// saved records the latency metrics once a received snapshot is durable. syncing is the time at which its last chunk
+// had been written.
 func (t *transfer) saved(syncing time.Time) {
 	now := t.all.now()
 	t.all.syncs.Observe(now.Sub(syncing))

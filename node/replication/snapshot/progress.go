@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Direction says which way a snapshot goes.
+// Direction specifies whether this member is sending or receiving a snapshot.
 type Direction string
 
 // The two directions.
@@ -25,8 +25,8 @@ const (
 // logInterval is how often the progress of a transfer is logged.
 const logInterval = 10 * time.Second
 
-// Transfers lists the snapshots that one member sends and receives, including interrupted ones that may be resumed. It
-// is safe for concurrent use.
+// Transfers tracks the snapshots that one member is sending and receiving, including interrupted transfers that may be
+// resumed. It is safe for concurrent use.
 type Transfers struct {
 	now    func() time.Time
 	logger logr.Logger
@@ -40,7 +40,7 @@ type Transfers struct {
 	}
 }
 
-// NewTransfers returns an empty list. now is the clock.
+// NewTransfers returns an empty Transfers that reads the time from now.
 func NewTransfers(now func() time.Time, logger logr.Logger) *Transfers {
 	return &Transfers{
 		now:    now,
@@ -50,7 +50,7 @@ func NewTransfers(now func() time.Time, logger logr.Logger) *Transfers {
 	}
 }
 
-// Totals holds counters since the start of the member. Resumed counts transfers, the others bytes.
+// Totals holds counters since the member started. Resumed counts transfers, and the other fields count bytes.
 type Totals struct{ Sent, Received, Installed, Resumed uint64 }
 
 // Totals returns the counters.
@@ -63,13 +63,13 @@ func (t *Transfers) Totals() Totals {
 	}
 }
 
-// Transfer reports one snapshot.
+// Transfer describes the progress of one snapshot.
 type Transfer struct {
 	Peer          raft.MemberID
 	Direction     Direction
-	Index         raft.Index // of the state
+	Index         raft.Index // the log index of the snapshot's state
 	Bytes, Chunks uint64     // transferred so far
-	Resumed       uint64     // how often it was resumed after an interruption
+	Resumed       uint64     // how often the transfer was resumed after an interruption
 	IsInterrupted bool
 }
 
@@ -94,7 +94,7 @@ func (t *Transfers) List() []Transfer {
 	return all
 }
 
-// transfer is one snapshot, over all its connections.
+// transfer tracks one snapshot across all the connections that it uses.
 type transfer struct {
 	all           *Transfers
 	peer          raft.MemberID
@@ -163,7 +163,7 @@ func (t *transfer) interrupt(err error) {
 	logging.Warn(t.logger, "snapshot transfer interrupted", append(t.logValues(), "error", err.Error())...)
 }
 
-// end removes the transfer from the list. err says why the snapshot was not transferred; nil: it was.
+// end removes the transfer from the list. err is nil if the transfer succeeded.
 func (t *transfer) end(err error) {
 	message := ""
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// A transfer is listed with what it has transferred until it ends.
+// A transfer is listed with its progress until it ends.
 func TestTransfersAreListed(t *testing.T) {
 	all := NewTransfers(func() time.Time { return time.Unix(0, 0) }, logr.Discard())
 	x := all.begin(FromPeer, 7, "seven", Meta{ID: 1, LogStart: raft.LogStart{Position: raft.Position{Index: 9}}})

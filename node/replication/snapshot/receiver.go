@@ -16,16 +16,20 @@ import (
 // ReceiverConfig configures a Receiver.
 type ReceiverConfig struct {
 	Cluster func() raft.ClusterID
-	// BeginImport prepares the store for the state of a snapshot.
+	// BeginImport prepares the store to receive a snapshot's state.
 	BeginImport func(Meta) (*kv.Import, error)
-	// Install offers a complete, durable state to the replica. It returns nil once log and store have switched to it.
+	// Install offers a complete, durable state to the replica. It returns nil once the log and the store have switched
+	// to that state.
 	Install      func(from raft.MemberID, start raft.LogStart, state *kv.Import) error
 	Name         func(raft.MemberID) string
 	ResumePolicy ResumePolicy
 }
 
-// Receiver receives snapshots, one at a time. If the connection is lost, it keeps the received chunks, so that the
-// transfer can be resumed. It is safe for concurrent use.
+// Receiver receives snapshots, one at a time. If the connection is lost, it keeps the chunks received so far, so that
+// the transfer can be resumed. It is safe for concurrent use.
+//
+// Receive handles a whole connection. The steps that it consists of (Acquire, Begin, Incoming.Next and so on) are
+// exported so that the simulator can run them one at a time.
 type Receiver struct {
 	cfg       ReceiverConfig
 	transfers *Transfers
@@ -36,23 +40,23 @@ type Receiver struct {
 	}
 }
 
-// NewReceiver returns a receiver that reports its snapshots in t.
+// NewReceiver returns a Receiver that records its transfers in t.
 func NewReceiver(cfg ReceiverConfig, t *Transfers) *Receiver {
 	return &Receiver{cfg: cfg, transfers: t}
 }
 
-// Incoming is one snapshot that is received, over all its connections.
+// Incoming is one snapshot that is being received, possibly over several connections.
 type Incoming struct {
 	start         raft.LogStart
 	state         *kv.Import
 	held          HeldChunks
 	transfer      *transfer
-	reader        *Reader // of the present connection
+	reader        *Reader // for the current connection
 	interruptedAt time.Time
 }
 
-// Receive receives a peer's state over a connection, and returns once log and store have switched to it. Errors:
-// ErrBusy, one that matches ErrMalformed or ErrInterrupted, and the errors of the store and of ReceiverConfig.Install.
+// Receive receives a peer's state over c, and returns once the log and the store have switched to it. The error matches
+// ErrBusy, ErrMalformed or ErrInterrupted, or comes from the store or from ReceiverConfig.Install.
 func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 	held, err := r.Acquire(c)
 	if err != nil {
@@ -83,8 +87,9 @@ func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 	return err
 }
 
-// Acquire begins a connection: it sends which chunks of an interrupted snapshot this member holds. The caller must call
-// Release unless there is an error. Errors: ErrBusy if another snapshot is being received, or the error of w.
+// Acquire claims the receiver for a new connection, and tells the sender which chunks of an interrupted snapshot this
+// member holds. Unless Acquire fails, the caller must call Release. The error matches ErrBusy if another snapshot is
+// being received, or comes from w.
 func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {
 	held, ok := r.markBusy()
 	if !ok {
@@ -98,8 +103,8 @@ func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {
 	return held, nil
 }
 
-// markBusy returns the chunks of the interrupted snapshot, if there is one. ok is false if the receiver is busy
-// already.
+// markBusy marks the receiver as busy, and returns the chunks held from an interrupted snapshot, if any. ok is false if
+// the receiver is already busy.
 func (r *Receiver) markBusy() (held HeldChunks, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,15 +119,15 @@ func (r *Receiver) markBusy() (held HeldChunks, ok bool) {
 	return held, true
 }
 
-// Release lets the next connection begin.
+// Release makes the receiver available for the next connection.
 func (r *Receiver) Release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.busy = false
 }
 
-// Begin reads the header and resumes the interrupted snapshot, or begins another one. held is what Acquire has
-// returned. Errors: one that matches ErrMalformed, or the error of the store.
+// Begin reads the stream's header, and either resumes the interrupted snapshot or starts a new one. held is the result
+// of Acquire. The error matches ErrMalformed or comes from the store.
 func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Incoming, error) {
 	reader, err := NewReader(c, held)
 	if err != nil {
@@ -165,8 +170,8 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	}, nil
 }
 
-// Next receives one chunk. more is false, and err nil, once the snapshot is complete. Errors: from Reader.Next and
-// of the store. The caller passes them to Receiver.Fail.
+// Next receives one chunk. Once the snapshot is complete, it returns false and nil. Errors come from Reader.Next or
+// from the store, and the caller must pass them to Receiver.Fail.
 func (in *Incoming) Next() (more bool, err error) {
 	chunk, err := in.reader.Next()
 	if errors.Is(err, io.EOF) && !errors.Is(err, ErrMalformed) {
@@ -184,8 +189,8 @@ func (in *Incoming) Next() (more bool, err error) {
 	return true, nil
 }
 
-// Finish makes the complete state durable and checks that it is what the header announced. Errors: one that matches
-// ErrMalformed, or the error of the store.
+// Finish makes the complete state durable, and verifies that it matches the header. The error matches ErrMalformed or
+// comes from the store.
 func (in *Incoming) Finish() error {
 	syncing := in.transfer.all.now()
 	applied, err := in.state.Finish()
@@ -200,7 +205,8 @@ func (in *Incoming) Finish() error {
 			at, applied.Index, applied.Term, ErrMalformed)
 	}
 
-	// The next start, and every snapshot that this member sends, take the membership from the state.
+	// The two memberships must match, because the next start, and every snapshot that this member sends, read the
+	// membership from the state.
 	sameMembers := bytes.Equal(applied.Membership, in.start.Membership.AppendTo(nil))
 	if applied.ConfigIndex != uint64(in.start.Config) || !sameMembers {
 		return fmt.Errorf("the state of the snapshot has another membership than its header: %w", ErrMalformed)
@@ -208,17 +214,17 @@ func (in *Incoming) Finish() error {
 	return nil
 }
 
-// LogStart returns the position of the state, and the membership there.
+// LogStart returns the snapshot's log position and the membership at that position.
 func (in *Incoming) LogStart() raft.LogStart { return in.start }
 
-// State returns the state as far as it was received. After Install it belongs to the replica.
+// State returns the state received so far. After Install, the replica owns it.
 func (in *Incoming) State() *kv.Import { return in.state }
 
-// HeldChunks returns which chunks were received so far.
+// HeldChunks returns the chunks received so far.
 func (in *Incoming) HeldChunks() HeldChunks { return in.held }
 
-// Fail ends a connection after an error of Next. If the connection was lost, the received chunks are kept. Otherwise
-// they are deleted, and Fail returns the error of that.
+// Fail handles an error from Next. If the connection was lost, the received chunks are kept for a resume. Otherwise
+// they are deleted, and Fail returns any error from deleting them.
 func (r *Receiver) Fail(in *Incoming, reason error) error {
 	if !errors.Is(reason, ErrInterrupted) {
 		return r.discard(in, reason)
@@ -237,7 +243,7 @@ func (r *Receiver) Fail(in *Incoming, reason error) error {
 	return nil
 }
 
-// End ends a snapshot that the replica has taken over; err says why it was not installed.
+// End ends the transfer of a snapshot that was handed to the replica. err is nil if the snapshot was installed.
 func (r *Receiver) End(in *Incoming, err error) {
 	if err == nil {
 		r.transfers.installed.Add(in.transfer.bytes.Load())
@@ -245,7 +251,7 @@ func (r *Receiver) End(in *Incoming, err error) {
 	in.transfer.end(err)
 }
 
-// discard ends a snapshot and deletes what was received.
+// discard ends a transfer and deletes the received data. in may be nil.
 func (r *Receiver) discard(in *Incoming, reason error) error {
 	if in == nil {
 		return nil
@@ -266,8 +272,8 @@ func (r *Receiver) expireLater(in *Incoming, interruptedAt time.Time) {
 	r.cfg.ResumePolicy.After(r.cfg.ResumePolicy.Timeout, func() { r.expire(in, interruptedAt) })
 }
 
-// expire deletes the chunks of a snapshot, unless it has been resumed since it was interrupted at that time. While a
-// connection is open, which may be about to resume it, it is kept for longer.
+// expire deletes an interrupted snapshot's chunks, unless the snapshot was resumed after interruptedAt. If a connection
+// is open, expire tries again later, because that connection may be about to resume the snapshot.
 func (r *Receiver) expire(in *Incoming, interruptedAt time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -281,8 +287,8 @@ func (r *Receiver) expire(in *Incoming, interruptedAt time.Time) {
 	}
 
 	r.mu.interrupted = nil
-	_ = r.discard(in, errExpired) // what cannot be deleted is deleted at the next start
+	_ = r.discard(in, errExpired) // anything left over is deleted at the next start
 }
 
-// Close deletes the chunks of an interrupted snapshot. It returns the error of the store.
+// Close deletes the chunks of an interrupted snapshot. Errors come from the store.
 func (r *Receiver) Close() error { return r.discard(r.takeInterrupted(), errExpired) }

@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// state is a list of chunks, with the key of the first row of each.
+// state is a fake store state: a list of chunks, and the key of each chunk's first row.
 type state struct {
 	keys, chunks []string
 }
@@ -48,7 +48,7 @@ func (s *state) sending(id ID) *Source {
 	return NewSource(m, s.export)
 }
 
-// receiver reads streams until it holds a complete snapshot.
+// receiver is a fake receiver that accumulates chunks from successive streams.
 type receiver struct {
 	held   HeldChunks
 	chunks []string
@@ -77,7 +77,7 @@ func (r *receiver) read(stream io.Reader) error {
 	}
 }
 
-// truncatingWriter is a writer that fails after a number of bytes.
+// truncatingWriter fails after it has written left bytes.
 type truncatingWriter struct {
 	io.Writer
 	left int
@@ -94,7 +94,8 @@ func (c *truncatingWriter) Write(b []byte) (int, error) {
 
 func unthrottled(int) error { return nil }
 
-// stream sends until the writer fails, and passes what was written to the receiver.
+// stream sends s over a connection that breaks after bytesLeft bytes, and lets the receiver read what got through. It
+// returns nil if the snapshot is then complete.
 func (r *receiver) stream(t *testing.T, s *Source, bytesLeft int) error {
 	t.Helper()
 	var wire bytes.Buffer
@@ -109,8 +110,8 @@ func (r *receiver) stream(t *testing.T, s *Source, bytesLeft int) error {
 	return err
 }
 
-// TestInterruptedAtEveryByte: a stream that ends at any byte can be resumed. No complete chunk is sent again, and the
-// whole snapshot is verified.
+// A stream can be resumed after an interruption at any byte. No complete chunk is sent again, and the whole snapshot is
+// verified.
 func TestInterruptedAtEveryByte(t *testing.T) {
 	t.Parallel()
 	src := newState(60, rand.New(rand.NewPCG(1, 1)))
@@ -148,7 +149,7 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 	}
 }
 
-// chunksWithin returns the number of chunks that end at or before offset cut of the stream.
+// chunksWithin returns the number of chunks that end at or before offset cut in the stream.
 func chunksWithin(src *state, whole []byte, cut int) int {
 	end := len(whole) - 8
 	for _, c := range src.chunks {
@@ -163,7 +164,8 @@ func chunksWithin(src *state, whole []byte, cut int) int {
 	return len(src.chunks)
 }
 
-// TestManyInterruptions: a large snapshot arrives over many interrupted streams, also with few marks.
+// A large snapshot arrives intact over many interrupted streams, even if the sender has dropped most of its resume
+// points.
 func TestManyInterruptions(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
@@ -175,7 +177,7 @@ func TestManyInterruptions(t *testing.T) {
 				t.Fatalf("seed %d: not complete after %d streams", seed, streams)
 			}
 			if rng.IntN(4) == 0 {
-				s.marks = append(s.marks[:1], s.marks[1+rng.IntN(len(s.marks)):]...) // the oldest marks are dropped
+				s.marks = append(s.marks[:1], s.marks[1+rng.IntN(len(s.marks)):]...) // drop the oldest
 			}
 
 			before := r.held.Chunks
@@ -194,8 +196,8 @@ func TestManyInterruptions(t *testing.T) {
 	}
 }
 
-// TestMarksAreBounded: the number of marks and the size of their keys are limited. A resumed stream starts at its
-// position if that is one of the newest, else at the first chunk.
+// The number of resume points and the size of their keys are limited. A stream can resume exactly at a recent chunk,
+// and falls back to the first chunk for an old one.
 func TestMarksAreBounded(t *testing.T) {
 	t.Parallel()
 	s := NewSource(sampleMeta(), nil)
@@ -227,8 +229,8 @@ func TestMarksAreBounded(t *testing.T) {
 	}
 }
 
-// TestLostState: if sender or receiver has lost its state, the snapshot starts from the first chunk. Chunks of another
-// state are never accepted as its beginning.
+// If the sender or the receiver has lost its state, the snapshot starts again from the first chunk. Chunks of a
+// different state are never accepted as a prefix.
 func TestLostState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	src, other := newState(50, rng), newState(50, rng)
@@ -245,13 +247,13 @@ func TestLostState(t *testing.T) {
 		t.Fatalf("receiver without chunks: %v", err)
 	}
 
-	// The sender has lost the snapshot and sends one with another ID.
+	// The sender has lost the snapshot, and sends a new one with a different ID.
 	r = &receiver{held: held, chunks: src.chunks[:held.Chunks]}
 	if err := r.stream(t, other.sending(2), 1<<20); err != nil || !slices.Equal(r.chunks, other.chunks) {
 		t.Fatalf("sender with another snapshot: %v", err)
 	}
 
-	// The same ID, but different chunks, or a wrong number of them.
+	// The receiver reports the right ID, but a wrong checksum or number of chunks.
 	for _, h := range []HeldChunks{
 		{1, held.Chunks, held.Sum + 1},
 		{1, held.Chunks - 1, held.Sum},
@@ -264,7 +266,7 @@ func TestLostState(t *testing.T) {
 		}
 	}
 
-	// A stream that resumes at a chunk that the receiver did not ask for.
+	// The stream resumes at a chunk that the receiver did not ask for.
 	var wire bytes.Buffer
 	if err := s.Send(&wire, held, unthrottled); err != nil {
 		t.Fatal(err)
@@ -339,7 +341,7 @@ func FuzzHeld(f *testing.F) {
 	})
 }
 
-// TestThrottle: the streams send no more than the rate and one burst, and not much less.
+// The throttle lets through no more than the rate plus one burst, and not much less than the rate.
 func TestThrottle(t *testing.T) {
 	start := time.Unix(1000, 0)
 	now := start
@@ -385,8 +387,8 @@ func TestThrottleWithoutLimit(t *testing.T) {
 	}
 }
 
-// TestResume: a transfer is resumed only for the same snapshot, and only while the log follows its state. The receiver
-// accepts the rest only with the state that it holds.
+// A transfer is resumed only for the same snapshot, and only while the log has the entries that follow it. The receiver
+// accepts a resumed stream only for the log position that it holds.
 func TestResume(t *testing.T) {
 	s := newState(3, rand.New(rand.NewPCG(1, 9))).sending(7)
 	at := s.Meta().LogStart.Position

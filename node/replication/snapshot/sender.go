@@ -10,34 +10,35 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// errExpired: a snapshot was interrupted and not resumed in time, another took its place, or this member stops.
+// errExpired is the reason for dropping an interrupted snapshot: it was not resumed in time, another snapshot replaced
+// it, or this member is stopping.
 var errExpired = errors.New("interrupted and not resumed")
 
-// ResumePolicy says how long an interrupted snapshot is kept, on either side, and how many a sender keeps.
+// ResumePolicy specifies how long both sides keep an interrupted snapshot, and how many such snapshots a sender keeps.
 type ResumePolicy struct {
 	// Timeout is how long an interrupted snapshot may be resumed.
 	Timeout time.Duration
-	// MaxKept is how many interrupted snapshots a sender keeps. Each pins a state of the store, whose files stay.
+	// MaxKept is the number of interrupted snapshots that a sender keeps. Each one pins a state of the store, whose
+	// files then cannot be deleted.
 	MaxKept int
-	// After calls a function later.
+	// After calls a function after a delay, like time.AfterFunc.
 	After func(time.Duration, func())
 }
 
 // SenderConfig configures a Sender.
 type SenderConfig struct {
 	Cluster func() raft.ClusterID
-	// Pin pins the newest state of the store, and says which position of the log it has. After an error nothing is
-	// pinned.
+	// Pin pins the store's current state, and returns it with its log position. Nothing is pinned after an error.
 	Pin func() (*kv.View, raft.LogStart, error)
-	// NewID draws the identity of a snapshot.
+	// NewID generates a snapshot ID.
 	NewID func() ID
-	// Name is a member's name, for log messages.
+	// Name returns a member's name, for log messages.
 	Name         func(raft.MemberID) string
 	ResumePolicy ResumePolicy
 }
 
-// Sender holds the snapshots that a member sends, at most one to each peer. A snapshot whose connection was lost is
-// kept, to be resumed. It is safe for concurrent use.
+// Sender manages the snapshots that a member sends, at most one for each peer. If a connection is lost, it keeps the
+// snapshot so that the transfer can be resumed. It is safe for concurrent use.
 type Sender struct {
 	cfg       SenderConfig
 	transfers *Transfers
@@ -47,14 +48,14 @@ type Sender struct {
 	}
 }
 
-// NewSender returns a sender that reports its snapshots in t.
+// NewSender returns a Sender that records its transfers in t.
 func NewSender(cfg SenderConfig, t *Transfers) *Sender {
 	s := &Sender{cfg: cfg, transfers: t}
 	s.mu.interrupted = map[raft.MemberID]*Outgoing{}
 	return s
 }
 
-// Outgoing is one snapshot for one peer, over all its connections.
+// Outgoing is one snapshot that is being sent to one peer, possibly over several connections.
 type Outgoing struct {
 	*Source
 	to            raft.MemberID
@@ -63,9 +64,10 @@ type Outgoing struct {
 	interruptedAt time.Time
 }
 
-// Begin returns the snapshot to send to a peer that holds chunks of the snapshot held. That one is resumed if it is
-// still kept and the log, which begins at first, still follows its state. Otherwise Begin pins the newest state.
-// Errors: from the store and of SenderConfig.Pin.
+// Begin returns the snapshot to send to a peer. held is the ID of the snapshot of which the peer already has chunks,
+// and first is the first index in this member's log. Begin resumes that snapshot if it is still kept and the log still
+// has the entries that follow it. Otherwise it pins the current state. Errors come from the store or from
+// SenderConfig.Pin.
 func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Term) (*Outgoing, error) {
 	if o := s.takeInterrupted(to); o != nil {
 		if o.CanResume(held, first) {
@@ -96,8 +98,8 @@ func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Te
 	}, nil
 }
 
-// Send writes what the receiver lacks. pace is called before every chunk with its size: it may wait, and its error
-// ends the connection. Errors as for Source.Send.
+// Send writes the chunks that the receiver lacks. It calls pace with each chunk's size before writing the chunk. pace
+// may block, and an error from it aborts the stream. Send returns the same errors as Source.Send.
 func (o *Outgoing) Send(w io.Writer, held HeldChunks, pace func(bytes int) error) error {
 	if held.ID == o.Meta().ID && held.Chunks > 0 {
 		o.transfer.resume()
@@ -111,15 +113,15 @@ func (o *Outgoing) Send(w io.Writer, held HeldChunks, pace func(bytes int) error
 	})
 }
 
-// End releases a snapshot. err says why the peer does not hold it, and is nil if it does. End returns the error of the
-// store.
+// End releases a snapshot. err is nil if the peer has received it, and the reason otherwise. The returned error comes
+// from the store.
 func (s *Sender) End(o *Outgoing, err error) error {
 	o.transfer.end(err)
 	return o.view.Close()
 }
 
-// Interrupt keeps a snapshot whose connection was lost. If too many are kept, the oldest is released. Errors as for
-// End.
+// Interrupt keeps a snapshot whose connection was lost. If that exceeds MaxKept, the oldest snapshot is released.
+// Errors come from the store.
 func (s *Sender) Interrupt(o *Outgoing, reason error) error {
 	o.transfer.interrupt(reason)
 	at := s.transfers.now()
@@ -152,7 +154,7 @@ func (s *Sender) takeInterrupted(to raft.MemberID) *Outgoing {
 	return o
 }
 
-// expire releases a snapshot, unless it has been resumed since it was interrupted at that time.
+// expire releases an interrupted snapshot, unless it was resumed after the time at.
 func (s *Sender) expire(o *Outgoing, at time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -163,7 +165,7 @@ func (s *Sender) expire(o *Outgoing, at time.Time) error {
 	return s.End(o, errExpired)
 }
 
-// Close releases the interrupted snapshots. Errors as for End.
+// Close releases all interrupted snapshots. Errors come from the store.
 func (s *Sender) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,9 +1,9 @@
-// Package snapshot transfers the state of a member to another one as a stream of chunks with checksums. An interrupted
+// Package snapshot transfers one member's state to another member as a stream of checksummed chunks. An interrupted
 // transfer can be resumed.
 //
 // # Format (version 3; integers are little-endian)
 //
-// The receiver sends the first message. It says which chunks it already holds from an interrupted transfer:
+// The receiver sends the first message, which specifies the chunks that it already holds from an interrupted transfer:
 //
 //	held (36 bytes)
 //	offset size
@@ -14,8 +14,8 @@
 //	28     4    1 if the receiver is busy with another snapshot, else 0. After a 1 the sender sends nothing
 //	32     4    CRC-32C of all bytes before
 //
-// If the sender still has that snapshot, it sends the chunks after those that the receiver holds. Otherwise it sends
-// another snapshot from its first chunk. A stream is a header, any number of chunks and a footer:
+// If the sender still has that snapshot, it sends only the remaining chunks. Otherwise it sends a new snapshot from the
+// start. A stream consists of a header, any number of chunks, and a footer:
 //
 //	header
 //	0      8    magic "RAFTSNP\x03": the last byte is the version
@@ -35,8 +35,8 @@
 //	4      4    CRC-32C of two values: the number of chunks (8 bytes), and the CRC-32C (4 bytes) of the checksums of
 //	            all chunks in order. Both include the chunks that the receiver held before
 //
-// The encoding of the membership is defined in package raft (codec.go). A snapshot is complete only if the reader has
-// verified every part of it, including the footer.
+// Package raft defines the membership encoding (codec.go). A snapshot is complete only once the reader has verified
+// every part of it, including the footer.
 package snapshot
 
 import (
@@ -51,24 +51,24 @@ import (
 
 const (
 	magic = "RAFTSNP\x03"
-	// MaxChunk bounds a chunk in bytes.
+	// MaxChunk is the maximum chunk size in bytes.
 	MaxChunk = 32 << 20
 	maxMeta  = 1 << 20
 	metaSize = 64
 )
 
 var (
-	// ErrMalformed: the stream is not a complete and undamaged snapshot.
+	// ErrMalformed is returned if the stream is not a complete and undamaged snapshot.
 	ErrMalformed = errors.New("snapshot is incomplete or damaged")
-	// ErrInterrupted: the stream ended too early. The chunks before are valid, and another stream can continue after
-	// them. The error matches ErrMalformed as well.
+	// ErrInterrupted is returned if the stream ends early. The chunks read so far are valid, and another stream can
+	// continue after them. Such an error also matches ErrMalformed.
 	ErrInterrupted = errors.New("stream ended early")
 )
 
-// interrupted marks the error of a read as the early end of a stream.
+// interrupted wraps a read error so that it matches ErrInterrupted and ErrMalformed.
 func interrupted(err error) error { return errors.Join(err, ErrInterrupted, ErrMalformed) }
 
-// ID identifies a snapshot. The sender draws 64 random bits. Zero means none.
+// ID identifies a snapshot. The sender generates it as 64 random bits. Zero means no snapshot.
 type ID uint64
 
 // String returns the ID as 16 hex digits.
@@ -78,20 +78,20 @@ func (i ID) String() string { return fmt.Sprintf("%016x", uint64(i)) }
 type Meta struct {
 	ID       ID
 	Cluster  raft.ClusterID
-	Term     raft.Term     // of the sender
-	LogStart raft.LogStart // the last entry in the state, with the membership in force there
-	Bytes    uint64        // about how much disk space the state takes; rather too little than too much
+	Term     raft.Term     // the sender's term
+	LogStart raft.LogStart // the last entry in the state, and the membership at that entry
+	Bytes    uint64        // the state's estimated size on disk; tends to be too low rather than too high
 }
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// Writer writes a snapshot, or the rest of one.
+// Writer writes a snapshot stream, either from the start or from where an earlier stream was interrupted.
 type Writer struct {
 	w    io.Writer
-	sent HeldChunks // with those that the receiver held before
+	sent HeldChunks // including the chunks that the receiver already held
 }
 
-// NewWriter writes the header. The stream begins after the chunks that the receiver holds. It returns the error of w.
+// NewWriter writes the header for a stream that starts after the chunks that the receiver holds. Errors come from w.
 func NewWriter(w io.Writer, m Meta, held HeldChunks) (*Writer, error) {
 	fields := []uint64{
 		uint64(m.Cluster),
@@ -136,7 +136,7 @@ func (w *Writer) Chunk(b []byte) error {
 	return nil
 }
 
-// Close writes the footer. It returns the error of the underlying writer.
+// Close writes the footer. Errors come from the underlying writer.
 func (w *Writer) Close() error {
 	b := binary.LittleEndian.AppendUint32(make([]byte, 4, 8), w.sent.footerSum())
 	if _, err := w.w.Write(b); err != nil {
@@ -145,7 +145,7 @@ func (w *Writer) Close() error {
 	return nil
 }
 
-// Reader reads a snapshot, or the rest of one.
+// Reader reads a snapshot stream, either from the start or from where an earlier stream was interrupted.
 type Reader struct {
 	r    io.Reader
 	meta Meta
@@ -154,8 +154,8 @@ type Reader struct {
 	done bool
 }
 
-// NewReader reads and verifies the header. held must be what this side has sent with WriteHeldChunks. Errors match
-// ErrMalformed, and also ErrInterrupted if the stream ends early.
+// NewReader reads and verifies the header. held must be the value that this side sent with WriteHeldChunks. Errors
+// match ErrMalformed, and also ErrInterrupted if the stream ends early.
 func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 	var head [16]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -208,12 +208,12 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 	return out, nil
 }
 
-// HeldChunks returns which chunks have been received. If there are any right after NewReader, the stream resumes an
+// HeldChunks returns the chunks received so far. If there are any right after NewReader, the stream resumes an
 // interrupted transfer.
 func (r *Reader) HeldChunks() HeldChunks { return r.held }
 
-// Resumes reports whether the stream resumes the interrupted transfer, whose state ends at held. Call it right after
-// NewReader. A stream that resumes with a state of another position is an error that matches ErrMalformed.
+// Resumes reports whether the stream resumes the interrupted transfer, whose state is at position held. Call it right
+// after NewReader. If the stream resumes but specifies a different position, the error matches ErrMalformed.
 func (r *Reader) Resumes(held raft.Position) (bool, error) {
 	if r.held.Chunks == 0 {
 		return false, nil
@@ -227,8 +227,8 @@ func (r *Reader) Resumes(held raft.Position) (bool, error) {
 // Meta returns the metadata from the header.
 func (r *Reader) Meta() Meta { return r.meta }
 
-// Next returns the next chunk, which is valid until the following call. It returns io.EOF only after a verified footer.
-// Other errors as for NewReader.
+// Next returns the next chunk, which is valid until the following call. It returns io.EOF only after it has verified
+// the footer. Other errors are the same as for NewReader.
 func (r *Reader) Next() ([]byte, error) {
 	if r.done {
 		return nil, io.EOF
@@ -263,7 +263,8 @@ func (r *Reader) Next() ([]byte, error) {
 	return r.buf, nil
 }
 
-// fill reads n bytes. The buffer grows as data arrives, so that a wrong length alone does not allocate memory.
+// fill reads n bytes into r.buf. The buffer grows as data arrives, so that a corrupt length alone does not allocate
+// memory.
 func (r *Reader) fill(n int) error {
 	r.buf = r.buf[:0]
 	for len(r.buf) < n {

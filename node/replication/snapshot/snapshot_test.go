@@ -27,6 +27,7 @@ func sampleMeta() Meta {
 	}
 }
 
+// sample returns a complete stream with the chunks "one" and "two".
 func sample(t testing.TB) []byte {
 	var b bytes.Buffer
 	w, err := NewWriter(&b, sampleMeta(), HeldChunks{})
@@ -73,7 +74,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestEveryFault: every flipped bit and every truncation is detected, and no damaged chunk is returned.
+// Every flipped bit and every truncation is detected, and a damaged chunk is never returned.
 func TestEveryFault(t *testing.T) {
 	whole := sample(t)
 	for i := range whole {
@@ -91,8 +92,7 @@ func TestEveryFault(t *testing.T) {
 	}
 }
 
-// TestChunkOrder: swapped, repeated and missing chunks are detected, and so is a footer for another number of
-// chunks.
+// Swapped, repeated and missing chunks are detected, as is a footer for a different number of chunks.
 func TestChunkOrder(t *testing.T) {
 	whole := sample(t)
 	const one, two = 8 + len("one"), 8 + len("two")
@@ -133,7 +133,7 @@ func TestChunkBounds(t *testing.T) {
 	}
 }
 
-// failingWriter is a writer that fails after a number of bytes.
+// failingWriter fails once more than left bytes are written.
 type failingWriter struct{ left int }
 
 func (f *failingWriter) Write(b []byte) (int, error) {
@@ -144,7 +144,7 @@ func (f *failingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestWriteErrorsAreReported: a write error at any position of the stream is returned.
+// A write error at any position in the stream is returned.
 func TestWriteErrorsAreReported(t *testing.T) {
 	for n := range sample(t) {
 		f := &failingWriter{left: n}
@@ -158,7 +158,7 @@ func TestWriteErrorsAreReported(t *testing.T) {
 	}
 }
 
-// TestLengthsAllocateNothing: a large length without data does not allocate memory for it.
+// A huge length field that is not followed by data does not cause a large allocation.
 func TestLengthsAllocateNothing(t *testing.T) {
 	whole := sample(t)
 	head := whole[:len(whole)-8-2*(8+3)]

@@ -10,51 +10,58 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ErrMismatch: the chunks that the receiver holds are not the first ones of this snapshot. Nothing was sent.
+// The store can export its state starting at a key, but not at a chunk number. To resume an interrupted stream without
+// reading the whole state again, the sender remembers the first key of each recent chunk. These are the resume points.
+// A resumed stream exports from the last resume point at or before the first missing chunk, and skips the chunks in
+// between.
+
+// ErrMismatch is returned if the chunks that the receiver holds are not a prefix of this snapshot. Nothing has been
+// sent in that case.
 var ErrMismatch = errors.New("the receiver holds chunks of another state")
 
-// Export calls f for the chunks of a pinned state, beginning with the chunk whose first row has the key from; nil is
-// the first chunk. first is the key of the first row of a chunk. Every call must return the same chunks.
+// Export calls f for each chunk of a pinned state, and passes the key of the chunk's first row as first. It starts with
+// the chunk whose first row has the key from, or with the first chunk if from is nil. Every call must produce the same
+// chunks.
 type Export func(from []byte, f func(first, chunk []byte) error) error
 
-// The limits for the marks of a snapshot.
+// The limits for a snapshot's resume points.
 const (
 	maxMarks     = 1024
-	maxMarkBytes = 4 << 20 // of their keys
+	maxMarkBytes = 4 << 20 // the total size of their keys
 )
 
-// mark is the beginning of a chunk from which the export can start.
+// resumePoint is the start of a chunk, from which the export can be restarted.
 type mark struct {
-	before HeldChunks // all chunks before it
+	before HeldChunks // all chunks before this chunk
 	key    []byte
 }
 
-// Source is a snapshot on the side of the sender. It is kept after an interrupted stream, so that another stream can
-// resume it. It must not be used concurrently.
+// Source is the sender's side of a snapshot. It is kept after an interrupted stream, so that another stream can resume
+// it. It is not safe for concurrent use.
 type Source struct {
 	meta      Meta
 	export    Export
-	marks     []mark // the first chunk and the newest ones, in order
-	markBytes int    // total size of the keys in marks
+	marks     []mark // for the first chunk and the newest chunks, in order
+	markBytes int    // the total size of the keys in resumePoints
 }
 
-// NewSource returns a snapshot of the state that export returns.
+// NewSource returns a Source for the state that export produces.
 func NewSource(m Meta, export Export) *Source {
 	return &Source{meta: m, export: export, marks: []mark{{before: HeldChunks{ID: m.ID}}}}
 }
 
-// Meta returns the metadata of the snapshot.
+// Meta returns the snapshot's metadata.
 func (s *Source) Meta() Meta { return s.meta }
 
-// CanResume reports whether a transfer to a receiver that holds chunks of snapshot held can be resumed: it is this
-// snapshot, and the log, whose first index is first, still follows its state.
+// CanResume reports whether this snapshot can be resumed for a receiver that holds chunks of the snapshot held. That
+// requires the same ID, and that the log, whose first index is first, still has the entries that follow the snapshot.
 func (s *Source) CanResume(held ID, first raft.Index) bool {
 	return held == s.meta.ID && s.meta.LogStart.Position.Index+1 >= first
 }
 
-// Send writes the chunks that the receiver does not hold. It calls sent with the size of each chunk before writing it.
-// sent may block to limit the rate; an error from it ends the stream. Errors: one that matches ErrMismatch, and the
-// errors of w, of sent and of the export.
+// Send writes the chunks that the receiver does not hold. It calls sent with each chunk's size before writing the
+// chunk. sent may block to limit the rate, and an error from it aborts the stream. The error matches ErrMismatch, or
+// comes from w, from sent or from the export.
 func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) error {
 	if held.ID != s.meta.ID {
 		held = HeldChunks{ID: s.meta.ID}
@@ -64,7 +71,8 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 	skipped := from.before
 	var out *Writer
 
-	begin := func() (err error) { // writes the header once, if the skipped chunks are those that the receiver holds
+	begin := func() (err error) {
+		// Begin writes the header once, after verifying that the receiver holds exactly the skipped chunks.
 		if out != nil {
 			return nil
 		}
@@ -94,17 +102,18 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 		return err
 	}
 
-	if err := begin(); err != nil { // the receiver may hold every chunk
+	if err := begin(); err != nil { // the receiver may already hold every chunk
 		return err
 	}
 	return out.Close()
 }
 
-// addMark stores a mark, and drops the oldest ones if there are too many. A resumed stream begins near the newest
-// marks: the receiver lacks only what was on its way when the connection was lost.
+// addResumePoint records a resume point, and drops the oldest ones, except the very first, if there are too many. The
+// newest are the most useful, because the receiver lacks only the chunks that were in transit when the connection was
+// lost.
 func (s *Source) addMark(m mark) {
 	if m.before.Chunks <= s.marks[len(s.marks)-1].before.Chunks {
-		return // an earlier stream has sent this chunk
+		return // an earlier stream has already sent this chunk
 	}
 	m.key = bytes.Clone(m.key)
 	s.marks = append(s.marks, m)
@@ -116,7 +125,7 @@ func (s *Source) addMark(m mark) {
 	}
 }
 
-// markBefore returns the last mark at or before chunk n.
+// resumePointBefore returns the last resume point at or before chunk n.
 func (s *Source) markBefore(n uint64) mark {
 	i := len(s.marks) - 1
 	for i > 0 && s.marks[i].before.Chunks > n {

@@ -7,17 +7,17 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// burst is how far a throttle may exceed its rate after a pause.
+// burst is how much unused time a Throttle may make up for after a pause.
 const burst = 50 * time.Millisecond
 
 // Throttle limits the total rate, in bytes per second, of all streams that share it.
 type Throttle struct {
 	limiter *rate.Limiter // nil for no limit
 	now     func() time.Time
-	mu      sync.Mutex // makes the reservations of one Take a single step
+	mu      sync.Mutex // makes the limiter calls of one Take atomic
 }
 
-// NewThrottle returns a throttle; 0 bytes per second is no limit. now is the clock.
+// NewThrottle returns a Throttle that reads the time from now. A rate of 0 means no limit.
 func NewThrottle(bytesPerSecond int64, now func() time.Time) *Throttle {
 	if bytesPerSecond == 0 {
 		return &Throttle{}
@@ -26,7 +26,8 @@ func NewThrottle(bytesPerSecond int64, now func() time.Time) *Throttle {
 	return &Throttle{limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burstBytes), now: now}
 }
 
-// Take reserves n bytes and returns how long to wait before sending them: until all earlier bytes are within the rate.
+// Take accounts for n bytes, and returns how long to wait before sending them. The wait lasts until all earlier bytes
+// are within the rate.
 func (t *Throttle) Take(n int) time.Duration {
 	if t.limiter == nil {
 		return 0
@@ -37,7 +38,7 @@ func (t *Throttle) Take(n int) time.Duration {
 
 	now := t.now()
 	wait := t.limiter.ReserveN(now, 0).DelayFrom(now)
-	for most := t.limiter.Burst(); n > 0; n -= most { // the limiter rejects larger reservations
+	for most := t.limiter.Burst(); n > 0; n -= most { // the limiter rejects requests above its burst size
 		t.limiter.ReserveN(now, min(n, most))
 	}
 	return wait
