@@ -21,8 +21,8 @@ func FuzzReaderAllocates(f *testing.F) {
 		runtime.ReadMemStats(&before)
 		_, _, _ = readAll(b)
 		runtime.ReadMemStats(&after)
-		if n := after.TotalAlloc - before.TotalAlloc; n > uint64(16*len(b)+8<<20) {
-			t.Fatalf("%d bytes allocated for a stream of %d", n, len(b))
+		if n, limit := after.TotalAlloc-before.TotalAlloc, uint64(16*len(b)+8<<20); n > limit {
+			t.Fatalf("reading a stream of %d bytes allocated %d bytes, want at most %d", len(b), n, limit)
 		}
 	})
 }

@@ -29,14 +29,14 @@ func TestTransfersAreListed(t *testing.T) {
 	}
 
 	if got := all.List(); len(got) != 1 || got[0] != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("List = %+v, want only %+v", got, want)
 	}
-	if got := all.Totals(); got != (Totals{Received: 150, Resumed: 1}) {
-		t.Errorf("totals %+v", got)
+	if got, want := all.Totals(), (Totals{Received: 150, Resumed: 1}); got != want {
+		t.Errorf("Totals = %+v, want %+v", got, want)
 	}
 
 	x.end(nil)
 	if got := all.List(); len(got) != 0 {
-		t.Errorf("ended, and still listed: %+v", got)
+		t.Errorf("List after the transfer ended = %+v, want it empty", got)
 	}
 }

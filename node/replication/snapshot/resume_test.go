@@ -67,7 +67,7 @@ func (r *receiver) read(stream io.Reader) error {
 	for {
 		r.held = in.HeldChunks()
 		c, err := in.Next()
-		if err == io.EOF { //nolint:errorlint // a wrapped one reports a stream that was cut
+		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF means a truncated stream
 			return nil
 		}
 		if err != nil {
@@ -101,11 +101,14 @@ func (r *receiver) stream(t *testing.T, s *Source, bytesLeft int) error {
 	var wire bytes.Buffer
 	sendErr := s.Send(&truncatingWriter{&wire, bytesLeft}, r.held, unthrottled)
 	err := r.read(&wire)
-	if (sendErr == nil) != (err == nil) || (sendErr == nil && wire.Len() != 0) {
-		t.Fatalf("sender %v, receiver %v, %d bytes left over", sendErr, err, wire.Len())
+	if (sendErr == nil) != (err == nil) {
+		t.Fatalf("sender error = %v, receiver error = %v; want both or neither to fail", sendErr, err)
+	}
+	if sendErr == nil && wire.Len() != 0 {
+		t.Fatalf("%d bytes are left unread after a complete stream, want 0", wire.Len())
 	}
 	if err != nil && !errors.Is(err, ErrInterrupted) {
-		t.Fatalf("an interrupted stream returned %v", err)
+		t.Fatalf("reading an interrupted stream: error = %v, want ErrInterrupted", err)
 	}
 	return err
 }
@@ -123,7 +126,7 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 	for cut := range whole.Len() {
 		s, r := src.sending(7), &receiver{}
 		if err := r.stream(t, s, cut); err == nil {
-			t.Fatalf("cut at %d: the snapshot is complete", cut)
+			t.Fatalf("cut at %d: the snapshot is complete, want an interruption", cut)
 		}
 
 		had := int(r.held.Chunks)
@@ -137,11 +140,16 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 		}
 
 		var wire bytes.Buffer
-		if err := s.Send(&wire, r.held, func(n int) error { sent += n; return nil }); err != nil {
+		count := func(n int) error {
+			sent += n
+			return nil
+		}
+		if err := s.Send(&wire, r.held, count); err != nil {
 			t.Fatal(err)
 		}
 		if err := r.read(&wire); err != nil || !slices.Equal(r.chunks, src.chunks) {
-			t.Fatalf("cut at %d: %d of %d chunks: %v", cut, len(r.chunks), len(src.chunks), err)
+			t.Fatalf("cut at %d: got %d chunks and error %v, want the sender's %d chunks",
+				cut, len(r.chunks), err, len(src.chunks))
 		}
 		if sent != missing {
 			t.Fatalf("cut at %d: the second stream sent %d bytes, want %d", cut, sent, missing)
@@ -177,13 +185,14 @@ func TestManyInterruptions(t *testing.T) {
 				t.Fatalf("seed %d: not complete after %d streams", seed, streams)
 			}
 			if rng.IntN(4) == 0 {
-				s.marks = append(s.marks[:1], s.marks[1+rng.IntN(len(s.marks)):]...) // drop the oldest
+				dropped := rng.IntN(len(s.resumePoints))
+				s.resumePoints = slices.Delete(s.resumePoints, 1, 1+dropped)
 			}
 
 			before := r.held.Chunks
 			err := r.stream(t, s, 500+rng.IntN(20_000))
 			if r.held.Chunks < before {
-				t.Fatalf("seed %d: went back from chunk %d to %d", seed, before, r.held.Chunks)
+				t.Fatalf("seed %d: held chunks = %d, want at least the previous %d", seed, r.held.Chunks, before)
 			}
 			if err == nil {
 				break
@@ -191,21 +200,24 @@ func TestManyInterruptions(t *testing.T) {
 		}
 
 		if !slices.Equal(r.chunks, src.chunks) {
-			t.Fatalf("seed %d: the receiver has different chunks", seed)
+			t.Fatalf("seed %d: the received chunks differ from the sender's chunks", seed)
 		}
 	}
 }
 
 // The number of resume points and the size of their keys are limited. A stream can resume exactly at a recent chunk,
 // and falls back to the first chunk for an old one.
-func TestMarksAreBounded(t *testing.T) {
+func TestResumePointsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := NewSource(sampleMeta(), nil)
 	key := bytes.Repeat([]byte("k"), 3<<20)
 	for i := range uint64(100_000) {
 		s.addMark(mark{before: HeldChunks{Chunks: i}, key: key[:1+i%32*1000]})
-		if len(s.marks) > maxMarks || s.markBytes > maxMarkBytes {
-			t.Fatalf("%d marks of %d bytes", len(s.marks), s.markBytes)
+		if len(s.marks) > maxMarks {
+			t.Fatalf("%d resume points, want at most %d", len(s.marks), maxMarks)
+		}
+		if s.markBytes > maxMarkBytes {
+			t.Fatalf("%d bytes of keys, want at most %d", s.markBytes, maxMarkBytes)
 		}
 	}
 
@@ -214,43 +226,49 @@ func TestMarksAreBounded(t *testing.T) {
 		sum += len(m.key)
 	}
 
-	if sum != s.markBytes || s.markBefore(99_999).before.Chunks != 99_999 ||
-		s.markBefore(99_900).before.Chunks != 99_900 || s.markBefore(3).before.Chunks != 0 {
-		t.Fatalf("%d bytes of keys counted, want %d; of %d marks the last is at %d",
-			s.markBytes, sum, len(s.marks), s.markBefore(99_999).before.Chunks)
+	if sum != s.markBytes {
+		t.Fatalf("%d bytes of keys are counted, want %d", s.markBytes, sum)
+	}
+	for chunk, want := range map[uint64]uint64{99_999: 99_999, 99_900: 99_900, 3: 0} {
+		if got := s.markBefore(chunk).before.Chunks; got != want {
+			t.Fatalf("resume point for chunk %d is at chunk %d, want %d", chunk, got, want)
+		}
 	}
 
 	for i := range uint64(4) {
 		s.addMark(mark{before: HeldChunks{Chunks: 100_000 + i}, key: key})
 	}
 
-	if s.markBytes > maxMarkBytes || s.markBefore(1<<40).before.Chunks != 100_003 {
-		t.Fatalf("%d bytes of keys, the last mark is at %d", s.markBytes, s.markBefore(1<<40).before.Chunks)
+	if s.markBytes > maxMarkBytes {
+		t.Fatalf("%d bytes of keys after large keys, want at most %d", s.markBytes, maxMarkBytes)
+	}
+	if got := s.markBefore(1 << 40).before.Chunks; got != 100_003 {
+		t.Fatalf("the last resume point is at chunk %d, want 100003", got)
 	}
 }
 
 // If the sender or the receiver has lost its state, the snapshot starts again from the first chunk. Chunks of a
 // different state are never accepted as a prefix.
-func TestLostState(t *testing.T) {
+func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	src, other := newState(50, rng), newState(50, rng)
 	s, r := src.sending(1), &receiver{}
 	_ = r.stream(t, s, 1000)
 	held := r.held
 	if held.Chunks == 0 {
-		t.Fatal("nothing held")
+		t.Fatal("the receiver holds no chunks after the first stream, want some")
 	}
 
 	// The receiver has lost its chunks.
 	r = &receiver{}
 	if err := r.stream(t, s, 1<<20); err != nil || !slices.Equal(r.chunks, src.chunks) {
-		t.Fatalf("receiver without chunks: %v", err)
+		t.Fatalf("receiver without chunks: got %d chunks and error %v, want the whole snapshot", len(r.chunks), err)
 	}
 
 	// The sender has lost the snapshot, and sends a new one with a different ID.
 	r = &receiver{held: held, chunks: src.chunks[:held.Chunks]}
 	if err := r.stream(t, other.sending(2), 1<<20); err != nil || !slices.Equal(r.chunks, other.chunks) {
-		t.Fatalf("sender with another snapshot: %v", err)
+		t.Fatalf("sender with a new snapshot: got %d chunks and error %v, want the new snapshot", len(r.chunks), err)
 	}
 
 	// The receiver reports the right ID, but a wrong checksum or number of chunks.
@@ -262,7 +280,7 @@ func TestLostState(t *testing.T) {
 	} {
 		var wire bytes.Buffer
 		if err := s.Send(&wire, h, unthrottled); !errors.Is(err, ErrMismatch) || wire.Len() != 0 {
-			t.Errorf("held %+v: %v, %d bytes sent", h, err, wire.Len())
+			t.Errorf("Send for %+v = %v after %d bytes, want ErrMismatch after 0 bytes", h, err, wire.Len())
 		}
 	}
 
@@ -274,14 +292,14 @@ func TestLostState(t *testing.T) {
 
 	for _, h := range []HeldChunks{{}, {2, held.Chunks, held.Sum}, {1, held.Chunks + 1, held.Sum}} {
 		if _, err := NewReader(bytes.NewReader(wire.Bytes()), h); !errors.Is(err, ErrMalformed) {
-			t.Errorf("held %+v: %v", h, err)
+			t.Errorf("NewReader with %+v: error = %v, want ErrMalformed", h, err)
 		}
 	}
 
 	// A receiver with a wrong combined checksum detects it at the footer.
 	r = &receiver{held: HeldChunks{1, held.Chunks, held.Sum + 1}}
 	if err := r.read(bytes.NewReader(wire.Bytes())); !errors.Is(err, ErrMalformed) || errors.Is(err, ErrInterrupted) {
-		t.Errorf("wrong combined checksum: %v", err)
+		t.Errorf("wrong combined checksum: error = %v, want ErrMalformed but not ErrInterrupted", err)
 	}
 }
 
@@ -293,34 +311,34 @@ func encodeHeld(t testing.TB, h HeldChunks, busy bool) []byte {
 	return b.Bytes()
 }
 
-func TestHeld(t *testing.T) {
+func TestHeldChunksEncoding(t *testing.T) {
 	h := HeldChunks{ID: 0xabc, Chunks: 5, Sum: 6}
 	b := encodeHeld(t, h, false)
 	const want = "0052414654535203bc0a00000000000005000000000000000600000000000000fcfbe271"
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the format has changed (version 3 is frozen): %s", got)
+		t.Errorf("encoded message = %s, want %s; format version 3 must not change", got, want)
 	}
 	if got, err := ReadHeldChunks(bytes.NewReader(b)); err != nil || got != h {
 		t.Errorf("decoded %+v (error %v), want %+v", got, err, h)
 	}
 	if _, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{}, true))); !errors.Is(err, ErrBusy) {
-		t.Errorf("busy: %v", err)
+		t.Errorf("message with the busy flag: error = %v, want ErrBusy", err)
 	}
 
 	_, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{Chunks: 1}, false)))
 	if !errors.Is(err, ErrMalformed) {
-		t.Errorf("chunks without a snapshot ID: %v", err)
+		t.Errorf("chunks without a snapshot ID: error = %v, want ErrMalformed", err)
 	}
 
 	for i := range b {
 		if _, err := ReadHeldChunks(bytes.NewReader(b[:i])); !errors.Is(err, ErrMalformed) {
-			t.Errorf("cut at %d: %v", i, err)
+			t.Errorf("cut at %d: error = %v, want ErrMalformed", i, err)
 		}
 		for bit := range 8 {
 			bad := bytes.Clone(b)
 			bad[i] ^= 1 << bit
 			if _, err := ReadHeldChunks(bytes.NewReader(bad)); !errors.Is(err, ErrMalformed) {
-				t.Errorf("bit %d of byte %d flipped: %v", bit, i, err)
+				t.Errorf("bit %d of byte %d flipped: error = %v, want ErrMalformed", bit, i, err)
 			}
 		}
 	}
@@ -336,7 +354,7 @@ func FuzzHeld(f *testing.F) {
 		case err != nil:
 			t.Fatal(err)
 		case !bytes.Equal(encodeHeld(t, h, false), b[:heldSize]):
-			t.Fatalf("%x was read as %+v", b, h)
+			t.Fatalf("%x was read as %+v, which is encoded as %x", b, h, encodeHeld(t, h, false))
 		}
 	})
 }
@@ -357,12 +375,12 @@ func TestThrottle(t *testing.T) {
 		passed += n
 		most := rate*(now.Sub(start)+burst).Seconds() + float64(n) + 16
 		if float64(passed) > most {
-			t.Fatalf("%d bytes have passed in %v", passed, now.Sub(start))
+			t.Fatalf("%d bytes passed in %v, want at most %.0f", passed, now.Sub(start), most)
 		}
 	}
 
 	if least := rate * (now.Sub(start) - time.Second).Seconds(); float64(passed) < least {
-		t.Fatalf("only %d bytes have passed in %v", passed, now.Sub(start))
+		t.Fatalf("%d bytes passed in %v, want at least %.0f", passed, now.Sub(start), least)
 	}
 
 	// A pause allows no more than one burst.
@@ -382,14 +400,14 @@ func TestThrottleWithoutLimit(t *testing.T) {
 	throttle := NewThrottle(0, time.Now)
 	for range 3 {
 		if wait := throttle.Take(MaxChunk); wait != 0 {
-			t.Fatalf("a chunk waits for %v", wait)
+			t.Fatalf("Take = %v, want no wait", wait)
 		}
 	}
 }
 
 // A transfer is resumed only for the same snapshot, and only while the log has the entries that follow it. The receiver
 // accepts a resumed stream only for the log position that it holds.
-func TestResume(t *testing.T) {
+func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 	s := newState(3, rand.New(rand.NewPCG(1, 9))).sending(7)
 	at := s.Meta().LogStart.Position
 	for _, c := range []struct {
@@ -398,7 +416,7 @@ func TestResume(t *testing.T) {
 		want  bool
 	}{{7, 1, true}, {7, at.Index + 1, true}, {7, at.Index + 2, false}, {8, 1, false}, {0, 1, false}} {
 		if got := s.CanResume(c.held, c.first); got != c.want {
-			t.Errorf("held %v, log from %d: resumable %v", c.held, c.first, got)
+			t.Errorf("CanResume(%v, %d) = %t, want %t", c.held, c.first, got, c.want)
 		}
 	}
 
@@ -413,7 +431,7 @@ func TestResume(t *testing.T) {
 		t.Fatal(err)
 	}
 	if on, err := in.Resumes(raft.Position{}); on || err != nil {
-		t.Fatalf("the first stream is a resumed one: %v, %v", on, err)
+		t.Fatalf("Resumes on the first stream = %v, %v; want false and nil", on, err)
 	}
 	if _, err := in.Next(); err != nil {
 		t.Fatal(err)
@@ -426,9 +444,9 @@ func TestResume(t *testing.T) {
 		t.Fatal(err)
 	}
 	if on, err := in.Resumes(at); !on || err != nil {
-		t.Fatalf("the second stream is a resumed one: %v, %v, want true", on, err)
+		t.Fatalf("Resumes on the second stream = %v, %v; want true and nil", on, err)
 	}
 	if _, err := in.Resumes(raft.Position{Index: at.Index + 1, Term: at.Term}); !errors.Is(err, ErrMalformed) {
-		t.Fatalf("the rest of another state: %v", err)
+		t.Fatalf("Resumes with a different position: error = %v, want ErrMalformed", err)
 	}
 }

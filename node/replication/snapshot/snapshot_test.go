@@ -56,7 +56,7 @@ func readAll(b []byte) (Meta, []string, error) {
 	var chunks []string
 	for {
 		c, err := r.Next()
-		if err == io.EOF { //nolint:errorlint // a wrapped one reports a stream that was cut
+		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF means a truncated stream
 			return r.Meta(), chunks, nil
 		}
 		if err != nil {
@@ -68,26 +68,40 @@ func readAll(b []byte) (Meta, []string, error) {
 
 func TestRoundTrip(t *testing.T) {
 	m, chunks, err := readAll(sample(t))
-	if err != nil || len(chunks) != 2 || chunks[1] != "two" || m.Cluster != 5 || m.LogStart.Position.Index != 9 ||
-		m.LogStart.Membership.Members[0].Name != "a" {
-		t.Fatalf("read %+v with the chunks %q (error %v), want those of the sample", m, chunks, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(chunks, " "); got != "one two" {
+		t.Errorf("chunks = %q, want \"one\" and \"two\"", chunks)
+	}
+	if m.Cluster != 5 {
+		t.Errorf("Cluster = %v, want 5", m.Cluster)
+	}
+	if got := m.LogStart.Position.Index; got != 9 {
+		t.Errorf("log index = %d, want 9", got)
+	}
+	if got := m.LogStart.Membership.Members[0].Name; got != "a" {
+		t.Errorf("member name = %q, want \"a\"", got)
 	}
 }
 
 // Every flipped bit and every truncation is detected, and a damaged chunk is never returned.
-func TestEveryFault(t *testing.T) {
+func TestBitFlipsAndTruncationsAreDetected(t *testing.T) {
 	whole := sample(t)
 	for i := range whole {
 		for bit := range 8 {
 			bad := bytes.Clone(whole)
 			bad[i] ^= 1 << bit
 			_, chunks, err := readAll(bad)
-			if !errors.Is(err, ErrMalformed) || !strings.HasPrefix("one two", strings.Join(chunks, " ")) {
-				t.Fatalf("bit %d of byte %d flipped: %q %v", bit, i, chunks, err)
+			if !errors.Is(err, ErrMalformed) {
+				t.Fatalf("bit %d of byte %d flipped: error = %v, want ErrMalformed", bit, i, err)
+			}
+			if !strings.HasPrefix("one two", strings.Join(chunks, " ")) {
+				t.Fatalf("bit %d of byte %d flipped: chunks = %q, want only undamaged chunks", bit, i, chunks)
 			}
 		}
 		if _, _, err := readAll(whole[:i]); !errors.Is(err, ErrMalformed) || !errors.Is(err, ErrInterrupted) {
-			t.Fatalf("cut at %d: %v", i, err)
+			t.Fatalf("cut at %d: error = %v, want both ErrMalformed and ErrInterrupted", i, err)
 		}
 	}
 }
@@ -103,13 +117,13 @@ func TestChunkOrder(t *testing.T) {
 	foot := whole[first+one+two:]
 
 	for name, parts := range map[string][][]byte{
-		"swapped":    {head, b, a, foot},
-		"repeated":   {head, a, a, b, foot},
-		"left out":   {head, b, foot},
-		"last lost":  {head, a, foot},
-		"all lost":   {head, foot},
-		"no header":  {a, b, foot},
-		"two footer": {head, foot, a, b, foot},
+		"swapped":     {head, b, a, foot},
+		"repeated":    {head, a, a, b, foot},
+		"left out":    {head, b, foot},
+		"last lost":   {head, a, foot},
+		"all lost":    {head, foot},
+		"no header":   {a, b, foot},
+		"two footers": {head, foot, a, b, foot},
 	} {
 		if _, _, err := readAll(bytes.Join(parts, nil)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: got %v, want ErrMalformed", name, err)
@@ -123,12 +137,12 @@ func TestChunkBounds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := w.Chunk(make([]byte, MaxChunk)); err != nil {
-		t.Errorf("the largest chunk: %v", err)
+		t.Errorf("Chunk of MaxChunk bytes: error = %v, want nil", err)
 	}
 
 	for _, n := range []int{0, MaxChunk + 1} {
 		if err := w.Chunk(make([]byte, n)); err == nil {
-			t.Errorf("a chunk of %d bytes was written", n)
+			t.Errorf("Chunk of %d bytes succeeded, want an error", n)
 		}
 	}
 }
@@ -153,7 +167,7 @@ func TestWriteErrorsAreReported(t *testing.T) {
 			err = errors.Join(w.Chunk([]byte("one")), w.Chunk([]byte("two")), w.Close())
 		}
 		if !errors.Is(err, io.ErrShortWrite) {
-			t.Fatalf("after %d bytes: %v", n, err)
+			t.Fatalf("writer fails after %d bytes: error = %v, want io.ErrShortWrite", n, err)
 		}
 	}
 }
@@ -162,16 +176,19 @@ func TestWriteErrorsAreReported(t *testing.T) {
 func TestLengthsAllocateNothing(t *testing.T) {
 	whole := sample(t)
 	head := whole[:len(whole)-8-2*(8+3)]
-	claim := binary.LittleEndian.AppendUint64(bytes.Clone(head), MaxChunk)
-	meta := binary.LittleEndian.AppendUint64([]byte(magic), 1<<32-1)
+	hugeChunk := binary.LittleEndian.AppendUint64(bytes.Clone(head), MaxChunk)
+	hugeMeta := binary.LittleEndian.AppendUint64([]byte(magic), 1<<32-1)
 
-	for _, b := range [][]byte{claim, meta} {
+	for _, b := range [][]byte{hugeChunk, hugeMeta} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, _, err := readAll(b)
 		runtime.ReadMemStats(&after)
-		if n := after.TotalAlloc - before.TotalAlloc; n > 4<<20 || !errors.Is(err, ErrMalformed) {
-			t.Errorf("%d bytes allocated for a stream of %d: %v", n, len(b), err)
+		if n := after.TotalAlloc - before.TotalAlloc; n > 4<<20 {
+			t.Errorf("reading a stream of %d bytes allocated %d bytes, want at most 4 MiB", len(b), n)
+		}
+		if !errors.Is(err, ErrMalformed) {
+			t.Errorf("reading a stream of %d bytes: error = %v, want ErrMalformed", len(b), err)
 		}
 	}
 }
@@ -181,7 +198,7 @@ func TestGolden(t *testing.T) {
 		"0400000000000000bc0a0000000000000000000000000000060000000000000001010100000000000000020161000003" +
 		"0000006ba721e06f6e6503000000e0511c0f74776f000000002cf1f18d"
 	if got := hex.EncodeToString(sample(t)); got != want {
-		t.Fatalf("the format has changed (version 3 is frozen): %s, want %s", got, want)
+		t.Fatalf("encoded stream = %s, want %s; format version 3 must not change", got, want)
 	}
 }
 
@@ -203,7 +220,8 @@ func FuzzReader(f *testing.F) {
 		}
 
 		if err := errors.Join(err, w.Close()); err != nil || !bytes.HasPrefix(b, again.Bytes()) {
-			t.Fatalf("%x was read as %+v and %q: %v", b, m, chunks, err)
+			t.Fatalf("%x was read as %+v and %q, and written back as %x (error %v), want the same bytes",
+				b, m, chunks, again.Bytes(), err)
 		}
 	})
 }
