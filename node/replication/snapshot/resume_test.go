@@ -212,37 +212,37 @@ func TestResumePointsAreBounded(t *testing.T) {
 	s := NewSource(sampleMeta(), nil)
 	key := bytes.Repeat([]byte("k"), 3<<20)
 	for i := range uint64(100_000) {
-		s.addMark(mark{before: HeldChunks{Chunks: i}, key: key[:1+i%32*1000]})
-		if len(s.marks) > maxMarks {
-			t.Fatalf("%d resume points, want at most %d", len(s.marks), maxMarks)
+		s.addResumePoint(resumePoint{before: HeldChunks{Chunks: i}, key: key[:1+i%32*1000]})
+		if len(s.resumePoints) > maxResumePoints {
+			t.Fatalf("%d resume points, want at most %d", len(s.resumePoints), maxResumePoints)
 		}
-		if s.markBytes > maxMarkBytes {
-			t.Fatalf("%d bytes of keys, want at most %d", s.markBytes, maxMarkBytes)
+		if s.keyBytes > maxKeyBytes {
+			t.Fatalf("%d bytes of keys, want at most %d", s.keyBytes, maxKeyBytes)
 		}
 	}
 
 	sum := 0
-	for _, m := range s.marks {
+	for _, m := range s.resumePoints {
 		sum += len(m.key)
 	}
 
-	if sum != s.markBytes {
-		t.Fatalf("%d bytes of keys are counted, want %d", s.markBytes, sum)
+	if sum != s.keyBytes {
+		t.Fatalf("%d bytes of keys are counted, want %d", s.keyBytes, sum)
 	}
 	for chunk, want := range map[uint64]uint64{99_999: 99_999, 99_900: 99_900, 3: 0} {
-		if got := s.markBefore(chunk).before.Chunks; got != want {
+		if got := s.resumePointBefore(chunk).before.Chunks; got != want {
 			t.Fatalf("resume point for chunk %d is at chunk %d, want %d", chunk, got, want)
 		}
 	}
 
 	for i := range uint64(4) {
-		s.addMark(mark{before: HeldChunks{Chunks: 100_000 + i}, key: key})
+		s.addResumePoint(resumePoint{before: HeldChunks{Chunks: 100_000 + i}, key: key})
 	}
 
-	if s.markBytes > maxMarkBytes {
-		t.Fatalf("%d bytes of keys after large keys, want at most %d", s.markBytes, maxMarkBytes)
+	if s.keyBytes > maxKeyBytes {
+		t.Fatalf("%d bytes of keys after large keys, want at most %d", s.keyBytes, maxKeyBytes)
 	}
-	if got := s.markBefore(1 << 40).before.Chunks; got != 100_003 {
+	if got := s.resumePointBefore(1 << 40).before.Chunks; got != 100_003 {
 		t.Fatalf("the last resume point is at chunk %d, want 100003", got)
 	}
 }

@@ -26,12 +26,12 @@ type Export func(from []byte, f func(first, chunk []byte) error) error
 
 // The limits for a snapshot's resume points.
 const (
-	maxMarks     = 1024
-	maxMarkBytes = 4 << 20 // the total size of their keys
+	maxResumePoints = 1024
+	maxKeyBytes     = 4 << 20 // the total size of their keys
 )
 
 // resumePoint is the start of a chunk, from which the export can be restarted.
-type mark struct {
+type resumePoint struct {
 	before HeldChunks // all chunks before this chunk
 	key    []byte
 }
@@ -39,15 +39,15 @@ type mark struct {
 // Source is the sender's side of a snapshot. It is kept after an interrupted stream, so that another stream can resume
 // it. It is not safe for concurrent use.
 type Source struct {
-	meta      Meta
-	export    Export
-	marks     []mark // for the first chunk and the newest chunks, in order
-	markBytes int    // the total size of the keys in resumePoints
+	meta         Meta
+	export       Export
+	resumePoints []resumePoint // for the first chunk and the newest chunks, in order
+	keyBytes     int           // the total size of the keys in resumePoints
 }
 
 // NewSource returns a Source for the state that export produces.
 func NewSource(m Meta, export Export) *Source {
-	return &Source{meta: m, export: export, marks: []mark{{before: HeldChunks{ID: m.ID}}}}
+	return &Source{meta: m, export: export, resumePoints: []resumePoint{{before: HeldChunks{ID: m.ID}}}}
 }
 
 // Meta returns the snapshot's metadata.
@@ -67,7 +67,7 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 		held = HeldChunks{ID: s.meta.ID}
 	}
 
-	from := s.markBefore(held.Chunks)
+	from := s.resumePointBefore(held.Chunks)
 	skipped := from.before
 	var out *Writer
 
@@ -92,7 +92,7 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 			return err
 		}
 
-		s.addMark(mark{before: out.sent, key: first})
+		s.addResumePoint(resumePoint{before: out.sent, key: first})
 		if err := sent(len(chunk)); err != nil {
 			return err
 		}
@@ -111,25 +111,25 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 // addResumePoint records a resume point, and drops the oldest ones, except the very first, if there are too many. The
 // newest are the most useful, because the receiver lacks only the chunks that were in transit when the connection was
 // lost.
-func (s *Source) addMark(m mark) {
-	if m.before.Chunks <= s.marks[len(s.marks)-1].before.Chunks {
+func (s *Source) addResumePoint(m resumePoint) {
+	if m.before.Chunks <= s.resumePoints[len(s.resumePoints)-1].before.Chunks {
 		return // an earlier stream has already sent this chunk
 	}
 	m.key = bytes.Clone(m.key)
-	s.marks = append(s.marks, m)
-	s.markBytes += len(m.key)
+	s.resumePoints = append(s.resumePoints, m)
+	s.keyBytes += len(m.key)
 
-	for len(s.marks) > maxMarks || s.markBytes > maxMarkBytes {
-		s.markBytes -= len(s.marks[1].key)
-		s.marks = slices.Delete(s.marks, 1, 2)
+	for len(s.resumePoints) > maxResumePoints || s.keyBytes > maxKeyBytes {
+		s.keyBytes -= len(s.resumePoints[1].key)
+		s.resumePoints = slices.Delete(s.resumePoints, 1, 2)
 	}
 }
 
 // resumePointBefore returns the last resume point at or before chunk n.
-func (s *Source) markBefore(n uint64) mark {
-	i := len(s.marks) - 1
-	for i > 0 && s.marks[i].before.Chunks > n {
+func (s *Source) resumePointBefore(n uint64) resumePoint {
+	i := len(s.resumePoints) - 1
+	for i > 0 && s.resumePoints[i].before.Chunks > n {
 		i--
 	}
-	return s.marks[i]
+	return s.resumePoints[i]
 }
