@@ -8,19 +8,19 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// election is what a Recorder keeps about this member's attempts to become leader.
+// election is a Recorder's state about this member's attempts to become the leader.
 type election struct {
-	// timedOut says that a timeout was recorded since the member last had a leader. Without a quorum the timeout
-	// repeats every second or two, and would push the cause out of the history.
+	// timedOut is true if an election timeout was recorded since the member last had a leader. Only the first timeout
+	// is recorded, because without a quorum it repeats every second or two and would push the cause out of the history.
 	timedOut bool
-	// leaderStopped says that the core has reported raft.LeaderStopped since the leader's last message.
+	// leaderStopped is true if the Raft core has reported raft.LeaderStopped since the leader's last message.
 	leaderStopped bool
-	// term is the term of the last campaign; answered lists the voters that have answered in it.
+	// term is the term of the last campaign, and answered lists the voters that have replied in that term.
 	term     raft.Term
 	answered []raft.MemberID
 }
 
-// recordRole records the step of an election that a change of the role stands for.
+// recordRole records the election step that corresponds to a role change.
 func (r *Recorder) recordRole(e raft.RoleChanged) {
 	if r.role == raft.RoleLeader {
 		r.history.addEvent(admin.Event{Kind: admin.EventStepDown, Term: uint64(r.term), Reason: e.Reason})
@@ -47,7 +47,7 @@ func (r *Recorder) recordRole(e raft.RoleChanged) {
 	r.term = e.Term
 }
 
-// follow notes that there is a leader again: another member, or this one if leader is 0.
+// follow records that there is a leader again. leader is 0 if this member is the leader.
 func (r *Recorder) follow(leader raft.MemberID) {
 	r.leader = leader
 	r.election.timedOut = false
@@ -81,7 +81,7 @@ func (r *Recorder) recordCampaign(term raft.Term) {
 	r.history.addEvent(event)
 }
 
-// recordVote records a voter's first answer to the last campaign, even if it arrives after the election is decided.
+// recordVote records a voter's first reply to the last campaign, even if it arrives after the election is decided.
 func (r *Recorder) recordVote(m *raft.Message, reply raft.VoteReply) {
 	if reply.Pre || m.Term != r.election.term || slices.Contains(r.election.answered, m.From) {
 		return

@@ -9,13 +9,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Bounds of the history.
+// The maximum numbers of events and samples in the history.
 const (
 	maxEvents  = 1000
 	maxSamples = 15 * 60
 )
 
-// cursorFormat has the incarnation, and the numbers of events and samples that were added in it.
+// cursorFormat is the format of the cursor with which a client asks for only new data. It consists of the member's
+// incarnation, and the numbers of events and samples added during that incarnation.
 const cursorFormat = "%d-%d-%d"
 
 // history holds the newest events and samples. It is safe for concurrent use.
@@ -29,7 +30,7 @@ type history struct {
 	}
 }
 
-// addEvent adds an event that happens now.
+// addEvent adds an event with the current time.
 func (h *history) addEvent(e admin.Event) {
 	e.Time = time.Now()
 
@@ -46,7 +47,8 @@ func (h *history) addSample(s admin.Sample, latencyBounds []float64) {
 	h.mu.latencyBounds = latencyBounds
 }
 
-// fill sets the events and samples after a cursor, and the next cursor.
+// fill sets the events and samples in a that are newer than cursor, and the next cursor. An invalid cursor, or one from
+// another incarnation, selects the whole history.
 func (h *history) fill(a *admin.Activity, cursor string) {
 	var incarnation, events, samples uint64
 	if _, err := fmt.Sscanf(cursor, cursorFormat, &incarnation, &events, &samples); err != nil || incarnation != uint64(h.incarnation) {
@@ -62,7 +64,7 @@ func (h *history) fill(a *admin.Activity, cursor string) {
 	a.Cursor = fmt.Sprintf(cursorFormat, uint64(h.incarnation), h.mu.events.added, h.mu.samples.added)
 }
 
-// recent holds the last elements of a sequence. An element is never overwritten, so readers can share the slice.
+// recent holds the most recent elements of a sequence. Elements are never overwritten, so readers can share the slice.
 type recent[T any] struct {
 	kept  []T
 	added uint64
@@ -76,7 +78,7 @@ func (r *recent[T]) add(element T, limit int) {
 	r.added++
 }
 
-// after returns the kept elements that follow the first n of the sequence.
+// after returns the retained elements that follow the first n elements of the sequence.
 func (r *recent[T]) after(n uint64) []T {
 	end := uint64(len(r.kept))
 	newer := min(r.added-min(n, r.added), end)

@@ -8,40 +8,41 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// contactTicks is how many heartbeat intervals a leader may be silent before a follower reports no contact.
+// contactTicks is the number of heartbeat intervals for which a leader may be silent before a follower reports that it
+// has lost contact.
 const contactTicks = 3
 
 // Config configures a Recorder.
 type Config struct {
 	Self        raft.MemberID
 	Incarnation raft.Incarnation
-	// TickInterval is the length of a tick of the core.
+	// TickInterval is the duration of one Raft tick.
 	TickInterval time.Duration
 }
 
-// Recorder records the activity of one member. Report and Sample are safe for concurrent use. Only the main loop may
-// call the other methods.
+// Recorder records one member's activity. Report and Sample are safe for concurrent use. Only the runner's main loop
+// may call the other methods.
 type Recorder struct {
 	cfg     Config
 	history history
 	tracer  tracer
 
-	// The state of the core, as its events have reported it.
+	// The Raft core's state, as reported by its events.
 	role       raft.Role
 	term       raft.Term
 	membership raft.Membership
-	previous   raft.Membership // has the name of a leader that has removed itself
+	previous   raft.Membership // kept to find the name of a leader that has removed itself
 	config     raft.Index
 
-	// leader is the last leader that this member has followed; 0 if it has led itself since then.
+	// leader is the last leader that this member followed, or 0 if this member has been the leader since then.
 	leader       raft.MemberID
-	silentTicks  atomic.Int64 // since the last message of leader
-	disconnected bool         // the connection to leader has failed since then
+	silentTicks  atomic.Int64 // ticks since that leader's last message
+	disconnected bool         // the connection to that leader has failed since its last message
 
 	election election
 }
 
-// NewRecorder returns a recorder whose first event is the start of the member.
+// NewRecorder returns a Recorder whose first event is the member's start.
 func NewRecorder(cfg Config) *Recorder {
 	r := &Recorder{cfg: cfg}
 	r.history.incarnation = cfg.Incarnation
@@ -52,13 +53,13 @@ func NewRecorder(cfg Config) *Recorder {
 	return r
 }
 
-// Tick counts a tick of the core.
+// Tick records one Raft tick.
 func (r *Recorder) Tick() {
 	r.silentTicks.Add(1)
 	r.tracer.tick()
 }
 
-// BeginIteration takes the messages that the core is about to receive.
+// BeginIteration records the messages that the Raft core is about to receive.
 func (r *Recorder) BeginIteration(messages []raft.Message) {
 	fromLeader := false
 	for i := range messages {
@@ -75,7 +76,8 @@ func (r *Recorder) BeginIteration(messages []raft.Message) {
 	r.tracer.beginIteration(messages)
 }
 
-// isFromLeader reports whether only a leader sends such a message. A former leader that has restarted sends others.
+// isFromLeader reports whether only a leader sends this kind of message. Other messages do not count as contact,
+// because a former leader that has restarted sends those too.
 func isFromLeader(body raft.Body) bool {
 	switch body.(type) {
 	case raft.Append, raft.Heartbeat:
@@ -90,19 +92,19 @@ func (r *Recorder) resetSilence() {
 	r.election.leaderStopped = false
 }
 
-// EndIteration takes the status of the core and the applied index after an iteration.
+// EndIteration records the Raft core's status and the applied index after an iteration.
 func (r *Recorder) EndIteration(status *raft.BasicStatus, applied raft.Index) {
 	r.tracer.endIteration(status, applied, r.membership)
 }
 
-// Unreachable takes the report that the connection to a peer has failed.
+// Unreachable records that the connection to a peer has failed.
 func (r *Recorder) Unreachable(peer raft.MemberID) {
 	if peer == r.leader {
 		r.disconnected = true
 	}
 }
 
-// Event takes an event of the core.
+// Event records an event from the Raft core.
 func (r *Recorder) Event(e raft.Event) {
 	switch e := e.(type) {
 	case raft.RoleChanged:
@@ -121,8 +123,8 @@ func (r *Recorder) Event(e raft.Event) {
 	}
 }
 
-// recordMembership records a change that this member takes part in. A member that starts or joins reads old
-// configurations from the log, and would report them with the wrong time.
+// recordMembership records a membership change, but only if this member was already a voter. A member that starts or
+// joins reads old configurations from the log, and would report them with the wrong time.
 func (r *Recorder) recordMembership(e raft.ConfigChanged) {
 	self, isMember := r.membership.Find(r.cfg.Self)
 	isVoter := isMember && self.Suffrage != raft.SuffrageLearner
@@ -142,7 +144,7 @@ func (r *Recorder) recordMembership(e raft.ConfigChanged) {
 	r.config = e.Index
 }
 
-// Report returns the activity of the member, whose status the caller supplies.
+// Report returns the member's activity, together with the status that the caller supplies.
 func (r *Recorder) Report(status admin.Status, options admin.ActivityOptions) admin.Activity {
 	if options.Trace && status.Role == admin.RoleLeader {
 		r.tracer.request()
@@ -160,7 +162,7 @@ func (r *Recorder) Report(status admin.Status, options admin.ActivityOptions) ad
 	return activity
 }
 
-// name returns the name of a member, its ID if the name is unknown, or "" for ID 0.
+// name returns member id's name, its ID if the name is unknown, or "" for ID 0.
 func (r *Recorder) name(id raft.MemberID) string {
 	if id == 0 {
 		return ""

@@ -21,7 +21,7 @@ var (
 	following = admin.Status{Role: admin.RoleFollower, Leader: "b"}
 )
 
-// threeVoters are a, b and c, with the IDs 1, 2 and 3.
+// threeVoters returns a membership with the voters a, b and c, whose IDs are 1, 2 and 3.
 func threeVoters() raft.Membership {
 	return raft.Membership{Members: []raft.Member{
 		{ID: 1, Name: "a", Suffrage: raft.SuffrageVoter},
@@ -30,7 +30,7 @@ func threeVoters() raft.Membership {
 	}}
 }
 
-// newFollower returns the recorder of a, which follows b in term 1.
+// newFollower returns the recorder of member a, which follows b in term 1.
 func newFollower() *Recorder {
 	r := NewRecorder(Config{Self: 1, Incarnation: 7, TickInterval: tick})
 	r.Event(raft.ConfigChanged{Index: 1, Membership: threeVoters()})
@@ -48,7 +48,7 @@ func tickTimes(r *Recorder, n int) {
 	}
 }
 
-// checkEvents compares the events that follow the two of newFollower, without their times and members.
+// checkEvents compares the events after the two that newFollower produces with want, ignoring times and member lists.
 func checkEvents(t *testing.T, r *Recorder, want ...admin.Event) {
 	t.Helper()
 
@@ -72,7 +72,7 @@ func TestElectionAfterTimeout(t *testing.T) {
 
 	r.Unreachable(2)
 	tickTimes(r, 6)
-	receive(r, 2, 2, raft.VoteRequest{Pre: true}) // b has restarted, and no longer leads
+	receive(r, 2, 2, raft.VoteRequest{Pre: true}) // b has restarted and is no longer the leader
 	tickTimes(r, 6)
 
 	r.Event(raft.RoleChanged{Role: raft.RolePreCandidate, Term: 1})
@@ -135,7 +135,7 @@ func TestLeaderContact(t *testing.T) {
 	}
 }
 
-// TestOldConfigurationsAreNoEvents: a member that joins reads the changes of the past from the log.
+// A joining member reads past membership changes from the log. Only changes after it became a voter are recorded.
 func TestOldConfigurationsAreNoEvents(t *testing.T) {
 	r := NewRecorder(Config{Self: 4, TickInterval: tick})
 	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 1, Leader: 2})

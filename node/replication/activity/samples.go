@@ -9,17 +9,17 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// Counters are the numbers that a sample is computed from.
+// Counters are the values from which a sample is computed.
 type Counters struct {
 	Commit uint64
-	// Writes counts the write requests since the start, by latency: one element for each upper bound in LatencyBounds
-	// (seconds), and one for slower requests.
+	// Writes is a histogram of the write requests since startup, by latency. It has one element for each upper bound in
+	// LatencyBounds (in seconds), and one more for slower requests.
 	Writes        []uint64
 	LatencyBounds []float64
 }
 
-// Sample records a sample at every full second until ctx ends, so that the samples of all members cover the same
-// seconds.
+// Sample records a sample at every full second until ctx is done. The alignment makes the samples of all members cover
+// the same seconds.
 func (r *Recorder) Sample(ctx context.Context, read func() Counters) {
 	before := read()
 	for wait.Sleep(ctx, wait.Aligned(time.Second)) == nil {
@@ -34,7 +34,7 @@ func (r *Recorder) Sample(ctx context.Context, read func() Counters) {
 	}
 }
 
-// increase returns by how much each counter has grown, or nil if none has.
+// increase returns how much each counter has grown, or nil if none has.
 func increase(before, now []uint64) []uint64 {
 	if slices.Equal(before, now) {
 		return nil

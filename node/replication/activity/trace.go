@@ -10,31 +10,32 @@ import (
 )
 
 const (
-	// requestLifetime is how long a request for a trace waits for an entry.
+	// requestLifetime is how long a trace request waits for an entry to trace.
 	requestLifetime = 3 * time.Second
-	// tracePause is the least time between the beginnings of two traces.
+	// tracePause is the minimum time between the starts of two traces.
 	tracePause = 500 * time.Millisecond
-	// stragglerTimeout ends the trace of an applied entry that some member has not acknowledged; traceTimeout ends
-	// every trace.
+	// stragglerTimeout ends the trace of an entry that was applied, but that some member has not acknowledged.
+	// traceTimeout ends the trace of an entry that was not applied.
 	stragglerTimeout = 250 * time.Millisecond
 	traceTimeout     = time.Second
 )
 
-// tracer follows one entry at a time through a leader. Everything that the main loop learns in one iteration gets the
-// time at which the iteration began.
+// tracer traces one log entry at a time on the leader. It records when the entry became durable on each member, and
+// when it was committed and applied. Everything that the main loop learns in one iteration is timestamped with the
+// start of that iteration.
 type tracer struct {
 	self         raft.MemberID
 	tickInterval time.Duration
 
-	requestTicks atomic.Int64 // left until the request expires; not positive without a request
-	pauseTicks   int64        // left until the next trace may begin
+	requestTicks atomic.Int64 // ticks until the request expires; not positive without a request
+	pauseTicks   int64        // ticks until the next trace may start
 	finished     atomic.Pointer[admin.Trace]
 
-	last           raft.Index // of the log, before this iteration
-	iterationBegan time.Time  // zero unless this iteration may begin or continue a trace
+	last           raft.Index // the last log index before this iteration
+	iterationBegan time.Time  // zero unless this iteration may start or continue a trace
 
 	current *admin.Trace
-	members []raft.MemberID // of current.Copies
+	members []raft.MemberID // the member for each element of current.Copies
 }
 
 // request asks for a trace of the next entry. Any goroutine may call it.
@@ -85,7 +86,7 @@ func (t *tracer) endIteration(status *raft.BasicStatus, applied raft.Index, memb
 	t.last = status.Last
 }
 
-// begin starts to trace the first entry that this iteration has appended.
+// begin starts tracing the first entry that was appended in this iteration.
 func (t *tracer) begin(term raft.Term, membership raft.Membership) {
 	t.requestTicks.Store(0)
 	t.pauseTicks = t.ticks(tracePause)
@@ -101,7 +102,7 @@ func (t *tracer) begin(term raft.Term, membership raft.Membership) {
 	}
 }
 
-// advance notes the steps that the entry has taken in this iteration, and ends the trace after the last one.
+// advance records the entry's progress in this iteration, and finishes the trace after the last step.
 func (t *tracer) advance(status *raft.BasicStatus, applied raft.Index) {
 	// In a later term, another entry may have the same index.
 	if uint64(status.Term) != t.current.Term {
@@ -141,7 +142,7 @@ func (t *tracer) noteDurable(member raft.MemberID) {
 	}
 }
 
-// note sets the time of a step, unless the step was taken in an earlier iteration.
+// note records the time of a step, unless the step was already recorded in an earlier iteration.
 func (t *tracer) note(step *time.Duration) {
 	if *step == 0 {
 		*step = max(t.iterationBegan.Sub(t.current.Proposed), time.Nanosecond)

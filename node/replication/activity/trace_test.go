@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// leader plays the main loop of a, which leads term 2.
+// leader simulates the main loop of member a, which is the leader in term 2.
 type leader struct {
 	*Recorder
 	status  raft.BasicStatus
@@ -23,7 +23,7 @@ func newLeader() *leader {
 	return l
 }
 
-// iterate lets a millisecond pass, and runs an iteration.
+// iterate lets a millisecond pass, and then runs one iteration with the given messages.
 func (l *leader) iterate(messages ...raft.Message) {
 	<-time.After(time.Millisecond)
 	l.BeginIteration(messages)
