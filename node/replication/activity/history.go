@@ -51,7 +51,8 @@ func (h *history) addSample(s admin.Sample, latencyBounds []float64) {
 // another incarnation, selects the whole history.
 func (h *history) fill(a *admin.Activity, cursor string) {
 	var incarnation, events, samples uint64
-	if _, err := fmt.Sscanf(cursor, cursorFormat, &incarnation, &events, &samples); err != nil || incarnation != uint64(h.incarnation) {
+	_, err := fmt.Sscanf(cursor, cursorFormat, &incarnation, &events, &samples)
+	if err != nil || incarnation != uint64(h.incarnation) {
 		events, samples = 0, 0
 	}
 

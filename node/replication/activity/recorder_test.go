@@ -126,17 +126,17 @@ func TestLeaderContact(t *testing.T) {
 	tickTimes(r, contactTicks+1)
 	receive(r, 3, 1, raft.Heartbeat{})
 	if hasContact() {
-		t.Error("contact with a silent leader")
+		t.Error("LeaderContact = true although the leader is silent, want false")
 	}
 
 	receive(r, 2, 1, raft.Append{})
 	if !hasContact() {
-		t.Error("no contact after an append")
+		t.Error("LeaderContact = false after an append from the leader, want true")
 	}
 }
 
 // A joining member reads past membership changes from the log. Only changes after it became a voter are recorded.
-func TestOldConfigurationsAreNoEvents(t *testing.T) {
+func TestOldConfigurationsAreNotRecorded(t *testing.T) {
 	r := NewRecorder(Config{Self: 4, TickInterval: tick})
 	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 1, Leader: 2})
 
@@ -151,7 +151,7 @@ func TestOldConfigurationsAreNoEvents(t *testing.T) {
 	checkEvents(t, r, admin.Event{Kind: admin.EventMembership, Term: 1, Index: 4})
 }
 
-func TestCursor(t *testing.T) {
+func TestCursorSelectsNewerEvents(t *testing.T) {
 	r := newFollower()
 	eventsAfter := func(cursor string) []admin.Event {
 		return r.Report(following, admin.ActivityOptions{After: cursor}).Events
@@ -168,8 +168,12 @@ func TestCursor(t *testing.T) {
 	for i := range 3 * maxEvents {
 		r.Event(raft.TransferStarted{To: 2, Reason: fmt.Sprint(i)})
 	}
-	if got := eventsAfter(cursor); len(got) != maxEvents || got[0].Reason != fmt.Sprint(2*maxEvents) {
-		t.Errorf("a full history has %d events, from %+v on", len(got), got[0])
+	got := eventsAfter(cursor)
+	if len(got) != maxEvents {
+		t.Fatalf("a full history has %d events, want %d", len(got), maxEvents)
+	}
+	if want := fmt.Sprint(2 * maxEvents); got[0].Reason != want {
+		t.Errorf("the oldest event in a full history is number %s, want %s", got[0].Reason, want)
 	}
 }
 

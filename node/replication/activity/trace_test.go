@@ -49,7 +49,7 @@ func ack(from raft.MemberID, match raft.Index) raft.Message {
 	return raft.Message{From: from, Term: 2, Body: raft.AppendReply{Match: match}}
 }
 
-func TestTrace(t *testing.T) {
+func TestTraceRecordsEachStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader()
 		l.requestTrace()
@@ -119,28 +119,28 @@ func TestTracesNeedARequestAndAPause(t *testing.T) {
 		}
 
 		if isNextTraced() {
-			t.Error("traced without a request")
+			t.Error("an entry was traced without a request")
 		}
 
 		l.requestTrace()
 		tickTimes(l.Recorder, int(requestLifetime/tick))
 		if isNextTraced() {
-			t.Error("traced after the request has expired")
+			t.Error("an entry was traced after the request had expired")
 		}
 
 		l.requestTrace()
 		if !isNextTraced() {
-			t.Error("not traced on request")
+			t.Error("no entry was traced after a request, want a trace")
 		}
 
 		l.requestTrace()
 		if isNextTraced() {
-			t.Error("traced without a pause")
+			t.Error("an entry was traced before tracePause had passed")
 		}
 
 		tickTimes(l.Recorder, int(tracePause/tick))
 		if !isNextTraced() {
-			t.Error("not traced after the pause")
+			t.Error("no entry was traced after tracePause, want a trace")
 		}
 	})
 }
@@ -154,7 +154,10 @@ func TestIterationWithoutTraceIsFree(t *testing.T) {
 		l.BeginIteration(messages)
 		l.EndIteration(&l.status, 0)
 	})
-	if allocations != 0 || !l.tracer.iterationBegan.IsZero() {
-		t.Errorf("an iteration allocates %v times, and has read the time %v", allocations, l.tracer.iterationBegan)
+	if allocations != 0 {
+		t.Errorf("an iteration allocates %v times, want 0", allocations)
+	}
+	if began := l.tracer.iterationBegan; !began.IsZero() {
+		t.Errorf("iterationBegan = %v, want zero: an iteration must not read the clock", began)
 	}
 }
