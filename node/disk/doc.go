@@ -1,12 +1,13 @@
-// Package disk is the layer that keeps the files of a member, except for the store's files.
+// Package disk is the layer that manages a member's files, except for the store's own files.
 //
-//   - datadir locks the data directory. It holds the member's identity, the format version of the whole directory, and
-//     the marks that prevent a start.
-//   - wal is the Raft log: segments with checksums. It tells a torn write from damage, and reports lost entries.
-//   - vfs is the file system below both. For tests, vfstest has one in memory that can lose power, and one that
-//     injects errors.
-//   - extsort sorts more records than fit in memory, in disk space that the member can take back at any time.
+//   - datadir locks the data directory. It manages the member's identity, the directory's format version, and the
+//     marker files that prevent a start.
+//   - wal is the write-ahead log for Raft, stored in checksummed segments. It distinguishes a torn write from
+//     corruption, and reports lost entries.
+//   - vfs is the file system interface underneath both. For tests, vfstest provides an in-memory file system that
+//     simulates power loss, and a wrapper that injects errors.
+//   - extsort sorts more records than fit in memory, using disk space that the member can reclaim at any time.
 //
-// The package docs of datadir and wal specify their formats. The layer imports only the types of package raft. Package
-// replication decides what is written, and when.
+// The package documentation of datadir and wal specifies their formats. This layer uses package raft only for its
+// types. Package replication decides what is written and when.
 package disk

@@ -30,7 +30,7 @@ func open(t *testing.T, disk *vfstest.Mem, name string) *Dir {
 	return d
 }
 
-// createFile creates a file durably, with all its parent directories.
+// createFile durably creates a file and all its parent directories.
 func createFile(t *testing.T, disk vfs.FS, path string) {
 	t.Helper()
 	dir := filepath.Dir(path)
@@ -54,7 +54,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for coin := range uint64(20) { // an identity that Open has returned survives every power loss
+	for coin := range uint64(20) { // try different random outcomes of the power loss
 		after := disk.Crash(rand.New(rand.NewPCG(coin, 1)))
 		again, err := Open(after, "data", "a", 0, seededRandom(99))
 		if err != nil {
@@ -115,7 +115,7 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// A data directory may be a home directory, or hold the files of a deployment tool.
+// Other files in a data directory are tolerated, because it may be a home directory or hold a deployment tool's files.
 func TestFilesBesideTheMemberAreIgnored(t *testing.T) {
 	disk := vfstest.NewMem()
 	want := []string{".bash_logout", "identity", "log"}
@@ -129,7 +129,8 @@ func TestFilesBesideTheMemberAreIgnored(t *testing.T) {
 	open(t, disk, "a")
 }
 
-// A member must not start empty beside its data.
+// A directory with a member's files at its top level is rejected, because the member would start empty next to its
+// data.
 func TestMemberFilesAtTheTopLevelAreRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	err := errors.Join(open(t, disk, "a").Close(), disk.MkdirAll("old"))
@@ -150,7 +151,7 @@ func TestMemberFilesAtTheTopLevelAreRejected(t *testing.T) {
 	}
 }
 
-// emptiedFS deletes some files of the data directory as soon as a file has been created.
+// emptiedFS deletes the named files from the data directory right after any file is created.
 type emptiedFS struct {
 	vfs.FS
 	names []string
@@ -164,8 +165,8 @@ func (e emptiedFS) Create(path string) (vfs.File, error) {
 	return f, err
 }
 
-// TestRemovalLeavesEmptiedDirectoryEmpty: `kubeadm reset` deletes the files that it has listed, which may or may not
-// include the temporary file.
+// `kubeadm reset` empties the directory while MarkRemoved is running. It deletes the files that it has listed, which
+// may or may not include the temporary file. In both cases the directory must stay empty.
 func TestRemovalLeavesEmptiedDirectoryEmpty(t *testing.T) {
 	for _, deleted := range [][]string{{"identity"}, {"identity", "identity.tmp"}} {
 		disk := vfstest.NewMem()
@@ -244,8 +245,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// TestEveryFlippedBitIsFound: an identity with a flipped bit, a missing end or additional bytes is rejected and not
-// changed.
+// An identity file with a flipped bit, a truncated end or extra bytes is rejected and left unchanged.
 func TestEveryFlippedBitIsFound(t *testing.T) {
 	whole := encode(Identity{
 		Member:      7,
@@ -285,8 +285,7 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	}
 }
 
-// TestAccessErrorsAreNotCorruption: a file that cannot be opened for lack of permission or file descriptors is not
-// reported as damaged.
+// A file that cannot be opened for lack of permission or file descriptors is not reported as corrupt.
 func TestAccessErrorsAreNotCorruption(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := open(t, disk, "a").Close(); err != nil {
@@ -306,7 +305,7 @@ func TestAccessErrorsAreNotCorruption(t *testing.T) {
 	}
 }
 
-// racingFS is a disk that another process uses right after the first List of the member's files.
+// racingFS calls onList right after the first List of the member's files, to simulate a concurrent process.
 type racingFS struct {
 	vfs.FS
 	onList func()
@@ -322,8 +321,8 @@ func (i *racingFS) List(dir string) ([]string, error) {
 	return names, err
 }
 
-// TestConcurrentStartsShareIdentity: a process finds the directory empty, but another one creates an identity before
-// the first has the lock. Both must have the same identity.
+// One process finds the directory empty, but another process creates an identity before the first has the lock. The
+// first process must use that identity instead of creating its own.
 func TestConcurrentStartsShareIdentity(t *testing.T) {
 	disk := vfstest.NewMem()
 	var first Identity
@@ -343,15 +342,18 @@ func TestConcurrentStartsShareIdentity(t *testing.T) {
 	}
 }
 
-// usage records how a member has used its directory, and thereby what must be there after a power loss.
+// usage takes a directory through a member's life cycle, and records how far it got. That determines what must be on
+// disk after a power loss.
 type usage struct {
-	member      raft.MemberID    // the first identity
+	member      raft.MemberID    // the first member ID
 	joined      bool             // Join has returned
 	incarnation raft.Incarnation // the last incarnation that is known to be durable
 	removed     bool             // MarkRemoved has been called
-	newMember   raft.MemberID    // the identity after the removal, once Open has returned it
+	newMember   raft.MemberID    // the member ID after the removal, once Open has returned it
 }
 
+// run creates a member, joins cluster 7, restarts, marks the member as removed, and restarts again. It stops at the
+// first error.
 func (l *usage) run(disk vfs.FS) error {
 	d, err := Open(disk, "data", "a", 0, seededRandom(3))
 	if err != nil {
@@ -407,8 +409,8 @@ func (l *usage) check(disk vfs.FS) error {
 	return d.Close()
 }
 
-// TestPowerLossAtEveryStep: after a power loss at any operation the directory opens again. An identity that was in use
-// is still there.
+// After a power loss at any operation, the directory can be opened again, and an identity that was in use is still
+// there.
 func TestPowerLossAtEveryStep(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
@@ -436,8 +438,8 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestQuarantineSurvivesPowerLoss: after a power loss at any operation, each file of a removed member is either at its
-// old place or in the directory for removed data.
+// After a power loss at any operation, each of a removed member's files is either in its old place or in the aside
+// directory, but not in both.
 func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
@@ -476,8 +478,8 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 	}
 }
 
-// TestErrorsNameTheCause: the error for a missing permission does not mention a running process, and that for a wrong
-// name does not mention damage.
+// Error messages point to the actual cause. For example, a missing permission is not blamed on another process, and a
+// wrong name is not reported as damage.
 func TestErrorsNameTheCause(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := open(t, disk, "a").Close(); err != nil {
@@ -512,7 +514,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 	}
 }
 
-// A process that still runs with the previous ID must not join, and a member that has joined must keep its ID.
+// After TakeID, a member must restart before it can join a cluster. Once it has joined, its ID can no longer change.
 func TestTakeID(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")

@@ -13,7 +13,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// etcd keeps its files in the same subdirectory, in "snap" and "wal". A conversion takes these steps:
+// This file handles the on-disk steps of converting an etcd member in place. etcd stores its files in the same "member"
+// subdirectory, in "snap" and "wal". To "lock etcd out" means to replace its "snap" directory with a regular file, so
+// that etcd can no longer start on outdated data. The steps and their effects are:
 //
 //	step                  "converting"  "snap"            "etcd-snap"       etcd starts
 //	                      -             etcd's directory  -                 yes
@@ -22,10 +24,10 @@ import (
 //	LockOutEtcd           exists        a file            etcd's directory  no
 //	FinishConversion      -             a file            etcd's directory  no
 //
-// "wal" stays where it is, because it is often a link or a mount point.
+// "wal" is not moved, because it is often a symbolic link or a mount point.
 //
-// Before LockOutEtcd, the member's own files are only a copy of what etcd's files hold, so AbandonConversion may delete
-// them. Package membership decides when each step is taken.
+// Until LockOutEtcd, the member's own files are only a copy of etcd's data, so AbandonConversion may delete them.
+// Package membership decides when to take each step.
 const (
 	etcdSnapDir    = "snap"
 	etcdLogDir     = "wal"
@@ -34,9 +36,9 @@ const (
 	convertingFile = "converting"
 )
 
-// EtcdFiles are the paths of the files of an etcd member. The zero value stands for none.
+// EtcdFiles holds the paths of an etcd member's files. The zero value means that there are none.
 type EtcdFiles struct {
-	// Snapshots is the directory with the database and the snapshots of etcd's v2 store.
+	// Snapshots is the directory with etcd's database and its v2 store snapshots.
 	Snapshots string
 	// Log is the directory with the write-ahead log.
 	Log string
@@ -45,8 +47,8 @@ type EtcdFiles struct {
 // Database returns the path of etcd's database.
 func (f EtcdFiles) Database() string { return filepath.Join(f.Snapshots, etcdDatabase) }
 
-// FindEtcd returns etcd's files if the directory has yet to be converted, or its conversion has not finished. It
-// changes nothing. The error matches ErrForeign if it is not clear which data the user wants to serve.
+// FindEtcd returns etcd's files if the directory has not been converted yet, or if its conversion is unfinished. It
+// does not modify the directory. The error matches ErrForeign if it is unclear which data the user wants to serve.
 func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 	d := at(fsys, path)
 	found, err := d.findEtcdParts()
@@ -68,14 +70,14 @@ func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 		return EtcdFiles{}, foreignError("%s holds etcd's directory snap, and the one of an earlier conversion: "+
 			"move %s away", d.path, files.Snapshots)
 	case found.lockedOut && !(found.keptSnapshots && found.log):
-		return EtcdFiles{}, nil // there were none, or the user has deleted them
+		return EtcdFiles{}, nil // there were no etcd files, or the user has deleted them
 	case found.canStart() || found.converting:
 		return files, nil
 	}
 	return EtcdFiles{}, nil
 }
 
-// CheckNoEtcd returns an error that matches ErrForeign if etcd could start on a directory and would find data there.
+// CheckNoEtcd returns an error that matches ErrForeign if etcd could start on the directory and would find data there.
 func CheckNoEtcd(fsys vfs.FS, path string) error {
 	found, err := at(fsys, path).findEtcdParts()
 	if err != nil || !found.canStart() {
@@ -85,13 +87,13 @@ func CheckNoEtcd(fsys vfs.FS, path string) error {
 		"(docs/guides/convert.md), or specify another directory", path)
 }
 
-// etcdParts says which of the names in the table above exist. A directory counts only if it is not empty.
+// etcdParts records which of the conversion's files and directories exist. A directory counts only if it is not empty.
 type etcdParts struct {
 	snapshots, keptSnapshots, log bool
 	converting, lockedOut         bool
 }
 
-// canStart reports whether etcd would find data.
+// canStart reports whether etcd could start and would find data.
 func (p etcdParts) canStart() bool { return !p.lockedOut && (p.snapshots || p.log) }
 
 func (d *Dir) findEtcdParts() (etcdParts, error) {
@@ -112,7 +114,7 @@ func (d *Dir) findEtcdParts() (etcdParts, error) {
 		lockedOut:     lockedOut,
 	}
 
-	// After a conversion, the member must start whatever has happened to etcd's files.
+	// After a conversion, the member must start regardless of what has happened to etcd's files.
 	if found.lockedOut && !found.converting {
 		return found, nil
 	}
@@ -124,8 +126,9 @@ func (d *Dir) findEtcdParts() (etcdParts, error) {
 	return found, nil
 }
 
-// noteConversion records that a member without a cluster has started beside etcd's files. The record distinguishes its
-// future data from that of an older member into whose directory etcd's files were copied.
+// noteConversion writes the "converting" marker if a member without a cluster starts next to etcd's files. The marker
+// distinguishes this member's future data from the data of an older member into whose directory etcd's files were
+// copied.
 func (d *Dir) noteConversion() error {
 	found, err := d.findEtcdParts()
 	if err != nil || !found.canStart() || d.id.Cluster != 0 {
@@ -134,7 +137,7 @@ func (d *Dir) noteConversion() error {
 	return d.writeMark(convertingFile, "the conversion of etcd's data has not finished")
 }
 
-// IsEtcdLockedOut reports whether LockOutEtcd has had its effect.
+// IsEtcdLockedOut reports whether LockOutEtcd has taken effect.
 func (d *Dir) IsEtcdLockedOut() (bool, error) {
 	_, err := d.fs.List(filepath.Join(d.path, etcdSnapDir))
 	switch {
@@ -146,12 +149,12 @@ func (d *Dir) IsEtcdLockedOut() (bool, error) {
 	return false, err
 }
 
-// lockOutText is the content of the file that keeps etcd from starting. A user reads it after etcd's error.
+// lockOutText is the content of the file that keeps etcd from starting. It is for a user who investigates etcd's error.
 const lockOutText = "This data directory belongs to Raftsman. This file keeps etcd from starting here, " +
 	"because etcd would serve outdated data or none. To return to etcd, restore a snapshot.\n"
 
-// LockOutEtcd durably renames etcd's directory snap, and puts a file in its place. An interrupted call can
-// be repeated.
+// LockOutEtcd durably renames etcd's "snap" directory, and puts a regular file in its place. An interrupted call can be
+// repeated.
 func (d *Dir) LockOutEtcd() error {
 	if err := d.lockOutEtcd(); err != nil {
 		return fmt.Errorf("keep etcd from starting in data directory %s: %w", d.root, err)
@@ -165,10 +168,10 @@ func (d *Dir) lockOutEtcd() error {
 		return err
 	}
 	if found.lockedOut {
-		return d.fs.SyncDir(d.path) // an earlier call may have been killed before that
+		return d.fs.SyncDir(d.path) // an earlier call may have been killed before its sync
 	}
 
-	// The file is written first, so that a full disk leaves etcd's files in place.
+	// Write the file first, so that a full disk leaves etcd's files in place.
 	const prepared = etcdSnapDir + ".new"
 	if err := d.writeMark(prepared, lockOutText); err != nil {
 		return err
@@ -185,7 +188,7 @@ func (d *Dir) lockOutEtcd() error {
 	return errors.Join(d.rename(prepared, etcdSnapDir), d.fs.SyncDir(d.path))
 }
 
-// KeptEtcdFiles returns the directories that have etcd's files after LockOutEtcd. Only the user deletes them.
+// KeptEtcdFiles returns the directories that hold etcd's files after LockOutEtcd. Raftsman never deletes them.
 func (d *Dir) KeptEtcdFiles() []string {
 	return []string{filepath.Join(d.path, keptSnapDir), filepath.Join(d.path, etcdLogDir)}
 }
@@ -198,8 +201,8 @@ func (d *Dir) FinishConversion() error {
 	return d.remove(convertingFile)
 }
 
-// AbandonConversion takes the member out of the cluster that a conversion has created, and gives it a new ID. The
-// member must stop. DiscardImport then deletes its log and its store.
+// AbandonConversion removes the member from the cluster that a conversion has created, and gives it a new ID. The
+// member must then stop, and DiscardImport deletes its log and its store.
 func (d *Dir) AbandonConversion(newID raft.MemberID) error {
 	if err := d.writeMark(importFile, "a conversion is being repeated"); err != nil {
 		return err

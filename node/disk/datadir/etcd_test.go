@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
-// withEtcdFiles returns a disk with the data directory of an etcd member.
+// withEtcdFiles returns a disk with an etcd member's data directory.
 func withEtcdFiles(t *testing.T) *vfstest.Mem {
 	disk := vfstest.NewMem()
 	createFile(t, disk, "data/member/snap/db")
@@ -30,7 +30,7 @@ func isLockedOut(t *testing.T, disk vfs.FS) bool {
 
 func TestJoinLocksEtcdOut(t *testing.T) {
 	disk := vfstest.NewMem()
-	if err := disk.MkdirAll("data/member/snap"); err != nil { // some playbooks create it in advance
+	if err := disk.MkdirAll("data/member/snap"); err != nil { // some Ansible playbooks create it in advance
 		t.Fatal(err)
 	}
 	if err := open(t, disk, "a").Join(7); err != nil {
@@ -55,7 +55,7 @@ func TestJoinLeavesEtcdsFilesDuringAConversion(t *testing.T) {
 	}
 }
 
-// A user who copies a restored directory over that of a member must not silently get the member's old data.
+// A user who copies a restored etcd directory over a member's directory must not silently get the member's old data.
 func TestEtcdsFilesBesideAMemberAreRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := open(t, disk, "a").Join(7); err != nil {
@@ -88,7 +88,7 @@ func TestAbandonedConversionLeavesAnEmptyMemberWithANewID(t *testing.T) {
 	}
 }
 
-// convert takes the steps of a conversion that are left.
+// convert performs the remaining steps of a conversion.
 func convert(disk vfs.FS) error {
 	d, err := Open(disk, "data", "a", 0, seededRandom(3))
 	if err != nil {
@@ -103,8 +103,8 @@ func convert(disk vfs.FS) error {
 	return errors.Join(d.FinishConversion(), d.Close())
 }
 
-// checkInterruptedConversion checks that the conversion finds all of etcd's files and
-// can finish.
+// checkInterruptedConversion checks that an interrupted conversion still finds all of etcd's files, and can be
+// completed.
 func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 	files, err := FindEtcd(disk, "data")
 	if err != nil {

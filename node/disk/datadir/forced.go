@@ -9,12 +9,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file supports disaster recovery. --force-new-cluster takes effect only once, so that leaving it in the
+// configuration does not create a new cluster at every restart. The marker file forcedFile records that the last start
+// had the flag. The marker file servedFile records that a recovered cluster has started successfully.
+
 const (
 	forcedFile = "force-new-cluster-used"
 	servedFile = "cluster-served"
 )
 
-// PeekIdentity returns the identity in a directory, or the zero Identity if it has no readable one. It changes nothing.
+// PeekIdentity returns the identity in a directory, or the zero Identity if there is no readable one. It does not
+// modify the directory.
 func PeekIdentity(fsys vfs.FS, path string) Identity {
 	d := at(fsys, path)
 	if d.readIdentity() != nil {
@@ -23,8 +28,8 @@ func PeekIdentity(fsys vfs.FS, path string) Identity {
 	return d.id
 }
 
-// ForceArmed reports whether --force-new-cluster may act on a directory, which need not exist. That is the case unless
-// the last start had the flag too. It changes nothing.
+// ForceArmed reports whether --force-new-cluster may take effect on the directory, which does not have to exist. That
+// is the case unless the last start also had the flag. ForceArmed does not modify the directory.
 func ForceArmed(fsys vfs.FS, path string) (bool, error) {
 	d := at(fsys, path)
 	used, err := d.has(forcedFile)
@@ -34,9 +39,9 @@ func ForceArmed(fsys vfs.FS, path string) (bool, error) {
 	return err == nil && !used, explainAccess(err)
 }
 
-// RecordForce records durably whether this start has the flag --force-new-cluster. Call it after the flag has acted,
-// and before the member creates, joins or serves a cluster. If the process is killed earlier, the flag acts again at
-// the next start, which loses nothing.
+// RecordForce durably records whether this start has the --force-new-cluster flag. Call it after the flag has taken
+// effect, and before the member creates, joins or serves a cluster. If the process is killed before that, the flag
+// takes effect again at the next start, which loses no data.
 func (d *Dir) RecordForce(isSet bool) error {
 	wasSet, err := d.has(forcedFile)
 	if err != nil || wasSet == isSet {
@@ -54,7 +59,7 @@ func (d *Dir) RecordForce(isSet bool) error {
 	return nil
 }
 
-// MarkServed records durably that the member has served a cluster that began with a recovery or a restore.
+// MarkServed durably records that the member has served a cluster that was created by a recovery or a restore.
 func (d *Dir) MarkServed(cluster raft.ClusterID) error {
 	if err := d.writeMark(servedFile, cluster.String()); err != nil {
 		return fmt.Errorf("record the first start of cluster %v in data directory %s: %w", cluster, d.root, err)
@@ -68,7 +73,7 @@ func (d *Dir) HasServed(cluster raft.ClusterID) (bool, error) {
 	return served == cluster.String(), err
 }
 
-// SetName durably changes the name of the member.
+// SetName durably changes the member's name.
 func (d *Dir) SetName(name string) error {
 	if err := checkName(name); err != nil {
 		return err

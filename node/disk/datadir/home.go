@@ -16,18 +16,19 @@ const (
 	maxHomeBytes = 1 << 10
 )
 
-// ErrCopy: the data directory is a copy of another member's directory. The directory itself shows it, or a peer reports
-// it.
+// ErrCopy is returned if the data directory is a copy of another member's directory. That is detected either from the
+// recorded Home or by a peer.
 var ErrCopy = errors.New("data directory is a copy")
 
-// Home is where a member runs. If a data directory is started at another home, it was moved or is a copy.
+// Home describes where a member runs. If a data directory is started with a different Home than the recorded one, it
+// was either moved or copied.
 type Home struct {
-	Address string // host:port under which peers reach the member
-	DirID   string // identity of the data directory in its file system (vfs.DirID), "" if unknown
+	Address string // the host:port at which peers reach the member
+	DirID   string // the data directory's file system identity (vfs.DirID), or "" if unknown
 }
 
-// Home returns where the member last ran. It returns the zero Home if the record is missing or damaged, so that the
-// loss of this record does not stop a member.
+// Home returns where the member last ran. It returns the zero Home if the record is missing or damaged, because losing
+// this record must not stop a member.
 func (d *Dir) Home() (Home, error) {
 	b, err := vfs.ReadFile(d.fs, filepath.Join(d.path, homeFile), maxHomeBytes)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -39,7 +40,7 @@ func (d *Dir) Home() (Home, error) {
 	return decodeHome(string(b)), nil
 }
 
-// SetHome records durably where the member runs from now on.
+// SetHome durably records where the member runs from now on.
 func (d *Dir) SetHome(h Home) error {
 	if err := vfs.WriteFile(d.fs, d.path, homeFile, []byte(encodeHome(h))); err != nil {
 		return fmt.Errorf("write the home of data directory %s: %w", d.root, err)

@@ -18,7 +18,7 @@ func TestGoldenHome(t *testing.T) {
 	}
 }
 
-// TestHome: the home is there after a restart. A record with any damage is ignored and does not prevent a start.
+// The recorded home survives a restart. A damaged record is ignored, so that it does not prevent a start.
 func TestHome(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -48,8 +48,8 @@ func TestHome(t *testing.T) {
 	}
 }
 
-// TestNewClusterIsFinishedFirst: between BeginNewCluster and FinishNewCluster only OpenStopped opens the directory.
-// Afterwards no mark of the old member prevents a start.
+// Between BeginNewCluster and FinishNewCluster, only OpenStopped can open the directory. Afterwards none of the old
+// member's marker files prevents a start.
 func TestNewClusterIsFinishedFirst(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -58,7 +58,7 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for member := range raft.MemberID(2) { // the first time is interrupted
+	for member := range raft.MemberID(2) { // the second iteration repeats an interrupted run
 		stopped, err := OpenStopped(disk, "data")
 		if err != nil {
 			t.Fatal(err)
@@ -97,8 +97,7 @@ func must(h Home, err error) Home {
 	return h
 }
 
-// TestOpenStoppedErrors: OpenStopped rejects a directory without a member of a cluster, and the directory of a running
-// member.
+// OpenStopped rejects a directory that does not hold a member of a cluster, and the directory of a running member.
 func TestOpenStoppedErrors(t *testing.T) {
 	disk := vfstest.NewMem()
 	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) {

@@ -9,10 +9,10 @@ import (
 	"raftsman.dev/node/raft/codec"
 )
 
-// The format of the identity; see the package doc.
+// These constants describe the identity file. The package documentation specifies its format.
 const (
 	magic            = "RAFTIDN\x04"
-	fixedSize        = 43 // bytes before the name, of which the last two are its length
+	fixedSize        = 43 // the bytes before the name; the last two hold the name's length
 	checksumSize     = 4
 	maxIdentityBytes = 1 << 10
 )

@@ -10,18 +10,21 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// An import fills a data directory from a snapshot, a backup or etcd's files while no member is running. The marker
+// file importFile exists from BeginImport to FinishImport, so that a member never starts on a half-imported directory.
+
 const (
 	importFile = "import-unfinished"
 	scratchDir = "import"
 )
 
-// ErrImported says that the directory already holds a member of the cluster that an import should create.
+// ErrImported is returned if the directory already holds a member of the cluster that the import should create.
 var ErrImported = errors.New("the import has already finished")
 
-// BeginImport locks a data directory that is missing, empty, or owned by a member without a cluster. The caller then
-// creates a log and a store in it. The member keeps its ID. Until FinishImport no member starts on the directory, and
-// the next BeginImport deletes log and store. The error matches ErrImported if the member belongs to the given cluster,
-// and ErrForeign for another one.
+// BeginImport locks a data directory that is missing, is empty, or belongs to a member without a cluster. The caller
+// then creates a log and a store in it. An existing member keeps its ID. Until FinishImport is called, no member can
+// start on the directory, and another BeginImport deletes the log and the store. The error matches ErrImported if the
+// member already belongs to the given cluster, and ErrForeign if it belongs to another one.
 func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, error) {
 	d, err := lockAndLoad(fsys, path, name, 1, Random64)
 	if err != nil {
@@ -33,7 +36,7 @@ func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, 
 	return d, nil
 }
 
-// prepareImport marks the directory, and deletes what an earlier import has left in it.
+// prepareImport writes the marker file, and deletes anything that an earlier import has left behind.
 func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 	if d.id.Cluster != 0 {
 		if d.id.Cluster == cluster {
@@ -44,7 +47,7 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 			d.root, d.id.Member, d.id.Cluster)
 	}
 
-	// An earlier import may have filled the volume, so its files must go before the mark can be written again.
+	// An earlier import may have filled the volume, so delete its files before rewriting the marker.
 	marked, err := d.has(importFile)
 	if err == nil && marked {
 		err = d.AbortImport()
@@ -62,7 +65,8 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 	return d.fs.MkdirAll(d.Scratch())
 }
 
-// UndoImport makes an imported member one without a cluster again, so that the next BeginImport deletes its data.
+// UndoImport turns an imported member back into a member without a cluster, so that the next BeginImport deletes its
+// data.
 func (d *Dir) UndoImport() error {
 	if err := d.writeMark(importFile, "an import is being replaced"); err != nil {
 		return err
@@ -71,10 +75,10 @@ func (d *Dir) UndoImport() error {
 	return d.saveIdentity()
 }
 
-// Scratch returns the directory for the temporary files of an import.
+// Scratch returns the directory for an import's temporary files.
 func (d *Dir) Scratch() string { return filepath.Join(d.path, scratchDir) }
 
-// FinishImport makes the member one of a cluster. Log and store must be durable.
+// FinishImport makes the member part of the cluster. The log and the store must already be durable.
 func (d *Dir) FinishImport(cluster raft.ClusterID) error {
 	if err := errors.Join(d.remove(scratchDir), d.syncParents()); err != nil {
 		return fmt.Errorf("sync data directory %s: %w", d.root, err)
@@ -85,13 +89,14 @@ func (d *Dir) FinishImport(cluster raft.ClusterID) error {
 	return d.remove(importFile)
 }
 
-// AbortImport deletes what an import has written. The mark stays, so that no member starts empty by mistake.
+// AbortImport deletes everything that an import has written. It keeps the marker file, so that no member starts empty
+// by mistake.
 func (d *Dir) AbortImport() error {
 	return errors.Join(d.remove(logDir), d.remove(storeDir), d.remove(scratchDir))
 }
 
-// DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster. Errors come
-// from Open.
+// DiscardImport deletes an unfinished import, if there is one, so that the member can start without a cluster. It
+// returns the same errors as Open.
 func DiscardImport(fsys vfs.FS, path, name string) error {
 	names, err := fsys.List(MemberDir(path))
 	if err != nil || !slices.Contains(names, importFile) { // Open reports the error
@@ -114,7 +119,7 @@ func (d *Dir) discardImport() error {
 	return d.remove(importFile)
 }
 
-// checkImportFinished returns an error between BeginImport and FinishImport.
+// checkImportFinished returns an error if BeginImport was called without FinishImport.
 func (d *Dir) checkImportFinished() error {
 	marked, err := d.has(importFile)
 	if err != nil || !marked {

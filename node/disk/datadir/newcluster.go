@@ -9,11 +9,12 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// unfinishedFile is the marker file that exists while `raftsman new-cluster` turns a stopped member into a new cluster.
 const unfinishedFile = "new-cluster-unfinished"
 
-// OpenStopped locks the data directory of a stopped member and reads its identity without changing it. It ignores the
-// name and any mark that prevents a start. It is for tools. The error matches ErrForeign if the directory holds no
-// member of a cluster. Other errors come from Open.
+// OpenStopped locks a stopped member's data directory, and reads its identity without changing it. It is meant for
+// tools, and ignores the member's name and any marker file that prevents a start. The error matches ErrForeign if the
+// directory does not hold a member of a cluster. Other errors are the same as for Open.
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	exists, err := at(fsys, path).hasIdentity()
 	if err != nil {
@@ -42,9 +43,9 @@ func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	return d, nil
 }
 
-// Retire marks a stopped member as removed if it belongs to one of the clusters, so that Open moves its data aside. It
-// leaves a directory that it cannot open to Open, which reports why. It returns vfs.ErrLocked or an error of the file
-// system.
+// Retire marks a stopped member as removed if it belongs to one of the given clusters, so that Open moves its data
+// aside. It ignores a foreign or damaged directory, because Open will report that. The error is vfs.ErrLocked or comes
+// from the file system.
 func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, err error) {
 	d, err := OpenStopped(fsys, path)
 	if errors.Is(err, ErrForeign) || errors.Is(err, ErrCorrupt) {
@@ -62,8 +63,8 @@ func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, 
 // NewClusterUnfinished reports whether BeginNewCluster was called without FinishNewCluster.
 func (d *Dir) NewClusterUnfinished() (bool, error) { return d.has(unfinishedFile) }
 
-// BeginNewCluster replaces the identity by the identity of a new member in a new cluster. Until FinishNewCluster only
-// OpenStopped opens the directory, because its log still belongs to the old cluster.
+// BeginNewCluster replaces the identity with that of a new member in a new cluster. Until FinishNewCluster is called,
+// only OpenStopped can open the directory, because its log still belongs to the old cluster.
 func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) error {
 	if err := d.writeMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again"); err != nil {
 		return fmt.Errorf("mark data directory %s as unfinished: %w", d.root, err)
@@ -72,8 +73,8 @@ func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) erro
 	return d.saveIdentity()
 }
 
-// FinishNewCluster makes the directory usable for a member again. It also removes the record of the old member's home,
-// and the mark that its volume was rolled back: the new member has not voted or acknowledged anything yet.
+// FinishNewCluster makes the directory usable by a member again. It also removes the old member's home and its rollback
+// markers, which no longer apply because the new member has not voted or acknowledged anything yet.
 func (d *Dir) FinishNewCluster() error {
 	for _, name := range []string{homeFile, rolledBackFile, incarnationGapsFile, convertingFile, unfinishedFile} {
 		if err := d.remove(name); err != nil {
@@ -83,7 +84,7 @@ func (d *Dir) FinishNewCluster() error {
 	return nil
 }
 
-// checkFinished returns an error between BeginNewCluster and FinishNewCluster.
+// checkFinished returns an error if BeginNewCluster was called without FinishNewCluster.
 func (d *Dir) checkFinished() error {
 	reason, err := d.readMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again")
 	if err != nil || reason == "" {

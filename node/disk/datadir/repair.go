@@ -10,14 +10,17 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
+// A store that is found to be damaged is first marked with the file damagedFile. The next start then quarantines the
+// store, which means moving it to quarantinedStore. It is kept there until a new store has been rebuilt.
+
 const (
 	damagedFile      = "store-damaged"
 	quarantinedStore = "aside-store"
 	maxReasonBytes   = 1 << 10
 )
 
-// OpenDamaged is OpenStopped for a tool that reads what is left of a member. If the identity is damaged or missing, it
-// is the zero value, and so is the salt.
+// OpenDamaged is like OpenStopped, but for a tool that salvages what is left of a member. If the identity is damaged or
+// missing, the identity and the salt are zero.
 func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
 	d, err := OpenStopped(fsys, path)
 	if errors.Is(err, ErrCorrupt) {
@@ -26,7 +29,7 @@ func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
 	return d, err
 }
 
-// MarkStoreDamaged records durably that the store is damaged, and why. It may be called concurrently with any other
+// MarkStoreDamaged durably records that the store is damaged, and why. It may be called concurrently with any other
 // method.
 func (d *Dir) MarkStoreDamaged(reason string) error {
 	if err := d.writeMark(damagedFile, reason); err != nil {
@@ -35,18 +38,19 @@ func (d *Dir) MarkStoreDamaged(reason string) error {
 	return nil
 }
 
-// StoreDamage returns the reason that MarkStoreDamaged has recorded, "" if there is none.
+// StoreDamage returns the reason that MarkStoreDamaged has recorded, or "" if there is none.
 func (d *Dir) StoreDamage() (string, error) {
 	return d.readMark(damagedFile, "it was found damaged while the member ran")
 }
 
-// writeMark durably writes a file with the reason why a part of the directory must not be used.
+// writeMarker durably writes a marker file. Its existence records a state of the directory, and its content is the
+// reason, truncated to maxReasonBytes.
 func (d *Dir) writeMark(name, reason string) error {
 	return vfs.WriteFile(d.fs, d.path, name, []byte(reason[:min(len(reason), maxReasonBytes)]))
 }
 
-// readMark returns the reason in such a file, "" if the file does not exist. If the reason is unreadable or empty, it
-// returns otherwise.
+// readMarker returns the reason in a marker file, or "" if the file does not exist. If the file is unreadable or empty,
+// it returns the text in otherwise.
 func (d *Dir) readMark(name, otherwise string) (string, error) {
 	there, err := d.has(name)
 	if err != nil || !there {
@@ -59,9 +63,9 @@ func (d *Dir) readMark(name, otherwise string) (string, error) {
 	return string(reason), nil
 }
 
-// QuarantineStore moves the store aside and then removes the mark that it is damaged. An interrupted call is repeated
-// at the next start. If a store was moved aside before, that one is kept, and the current one is removed: it contains
-// only data that peers have sent.
+// QuarantineStore moves the store aside, and then removes the damage marker, so that the next start repeats an
+// interrupted call. If there already is a quarantined store, that one is kept and the current store is deleted, because
+// the current store contains only data that peers have sent.
 func (d *Dir) QuarantineStore() error {
 	quarantined, err := d.HasQuarantinedStore()
 	if err != nil {
@@ -86,7 +90,7 @@ func (d *Dir) moveStoreAside(occupied bool) error {
 	return d.remove(damagedFile)
 }
 
-// rename renames a part of the directory, if it exists.
+// rename renames a file or subdirectory, if it exists.
 func (d *Dir) rename(from, to string) error {
 	err := d.fs.Rename(filepath.Join(d.path, from), filepath.Join(d.path, to))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -95,18 +99,18 @@ func (d *Dir) rename(from, to string) error {
 	return err
 }
 
-// remove durably removes a part of the directory, if it exists.
+// remove durably removes a file or subdirectory, if it exists.
 func (d *Dir) remove(name string) error {
 	return errors.Join(d.fs.RemoveAll(filepath.Join(d.path, name)), d.fs.SyncDir(d.path))
 }
 
-// HasQuarantinedStore reports whether a damaged store is kept aside.
+// HasQuarantinedStore reports whether a damaged store was moved aside and still exists.
 func (d *Dir) HasQuarantinedStore() (bool, error) { return d.has(quarantinedStore) }
 
-// QuarantinedStore returns the path of the store that is kept aside.
+// QuarantinedStore returns the path of the store that was moved aside.
 func (d *Dir) QuarantinedStore() string { return filepath.Join(d.path, quarantinedStore) }
 
-// DeleteQuarantinedStore removes the damaged store once another has replaced it.
+// DeleteQuarantinedStore deletes the damaged store that was moved aside. Call it once another store has replaced it.
 func (d *Dir) DeleteQuarantinedStore() error {
 	if err := d.remove(quarantinedStore); err != nil {
 		return fmt.Errorf("remove the damaged store of data directory %s: %w", d.root, err)

@@ -39,8 +39,8 @@ func quarantinedContent(t *testing.T, disk vfs.FS) string {
 	return string(b)
 }
 
-// TestDamagedStoreIsQuarantined: the mark survives a restart. The damaged store is kept aside until it is dropped, even
-// if the store that replaces it is damaged too.
+// The damage marker survives a restart. The damaged store stays in quarantine until it is deleted, even if the store
+// that replaces it is damaged too.
 func TestDamagedStoreIsQuarantined(t *testing.T) {
 	disk, d := dirWithStore(t, "old")
 	if reason, err := d.StoreDamage(); reason != "" || err != nil {
@@ -89,8 +89,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	}
 }
 
-// TestStoreQuarantineSurvivesPowerLoss: after a power loss at any operation, the damaged store is still marked or was
-// moved aside.
+// After a power loss at any operation, the damaged store is either still marked as damaged or already in quarantine.
 func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 	for after := range 12 {
 		disk, d := dirWithStore(t, "old")

@@ -7,16 +7,22 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A volume is "rolled back" if it was restored from an older copy, so that the member has forgotten votes and
+// acknowledgements. Peers detect this, because they remember the member's incarnations, which are the numbers that
+// identify its runs. This file records the evidence and the verdict on disk.
+
 const (
 	rolledBackFile      = "rolled-back"
 	incarnationGapsFile = "incarnation-gaps"
-	// maxIncarnationGaps bounds the file. The first gap comes from a rollback, and later gaps come from restarts after it.
+	// maxIncarnationGaps limits the size of the file. The first gap comes from a rollback, and later gaps only come
+	// from restarts after it.
 	maxIncarnationGaps = 16
 )
 
-// RecordIncarnationGap records durably that the directory had no incarnation between the previous start and this one. A peer that has
-// seen such an incarnation proves a rollback, and without the record the next start would take that incarnation for one of its own.
-// The record is true whether or not the volume was rolled back, and prevents no start.
+// RecordIncarnationGap durably records that this directory had no incarnation between the previous start and the given
+// one. If a peer has seen an incarnation in that gap, the volume was rolled back. For example, if the directory goes
+// from 20 to 40 and a peer has seen 30, then without this record the next start would assume that 30 was one of its own
+// runs. The record is true whether or not the volume was rolled back, and does not prevent a start.
 func (d *Dir) RecordIncarnationGap(incarnation raft.Incarnation) error {
 	gaps, err := d.IncarnationGaps()
 	if err != nil || len(gaps) >= maxIncarnationGaps {
@@ -41,8 +47,8 @@ func (d *Dir) IncarnationGaps() (gaps [][2]raft.Incarnation, err error) {
 	return gaps, err
 }
 
-// MarkRolledBack records durably that the directory is an older copy of itself, and why. Every later Open fails. It may
-// be called concurrently with any other method.
+// MarkRolledBack durably records that the directory was rolled back, and why. Every later Open fails. It may be called
+// concurrently with any other method.
 func (d *Dir) MarkRolledBack(reason string) error {
 	if err := d.writeMark(rolledBackFile, reason); err != nil {
 		return fmt.Errorf("mark data directory %s as rolled back: %w", d.root, err)

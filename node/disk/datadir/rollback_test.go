@@ -9,8 +9,7 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
-// TestRolledBackDirectoryIsRejected: after any power loss, a directory that was marked as rolled back is rejected with
-// the recorded reason.
+// A directory that was marked as rolled back is rejected with the recorded reason, even after a power loss.
 func TestRolledBackDirectoryIsRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -38,7 +37,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 	}
 }
 
-// TestMarkWithoutReason: an empty mark prevents a start too.
+// An empty marker file also prevents a start.
 func TestMarkWithoutReason(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -51,8 +50,8 @@ func TestMarkWithoutReason(t *testing.T) {
 	}
 }
 
-// TestRolledBackAndRemoved: once the cluster has removed the member, the mark is moved aside with the data, and the
-// member starts with a new identity.
+// Once the cluster has removed the member, the rollback marker is moved aside with the data, and the member starts with
+// a new identity.
 func TestRolledBackAndRemoved(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -75,8 +74,7 @@ func TestRolledBackAndRemoved(t *testing.T) {
 	}
 }
 
-// TestAnotherMembersVolume: the volume of another member is rejected and not changed, and the error also matches
-// ErrCorrupt.
+// Another member's volume is rejected and left unchanged. The error matches both ErrForeign and ErrCorrupt.
 func TestAnotherMembersVolume(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := open(t, disk, "b").Close(); err != nil {

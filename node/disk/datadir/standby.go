@@ -13,30 +13,32 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// A standby is a complete data directory inside the member's own. A restore in place writes one, so that the old data
-// stays on the volume as the way back. Its name says which cluster it replaces, see admin.StandbyName. Once that one is
-// abandoned, the member exchanges the two at its start, in steps that the names record:
+// This file switches a member to restored data during an in-place restore. The restore does not overwrite the old data,
+// so that it can be undone. Instead it writes a "standby", which is a complete data directory nested inside the
+// member's own. The standby's name contains the ID of the cluster that it replaces (see admin.StandbyName). Once the
+// operator declares that cluster "abandoned", the member swaps its data with the standby at its next start.
 //
-//	step  standby-OLD-…       standby-leaving     the member's directory
-//	      cluster NEW                             cluster OLD
-//	1     is standby-chosen                       cluster OLD
-//	2                         gets cluster OLD    is empty
-//	3                         is standby-NEW-…
-//	4     is standby-entering
-//	5     is removed                              gets cluster NEW
+// The swap cannot be atomic, so directory names record its progress. To replace cluster OLD with cluster NEW:
 //
-// Each step can be repeated, and none deletes data. To go back, the operator abandons cluster NEW instead of OLD.
+//  1. Rename standby-OLD-* to standby-chosen.
+//  2. Move the member's files (cluster OLD) into standby-leaving.
+//  3. Rename standby-leaving to standby-NEW-*. The old data is now a standby that can replace cluster NEW.
+//  4. Rename standby-chosen to standby-entering.
+//  5. Move the files in standby-entering (cluster NEW) into the member's directory, and remove standby-entering.
+//
+// Every step can be repeated after a crash, and none deletes data. To undo the restore, the operator abandons cluster
+// NEW instead of OLD, and the same steps swap the data back.
 const (
 	chosenStandby   = admin.StandbyPrefix + "chosen"
 	leavingStandby  = admin.StandbyPrefix + "leaving"
 	enteringStandby = admin.StandbyPrefix + "entering"
 )
 
-// ActivateStandby exchanges the data of a stopped member for a standby that replaces an abandoned cluster, if only the
-// standby belongs to a cluster that is not abandoned. It also completes an interrupted exchange. It returns
-// vfs.ErrLocked or an error of the file system.
+// ActivateStandby swaps a stopped member's data with a standby that replaces one of the abandoned clusters. It does so
+// only if the standby belongs to a cluster that is not abandoned, and the member does not. It also completes an
+// interrupted swap. The error is vfs.ErrLocked or comes from the file system.
 func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (activated bool, err error) {
-	if names, _ := standbys(fsys, path); len(names) == 0 { // Open reports the error
+	if names, _ := standbys(fsys, path); len(names) == 0 { // Open will report any error
 		return false, nil
 	}
 
@@ -84,7 +86,7 @@ func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err e
 	return true, err
 }
 
-// leave performs steps 2 to 4.
+// moveMemberOut performs steps 2 to 4.
 func (d *Dir) leave() error {
 	chosen := d.standby(chosenStandby)
 	if err := chosen.readIdentity(); err != nil {
@@ -105,9 +107,9 @@ func (d *Dir) leave() error {
 	return d.renameStandby(chosenStandby, enteringStandby)
 }
 
-// enter performs step 5.
+// moveStandbyIn performs step 5.
 func (d *Dir) enter() error {
-	if err := errors.Join(d.syncParents(), d.LockOutEtcd()); err != nil { // the member's directory may be new
+	if err := errors.Join(d.syncParents(), d.LockOutEtcd()); err != nil { // the member's directory may be newly created
 		return err
 	}
 	if err := d.standby(enteringStandby).moveMemberTo(d); err != nil {
@@ -118,7 +120,7 @@ func (d *Dir) enter() error {
 
 func (d *Dir) standby(name string) *Dir { return at(d.fs, filepath.Join(d.root, name)) }
 
-// moveMemberTo durably moves all files of a member to another data directory. It leaves files that it does not know.
+// moveMemberTo durably moves all of a member's files to another data directory. It leaves unknown files in place.
 func (d *Dir) moveMemberTo(to *Dir) error {
 	for _, part := range append(memberParts(), importFile, scratchDir, identityFile) {
 		err := d.fs.Rename(filepath.Join(d.path, part), filepath.Join(to.path, part))
@@ -128,7 +130,7 @@ func (d *Dir) moveMemberTo(to *Dir) error {
 	}
 
 	err := d.fs.SyncDir(d.path)
-	if errors.Is(err, fs.ErrNotExist) { // an interrupted step 5 has already removed it
+	if errors.Is(err, fs.ErrNotExist) { // an interrupted step 5 has already removed the source directory
 		err = nil
 	}
 	return errors.Join(err, d.fs.SyncDir(to.path))
@@ -142,7 +144,8 @@ func (d *Dir) removeStandby(name string) error {
 	return errors.Join(d.fs.RemoveAll(d.standby(name).root), d.fs.SyncDir(d.root))
 }
 
-// DeleteStandbys deletes all standbys. Call it once the member's cluster is open to clients: there is no way back then.
+// DeleteStandbys deletes all standbys. Call it once the member's cluster is open to clients, because the restore can no
+// longer be undone after that.
 func (d *Dir) DeleteStandbys() error {
 	names, err := standbys(d.fs, d.root)
 	for _, name := range names {

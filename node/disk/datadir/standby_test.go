@@ -14,7 +14,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// withStandby returns a disk with a member of cluster 1, and a standby of cluster 2. Their logs name their clusters.
+// withStandby returns a disk with a member of cluster 1, and a standby (the data from an in-place restore) of cluster
+// 2. Each log directory holds one file that is named after its cluster.
 func withStandby(t *testing.T) *vfstest.Mem {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -33,7 +34,8 @@ func withStandby(t *testing.T) *vfstest.Mem {
 	return disk
 }
 
-// startAs starts the member while a cluster is abandoned, and checks that it has all the data of another one.
+// startAs starts the member with the given abandoned clusters, and checks that it then has the identity and the log of
+// cluster want.
 func startAs(disk vfs.FS, want raft.ClusterID, abandoned ...raft.ClusterID) error {
 	if _, err := ActivateStandby(disk, "data", abandoned); err != nil {
 		return err
@@ -50,8 +52,8 @@ func startAs(disk vfs.FS, want raft.ClusterID, abandoned ...raft.ClusterID) erro
 	return errors.Join(err, d.Close())
 }
 
-// TestStandbySurvivesPowerLoss: after a power loss at any operation of the exchange, the member can start with either
-// cluster, and then with the other one.
+// After a power loss at any operation of the swap, the member can start with either cluster, and can then switch to the
+// other one.
 func TestStandbySurvivesPowerLoss(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
@@ -79,7 +81,7 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 	}
 }
 
-// TestStandbyWaits: a standby replaces no cluster that is still wanted, and its deletion leaves other files alone.
+// A standby is activated only once the current cluster is abandoned. Deleting the standbys leaves other files alone.
 func TestStandbyWaits(t *testing.T) {
 	disk := withStandby(t)
 	createFile(t, disk, "data/notes/mine")
@@ -97,8 +99,8 @@ func TestStandbyWaits(t *testing.T) {
 	}
 }
 
-// TestStandbyNeedsAbandonedCluster: a restore that the operator has not completed does not start on an empty volume
-// either. Other volumes may still hold the old cluster.
+// Even if the member's own data is gone, a standby is not activated until the cluster that it replaces is abandoned,
+// because other volumes may still hold that cluster.
 func TestStandbyNeedsAbandonedCluster(t *testing.T) {
 	disk := withStandby(t)
 	if err := errors.Join(disk.RemoveAll("data/member/identity"), disk.RemoveAll("data/member/log")); err != nil {

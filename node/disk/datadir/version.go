@@ -8,12 +8,12 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// versionOffset is the position of the format version in the identity: the last byte of the magic.
+// versionOffset is the position of the format version in the identity file, which is the last byte of the magic.
 const versionOffset = len(magic) - 1
 
-// PeekLogSalt returns the LogSalt of a data directory without locking it, or 0 if path has no readable identity. It is
-// for tools that read the parts of a directory which may be damaged or incomplete. So it fails only for a directory of
-// another format version, with an error that matches ErrVersion.
+// PeekLogSalt returns a data directory's LogSalt without locking the directory, or 0 if there is no readable identity.
+// It is meant for tools that read a possibly damaged or incomplete directory. It therefore fails only for a directory
+// with a different format version, with an error that matches ErrVersion.
 func PeekLogSalt(fsys vfs.FS, path string) (uint64, error) {
 	d := at(fsys, path)
 	if err := d.readIdentity(); errors.Is(err, ErrVersion) {
@@ -22,7 +22,7 @@ func PeekLogSalt(fsys vfs.FS, path string) (uint64, error) {
 	return d.salt, nil
 }
 
-// checkVersion rejects an identity of another format version, and names the remedy.
+// checkVersion rejects an identity with a different format version. The error explains what to do.
 func checkVersion(identity []byte) error {
 	if len(identity) < len(magic) || !bytes.HasPrefix(identity, []byte(magic[:versionOffset])) {
 		return nil
@@ -32,7 +32,7 @@ func checkVersion(identity []byte) error {
 		return nil
 	}
 	if isValid(append([]byte(magic), identity[len(magic):]...)) {
-		return nil // the checksum fits this version, so the version byte is damaged
+		return nil // the checksum matches the supported version, so the version byte itself is corrupt
 	}
 
 	remedy := "run the newer version of Raftsman that wrote it"
