@@ -61,7 +61,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := again.Identity(); got.Member != first.Member || got.Cluster != 7 || got.Incarnation != 2 {
-			t.Fatalf("coin %d: found %+v, was %+v in cluster 7", coin, got, first)
+			t.Fatalf("seed %d: identity = %+v, want member %v, cluster 7 and incarnation 2", coin, got, first.Member)
 		}
 		if err := errors.Join(again.PersistIncarnation(), again.Close()); err != nil {
 			t.Fatal(err)
@@ -72,7 +72,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := next.Identity().Incarnation; got != 3 {
-			t.Fatalf("coin %d: incarnation %d follows a counted incarnation 2", coin, got)
+			t.Fatalf("seed %d: incarnation after persisting incarnation 2 = %d, want 3", coin, got)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func TestRemovalLeavesEmptiedDirectoryEmpty(t *testing.T) {
 		d := open(t, disk, "a")
 		d.fs = emptiedFS{FS: disk, names: deleted}
 		if err := errors.Join(disk.RemoveAll("data/member/lock"), d.MarkRemoved()); err != nil {
-			t.Errorf("after the deletion of %v: %v", deleted, err)
+			t.Errorf("MarkRemoved while %v is deleted: error = %v, want nil", deleted, err)
 		}
 
 		if left, err := disk.List("data/member"); err != nil || len(left) > 0 {
@@ -202,14 +202,14 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 		t.Fatalf("salt after the removal: got %x, want neither the old salt nor the member ID", salt)
 	}
 	if _, err := disk.Open("data/member/aside-" + first.Member.String() + "/log/1"); err != nil {
-		t.Fatalf("the old log is not kept: %v", err)
+		t.Fatalf("opening the old log in the aside directory: error = %v, want nil", err)
 	}
 }
 
 func TestGolden(t *testing.T) {
 	const want = "5241465449444e04070000000000000009000000000000000300000000000000050000000000000000010061374b2993"
 	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}, 5)); got != want {
-		t.Fatalf("the format has changed (version 4 is frozen): %s", got)
+		t.Fatalf("encoded identity = %s, want %s; format version 4 must not change", got, want)
 	}
 }
 
@@ -218,7 +218,7 @@ func TestNewerVersionIsNotCorruption(t *testing.T) {
 	flipped := encode(id, 5)
 	flipped[7] ^= 4
 	if _, _, err := decode(flipped); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("a flipped bit in the version: %v", err)
+		t.Fatalf("decode with a flipped bit in the version: error = %v, want ErrCorrupt", err)
 	}
 
 	next := encode(id, 5)
@@ -277,10 +277,10 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 			t.Fatalf("Open with the identity %x: got %v, want ErrCorrupt, or ErrForeign for another version", bad, err)
 		}
 		if !strings.Contains(err.Error(), "data/member/identity") {
-			t.Fatalf("the error does not name the file: %v", err)
+			t.Fatalf("Open error = %v, want it to contain the identity file's path", err)
 		}
 		if left, err := vfs.ReadFile(disk, "data/member/identity", 1<<10); err != nil || !bytes.Equal(left, bad) {
-			t.Fatalf("the rejected file was changed to %x: %v", left, err)
+			t.Fatalf("identity file after the rejection = %x (error %v), want it unchanged: %x", left, err, bad)
 		}
 	}
 }
@@ -300,8 +300,8 @@ func TestAccessErrorsAreNotCorruption(t *testing.T) {
 		}
 	}
 
-	if again := open(t, disk, "a"); again.Identity().Incarnation != 2 {
-		t.Errorf("found %+v after failed starts", again.Identity())
+	if got := open(t, disk, "a").Identity().Incarnation; got != 2 {
+		t.Errorf("incarnation after the failed starts = %d, want 2", got)
 	}
 }
 
@@ -337,8 +337,11 @@ func TestConcurrentStartsShareIdentity(t *testing.T) {
 			}
 		},
 	}, "data", "a", 0, seededRandom(42))
-	if err != nil || second.Identity().Member != first.Member {
-		t.Fatalf("the first drew %v, the second %+v: %v", first.Member, second, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := second.Identity().Member; got != first.Member {
+		t.Fatalf("member ID = %v, want %v, which the other process created", got, first.Member)
 	}
 }
 
@@ -397,13 +400,15 @@ func (l *usage) check(disk vfs.FS) error {
 	switch {
 	case l.member == 0: // Open never returned, so no identity was used
 	case l.newMember != 0 && id.Member != l.newMember:
-		return fmt.Errorf("found %+v, the new identity was %v", id, l.newMember)
+		return fmt.Errorf("identity = %+v, want the new member ID %v", id, l.newMember)
 	case id.Member != l.member && !l.removed:
-		return fmt.Errorf("found %+v, the identity was %v", id, l.member)
-	case id.Member == l.member && (id.Incarnation <= l.incarnation || (l.joined && id.Cluster != 7)):
-		return fmt.Errorf("found %+v after incarnation %d, joined %v", id, l.incarnation, l.joined)
+		return fmt.Errorf("identity = %+v, want member ID %v", id, l.member)
+	case id.Member == l.member && id.Incarnation <= l.incarnation:
+		return fmt.Errorf("incarnation = %d, want more than %d", id.Incarnation, l.incarnation)
+	case id.Member == l.member && l.joined && id.Cluster != 7:
+		return fmt.Errorf("cluster = %v, want 7, because Join had returned", id.Cluster)
 	case id.Member != l.member && id.Cluster != 0:
-		return fmt.Errorf("a new identity is in a cluster: %+v", id)
+		return fmt.Errorf("cluster of the new identity = %v, want none", id.Cluster)
 	}
 
 	return d.Close()
@@ -431,7 +436,7 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 
 		if err == nil {
 			if cut < 30 {
-				t.Fatalf("power was lost at %d operations only", cut)
+				t.Fatalf("the life cycle has only %d operations, want at least 30", cut)
 			}
 			return
 		}
@@ -460,7 +465,8 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 				_, here := after.Open("data/member" + file)
 				_, there := after.Open(quarantined + file)
 				if (here == nil) == (there == nil) {
-					t.Fatalf("cut at %d, coin %d: %s at the old place: %v, moved aside: %v",
+					t.Fatalf("power lost after %d operations, seed %d: %s must be in exactly one place, "+
+						"but opening the old path gives %v and the new path gives %v",
 						cut, coin, file, here, there)
 				}
 			}
@@ -480,7 +486,7 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 
 // Error messages point to the actual cause. For example, a missing permission is not blamed on another process, and a
 // wrong name is not reported as damage.
-func TestErrorsNameTheCause(t *testing.T) {
+func TestErrorMessagesReportTheActualCause(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := open(t, disk, "a").Close(); err != nil {
 		t.Fatal(err)
@@ -495,8 +501,8 @@ func TestErrorsNameTheCause(t *testing.T) {
 	_, missing := OpenStopped(disk, "none")
 
 	for _, c := range []struct {
-		err       error
-		says, not string
+		err            error
+		want, unwanted string
 	}{
 		{denied(vfstest.OpLock), fmt.Sprintf("user ID %d", syscall.Geteuid()), "in use"},
 		{denied(vfstest.OpLock), "fsGroup", "another process"},
@@ -504,13 +510,13 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{name, `belongs to member "a", not "b"`, "damaged"},
 		{missing, "none holds no member", "foreign"},
 	} {
-		if c.err == nil || !strings.Contains(c.err.Error(), c.says) || strings.Contains(c.err.Error(), c.not) {
-			t.Errorf("%v: want %q and not %q", c.err, c.says, c.not)
+		if c.err == nil || !strings.Contains(c.err.Error(), c.want) || strings.Contains(c.err.Error(), c.unwanted) {
+			t.Errorf("error = %v, want it to contain %q and not %q", c.err, c.want, c.unwanted)
 		}
 	}
 
 	if !errors.Is(name, ErrForeign) || !errors.Is(name, ErrCorrupt) {
-		t.Errorf("%v does not match the sentinels that the status for the operator depends on", name)
+		t.Errorf("Open with another name: error = %v, want both ErrForeign and ErrCorrupt for the operator", name)
 	}
 }
 
@@ -518,15 +524,21 @@ func TestErrorsNameTheCause(t *testing.T) {
 func TestTakeID(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
-	if err := d.TakeID(7); err != nil || d.Join(9) == nil {
-		t.Fatalf("the member joins without a restart, or cannot take the ID: %v", err)
+	if err := d.TakeID(7); err != nil {
+		t.Fatal(err)
+	}
+	if d.Join(9) == nil {
+		t.Fatal("Join after TakeID succeeded without a restart, want an error")
 	}
 
 	d = open(t, disk.Crash(rand.New(rand.NewPCG(1, 1))), "a")
 	if err := d.Join(9); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.TakeID(8); !errors.Is(err, ErrForeign) || d.Identity().Member != 7 {
-		t.Errorf("after joining, the member has the ID %v: %v", d.Identity().Member, err)
+	if err := d.TakeID(8); !errors.Is(err, ErrForeign) {
+		t.Errorf("TakeID after Join: error = %v, want ErrForeign", err)
+	}
+	if got := d.Identity().Member; got != 7 {
+		t.Errorf("member ID = %v, want 7", got)
 	}
 }

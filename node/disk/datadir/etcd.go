@@ -50,7 +50,7 @@ func (f EtcdFiles) Database() string { return filepath.Join(f.Snapshots, etcdDat
 // FindEtcd returns etcd's files if the directory has not been converted yet, or if its conversion is unfinished. It
 // does not modify the directory. The error matches ErrForeign if it is unclear which data the user wants to serve.
 func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
-	d := at(fsys, path)
+	d := dirAt(fsys, path)
 	found, err := d.findEtcdParts()
 	if err != nil {
 		return EtcdFiles{}, err
@@ -79,7 +79,7 @@ func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 
 // CheckNoEtcd returns an error that matches ErrForeign if etcd could start on the directory and would find data there.
 func CheckNoEtcd(fsys vfs.FS, path string) error {
-	found, err := at(fsys, path).findEtcdParts()
+	found, err := dirAt(fsys, path).findEtcdParts()
 	if err != nil || !found.canStart() {
 		return err
 	}

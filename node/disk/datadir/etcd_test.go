@@ -21,7 +21,7 @@ func withEtcdFiles(t *testing.T) *vfstest.Mem {
 
 func isLockedOut(t *testing.T, disk vfs.FS) bool {
 	t.Helper()
-	lockedOut, err := at(disk, "data").IsEtcdLockedOut()
+	lockedOut, err := dirAt(disk, "data").IsEtcdLockedOut()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,8 +118,11 @@ func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 		}
 	}
 
-	if files, err := FindEtcd(disk, "data"); files != (EtcdFiles{}) || err != nil || !isLockedOut(t, disk) {
-		return fmt.Errorf("the conversion has not finished: %+v, %w", files, err)
+	if files, err := FindEtcd(disk, "data"); files != (EtcdFiles{}) || err != nil {
+		return errors.Join(fmt.Errorf("FindEtcd after the conversion = %+v, want no files and no error", files), err)
+	}
+	if !isLockedOut(t, disk) {
+		return errors.New("IsEtcdLockedOut after the conversion = false, want true")
 	}
 	_, databaseErr := disk.Open("data/member/etcd-snap/db")
 	_, logErr := disk.Open("data/member/wal/0.wal")

@@ -21,7 +21,7 @@ const (
 // PeekIdentity returns the identity in a directory, or the zero Identity if there is no readable one. It does not
 // modify the directory.
 func PeekIdentity(fsys vfs.FS, path string) Identity {
-	d := at(fsys, path)
+	d := dirAt(fsys, path)
 	if d.readIdentity() != nil {
 		return Identity{}
 	}
@@ -31,7 +31,7 @@ func PeekIdentity(fsys vfs.FS, path string) Identity {
 // ForceArmed reports whether --force-new-cluster may take effect on the directory, which does not have to exist. That
 // is the case unless the last start also had the flag. ForceArmed does not modify the directory.
 func ForceArmed(fsys vfs.FS, path string) (bool, error) {
-	d := at(fsys, path)
+	d := dirAt(fsys, path)
 	used, err := d.has(forcedFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil

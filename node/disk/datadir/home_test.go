@@ -13,18 +13,22 @@ import (
 func TestGoldenHome(t *testing.T) {
 	const want = "raftsman-home 1\na.peers:2380\n2-5f-0\n"
 	h := Home{Address: "a.peers:2380", DirID: "2-5f-0"}
-	if got := encodeHome(h); !strings.HasPrefix(got, want) || decodeHome(got) != h {
-		t.Fatalf("the format has changed (version 1 is frozen): %q", got)
+	encoded := encodeHome(h)
+	if !strings.HasPrefix(encoded, want) {
+		t.Fatalf("encoded home = %q, want the prefix %q; format version 1 must not change", encoded, want)
+	}
+	if got := decodeHome(encoded); got != h {
+		t.Fatalf("decoded home = %+v, want %+v", got, h)
 	}
 }
 
 // The recorded home survives a restart. A damaged record is ignored, so that it does not prevent a start.
-func TestHome(t *testing.T) {
+func TestHomeSurvivesRestartAndDamageIsIgnored(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	h := Home{Address: "a:1", DirID: "7"}
 	if none, err := d.Home(); err != nil || none != (Home{}) {
-		t.Errorf("a new directory has the home %+v: %v", none, err)
+		t.Errorf("home of a new directory: got %+v and %v, want an empty home and no error", none, err)
 	}
 	if err := errors.Join(d.SetHome(h), d.Close()); err != nil {
 		t.Fatal(err)
@@ -85,16 +89,12 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 	if d.LogSalt() != salt {
 		t.Errorf("got salt %x, want %x, with which the log was written", d.LogSalt(), salt)
 	}
-	if id, home := d.Identity(), must(d.Home()); id.Member != 51 || id.Cluster != 9 || home != (Home{}) {
-		t.Errorf("got identity %+v and home %+v, want member 51 of cluster 9 and no home", id, home)
+	if id := d.Identity(); id.Member != 51 || id.Cluster != 9 {
+		t.Errorf("identity = %+v, want member 51 of cluster 9", id)
 	}
-}
-
-func must(h Home, err error) Home {
-	if err != nil {
-		panic(err)
+	if home, err := d.Home(); err != nil || home != (Home{}) {
+		t.Errorf("Home = %+v, %v; want an empty home and no error", home, err)
 	}
-	return h
 }
 
 // OpenStopped rejects a directory that does not hold a member of a cluster, and the directory of a running member.

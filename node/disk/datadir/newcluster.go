@@ -16,7 +16,7 @@ const unfinishedFile = "new-cluster-unfinished"
 // tools, and ignores the member's name and any marker file that prevents a start. The error matches ErrForeign if the
 // directory does not hold a member of a cluster. Other errors are the same as for Open.
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
-	exists, err := at(fsys, path).hasIdentity()
+	exists, err := dirAt(fsys, path).hasIdentity()
 	if err != nil {
 		return nil, err
 	}

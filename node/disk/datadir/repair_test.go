@@ -44,7 +44,7 @@ func quarantinedContent(t *testing.T, disk vfs.FS) string {
 func TestDamagedStoreIsQuarantined(t *testing.T) {
 	disk, d := dirWithStore(t, "old")
 	if reason, err := d.StoreDamage(); reason != "" || err != nil {
-		t.Fatalf("a new store is marked as damaged: %q, %v", reason, err)
+		t.Fatalf("StoreDamage of a new store = %q, %v; want no reason and no error", reason, err)
 	}
 
 	long := strings.Repeat("x", 2*maxReasonBytes)
@@ -64,28 +64,36 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	reason, err := d.StoreDamage()
-	there, listed := d.HasQuarantinedStore()
-	if reason != "" || !there || err != nil || listed != nil || quarantinedContent(t, disk) != "old" {
-		t.Fatalf("after SetStoreAside: mark %q, aside %v, %v, %v", reason, there, err, listed)
+	if reason, err := d.StoreDamage(); reason != "" || err != nil {
+		t.Fatalf("StoreDamage after QuarantineStore = %q, %v; want no reason and no error", reason, err)
+	}
+	if exists, err := d.HasQuarantinedStore(); !exists || err != nil {
+		t.Fatalf("HasQuarantinedStore = %t, %v; want true and no error", exists, err)
+	}
+	if got := quarantinedContent(t, disk); got != "old" {
+		t.Fatalf("quarantined store = %q, want \"old\"", got)
 	}
 
+	// The replacement is damaged too. It is deleted, and the first store stays in quarantine.
 	writeStore(t, disk, d, "half rebuilt")
-	if err := d.QuarantineStore(); err != nil || quarantinedContent(t, disk) != "old" {
-		t.Fatalf("after the second SetStoreAside: %v, the store aside holds %q", err, quarantinedContent(t, disk))
+	if err := d.QuarantineStore(); err != nil {
+		t.Fatal(err)
+	}
+	if got := quarantinedContent(t, disk); got != "old" {
+		t.Fatalf("quarantined store after the second QuarantineStore = %q, want \"old\"", got)
 	}
 	if _, err := disk.List(d.Store()); err == nil {
-		t.Fatal("the partly rebuilt store still exists")
+		t.Fatal("the partly rebuilt store still exists, want it deleted")
 	}
 	if err := d.QuarantineStore(); err != nil {
-		t.Fatalf("QuarantineStore fails without a store: %v", err)
+		t.Fatalf("QuarantineStore without a store: error = %v, want nil", err)
 	}
 
 	if err := d.DeleteQuarantinedStore(); err != nil {
 		t.Fatal(err)
 	}
 	if there, err := d.HasQuarantinedStore(); there || err != nil {
-		t.Fatalf("after DropStoreAside the store still exists: %v, %v", there, err)
+		t.Fatalf("HasQuarantinedStore after DeleteQuarantinedStore = %t, %v; want false and no error", there, err)
 	}
 }
 
@@ -102,10 +110,14 @@ func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 		d.fs = faulty
 		_ = d.QuarantineStore()
 		d.fs = disk
-		reason, err := d.StoreDamage()
-		there, listed := d.HasQuarantinedStore()
-		if err != nil || listed != nil || (reason == "" && !there) {
-			t.Fatalf("after %d operations: mark %q, aside %v, %v, %v", after, reason, there, err, listed)
+
+		reason, damageErr := d.StoreDamage()
+		quarantined, listErr := d.HasQuarantinedStore()
+		if err := errors.Join(damageErr, listErr); err != nil {
+			t.Fatal(err)
+		}
+		if reason == "" && !quarantined {
+			t.Fatalf("after %d operations the store is neither marked nor quarantined, want at least one", after)
 		}
 
 		if err := d.QuarantineStore(); err != nil || quarantinedContent(t, disk) != "old" {

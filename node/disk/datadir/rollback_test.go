@@ -33,12 +33,12 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("a mark without an identity: %v", err)
+		t.Fatalf("Open with a rollback marker and no identity: error = %v, want ErrCorrupt", err)
 	}
 }
 
 // An empty marker file also prevents a start.
-func TestMarkWithoutReason(t *testing.T) {
+func TestEmptyRollbackMarkerPreventsStart(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	if err := errors.Join(d.MarkRolledBack(""), d.Close()); err != nil {
@@ -52,7 +52,7 @@ func TestMarkWithoutReason(t *testing.T) {
 
 // Once the cluster has removed the member, the rollback marker is moved aside with the data, and the member starts with
 // a new identity.
-func TestRolledBackAndRemoved(t *testing.T) {
+func TestRemovalClearsRollbackMarker(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	first := d.Identity()
@@ -75,7 +75,7 @@ func TestRolledBackAndRemoved(t *testing.T) {
 }
 
 // Another member's volume is rejected and left unchanged. The error matches both ErrForeign and ErrCorrupt.
-func TestAnotherMembersVolume(t *testing.T) {
+func TestAnotherMembersVolumeIsRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := open(t, disk, "b").Close(); err != nil {
 		t.Fatal(err)

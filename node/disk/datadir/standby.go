@@ -52,47 +52,62 @@ func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (acti
 	return activated, errors.Join(err, d.Close())
 }
 
-func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err error) {
-	names, err := standbys(d.fs, d.root)
-	if err != nil {
-		return false, err
+// activateStandby takes steps until none is left. It derives each step from the directory names, so it continues
+// wherever a crash has interrupted it. If the abandoned clusters have changed since that crash, it first completes the
+// interrupted swap, and then swaps back.
+func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, _ error) {
+	for {
+		names, err := standbys(d.fs, d.root)
+		if err != nil {
+			return activated, err
+		}
+
+		switch {
+		case slices.Contains(names, enteringStandby):
+			err = d.moveStandbyIn()
+		case slices.Contains(names, chosenStandby):
+			err = d.moveMemberOut()
+		default:
+			name, found := d.chooseStandby(names, abandoned)
+			if !found {
+				return activated, nil
+			}
+			err = d.renameStandby(name, chosenStandby) // step 1
+		}
+		if err != nil {
+			return activated, err
+		}
+		activated = true
+	}
+}
+
+// chooseStandby returns the standby, among names, that should replace the member's data.
+func (d *Dir) chooseStandby(names []string, abandoned []raft.ClusterID) (name string, found bool) {
+	if dirAt(d.fs, d.root).isInLiveCluster(abandoned) {
+		return "", false
 	}
 
-	isCurrent := func(name string) bool {
-		other := d.standby(name)
-		return other.hasJoined() && !slices.Contains(abandoned, other.id.Cluster)
-	}
-	next := slices.IndexFunc(names, func(name string) bool {
+	for _, name := range names {
 		replaces := func(id raft.ClusterID) bool { return strings.HasPrefix(name, admin.StandbyName(id.String(), "")) }
-		return slices.ContainsFunc(abandoned, replaces) && isCurrent(name)
-	})
-
-	switch {
-	case slices.Contains(names, enteringStandby):
-		err = d.enter()
-	case slices.Contains(names, chosenStandby):
-		err = d.leave()
-	case next >= 0 && !isCurrent("."):
-		err = d.renameStandby(names[next], chosenStandby)
-	default:
-		return false, nil
+		if slices.ContainsFunc(abandoned, replaces) && d.standby(name).isInLiveCluster(abandoned) {
+			return name, true
+		}
 	}
-	if err != nil {
-		return false, err
-	}
+	return "", false
+}
 
-	// The next step follows from the new names. The abandoned clusters may also have changed since an interruption.
-	_, err = d.activateStandby(abandoned)
-	return true, err
+// isInLiveCluster reads the identity, and reports whether the member belongs to a cluster that is not abandoned.
+func (d *Dir) isInLiveCluster(abandoned []raft.ClusterID) bool {
+	return d.hasJoined() && !slices.Contains(abandoned, d.id.Cluster)
 }
 
 // moveMemberOut performs steps 2 to 4.
-func (d *Dir) leave() error {
+func (d *Dir) moveMemberOut() error {
 	chosen := d.standby(chosenStandby)
 	if err := chosen.readIdentity(); err != nil {
 		return err
 	}
-	wayBack := admin.StandbyName(chosen.id.Cluster.String(), fmt.Sprintf("%016x", Random64()))
+	undoName := admin.StandbyName(chosen.id.Cluster.String(), fmt.Sprintf("%016x", Random64()))
 
 	leaving := d.standby(leavingStandby)
 	if err := errors.Join(d.fs.MkdirAll(leaving.path), leaving.syncParents()); err != nil {
@@ -101,14 +116,14 @@ func (d *Dir) leave() error {
 	if err := d.moveMemberTo(leaving); err != nil {
 		return err
 	}
-	if err := d.renameStandby(leavingStandby, wayBack); err != nil {
+	if err := d.renameStandby(leavingStandby, undoName); err != nil {
 		return err
 	}
 	return d.renameStandby(chosenStandby, enteringStandby)
 }
 
 // moveStandbyIn performs step 5.
-func (d *Dir) enter() error {
+func (d *Dir) moveStandbyIn() error {
 	if err := errors.Join(d.syncParents(), d.LockOutEtcd()); err != nil { // the member's directory may be newly created
 		return err
 	}
@@ -118,7 +133,7 @@ func (d *Dir) enter() error {
 	return d.removeStandby(enteringStandby)
 }
 
-func (d *Dir) standby(name string) *Dir { return at(d.fs, filepath.Join(d.root, name)) }
+func (d *Dir) standby(name string) *Dir { return dirAt(d.fs, filepath.Join(d.root, name)) }
 
 // moveMemberTo durably moves all of a member's files to another data directory. It leaves unknown files in place.
 func (d *Dir) moveMemberTo(to *Dir) error {

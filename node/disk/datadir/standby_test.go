@@ -74,7 +74,7 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 
 		if err == nil {
 			if cut < 10 {
-				t.Fatalf("power was lost at %d operations only", cut)
+				t.Fatalf("the swap has only %d operations, want at least 10", cut)
 			}
 			return
 		}
@@ -82,7 +82,7 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 }
 
 // A standby is activated only once the current cluster is abandoned. Deleting the standbys leaves other files alone.
-func TestStandbyWaits(t *testing.T) {
+func TestStandbyWaitsUntilClusterIsAbandoned(t *testing.T) {
 	disk := withStandby(t)
 	createFile(t, disk, "data/notes/mine")
 	if err := errors.Join(startAs(disk, 1), startAs(disk, 2, 1)); err != nil {
@@ -92,10 +92,11 @@ func TestStandbyWaits(t *testing.T) {
 	if err := open(t, disk, "a").DeleteStandbys(); err != nil {
 		t.Fatal(err)
 	}
-	left, _ := standbys(disk, "data")
-	notes, _ := disk.List(filepath.Join("data", "notes"))
-	if len(left) > 0 || len(notes) != 1 {
-		t.Errorf("the standbys %v and the notes %v are left", left, notes)
+	if left, _ := standbys(disk, "data"); len(left) > 0 {
+		t.Errorf("standbys after DeleteStandbys = %v, want none", left)
+	}
+	if notes, _ := disk.List(filepath.Join("data", "notes")); len(notes) != 1 {
+		t.Errorf("the user's files after DeleteStandbys = %v, want the one file kept", notes)
 	}
 }
 

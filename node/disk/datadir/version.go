@@ -15,7 +15,7 @@ const versionOffset = len(magic) - 1
 // It is meant for tools that read a possibly damaged or incomplete directory. It therefore fails only for a directory
 // with a different format version, with an error that matches ErrVersion.
 func PeekLogSalt(fsys vfs.FS, path string) (uint64, error) {
-	d := at(fsys, path)
+	d := dirAt(fsys, path)
 	if err := d.readIdentity(); errors.Is(err, ErrVersion) {
 		return 0, err
 	}
