@@ -54,25 +54,25 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for coin := range uint64(20) { // try different random outcomes of the power loss
-		after := disk.Crash(rand.New(rand.NewPCG(coin, 1)))
+	for seed := range uint64(20) { // try different random outcomes of the power loss
+		after := disk.Crash(rand.New(rand.NewPCG(seed, 1)))
 		again, err := Open(after, "data", "a", 0, seededRandom(99))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := again.Identity(); got.Member != first.Member || got.Cluster != 7 || got.Incarnation != 2 {
-			t.Fatalf("seed %d: identity = %+v, want member %v, cluster 7 and incarnation 2", coin, got, first.Member)
+			t.Fatalf("seed %d: identity = %+v, want member %v, cluster 7 and incarnation 2", seed, got, first.Member)
 		}
 		if err := errors.Join(again.PersistIncarnation(), again.Close()); err != nil {
 			t.Fatal(err)
 		}
 
-		next, err := Open(after.Crash(rand.New(rand.NewPCG(coin, 2))), "data", "a", 0, seededRandom(99))
+		next, err := Open(after.Crash(rand.New(rand.NewPCG(seed, 2))), "data", "a", 0, seededRandom(99))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := next.Identity().Incarnation; got != 3 {
-			t.Fatalf("seed %d: incarnation after persisting incarnation 2 = %d, want 3", coin, got)
+			t.Fatalf("seed %d: incarnation after persisting incarnation 2 = %d, want 3", seed, got)
 		}
 	}
 }
@@ -427,10 +427,10 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 			t.Fatalf("power lost after %d operations: got %v, want no other error", cut, err)
 		}
 
-		for coin := range uint64(40) {
-			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
+		for seed := range uint64(40) {
+			after := disk.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
 			if err := l.check(after); err != nil {
-				t.Fatalf("check after a power loss at operation %d, coin %d: %v", cut, coin, err)
+				t.Fatalf("check after a power loss at operation %d, seed %d: %v", cut, seed, err)
 			}
 		}
 
@@ -459,22 +459,22 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 		quarantined := "data/member/aside-" + d.Identity().Member.String()
 		faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
 		_, err := Open(faulty, "data", "a", 0, seededRandom(5))
-		for coin := range uint64(40) {
-			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
+		for seed := range uint64(40) {
+			after := disk.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
 			for _, file := range []string{"/log/1", "/store/current"} {
 				_, here := after.Open("data/member" + file)
 				_, there := after.Open(quarantined + file)
 				if (here == nil) == (there == nil) {
 					t.Fatalf("power lost after %d operations, seed %d: %s must be in exactly one place, "+
 						"but opening the old path gives %v and the new path gives %v",
-						cut, coin, file, here, there)
+						cut, seed, file, here, there)
 				}
 			}
 
 			again, err := Open(after, "data", "a", 0, seededRandom(6))
 			if err != nil || again.Identity().Member == d.Identity().Member {
-				t.Fatalf("Open after a power loss at operation %d, coin %d: got %+v and %v, want a new member ID",
-					cut, coin, again, err)
+				t.Fatalf("Open after a power loss at operation %d, seed %d: got %+v and %v, want a new member ID",
+					cut, seed, again, err)
 			}
 		}
 

@@ -134,7 +134,7 @@ func (d *Dir) noteConversion() error {
 	if err != nil || !found.canStart() || d.id.Cluster != 0 {
 		return err
 	}
-	return d.writeMark(convertingFile, "the conversion of etcd's data has not finished")
+	return d.writeMarker(convertingFile, "the conversion of etcd's data has not finished")
 }
 
 // IsEtcdLockedOut reports whether LockOutEtcd has taken effect.
@@ -173,7 +173,7 @@ func (d *Dir) lockOutEtcd() error {
 
 	// Write the file first, so that a full disk leaves etcd's files in place.
 	const prepared = etcdSnapDir + ".new"
-	if err := d.writeMark(prepared, lockOutText); err != nil {
+	if err := d.writeMarker(prepared, lockOutText); err != nil {
 		return err
 	}
 
@@ -204,7 +204,7 @@ func (d *Dir) FinishConversion() error {
 // AbandonConversion removes the member from the cluster that a conversion has created, and gives it a new ID. The
 // member must then stop, and DiscardImport deletes its log and its store.
 func (d *Dir) AbandonConversion(newID raft.MemberID) error {
-	if err := d.writeMark(importFile, "a conversion is being repeated"); err != nil {
+	if err := d.writeMarker(importFile, "a conversion is being repeated"); err != nil {
 		return err
 	}
 	d.id.Cluster = 0

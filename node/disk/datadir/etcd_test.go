@@ -138,10 +138,10 @@ func TestConversionSurvivesPowerLoss(t *testing.T) {
 			t.Fatalf("power lost after %d operations: got %v, want no other error", cut, err)
 		}
 
-		for coin := range uint64(20) {
-			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
+		for seed := range uint64(20) {
+			after := disk.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
 			if err := checkInterruptedConversion(t, after); err != nil {
-				t.Fatalf("power lost after %d operations, coin %d: %v", cut, coin, err)
+				t.Fatalf("power lost after %d operations, seed %d: %v", cut, seed, err)
 			}
 		}
 		if err == nil {

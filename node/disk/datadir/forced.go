@@ -49,7 +49,7 @@ func (d *Dir) RecordForce(isSet bool) error {
 	}
 
 	if isSet {
-		err = d.writeMark(forcedFile, "--force-new-cluster is ignored until the member has started once without it")
+		err = d.writeMarker(forcedFile, "--force-new-cluster is ignored until the member has started once without it")
 	} else {
 		err = d.remove(forcedFile)
 	}
@@ -61,7 +61,7 @@ func (d *Dir) RecordForce(isSet bool) error {
 
 // MarkServed durably records that the member has served a cluster that was created by a recovery or a restore.
 func (d *Dir) MarkServed(cluster raft.ClusterID) error {
-	if err := d.writeMark(servedFile, cluster.String()); err != nil {
+	if err := d.writeMarker(servedFile, cluster.String()); err != nil {
 		return fmt.Errorf("record the first start of cluster %v in data directory %s: %w", cluster, d.root, err)
 	}
 	return nil
@@ -69,7 +69,7 @@ func (d *Dir) MarkServed(cluster raft.ClusterID) error {
 
 // HasServed reports whether the last call of MarkServed was for this cluster.
 func (d *Dir) HasServed(cluster raft.ClusterID) (bool, error) {
-	served, err := d.readMark(servedFile, "")
+	served, err := d.readMarker(servedFile, "")
 	return served == cluster.String(), err
 }
 

@@ -56,7 +56,7 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 		return err
 	}
 
-	if err := d.writeMark(importFile, "an import has not finished"); err != nil {
+	if err := d.writeMarker(importFile, "an import has not finished"); err != nil {
 		return err
 	}
 	if err := d.AbortImport(); err != nil {
@@ -68,7 +68,7 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 // UndoImport turns an imported member back into a member without a cluster, so that the next BeginImport deletes its
 // data.
 func (d *Dir) UndoImport() error {
-	if err := d.writeMark(importFile, "an import is being replaced"); err != nil {
+	if err := d.writeMarker(importFile, "an import is being replaced"); err != nil {
 		return err
 	}
 	d.id.Cluster = 0

@@ -66,7 +66,7 @@ func (d *Dir) NewClusterUnfinished() (bool, error) { return d.has(unfinishedFile
 // BeginNewCluster replaces the identity with that of a new member in a new cluster. Until FinishNewCluster is called,
 // only OpenStopped can open the directory, because its log still belongs to the old cluster.
 func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) error {
-	if err := d.writeMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again"); err != nil {
+	if err := d.writeMarker(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again"); err != nil {
 		return fmt.Errorf("mark data directory %s as unfinished: %w", d.root, err)
 	}
 	d.id = Identity{Member: member, Cluster: cluster, Name: d.id.Name}
@@ -86,7 +86,7 @@ func (d *Dir) FinishNewCluster() error {
 
 // checkFinished returns an error if BeginNewCluster was called without FinishNewCluster.
 func (d *Dir) checkFinished() error {
-	reason, err := d.readMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again")
+	reason, err := d.readMarker(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again")
 	if err != nil || reason == "" {
 		return err
 	}

@@ -32,7 +32,7 @@ func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
 // MarkStoreDamaged durably records that the store is damaged, and why. It may be called concurrently with any other
 // method.
 func (d *Dir) MarkStoreDamaged(reason string) error {
-	if err := d.writeMark(damagedFile, reason); err != nil {
+	if err := d.writeMarker(damagedFile, reason); err != nil {
 		return fmt.Errorf("mark the store of data directory %s as damaged: %w", d.root, err)
 	}
 	return nil
@@ -40,18 +40,18 @@ func (d *Dir) MarkStoreDamaged(reason string) error {
 
 // StoreDamage returns the reason that MarkStoreDamaged has recorded, or "" if there is none.
 func (d *Dir) StoreDamage() (string, error) {
-	return d.readMark(damagedFile, "it was found damaged while the member ran")
+	return d.readMarker(damagedFile, "it was found damaged while the member ran")
 }
 
 // writeMarker durably writes a marker file. Its existence records a state of the directory, and its content is the
 // reason, truncated to maxReasonBytes.
-func (d *Dir) writeMark(name, reason string) error {
+func (d *Dir) writeMarker(name, reason string) error {
 	return vfs.WriteFile(d.fs, d.path, name, []byte(reason[:min(len(reason), maxReasonBytes)]))
 }
 
 // readMarker returns the reason in a marker file, or "" if the file does not exist. If the file is unreadable or empty,
 // it returns the text in otherwise.
-func (d *Dir) readMark(name, otherwise string) (string, error) {
+func (d *Dir) readMarker(name, otherwise string) (string, error) {
 	there, err := d.has(name)
 	if err != nil || !there {
 		return "", err

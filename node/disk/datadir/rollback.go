@@ -32,12 +32,12 @@ func (d *Dir) RecordIncarnationGap(incarnation raft.Incarnation) error {
 	for _, gap := range append(gaps, [2]raft.Incarnation{d.lastIncarnation, incarnation}) {
 		fmt.Fprintln(&text, gap[0], gap[1])
 	}
-	return d.writeMark(incarnationGapsFile, text.String())
+	return d.writeMarker(incarnationGapsFile, text.String())
 }
 
 // IncarnationGaps returns the pairs of consecutive incarnations that RecordIncarnationGap has recorded.
 func (d *Dir) IncarnationGaps() (gaps [][2]raft.Incarnation, err error) {
-	text, err := d.readMark(incarnationGapsFile, "")
+	text, err := d.readMarker(incarnationGapsFile, "")
 	for line := range strings.Lines(text) {
 		var gap [2]raft.Incarnation
 		if _, err := fmt.Sscan(line, &gap[0], &gap[1]); err == nil {
@@ -50,7 +50,7 @@ func (d *Dir) IncarnationGaps() (gaps [][2]raft.Incarnation, err error) {
 // MarkRolledBack durably records that the directory was rolled back, and why. Every later Open fails. It may be called
 // concurrently with any other method.
 func (d *Dir) MarkRolledBack(reason string) error {
-	if err := d.writeMark(rolledBackFile, reason); err != nil {
+	if err := d.writeMarker(rolledBackFile, reason); err != nil {
 		return fmt.Errorf("mark data directory %s as rolled back: %w", d.root, err)
 	}
 	return nil
@@ -58,7 +58,7 @@ func (d *Dir) MarkRolledBack(reason string) error {
 
 // checkNotRolledBack returns an error if the directory was marked as rolled back.
 func (d *Dir) checkNotRolledBack() error {
-	reason, err := d.readMark(rolledBackFile,
+	reason, err := d.readMarker(rolledBackFile,
 		"it was rolled back to an older state; remove the member from the cluster and add a new one")
 	if err != nil || reason == "" {
 		return err

@@ -19,12 +19,12 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for coin := range uint64(20) {
-		after := disk.Crash(rand.New(rand.NewPCG(coin, 1)))
+	for seed := range uint64(20) {
+		after := disk.Crash(rand.New(rand.NewPCG(seed, 1)))
 		for range 2 {
 			_, err := Open(after, "data", "a", 0, seededRandom(1))
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), reason) {
-				t.Fatalf("Open after a power loss, coin %d: got %v, want ErrCorrupt with %q", coin, err, reason)
+				t.Fatalf("Open after a power loss, seed %d: got %v, want ErrCorrupt with %q", seed, err, reason)
 			}
 		}
 	}

@@ -64,11 +64,11 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 			t.Fatalf("ActivateStandby with power lost after %d operations: got %v, want no other error", cut, err)
 		}
 
-		for coin := range uint64(20) {
-			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
-			first, second := raft.ClusterID(1+coin%2), raft.ClusterID(2-coin%2)
+		for seed := range uint64(20) {
+			after := disk.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
+			first, second := raft.ClusterID(1+seed%2), raft.ClusterID(2-seed%2)
 			if err := errors.Join(startAs(after, first, second), startAs(after, second, first)); err != nil {
-				t.Fatalf("start after a power loss at operation %d, coin %d: %v", cut, coin, err)
+				t.Fatalf("start after a power loss at operation %d, seed %d: %v", cut, seed, err)
 			}
 		}
 
