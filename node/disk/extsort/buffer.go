@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// maxHeaderBytes bounds the two sizes at the beginning of a record.
+// maxHeaderBytes is the maximum size of the two lengths at the start of a record.
 const maxHeaderBytes = 2 * binary.MaxVarintLen32
 
 func appendRecord(b, key, value []byte) []byte {
@@ -16,7 +16,7 @@ func appendRecord(b, key, value []byte) []byte {
 	return append(append(b, key...), value...)
 }
 
-// cutRecord returns the first record of b, which appendRecord has written.
+// cutRecord splits the first record, as written by appendRecord, off b.
 func cutRecord(b []byte) (key, value, rest []byte) {
 	keyBytes, n := binary.Uvarint(b)
 	valueBytes, m := binary.Uvarint(b[n:])
@@ -26,15 +26,16 @@ func cutRecord(b []byte) (key, value, rest []byte) {
 	return b[:keyBytes], b[keyBytes:end], b[end:]
 }
 
-// buffer sorts records in memory. It has no pointer for each record, so it costs the garbage collector nothing.
+// buffer sorts records in memory. It holds no per-record pointers, so the garbage collector does not have to scan it.
 type buffer struct {
-	data    []byte // the records, in the order of their arrival
+	data    []byte // the records, in arrival order
 	entries []entry
 
 	maxData, maxEntries int
 }
 
-// entry is the position of a record. The first bytes of its key decide most comparisons without a cache miss.
+// entry locates a record in buffer.data. prefix holds the first 8 bytes of the key, which decide most comparisons
+// without a cache miss.
 type entry struct {
 	prefix uint64
 	offset int
@@ -42,7 +43,7 @@ type entry struct {
 
 const entryBytes = 16
 
-// reset empties the buffer, and limits it to seven eighths of the memory of a sort.
+// reset empties the buffer, and limits its size to 7/8 of the sort's memory.
 func (b *buffer) reset(memoryBytes int) {
 	b.maxData = memoryBytes / 4 * 3
 	b.maxEntries = memoryBytes / 8 / entryBytes
@@ -54,7 +55,8 @@ func (b *buffer) clear() {
 	b.entries = b.entries[:0]
 }
 
-// fits reports whether there is room for a key and a value of that size together. An empty buffer takes any record.
+// fits reports whether there is room for a record whose key and value have the given total size. An empty buffer
+// accepts a record of any size.
 func (b *buffer) fits(size int) bool {
 	hasRoom := len(b.entries) < b.maxEntries && len(b.data)+maxHeaderBytes+size <= b.maxData
 	return hasRoom || len(b.entries) == 0
@@ -70,7 +72,7 @@ func (b *buffer) add(key, value []byte) {
 	b.data = appendRecord(b.data, key, value)
 }
 
-// grow is slices.Grow, but allocates no spare capacity beyond limit.
+// grow is like slices.Grow, but never allocates spare capacity beyond limit.
 func grow[T any](s []T, more, limit int) []T {
 	needed := len(s) + more
 	if needed <= cap(s) {
@@ -78,13 +80,13 @@ func grow[T any](s []T, more, limit int) []T {
 	}
 
 	capacity := 2 * needed
-	if capacity > limit/8 { // the old slice and the new one exist together, so the last step starts from a small one
+	if capacity > limit/8 { // jump to the limit early, because the old and new slices briefly coexist
 		capacity = max(limit, needed)
 	}
 	return append(make([]T, 0, capacity), s...)
 }
 
-// drain visits the records in order, and empties the buffer.
+// drain visits the records in sorted order, and empties the buffer.
 func (b *buffer) drain(visit Visitor) error {
 	defer b.clear()
 

@@ -12,16 +12,19 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
+// This file implements the on-disk part of the external merge sort. A run is a sorted sequence of records, stored in a
+// scratch file as compressed blocks. The package documentation describes the format.
+
 const (
-	// blockBytes bounds the size of a block before compression, unless it has only one record.
+	// blockBytes is the maximum size of a block before compression. A block with a single record may be larger.
 	blockBytes       = 16 << 10
 	blockHeaderBytes = 12
 )
 
-// run is a range of the scratch file with sorted records. It is not empty.
+// run is the byte range of one run in the scratch file. A run is never empty.
 type run struct{ start, end int64 }
 
-// runFile writes and merges runs. The errors of its file match errScratch.
+// runFile writes and merges runs. Errors from its file match errScratch.
 type runFile struct {
 	scratch *Scratch
 	file    *scratchFile // nil before the first run
@@ -40,7 +43,7 @@ func (f *runFile) close() {
 	}
 }
 
-// write appends a run with the records that sorted visits.
+// write appends a run. sorted must pass the run's records to its Visitor in order.
 func (f *runFile) write(sorted func(Visitor) error) (err error) {
 	if f.scratch == nil {
 		return scratchError(errors.ErrUnsupported)
@@ -91,11 +94,12 @@ func (f *runFile) writeBlock() error {
 
 func resize(b []byte, size int) []byte { return slices.Grow(b[:0], size)[:size] }
 
-// mergeAll visits the records of all runs in order.
+// mergeAll visits the records of all runs in sorted order. If there are too many runs for memoryBytes, it first merges
+// some of them into longer runs.
 func (f *runFile) mergeAll(memoryBytes int, pace func() error, visit Visitor) error {
 	fanIn := max(memoryBytes/f.largestBlock, 2)
 	for len(f.runs) > fanIn {
-		// The oldest runs are the shortest. No more of them are copied than the last merge requires.
+		// Merge the oldest runs, which are the shortest, and only as many as needed for the rest to fit into one merge.
 		count := min(fanIn, len(f.runs)-fanIn+1)
 		oldest := f.runs[:count]
 		f.runs = f.runs[count:]
@@ -107,7 +111,7 @@ func (f *runFile) mergeAll(memoryBytes int, pace func() error, visit Visitor) er
 	return f.merge(f.runs, pace, visit)
 }
 
-// merge visits the records of some runs in order.
+// merge visits the records of the given runs in sorted order.
 func (f *runFile) merge(runs []run, pace func() error, visit Visitor) error {
 	var cursors cursorHeap
 	for _, r := range runs {
@@ -136,17 +140,17 @@ func (f *runFile) merge(runs []run, pace func() error, visit Visitor) error {
 	return nil
 }
 
-// cursor is a record of a run.
+// cursor points to the current record of a run during a merge.
 type cursor struct {
 	key, value []byte
 	block      []byte
-	rest       []byte // of block, after the record
-	unread     run    // the blocks that follow
+	rest       []byte // the part of block after the current record
+	unread     run    // the run's remaining blocks
 }
 
 func (c *cursor) atLastRecord() bool { return len(c.rest) == 0 && c.unread.start == c.unread.end }
 
-// advance moves a cursor to the next record. It calls pace for each block.
+// advance moves c to the next record. It calls pace before reading a block.
 func (f *runFile) advance(c *cursor, pace func() error) error {
 	if len(c.rest) == 0 {
 		if err := pace(); err != nil {

@@ -14,26 +14,28 @@ import (
 )
 
 const (
-	// scratchName is the name of a scratch file between its creation and its removal, while it is still empty.
+	// scratchName is the name that a scratch file has for a moment, between its creation and being unlinked.
 	scratchName = "raftsman-sort.tmp"
-	// syncBytes is the distance between two syncs of a scratch file. It need not be durable, but a large backlog of
-	// dirty pages would delay the syncs of the log.
+	// syncBytes is the number of bytes written between two syncs of a scratch file. The file does not have to be
+	// durable, but a large backlog of dirty pages would delay the write-ahead log's syncs.
 	syncBytes = 4 << 20
 )
 
-// Scratch lends the free space of a volume to sorts. It is safe for concurrent use.
+// Scratch provides temporary disk space for sorts, using a volume's free space. The space can be reclaimed at any time
+// with Evict. Scratch is safe for concurrent use.
 type Scratch struct {
 	FS  vfs.FS
 	Dir string
-	// Reserve returns how many bytes must stay free on a volume of that size. Default: an eighth, at most 1 GiB.
+	// Reserve returns how many bytes must stay free on a volume of the given size. The default is 1/8 of the volume,
+	// but at most 1 GiB.
 	Reserve func(volumeBytes int64) int64
 	Logger  logr.Logger
 
 	naming sync.Mutex // held while scratchName exists
-	files  sync.Map   // its keys are the open *scratchFile
+	files  sync.Map   // the set of open *scratchFile, as keys
 }
 
-// Bytes returns the disk space that sorts hold.
+// Bytes returns the disk space that sorts are currently using.
 func (s *Scratch) Bytes() (bytes int64) {
 	for f := range s.files.Range {
 		bytes += f.(*scratchFile).size.Load()
@@ -41,21 +43,21 @@ func (s *Scratch) Bytes() (bytes int64) {
 	return bytes
 }
 
-// Evict frees the disk space of all sorts, even of one that waits for a slow client. They continue with the space that
-// is free when they next need some.
+// Evict frees the disk space of all sorts, even a sort that is blocked on a slow client. The sorts then continue with
+// whatever space is free when they next need it.
 func (s *Scratch) Evict() {
 	for f := range s.files.Range {
 		f.(*scratchFile).close()
 	}
 }
 
-// create returns a file without a name, so that a crash frees its space.
+// create returns an unlinked file, so that its space is freed after a crash.
 func (s *Scratch) create() (*scratchFile, error) {
 	s.naming.Lock()
 	defer s.naming.Unlock()
 
 	path := filepath.Join(s.Dir, scratchName)
-	_ = s.FS.Remove(path) // a crash may have left it; Create fails if it is still there
+	_ = s.FS.Remove(path) // a crash may have left it behind, which would make Create fail
 	file, err := s.FS.Create(path)
 	if err != nil {
 		return nil, err
@@ -69,7 +71,7 @@ func (s *Scratch) create() (*scratchFile, error) {
 	return f, nil
 }
 
-// checkRoom returns an error unless that many bytes fit above the reserve.
+// checkRoom returns an error if writing the given number of bytes would cut into the reserve.
 func (s *Scratch) checkRoom(bytes int64) error {
 	free, size, err := s.FS.Free(s.Dir)
 	if err != nil {
@@ -86,7 +88,7 @@ func (s *Scratch) checkRoom(bytes int64) error {
 	return nil
 }
 
-// scratchFile is the file of one sort. Any goroutine may close it.
+// scratchFile is one sort's temporary file. Any goroutine may close it.
 type scratchFile struct {
 	vfs.File
 	scratch *Scratch

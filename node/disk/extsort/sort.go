@@ -9,46 +9,48 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// Resources are what a sort may use.
+// Resources specifies the memory and disk space that a sort may use.
 type Resources struct {
-	// MemoryBytes bounds the memory, apart from a few records and blocks.
+	// MemoryBytes limits the memory use, apart from a few records and blocks.
 	MemoryBytes int
-	// Scratch holds the records that exceed the memory. If it is nil, the source is scanned repeatedly instead.
+	// Scratch stores the records that do not fit in memory. If it is nil, the source is scanned repeatedly instead.
 	Scratch *Scratch
 }
 
-// Visitor receives a record. It must not keep or change its arguments.
+// Visitor receives a record. It must not retain or modify its arguments.
 type Visitor func(key, value []byte) error
 
-// errScratch marks the failures of the scratch file, after which the sort continues with smaller windows.
+// errScratch is wrapped by all scratch file failures. After such a failure, the sort continues with smaller key ranges.
 var errScratch = errors.New("scratch file")
 
 func scratchError(cause error) error { return fmt.Errorf("%w: %w", errScratch, cause) }
 
-// Sort calls visit for the records of a source, in the order of their keys. Keys must be distinct and not empty.
+// Sort calls visit for each record of a source, in key order. Keys must be distinct and not empty.
 //
-// scan passes all records to add. It may be called repeatedly, and must pass the same records each time. visit is never
-// called during a scan. pace is called regularly in the phases that call neither, and may end the sort with an error.
+// scan must pass all records to add. It may be called repeatedly, and must pass the same records each time. visit is
+// never called during a scan. pace is called regularly during the phases that call neither scan nor visit, and can
+// abort the sort by returning an error.
 //
-// Errors are those of scan, pace and visit, or report a duplicate key. A failure of the disk only slows the sort down.
+// Errors come from scan, pace or visit, or report a duplicate key. A disk failure only slows the sort down.
 func Sort(r Resources, scan func(add func(key, value []byte)) error, pace func() error, visit Visitor) error {
 	s := sorter{Resources: r, scan: scan, pace: pace, visit: visit}
 	return s.sortUpTo(nil)
 }
 
-// sorter is the state of a sort that lasts from one window to the next.
+// sorter holds the state of a sort. The sort first tries to handle all keys with one scan. If the scratch file fails,
+// it divides the key range into smaller windows, and sorts each window with another scan.
 type sorter struct {
 	Resources
 	scan  func(add func(key, value []byte)) error
 	pace  func() error
 	visit Visitor
 
-	last   []byte // the key that was visited last
+	last   []byte // the last key that was visited
 	buffer buffer
 	warned bool
 }
 
-// sortUpTo visits the remaining records up to and including a key, or all of them if end is nil.
+// sortUpTo visits the remaining records up to and including the key end, or all of them if end is nil.
 func (s *sorter) sortUpTo(end []byte) error {
 	if end != nil && bytes.Compare(end, s.last) <= 0 {
 		return nil
@@ -66,7 +68,8 @@ func (s *sorter) sortUpTo(end []byte) error {
 	return nil
 }
 
-// tryUpTo is sortUpTo with one scan. If the scratch file fails, it returns the ends of smaller windows.
+// tryUpTo attempts to do the work of sortUpTo with a single scan. If the scratch file fails, it returns the end keys of
+// smaller windows.
 func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
 	s.buffer.reset(s.MemoryBytes)
 	w := window{
@@ -91,12 +94,12 @@ func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
 			"error", err.Error())
 	}
 
-	// The parts aim at two thirds of what has fitted, because the sample is not exact.
+	// Size the new windows at two thirds of what fit this time, because the sample is not exact.
 	ends, err = w.sample.divide(int(w.bytes*3/(w.heldBytes*2)) + 1)
 	return append(ends, end), err
 }
 
-// emit visits the next record.
+// emit passes the next record to the visitor, after checking its order.
 func (s *sorter) emit(key, value []byte) error {
 	if bytes.Compare(key, s.last) <= 0 {
 		return orderError(key)
@@ -109,16 +112,16 @@ func orderError(key []byte) error {
 	return fmt.Errorf("sort: key %.200q is a duplicate or out of order", key)
 }
 
-// window collects the records after sorter.last, up to and including end.
+// window collects the records whose keys are after sorter.last, up to and including end.
 type window struct {
 	*sorter
-	end    []byte // nil for no bound
+	end    []byte // nil for no upper bound
 	runs   runFile
 	sample sample
 
-	failure   error // of the scratch file; the rest of the scan only measures and samples
-	bytes     int64 // of all records
-	heldBytes int64 // of the records before the failure
+	failure   error // the scratch file's error; after it, the scan only counts and samples
+	bytes     int64 // the size of all records in the window
+	heldBytes int64 // the size of the records that were stored before the failure
 }
 
 func (w *window) add(key, value []byte) {
@@ -141,7 +144,7 @@ func (w *window) add(key, value []byte) {
 	}
 }
 
-// finish visits the collected records.
+// finish visits the collected records in sorted order.
 func (w *window) finish() error {
 	if w.failure != nil {
 		return w.failure
@@ -153,11 +156,12 @@ func (w *window) finish() error {
 	if err := w.runs.write(w.buffer.drain); err != nil {
 		return err
 	}
-	w.buffer = buffer{} // the merge needs its memory
+	w.buffer = buffer{} // free the memory for the merge
 	return w.runs.mergeAll(w.MemoryBytes/8*7, w.pace, w.emit)
 }
 
-// sample keeps every stride-th key of a scan. Once two keys were offered, it has at least two.
+// sample keeps every stride-th key of a scan, and doubles the stride whenever it exceeds maxBytes. Once two keys have
+// been offered, it always holds at least two.
 type sample struct {
 	maxBytes int
 	stride   int
@@ -167,7 +171,7 @@ type sample struct {
 	bytes   int
 }
 
-// sampleOverhead is about how much memory a sampled key takes besides its bytes.
+// sampleOverhead is the approximate memory that a sampled key takes in addition to its bytes.
 const sampleOverhead = 48
 
 func (s *sample) offer(key []byte) {
@@ -195,15 +199,15 @@ func (s *sample) halve() {
 	s.stride *= 2
 }
 
-// divide divides the keys into at most that many parts of about equal numbers. It returns the last key of each part
-// except the last part.
+// divide splits the key range into at most the given number of parts with about equally many keys. It returns the last
+// key of each part except the last part.
 func (s *sample) divide(parts int) (ends [][]byte, err error) {
 	slices.SortFunc(s.keys, bytes.Compare)
 	parts = min(parts, len(s.keys))
 
 	for part := 1; part < parts; part++ {
 		next := part * len(s.keys) / parts
-		if bytes.Equal(s.keys[next-1], s.keys[next]) { // the part might be the whole window, again and again
+		if bytes.Equal(s.keys[next-1], s.keys[next]) { // with a duplicate key, the window might never get smaller
 			return nil, orderError(s.keys[next])
 		}
 		ends = append(ends, s.keys[next-1])

@@ -20,7 +20,7 @@ const (
 	plenty       = 1 << 30
 )
 
-// volume has room for some bytes of scratch files above its reserve.
+// volume simulates a volume that has room bytes available for scratch files above its reserve.
 type volume struct {
 	vfs.FS
 	t       *testing.T
@@ -36,7 +36,7 @@ func (v volume) Free(string) (free, size int64, err error) {
 	return reserveBytes + v.room - used, 8 * reserveBytes, nil
 }
 
-// newScratch returns a Scratch that must be empty at the end of the test.
+// newScratch returns a Scratch with the given room, and checks at the end of the test that no files are left.
 func newScratch(t *testing.T, room int64) *Scratch {
 	s := &Scratch{Dir: t.TempDir()}
 	s.FS = volume{FS: vfs.OS(), t: t, scratch: s, room: room}
@@ -48,7 +48,7 @@ func newScratch(t *testing.T, room int64) *Scratch {
 	return s
 }
 
-// recordOf returns the record with a number. Its value cannot be compressed.
+// recordOf returns record number n. Its value is incompressible.
 func recordOf(n int) (key, value []byte) {
 	random := rand.NewPCG(1, uint64(n))
 	value = make([]byte, valueBytes)
@@ -60,7 +60,7 @@ func recordOf(n int) (key, value []byte) {
 
 func shuffled(count int) []int { return rand.New(rand.NewPCG(1, 2)).Perm(count) }
 
-// source yields the records with some numbers, and counts its scans.
+// source yields the records with the given numbers, and counts how often it is scanned.
 type source struct {
 	numbers []int
 	scans   int
@@ -74,7 +74,8 @@ func (s *source) scan(add func(key, value []byte)) error {
 	return nil
 }
 
-// checkSort sorts a permutation, and returns the number of scans. It calls halfway in the middle of the result.
+// checkSort sorts the records with the given numbers, checks the result, and returns the number of scans. It calls
+// halfway, if set, after half of the records have been visited.
 func checkSort(t *testing.T, r Resources, numbers []int, halfway func()) (scans int) {
 	t.Helper()
 	in := source{numbers: numbers}
@@ -96,7 +97,7 @@ func checkSort(t *testing.T, r Resources, numbers []int, halfway func()) (scans 
 	return in.scans
 }
 
-// TestScans: a sort scans once if it has room, and otherwise in proportion to the lack.
+// A sort needs one scan if there is enough room, and otherwise more scans in proportion to the shortage.
 func TestScans(t *testing.T) {
 	for _, test := range []struct {
 		name     string
@@ -138,7 +139,7 @@ func TestWithoutAFile(t *testing.T) {
 	}
 }
 
-// TestFailureDuringTheMerge: the result continues after the last record that was visited.
+// If the scratch file fails during the merge, the result continues after the last record that was visited.
 func TestFailureDuringTheMerge(t *testing.T) {
 	scratch := newScratch(t, plenty)
 	damage := func() {
@@ -163,7 +164,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	liveBytes := func() int64 {
 		var stats runtime.MemStats
 		runtime.GC()
-		runtime.GC() // pools are emptied in two steps
+		runtime.GC() // sync.Pools are emptied only by the second collection
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}
