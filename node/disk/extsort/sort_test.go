@@ -31,7 +31,7 @@ type volume struct {
 func (v volume) Free(string) (free, size int64, err error) {
 	used := v.scratch.Bytes()
 	if used > v.room {
-		v.t.Errorf("the scratch files take %d bytes of %d", used, v.room)
+		v.t.Errorf("the scratch files take %d bytes, want at most %d", used, v.room)
 	}
 	return reserveBytes + v.room - used, 8 * reserveBytes, nil
 }
@@ -42,7 +42,7 @@ func newScratch(t *testing.T, room int64) *Scratch {
 	s.FS = volume{FS: vfs.OS(), t: t, scratch: s, room: room}
 	t.Cleanup(func() {
 		if names, _ := s.FS.List(s.Dir); len(names) > 0 || s.Bytes() > 0 {
-			t.Errorf("the sort leaves %d bytes and the files %q", s.Bytes(), names)
+			t.Errorf("the sort left %d bytes and the files %q, want nothing", s.Bytes(), names)
 		}
 	})
 	return s
@@ -83,7 +83,7 @@ func checkSort(t *testing.T, r Resources, numbers []int, halfway func()) (scans 
 	err := Sort(r, in.scan, t.Context().Err, func(key, value []byte) error {
 		wantKey, wantValue := recordOf(visited)
 		if !bytes.Equal(key, wantKey) || !bytes.Equal(value, wantValue) {
-			return fmt.Errorf("unexpected record %q: %x", key, value)
+			return fmt.Errorf("record %d = %q: %x, want %q: %x", visited, key, value, wantKey, wantValue)
 		}
 		visited++
 		if halfway != nil && visited == len(numbers)/2 {
@@ -92,13 +92,13 @@ func checkSort(t *testing.T, r Resources, numbers []int, halfway func()) (scans 
 		return nil
 	})
 	if err != nil || visited != len(numbers) {
-		t.Fatalf("%d of %d records were visited: %v", visited, len(numbers), err)
+		t.Fatalf("Sort visited %d records with error %v, want %d and nil", visited, err, len(numbers))
 	}
 	return in.scans
 }
 
 // A sort needs one scan if there is enough room, and otherwise more scans in proportion to the shortage.
-func TestScans(t *testing.T) {
+func TestNumberOfScansDependsOnRoom(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		records  int
@@ -132,7 +132,7 @@ func TestScans(t *testing.T) {
 	}
 }
 
-func TestWithoutAFile(t *testing.T) {
+func TestSortWorksWithoutScratchFile(t *testing.T) {
 	unwritable := &Scratch{FS: vfstest.NewMem(), Dir: "missing"}
 	for _, scratch := range []*Scratch{nil, unwritable} {
 		checkSort(t, Resources{MemoryBytes: 32 << 10, Scratch: scratch}, shuffled(1000), nil)
@@ -173,7 +173,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	before := liveBytes()
 	check := func(phase string) {
 		if used := liveBytes() - before; used > memory*5/4 {
-			t.Errorf("the %s holds %d bytes, with a limit of %d", phase, used, memory)
+			t.Errorf("the %s holds %d bytes, want at most %d", phase, used, memory*5/4)
 		}
 	}
 	scan := func(add func(key, value []byte)) error {
@@ -201,12 +201,12 @@ func TestPaceEndsAMerge(t *testing.T) {
 	}
 }
 
-func TestDuplicateKeys(t *testing.T) {
+func TestDuplicateKeysAreRejected(t *testing.T) {
 	for _, memory := range []int{1, 1 << 20} {
 		in := source{numbers: []int{2, 1, 2, 3}}
 		r := Resources{MemoryBytes: memory}
 		if Sort(r, in.scan, t.Context().Err, func(_, _ []byte) error { return nil }) == nil {
-			t.Errorf("a duplicate is accepted with %d bytes of memory", memory)
+			t.Errorf("Sort of a duplicate key with %d bytes of memory succeeded, want an error", memory)
 		}
 	}
 }
