@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OS returns the file system of the operating system.
+// OS returns the operating system's file system.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -55,8 +55,8 @@ func (osFS) SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// call makes a system call, and repeats it if a signal has interrupted it. Any other error is final: after a failed
-// sync, dirty pages may have been dropped.
+// call makes a system call, and retries it if it was interrupted by a signal. Other errors are never retried, because
+// the kernel may drop dirty pages after a failed sync.
 func call(name, path string, do func() error) error {
 	for {
 		err := do()
@@ -77,10 +77,13 @@ func (osFS) Free(dir string) (free, size int64, err error) {
 	return int64(s.Bavail) * blockBytes(&s), int64(s.Blocks) * blockBytes(&s), nil
 }
 
-// DirID returns an identity of a directory that differs from the identity of every other one, also on other machines.
-// It stays the same when the directory is renamed or the machine restarts. A copy of the files has another identity, a
-// copy of the whole file system has the same one. It consists of the inode number and, where the file system records
-// it, the creation time: inode numbers are reused, and new file systems give the same numbers to the same files.
+// DirID returns an identifier for a directory that differs from that of every other directory, including those on other
+// machines. It stays the same when the directory is renamed or the machine restarts. A copy of the files has a
+// different DirID, but a copy of the whole file system has the same one.
+//
+// The identifier consists of the inode number and, if the file system records it, the creation time. The inode number
+// alone would not be enough, because inode numbers are reused, and new file systems assign the same numbers to the same
+// files.
 func DirID(dir string) (string, error) {
 	return fileID(dir)
 }
@@ -89,7 +92,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	return lockFile(name, os.O_RDWR|os.O_CREATE, unix.LOCK_EX)
 }
 
-// lockFile opens a file with the given flags, and takes a lock of the given kind without waiting.
+// lockFile opens a file with the given flags, and takes a flock of the given kind without waiting.
 func lockFile(name string, flags, kind int) (io.Closer, error) {
 	f, err := os.OpenFile(name, flags, 0o600)
 	if err != nil {
@@ -110,8 +113,8 @@ func lockFile(name string, flags, kind int) (io.Closer, error) {
 // fileLock is a locked file.
 type fileLock struct{ file *os.File }
 
-// Close releases the lock. Closing the file is not enough: a child process that is starting has a copy of the
-// descriptor until its exec, and would keep the lock for that long.
+// Close releases the lock. Closing the file would not be enough, because a starting child process holds a copy of the
+// descriptor until it calls exec, and would keep the lock until then.
 func (l fileLock) Close() error {
 	return errors.Join(unix.Flock(int(l.file.Fd()), unix.LOCK_UN), l.file.Close())
 }

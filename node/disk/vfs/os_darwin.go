@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileID returns the inode number and the creation time of a file.
+// fileID returns a file's inode number and creation time.
 func fileID(path string) (string, error) {
 	var s unix.Stat_t
 	if err := call("stat", path, func() error { return unix.Stat(path, &s) }); err != nil {
@@ -16,7 +16,7 @@ func fileID(path string) (string, error) {
 	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btim.Sec, s.Btim.Nsec), nil
 }
 
-// IsMountPoint reports whether a file system is mounted at a path. It returns false if it cannot tell.
+// IsMountPoint reports whether a file system is mounted at path. It returns false if that cannot be determined.
 func IsMountPoint(path string) bool {
 	var own, parent unix.Stat_t
 	return unix.Lstat(path, &own) == nil && unix.Stat(filepath.Dir(path), &parent) == nil && own.Dev != parent.Dev
@@ -25,8 +25,8 @@ func IsMountPoint(path string) bool {
 // blockBytes returns the unit in which statfs counts blocks.
 func blockBytes(s *unix.Statfs_t) int64 { return int64(s.Bsize) }
 
-// Sync uses F_FULLFSYNC, because fsync on macOS leaves the data in the cache of the drive. Unlike os.File.Sync, it
-// fails on a file system without F_FULLFSYNC, which cannot make the log durable.
+// Sync uses F_FULLFSYNC, because fsync on macOS leaves the data in the drive's cache. Unlike os.File.Sync, it fails on
+// a file system without F_FULLFSYNC, because such a file system cannot make the log durable.
 func (f osFile) Sync() error {
 	return call("fcntl F_FULLFSYNC", f.Name(), func() error {
 		_, err := unix.FcntlInt(f.Fd(), unix.F_FULLFSYNC, 0)
@@ -34,7 +34,7 @@ func (f osFile) Sync() error {
 	})
 }
 
-// allocate extends the file from its current size to size, with reserved space.
+// allocate extends the file from current to size bytes, and allocates the disk space.
 func (f osFile) allocate(current, size int64) error {
 	store := unix.Fstore_t{
 		Flags:   unix.F_ALLOCATEALL,
@@ -48,7 +48,7 @@ func (f osFile) allocate(current, size int64) error {
 		return err
 	}
 
-	// F_PREALLOCATE reserves the space, but does not change the size.
+	// F_PREALLOCATE allocates the space, but does not change the file size.
 	return f.Truncate(size)
 }
 

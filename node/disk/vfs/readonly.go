@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReadOnlyOS returns the file system of the operating system for a tool that must change nothing, and may have no
-// permission to. Its files cannot be written, and the errors of methods that would change a directory match
-// syscall.EROFS. Its locks conflict with the locks of OS, but not with each other.
+// ReadOnlyOS returns a read-only view of the operating system's file system, for tools that must not change anything
+// and may lack write permission. Its files cannot be written, and methods that would change a directory return an error
+// that matches syscall.EROFS. Its locks conflict with the locks taken through OS, but not with each other.
 func ReadOnlyOS() FS { return readOnlyFS{} }
 
 type readOnlyFS struct{ osFS }
@@ -28,7 +28,7 @@ func (readOnlyFS) Open(name string) (File, error) { return openFile(name, os.O_R
 
 func (readOnlyFS) Lock(name string) (io.Closer, error) {
 	lock, err := lockFile(name, os.O_RDONLY, unix.LOCK_SH)
-	if errors.Is(err, fs.ErrNotExist) { // a process that holds the lock has created the file
+	if errors.Is(err, fs.ErrNotExist) { // no process holds the lock, because that would have created the file
 		return io.NopCloser(nil), nil
 	}
 	return lock, err

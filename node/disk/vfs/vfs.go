@@ -1,5 +1,6 @@
-// Package vfs abstracts the file operations that the log and the data directory need. OS is the file system of the
-// operating system. Package vfstest has file systems for tests, and the tests that every implementation must pass.
+// Package vfs abstracts the file operations that the write-ahead log and the data directory need. OS returns the real
+// implementation. Package vfstest provides implementations for tests, and the tests that every implementation must
+// pass.
 package vfs
 
 import (
@@ -9,49 +10,49 @@ import (
 	"path/filepath"
 )
 
-// ErrLocked: another process holds the lock.
+// ErrLocked is returned if another process holds the lock.
 var ErrLocked = errors.New("locked by another process")
 
-// File is an open file that is read and written at offsets. Methods may be called concurrently; the caller orders
-// overlapping writes.
+// File is an open file that is read and written at explicit offsets. Its methods may be called concurrently, but the
+// caller must order overlapping writes.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
 	// Sync makes written data and the file's size durable (fdatasync).
 	Sync() error
-	// Truncate sets the size. Bytes beyond it are lost, new bytes read as zeros.
+	// Truncate sets the file's size. Bytes beyond that size are lost, and new bytes read as zeros.
 	Truncate(size int64) error
-	// Preallocate reserves space and extends the file with zeros to at least this size.
+	// Preallocate allocates disk space, and extends the file with zeros to at least the given size.
 	Preallocate(size int64) error
 	Size() (int64, error)
-	// DropCache is a hint that the file will hardly be read again. The operating system may drop the durable part of it
-	// from its cache. The content does not change.
+	// DropCache hints that the file is unlikely to be read again, so that the operating system may evict its durable
+	// pages from the page cache. The content does not change.
 	DropCache()
 }
 
-// FS is a file system. The creation, renaming or removal of a file is durable after SyncDir of its directory.
+// FS is a file system. Creating, renaming or removing a file is durable only after SyncDir on its directory.
 type FS interface {
-	// Create creates an empty file. The error for an existing one matches fs.ErrExist.
+	// Create creates an empty file. The error matches fs.ErrExist if the file exists.
 	Create(name string) (File, error)
-	// Open opens an existing file for reading and writing. The error for a missing one matches fs.ErrNotExist.
+	// Open opens a file for reading and writing. The error matches fs.ErrNotExist if the file does not exist.
 	Open(name string) (File, error)
 	Remove(name string) error
-	// RemoveAll removes a file or a directory with its content. A missing one is no error.
+	// RemoveAll removes a file, or a directory and its contents. It succeeds if name does not exist.
 	RemoveAll(name string) error
 	Rename(from, to string) error
 	MkdirAll(name string) error
-	// List returns the sorted names in a directory. The error for a missing one matches fs.ErrNotExist.
+	// List returns the sorted names in a directory. The error matches fs.ErrNotExist if the directory does not exist.
 	List(dir string) ([]string, error)
 	SyncDir(dir string) error
-	// Free returns the free space for this user and the total size, in bytes, of the file system that holds dir.
+	// Free returns the bytes available to this user, and the total size, of the file system that holds dir.
 	Free(dir string) (free, size int64, err error)
 	// Lock takes an exclusive lock, which is held until it is closed or the process ends. The error matches ErrLocked
 	// if another process holds it.
 	Lock(name string) (io.Closer, error)
 }
 
-// ReadFile reads a file of at most limit bytes. A larger one is an error.
+// ReadFile reads a whole file. It returns an error if the file is larger than limit bytes.
 func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 	f, err := fsys.Open(name)
 	if err != nil {
@@ -74,14 +75,15 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 	return b, nil
 }
 
-// WriteFile replaces a file atomically and durably: it writes and syncs a temporary file, renames it and syncs the
-// directory. After an error of the file system, the file has either its old or its new content.
+// WriteFile replaces a file atomically and durably. It writes and syncs a temporary file, renames it, and syncs the
+// directory. After an error, the file has either its old or its new content.
 func WriteFile(fsys FS, dir, name string, data []byte) error {
 	return writeFile(fsys, dir, name, data, false)
 }
 
-// ReplaceFile is WriteFile for a file that another process may delete. If the file is missing, it leaves nothing
-// behind, and the error matches fs.ErrNotExist. It checks this after the slow sync, immediately before the rename.
+// ReplaceFile is like WriteFile, but does not recreate a file that another process has deleted. If the file is missing,
+// ReplaceFile leaves nothing behind, and the error matches fs.ErrNotExist. The check happens after the slow sync,
+// immediately before the rename.
 func ReplaceFile(fsys FS, dir, name string, data []byte) error {
 	return writeFile(fsys, dir, name, data, true)
 }

@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// fileSystems returns all implementations, each with an empty directory.
+// fileSystems returns a constructor for each implementation. A constructor returns the file system and an empty
+// directory on it.
 func fileSystems(t *testing.T) map[string]func() (vfs.FS, string) {
 	return map[string]func() (vfs.FS, string){
 		"OS":     func() (vfs.FS, string) { return vfs.OS(), t.TempDir() },
@@ -59,7 +60,7 @@ func content(t *testing.T, f vfs.FS, path string) string {
 	return string(b)
 }
 
-// TestContract: every file system has the behavior that the other packages rely on.
+// Every implementation of vfs.FS must have the behavior that the other packages rely on.
 func TestContract(t *testing.T) {
 	for name, system := range fileSystems(t) {
 		for part, test := range map[string]func(*testing.T, vfs.FS, string){

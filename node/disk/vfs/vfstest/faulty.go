@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// Op is a set of operations.
+// Op is a set of file system operations, as a bit mask.
 type Op uint16
 
 const (
@@ -27,34 +27,34 @@ const (
 	OpTruncate // Truncate and Preallocate
 )
 
-// OpAny is every operation. OpChange are those that change the disk.
+// OpAny is the set of all operations. OpChange is the set of operations that change the disk.
 const (
 	OpAny = OpCreate | OpOpen | OpRemove | OpRename | OpMkdir | OpList | OpSyncDir | OpLock | OpRead | OpWrite |
 		OpSync | OpTruncate
 	OpChange = OpCreate | OpRemove | OpRename | OpMkdir | OpSyncDir | OpWrite | OpSync | OpTruncate
 )
 
-// Rule is one kind of fault. It matches an operation that is one of Ops and whose path contains Path; the path of a
-// rename is the old one, a space and the new one. Of the matching operations the first After succeed, and the next
-// Times fail (0: all others).
+// Rule describes a fault to inject. It matches an operation that is in Ops and whose path contains Path. The path of a
+// rename is the old path, a space, and the new path. The first After matching operations succeed, and the next Times
+// operations fail. If Times is 0, all remaining operations fail.
 type Rule struct {
 	Ops   Op
 	Path  string
 	After int
 	Times int
-	// From and To, if To is set, are a range of offsets. The rule then matches only reads and writes that overlap it.
+	// If To is set, the rule matches only those reads and writes that overlap the offsets from From to To.
 	From, To int64
-	// Err is the cause of the returned error. With Torn, a failing write writes its first half.
+	// Err is wrapped by the returned error. If Torn is set, a failing write still writes its first half.
 	Err  error
 	Torn bool
-	// Flip inverts one bit in the middle of the result of a read. The file is unchanged.
+	// Flip inverts one bit in the middle of the data that a read returns. The file is unchanged.
 	Flip bool
-	// Hang, if not nil, blocks the operation until the channel is closed. Then it fails with Err, or succeeds if Err is
-	// nil.
+	// Hang, if not nil, blocks the operation until the channel is closed. The operation then fails with Err, or
+	// succeeds if Err is nil.
 	Hang <-chan struct{}
 }
 
-// Faulty is a file system that injects faults by rule. Free never fails.
+// Faulty is a file system that injects faults according to rules. It never injects a fault into Free.
 type Faulty struct {
 	vfs.FS
 	mu struct {
@@ -69,8 +69,8 @@ type countedRule struct {
 	count int
 }
 
-// NewFaulty returns a file system that injects faults into inner. If several rules apply to an operation, the first one
-// decides. Every rule counts the operations that it matches.
+// NewFaulty returns a file system that injects faults into inner. If several rules apply to an operation, the first
+// rule wins, but all of them count the operation.
 func NewFaulty(inner vfs.FS, rules ...Rule) *Faulty {
 	f := &Faulty{FS: inner}
 	f.Set(rules...)
@@ -86,7 +86,8 @@ func (f *Faulty) Set(rules ...Rule) {
 	f.swap(all)
 }
 
-// WithoutFaults calls do. Rules neither fail nor count the operations in it, so that a test can inspect the disk.
+// WithoutFaults calls do with the rules suspended, so that a test can inspect the disk. Operations during that call
+// neither fail nor count.
 func (f *Faulty) WithoutFaults(do func()) {
 	rules := f.swap(nil)
 	defer f.swap(rules)
@@ -100,8 +101,8 @@ func (f *Faulty) swap(rules []*countedRule) (before []*countedRule) {
 	return before
 }
 
-// apply counts an operation and returns the rule that it meets, a zero one if there is none. It blocks if the rule says
-// so.
+// apply counts an operation, and returns the rule that applies to it, or the zero Rule. It blocks if that rule has Hang
+// set.
 func (f *Faulty) apply(op Op, path string, at int64, size int) Rule {
 	met := Rule{}
 	f.mu.Lock()
@@ -109,7 +110,7 @@ func (f *Faulty) apply(op Op, path string, at int64, size int) Rule {
 		if !r.matches(op, path, at, size) {
 			continue
 		}
-		if r.hits() && met.Ops == 0 { // the first one decides
+		if r.hits() && met.Ops == 0 { // the first rule wins
 			met = r.Rule
 		}
 	}
@@ -121,7 +122,7 @@ func (f *Faulty) apply(op Op, path string, at int64, size int) Rule {
 	return met
 }
 
-// matches reports whether a rule matches an operation.
+// matches reports whether the rule matches an operation, ignoring After and Times.
 func (r *Rule) matches(op Op, path string, at int64, size int) bool {
 	if r.Ops&op == 0 || !strings.Contains(path, r.Path) {
 		return false
@@ -129,13 +130,13 @@ func (r *Rule) matches(op Op, path string, at int64, size int) bool {
 	return r.To == 0 || op&(OpRead|OpWrite) == 0 || (at < r.To && at+int64(size) > r.From)
 }
 
-// hits counts an operation that the rule matches, and reports whether the rule applies to it.
+// hits counts a matching operation, and reports whether After and Times select it.
 func (r *countedRule) hits() bool {
 	r.count++
 	return r.count > r.After && (r.Times == 0 || r.count <= r.After+r.Times)
 }
 
-// injectedError returns the error that a rule injects into an operation that reads and writes no data.
+// injectedError returns the error, if any, to inject into an operation that is not a read or a write.
 func (f *Faulty) injectedError(op Op, what, path string) error {
 	if rule := f.apply(op, path, 0, 0); rule.Err != nil {
 		return fmt.Errorf("%s %s: %w", what, path, rule.Err)
@@ -211,7 +212,7 @@ func (f *Faulty) Lock(name string) (io.Closer, error) {
 	return f.FS.Lock(name)
 }
 
-// faultyFile is an open file with faults. Size and Close never fail by rule.
+// faultyFile is an open file of a Faulty. Faults are never injected into Size and Close.
 type faultyFile struct {
 	vfs.File
 	f    *Faulty

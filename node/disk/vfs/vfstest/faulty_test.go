@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// TestEachOperationCanFail: a rule for an operation fails this operation only, and a failed operation changes nothing.
+// A rule can fail each kind of operation, and a failed operation does not change the disk. Rules for other operations
+// or paths have no effect.
 func TestEachOperationCanFail(t *testing.T) {
 	broken := errors.New("broken")
 	for op, act := range map[Op]func(vfs.FS) error{
@@ -51,7 +52,7 @@ func onFile(act func(vfs.File) error) func(vfs.FS) error {
 	}
 }
 
-// TestRulesCount: After operations succeed, Times fail, and all others succeed. Every rule has its own count.
+// The first After operations succeed, the next Times fail, and the rest succeed. Every rule has its own count.
 func TestRulesCount(t *testing.T) {
 	m := NewMem()
 	broken, late := errors.New("broken"), errors.New("late")
@@ -114,7 +115,7 @@ func differingBits(a, b string) int {
 	return n
 }
 
-// TestHang: a blocked operation does not delay others, and continues when it is released.
+// A blocked operation does not delay other operations, and continues when it is released.
 func TestHang(t *testing.T) {
 	release := make(chan struct{})
 	f := NewFaulty(NewMem(), Rule{Ops: OpSync, Path: "slow", Hang: release}, Rule{

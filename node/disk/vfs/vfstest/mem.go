@@ -16,23 +16,25 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// sector is the size in bytes of the smallest part of a write that a power loss keeps or loses.
+// sector is the size in bytes of the smallest part of a write that is kept or lost as a unit in a power loss.
 const sector = 512
 
-// Mem is a disk in memory that tracks which data and names were synced. Crash simulates a power loss.
+// Mem is an in-memory disk that tracks which file contents and directory entries have been synced. Crash uses that to
+// simulate a power loss.
 type Mem struct {
 	mu struct {
 		sync.Mutex
 		root *memNode
-		size int64 // of the whole disk in bytes, 0 for unlimited
+		size int64 // the disk's capacity in bytes, or 0 for unlimited
 		lost losses
 	}
 }
 
-// losses counts what a power loss has discarded.
+// losses counts the directory changes and sectors that a power loss has discarded.
 type losses struct{ names, sectors int }
 
-// memNode is a file or a directory. It holds the current state and the state that survives a power loss.
+// memNode is a file or a directory. It holds both the current state (data, names) and the synced state that is certain
+// to survive a power loss (durable, synced).
 type memNode struct {
 	data    []byte
 	durable []byte
@@ -42,25 +44,25 @@ type memNode struct {
 	dir     bool
 	names   map[string]*memNode
 	synced  map[string]*memNode
-	changes []memChange // changes of names since the last sync
+	changes []memChange // directory changes since the last sync
 }
 
-// memWrite writes data within one sector. If data is nil, it changes the size to at.
+// memWrite is a write within one sector. If data is nil, it instead sets the file size to at.
 type memWrite struct {
 	at   int64
 	data []byte
 }
 
-// memChange adds or replaces a name, or removes it if node is nil.
+// memChange adds or replaces a directory entry, or removes the entry if node is nil.
 type memChange struct {
 	name   string
 	node   *memNode
 	rename *memRename // nil if the change is not part of a rename
 }
 
-// memRename joins the two changes of a rename, which survive or fail together.
+// memRename links the two directory changes of a rename, which survive a power loss together or not at all.
 type memRename struct {
-	synced bool // one of the two directories was synced: the other one counts as synced too
+	synced bool // either directory was synced, which makes the whole rename durable
 }
 
 func newMemDir() *memNode {
@@ -74,8 +76,8 @@ func NewMem() *Mem {
 	return m
 }
 
-// Crash returns a disk as it may be found after a power loss. Each unsynced change of a name, and each sector of each
-// unsynced write, is kept or lost at random.
+// Crash returns a copy of the disk as it might be found after a power loss. Each unsynced directory change, and each
+// sector of each unsynced write, is kept or lost at random.
 func (m *Mem) Crash(rng *rand.Rand) *Mem {
 	return m.crash(func() bool { return rng.IntN(2) == 0 })
 }
@@ -94,14 +96,14 @@ func (m *Mem) crash(survives func() bool) *Mem {
 	return after
 }
 
-// Lost returns how many changes of names and sectors of writes were lost in the power loss that created this disk.
+// Lost returns how many directory changes and sectors were lost in the Crash that created this disk.
 func (m *Mem) Lost() (names, sectors int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.lost.names, m.mu.lost.sectors
 }
 
-// Corrupt changes the content of a file without any operation of its user. The new content counts as synced.
+// Corrupt changes a file's content directly, to simulate media corruption. The new content counts as synced.
 func (m *Mem) Corrupt(path string, change func([]byte) []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -114,8 +116,8 @@ func (m *Mem) Corrupt(path string, change func([]byte) []byte) error {
 	return nil
 }
 
-// FailWriteback does to a file what a failed sync does on Linux. The unsynced data stays readable until a power loss,
-// but no later sync makes it durable.
+// FailWriteback simulates the effect of a failed sync on Linux. The file's unsynced data stays readable until a power
+// loss, but no later sync makes it durable.
 func (m *Mem) FailWriteback(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -145,7 +147,7 @@ func (p *powerLoss) keeps(r *memRename) bool {
 	return p.renames[r]
 }
 
-// crash returns the node after a power loss.
+// crash returns a copy of the node as it is after the power loss.
 func (n *memNode) crash(p *powerLoss) *memNode {
 	if !n.dir {
 		return n.crashFile(p)
@@ -205,13 +207,13 @@ func resize(b []byte, size int64) []byte {
 	return append(b, make([]byte, size-int64(len(b)))...)
 }
 
-// elements returns the names in a path. The root has none.
+// elements splits a path into its names. It returns none for the root.
 func elements(path string) []string {
 	return strings.FieldsFunc(filepath.Clean("/"+path), func(r rune) bool { return r == '/' })
 }
 
-// lookup returns the directory of a path, its last element, and its node, nil if it does not exist. A missing parent
-// directory is an error. The root has no directory.
+// lookup returns a path's parent directory, its last element, and its node, which is nil if the path does not exist. A
+// missing parent directory is an error. For the root, dir is nil.
 func (m *Mem) lookup(op, path string) (dir *memNode, name string, node *memNode, err error) {
 	node = m.mu.root
 	for _, next := range elements(path) {
@@ -228,7 +230,7 @@ func (m *Mem) lookup(op, path string) (dir *memNode, name string, node *memNode,
 	return dir, name, node, nil
 }
 
-// existing returns the node of a path that must exist, and be a directory or a file as requested.
+// existing returns the node for path, which must exist and be a directory if dir is true, and a file otherwise.
 func (m *Mem) existing(op, path string, dir bool) (*memNode, error) {
 	_, _, node, err := m.lookup(op, path)
 	switch {
@@ -317,7 +319,7 @@ func (m *Mem) RemoveAll(path string) error {
 	return nil
 }
 
-// removeChildren removes each name separately, so that a power loss may keep some of them.
+// removeChildren removes each entry separately, so that a power loss may keep some of them.
 func (n *memNode) removeChildren() {
 	for _, name := range slices.Sorted(maps.Keys(n.names)) {
 		n.names[name].removeChildren()
@@ -409,7 +411,7 @@ func (m *Mem) SyncDir(path string) error {
 	return nil
 }
 
-// Lock returns an open file, as the operating system does. Closing it releases the lock.
+// Lock implements FS. Like the operating system, it returns an open file whose Close releases the lock.
 func (m *Mem) Lock(path string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,7 +22,7 @@ func crashes(m *Mem, n uint64) []*Mem {
 	return all
 }
 
-// contentAfterCrash returns the content of a file after a power loss, "-" if it does not exist.
+// contentAfterCrash returns a file's content on a crashed disk, or "-" if the file does not exist.
 func contentAfterCrash(t *testing.T, m *Mem, path string) string {
 	t.Helper()
 	b, err := vfs.ReadFile(m, path, 1<<20)
@@ -33,7 +33,8 @@ func contentAfterCrash(t *testing.T, m *Mem, path string) string {
 	return string(b)
 }
 
-// outcomes returns the distinct results of many power losses, sorted.
+// outcomes simulates many power losses, and returns the distinct results, sorted and separated by spaces. Each result
+// lists the contents of paths, separated by commas.
 func outcomes(t *testing.T, m *Mem, paths ...string) string {
 	t.Helper()
 	var all []string
@@ -111,7 +112,7 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 			t.Fatalf("found %s: bytes that were not written have changed", shape)
 		}
 
-		for at, n := sector/2, 0; at < 2*sector+sector/2; at += n { // no change within a sector
+		for at, n := sector/2, 0; at < 2*sector+sector/2; at += n { // each sector must be kept or lost as a whole
 			n = min(sector-at%sector, 2*sector+sector/2-at)
 			if part := got[at : at+n]; part != strings.Repeat(part[:1], n) {
 				t.Fatalf("a sector of %q was torn", part)
@@ -126,7 +127,7 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 	}
 }
 
-// TestCrashCopiesTheDisk: the disk after a power loss is independent of the one before.
+// The disk that Crash returns is independent of the original.
 func TestCrashCopiesTheDisk(t *testing.T) {
 	m := NewMem()
 	f := create(t, m, "f", "old")
@@ -147,7 +148,7 @@ func TestCrashCopiesTheDisk(t *testing.T) {
 	must(t, again.Close(), lock.Close(), f.Close(), g.Close())
 }
 
-// TestWriteFileIsAtomic: after a power loss during WriteFile, the file has the old content or the new.
+// After a power loss during WriteFile, the file has either the old or the new content.
 func TestWriteFileIsAtomic(t *testing.T) {
 	for cut := 0; ; cut++ {
 		m := NewMem()
@@ -169,8 +170,8 @@ func TestWriteFileIsAtomic(t *testing.T) {
 	}
 }
 
-// TestMemMatchesOS runs random operations on Mem and on the file system of the operating system. Both must have the
-// same names, contents and errors.
+// TestMemMatchesOS runs the same random operations on Mem and on the real file system. Both must produce the same
+// names, contents and errors.
 func TestMemMatchesOS(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -204,6 +205,7 @@ func TestMemMatchesOS(t *testing.T) {
 	}
 }
 
+// perform runs operation number op, and describes its result in a form that can be compared between file systems.
 func perform(f vfs.FS, op int, one, two, text string) string {
 	var err error
 	var out any

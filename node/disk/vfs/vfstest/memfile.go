@@ -8,16 +8,16 @@ import (
 	"syscall"
 )
 
-// memFile is an open file of a Mem. It stays usable when its name is changed or removed.
+// memFile is an open file of a Mem. It stays usable after the file is renamed or removed.
 type memFile struct {
 	disk      *Mem
 	node      *memNode
-	name      string // path when it was opened, for errors
+	name      string // the path at the time it was opened, for error messages
 	holdsLock bool
 	closed    bool
 }
 
-// lock locks the disk for one operation. Without an error the caller must unlock it.
+// lock locks the disk for one operation, and fails if the file is closed. On success, the caller must unlock the disk.
 func (f *memFile) lock(op string) error {
 	f.disk.mu.Lock()
 	if f.closed {
@@ -68,7 +68,7 @@ func (f *memFile) Truncate(size int64) error {
 	return nil
 }
 
-// DropCache does nothing: there is no cache.
+// DropCache does nothing, because Mem has no cache.
 func (f *memFile) DropCache() {}
 
 func (f *memFile) Preallocate(size int64) error {

@@ -2,9 +2,9 @@ package vfstest
 
 import "math"
 
-// SetSize limits the total size of all files in bytes; 0 removes the limit. A write beyond it is written as far as it
-// fits, a preallocation beyond it changes nothing. Both return an error that matches ENOSPC. Names need no space, and
-// neither do removed files. Existing files stay, even if they exceed the limit.
+// SetSize limits the total size of all files, in bytes. 0 removes the limit. A write that exceeds the limit is
+// performed as far as it fits, and a preallocation that exceeds it has no effect. Both return an error that matches
+// ENOSPC. Directory entries and removed files take no space. Existing files are kept, even if they exceed the limit.
 func (m *Mem) SetSize(size int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -24,7 +24,7 @@ func (m *Mem) Free(dir string) (free, size int64, err error) {
 	return max(0, m.mu.size-m.mu.root.used()), m.mu.size, nil
 }
 
-// used returns the size in bytes of a node and everything below it.
+// used returns the total size in bytes of the node and everything below it.
 func (n *memNode) used() int64 {
 	bytes := int64(len(n.data))
 	for _, below := range n.names {
@@ -33,7 +33,7 @@ func (n *memNode) used() int64 {
 	return bytes
 }
 
-// limit returns the size to which a file can grow.
+// limit returns the size to which the file can grow.
 func (f *memFile) limit() int64 {
 	if f.disk.mu.size == 0 {
 		return math.MaxInt64

@@ -16,7 +16,7 @@ func free(t *testing.T, f vfs.FS, dir string) (int64, int64) {
 	return left, size
 }
 
-// TestFreeOnTheOS: the values are plausible, and a missing directory is an error.
+// On the real file system, Free returns plausible values, and fails for a missing directory.
 func TestFreeOnTheOS(t *testing.T) {
 	dir := t.TempDir()
 	if left, size := free(t, vfs.OS(), dir); left < 0 || size < 1 || left > size {
@@ -27,7 +27,7 @@ func TestFreeOnTheOS(t *testing.T) {
 	}
 }
 
-// TestSetSize: a file grows up to the size of the disk. Removing and truncating files frees space.
+// A file can grow up to the size of the disk. Removing or truncating a file frees space.
 func TestSetSize(t *testing.T) {
 	m := NewMem()
 	must(t, m.MkdirAll("d"))
@@ -72,7 +72,7 @@ func TestSetSize(t *testing.T) {
 	}
 }
 
-// TestFullDisk: writes fill the disk to the last byte. Then every write fails until there is space.
+// Writes fill the disk to the last byte. After that, every write fails until there is space again.
 func TestFullDisk(t *testing.T) {
 	m := NewMem()
 	m.SetSize(10)
