@@ -98,7 +98,7 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 	}
 
 	if f.Remove(at("d")) == nil {
-		t.Fatal("Remove removed a directory that is not empty")
+		t.Fatal("Remove of a directory that is not empty succeeded, want an error")
 	}
 
 	must(t, f.Remove(at("a")), f.RemoveAll(at("d")), f.RemoveAll(at("d")), f.MkdirAll(at("empty")))
@@ -116,29 +116,29 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	path := filepath.Join(top, "f")
 	file := create(t, f, path, "hello")
 	if n, err := file.WriteAt([]byte("X"), 9); err != nil || n != 1 {
-		t.Fatalf("write past the end: %d %v", n, err)
+		t.Fatalf("WriteAt past the end = %d, %v; want 1 and no error", n, err)
 	}
 
-	same := func(when, want string) {
+	checkContent := func(when, want string) {
 		t.Helper()
 		if got := content(t, f, path); got != want {
-			t.Fatalf("%s: %q, want %q", when, got, want)
+			t.Fatalf("%s: content = %q, want %q", when, got, want)
 		}
 		if size, err := file.Size(); err != nil || size != int64(len(want)) {
-			t.Fatalf("%s: size %d, want %d: %v", when, size, len(want), err)
+			t.Fatalf("%s: Size = %d, %v; want %d", when, size, err, len(want))
 		}
 	}
 
-	same("a hole reads as zeros", "hello\x00\x00\x00\x00X")
+	checkContent("a hole reads as zeros", "hello\x00\x00\x00\x00X")
 	b := make([]byte, 4)
 	if n, err := file.ReadAt(b, 1); n != 4 || err != nil || string(b) != "ello" {
 		t.Fatalf("ReadAt offset 1: got %d bytes %q and %v, want ello", n, b, err)
 	}
 	if n, err := file.ReadAt(b, 8); n != 2 || !errors.Is(err, io.EOF) {
-		t.Fatalf("a read beyond the end: %d %v", n, err)
+		t.Fatalf("ReadAt across the end = %d, %v; want 2 and io.EOF", n, err)
 	}
 	if n, err := file.ReadAt(b, 50); n != 0 || !errors.Is(err, io.EOF) {
-		t.Fatalf("a read after the end: %d %v", n, err)
+		t.Fatalf("ReadAt after the end = %d, %v; want 0 and io.EOF", n, err)
 	}
 
 	if n, err := file.ReadAt(nil, 0); n != 0 || err != nil {
@@ -146,14 +146,16 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	}
 
 	must(t, file.Truncate(3))
-	same("truncated", "hel")
+	checkContent("truncated", "hel")
 	must(t, file.Truncate(5))
-	same("truncated bytes do not reappear", "hel\x00\x00")
+	checkContent("truncated bytes do not reappear", "hel\x00\x00")
 	must(t, file.Preallocate(8), file.Preallocate(2))
-	same("preallocated", "hel\x00\x00\x00\x00\x00")
+	checkContent("preallocated", "hel\x00\x00\x00\x00\x00")
 	must(t, file.Sync())
 	file.DropCache()
-	same("synced, and dropped from the cache", "hel\x00\x00\x00\x00\x00")
+	checkContent("synced, and dropped from the cache", "hel\x00\x00\x00\x00\x00")
+
+	// A closed file rejects all operations except DropCache.
 	must(t, file.Close())
 	file.DropCache()
 	_, err := file.WriteAt([]byte("late"), 0)
@@ -161,11 +163,13 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	_, err = file.ReadAt(b, 0)
 	wantError(t, err, fs.ErrClosed)
 	wantError(t, file.Close(), fs.ErrClosed)
+
+	// An open file stays writable after it is removed.
 	again, err := f.Open(path)
 	must(t, err)
 	must(t, f.Remove(path))
 	if _, err := again.WriteAt([]byte("still"), 0); err != nil {
-		t.Fatalf("write to a removed file: %v", err)
+		t.Fatalf("WriteAt to a removed file: error = %v, want nil", err)
 	}
 
 	must(t, again.Close())
@@ -181,8 +185,10 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 
 	_, err := f.Open(at("old"))
 	wantError(t, err, fs.ErrNotExist)
-	if _, err := old.WriteAt([]byte("NEW"), 0); err != nil || content(t, f, at("name")) != "NEW content" {
-		t.Fatalf("a file that was open during its rename is not usable: %v", err)
+	_, err = old.WriteAt([]byte("NEW"), 0)
+	must(t, err)
+	if got := content(t, f, at("name")); got != "NEW content" {
+		t.Fatalf("content after a write through a handle from before the rename = %q, want \"NEW content\"", got)
 	}
 
 	must(t, old.Close(), replaced.Close())
@@ -196,7 +202,7 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 
 	must(t, f.MkdirAll(at("d/x")))
 	if f.Rename(at("d"), at("other/moved")) == nil {
-		t.Fatal("Rename replaced a directory that is not empty")
+		t.Fatal("Rename onto a directory that is not empty succeeded, want an error")
 	}
 }
 
@@ -213,7 +219,7 @@ func contractLocks(t *testing.T, f vfs.FS, top string) {
 	must(t, err)
 	must(t, lock.Close())
 	if names, err := f.List(top); err != nil || strings.Join(names, " ") != "lock lock2" {
-		t.Fatalf("lock files are not kept: found %q: %v", names, err)
+		t.Fatalf("List after unlocking = %q, %v; want both lock files", names, err)
 	}
 
 	_, err = f.Lock(filepath.Join(top, "no/lock"))
@@ -224,12 +230,12 @@ func contractWholeFiles(t *testing.T, f vfs.FS, top string) {
 	for _, text := range []string{"first", "", strings.Repeat("long ", 1000)} {
 		must(t, vfs.WriteFile(f, top, "file", []byte(text)))
 		if got := content(t, f, filepath.Join(top, "file")); got != text {
-			t.Fatalf("read %d bytes, wrote %d", len(got), len(text))
+			t.Fatalf("ReadFile returned %d bytes that differ from the %d bytes written", len(got), len(text))
 		}
 	}
 
 	if _, err := vfs.ReadFile(f, filepath.Join(top, "file"), 100); err == nil {
-		t.Fatal("ReadFile read a file above the limit")
+		t.Fatal("ReadFile of a file above the limit succeeded, want an error")
 	}
 
 	_, err := vfs.ReadFile(f, filepath.Join(top, "none"), 100)

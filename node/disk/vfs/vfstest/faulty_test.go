@@ -34,8 +34,12 @@ func TestEachOperationCanFail(t *testing.T) {
 		f := NewFaulty(m, Rule{Ops: op, Path: "d", Err: broken})
 		wantError(t, act(f), broken)
 		names, err := m.List("d")
-		if err != nil || fmt.Sprint(names) != "[f]" || content(t, m, "d/f") != "content" {
-			t.Errorf("operation %b failed, but changed the disk: %v: %v", op, names, err)
+		must(t, err)
+		if fmt.Sprint(names) != "[f]" {
+			t.Errorf("directory after the failed operation %b = %v, want only f", op, names)
+		}
+		if got := content(t, m, "d/f"); got != "content" {
+			t.Errorf("file after the failed operation %b = %q, want it unchanged", op, got)
 		}
 		f.Set(Rule{Ops: OpAny &^ op, Path: "elsewhere", Err: broken}, Rule{Ops: op, After: 2, Err: broken})
 		must(t, act(f))
@@ -116,7 +120,7 @@ func differingBits(a, b string) int {
 }
 
 // A blocked operation does not delay other operations, and continues when it is released.
-func TestHang(t *testing.T) {
+func TestHangBlocksOnlyMatchingOperations(t *testing.T) {
 	release := make(chan struct{})
 	f := NewFaulty(NewMem(), Rule{Ops: OpSync, Path: "slow", Hang: release}, Rule{
 		Ops:  OpSync,
@@ -148,6 +152,6 @@ func TestWithoutFaults(t *testing.T) {
 		}
 	})
 	if _, err := f.Create("b"); !errors.Is(err, syscall.EIO) {
-		t.Fatalf("Quietly has counted an operation: %v", err)
+		t.Fatalf("first Create after WithoutFaults: error = %v, want EIO: suspended rules must not count", err)
 	}
 }

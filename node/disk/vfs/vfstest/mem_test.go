@@ -16,8 +16,8 @@ import (
 // crashes returns the disks after n power losses with different random outcomes.
 func crashes(m *Mem, n uint64) []*Mem {
 	var all []*Mem
-	for coin := range n {
-		all = append(all, m.Crash(rand.New(rand.NewPCG(coin, 5))))
+	for seed := range n {
+		all = append(all, m.Crash(rand.New(rand.NewPCG(seed, 5))))
 	}
 	return all
 }
@@ -109,13 +109,13 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 		}
 
 		if shape[0] != 'a' || shape[4] != 'a' {
-			t.Fatalf("found %s: bytes that were not written have changed", shape)
+			t.Fatalf("sampled bytes = %s, want the first and last to be 'a', because they were not written", shape)
 		}
 
 		for at, n := sector/2, 0; at < 2*sector+sector/2; at += n { // each sector must be kept or lost as a whole
 			n = min(sector-at%sector, 2*sector+sector/2-at)
 			if part := got[at : at+n]; part != strings.Repeat(part[:1], n) {
-				t.Fatalf("a sector of %q was torn", part)
+				t.Fatalf("sector = %q, want it entirely old or entirely new", part)
 			}
 		}
 
@@ -123,7 +123,7 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 	}
 
 	if len(kinds) != 8 {
-		t.Fatalf("three sectors have 8 possible results, found only %v", kinds)
+		t.Fatalf("distinct results = %v, want all 8 combinations of three sectors", kinds)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestCrashCopiesTheDisk(t *testing.T) {
 	_, err = g.WriteAt([]byte("new"), 0)
 	must(t, err)
 	if a, b := contentAfterCrash(t, m, "f"), contentAfterCrash(t, after, "f"); a != "old" || b != "new" {
-		t.Fatalf("old disk %q, new disk %q", a, b)
+		t.Fatalf("content = %q on the original and %q on the crashed disk, want \"old\" and \"new\"", a, b)
 	}
 
 	again, err := after.Lock("lock") // a power loss releases locks
@@ -155,13 +155,17 @@ func TestWriteFileIsAtomic(t *testing.T) {
 		must(t, vfs.WriteFile(m, ".", "f", []byte("old")))
 		stop := errors.New("power")
 		err := vfs.WriteFile(NewFaulty(m, Rule{Ops: OpChange, After: cut, Err: stop}), ".", "f", []byte("new"))
-		if got := outcomes(t, m, "f"); (err == nil && got != "new") || strings.Trim(got, "newold ") != "" {
-			t.Fatalf("cut at %d (%v): found one of [%s]", cut, err, got)
+		got := outcomes(t, m, "f")
+		if err == nil && got != "new" {
+			t.Fatalf("possible contents after a successful WriteFile = [%s], want only \"new\"", got)
+		}
+		if strings.Trim(got, "newold ") != "" {
+			t.Fatalf("possible contents after %d operations = [%s], want only \"old\" or \"new\"", cut, got)
 		}
 
 		if err == nil {
 			if cut < 5 {
-				t.Fatalf("power was lost at %d operations only", cut)
+				t.Fatalf("WriteFile has only %d operations, want at least 5", cut)
 			}
 			return
 		}
@@ -179,8 +183,7 @@ func TestMemMatchesOS(t *testing.T) {
 		m := NewMem()
 		must(t, m.MkdirAll(top))
 		name := func() string {
-			return top + "/" + strings.Join([]string{"a", "b", "c"}[rng.IntN(3):][:1], "") +
-				[]string{"", "/x", "/y", "/x/z"}[rng.IntN(4)]
+			return top + "/" + []string{"a", "b", "c"}[rng.IntN(3)] + []string{"", "/x", "/y", "/x/z"}[rng.IntN(4)]
 		}
 
 		for step := range 400 {
@@ -236,9 +239,9 @@ func perform(f vfs.FS, op int, one, two, text string) string {
 	return fmt.Sprintf("done %v", out)
 }
 
-func TestLost(t *testing.T) {
+func TestLostCountsDiscardedChanges(t *testing.T) {
 	names, sectors := 0, 0
-	for coin := range uint64(64) {
+	for seed := range uint64(64) {
 		m := NewMem()
 		f, err := m.Create("a")
 		if err != nil {
@@ -255,20 +258,24 @@ func TestLost(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		after := m.Crash(rand.New(rand.NewPCG(coin, 1)))
+		after := m.Crash(rand.New(rand.NewPCG(seed, 1)))
 		n, s := after.Lost()
 		if _, err := after.Open("b"); (err != nil) != (n == 1) {
-			t.Fatalf("coin %d: %d names are lost, but opening the new file returned %v", coin, n, err)
+			t.Fatalf("seed %d: Lost reports %d names, but Open of the unsynced file returns %v; want them to agree",
+				seed, n, err)
 		}
 
 		names, sectors = names+n, sectors+s
 	}
-	if names == 0 || names == 64 || sectors == 0 || sectors == 3*64 {
-		t.Fatalf("of 64 names %d are lost, of 192 sectors %d", names, sectors)
+	if names == 0 || names == 64 {
+		t.Fatalf("%d of 64 names were lost, want some but not all", names)
+	}
+	if sectors == 0 || sectors == 3*64 {
+		t.Fatalf("%d of 192 sectors were lost, want some but not all", sectors)
 	}
 }
 
-func TestDamageAndClone(t *testing.T) {
+func TestCorruptDoesNotAffectAClone(t *testing.T) {
 	m := NewMem()
 	if err := m.MkdirAll("d"); err != nil {
 		t.Fatal(err)
@@ -289,14 +296,14 @@ func TestDamageAndClone(t *testing.T) {
 
 	damaged, err := vfs.ReadFile(m, "d/a", 100)
 	if err != nil || string(damaged) != "boun" {
-		t.Fatalf("read %q (%v) after the damage", damaged, err)
+		t.Fatalf("ReadFile after Corrupt = %q, %v; want \"boun\"", damaged, err)
 	}
 
 	kept, err := vfs.ReadFile(copied.Crash(rand.New(rand.NewPCG(1, 1))), "d/a", 100)
 	if err != nil || string(kept) != "sound" {
-		t.Fatalf("read %q (%v) from the clone, on which everything counts as synced", kept, err)
+		t.Fatalf("ReadFile on the crashed clone = %q, %v; want \"sound\", because a clone is fully synced", kept, err)
 	}
 	if err := m.Corrupt("d", func(b []byte) []byte { return b }); err == nil {
-		t.Fatal("a directory was damaged as a file")
+		t.Fatal("Corrupt on a directory succeeded, want an error")
 	}
 }

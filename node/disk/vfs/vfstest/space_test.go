@@ -32,7 +32,7 @@ func TestSetSize(t *testing.T) {
 	m := NewMem()
 	must(t, m.MkdirAll("d"))
 	if left, size := free(t, m, "d"); left != math.MaxInt64 || size != math.MaxInt64 {
-		t.Errorf("an unlimited disk has %d bytes free of %d", left, size)
+		t.Errorf("Free on an unlimited disk: got %d of %d bytes, want math.MaxInt64 for both", left, size)
 	}
 
 	m.SetSize(100)
@@ -46,7 +46,7 @@ func TestSetSize(t *testing.T) {
 	wantError(t, err, syscall.ENOSPC)
 	wantError(t, f.Preallocate(101), syscall.ENOSPC)
 	if _, err := f.WriteAt([]byte("z"), 99); err != nil {
-		t.Errorf("a write to preallocated space: %v", err)
+		t.Errorf("WriteAt to preallocated space: error = %v, want nil", err)
 	}
 	if got := content(t, m, "d/f"); len(got) != 100 || got[:10] != "0123456789" || got[99] != 'z' {
 		t.Errorf("the file holds %q, want 100 bytes that begin with the ten digits and end with z", got)
@@ -57,12 +57,12 @@ func TestSetSize(t *testing.T) {
 	wantError(t, err, syscall.ENOSPC)
 	must(t, f.Truncate(40))
 	if left, _ := free(t, m, "d"); left != 60 {
-		t.Errorf("%d free after truncation to 40", left)
+		t.Errorf("Free after truncating to 40 bytes = %d, want 60", left)
 	}
 
 	must(t, m.Remove("d/f"))
 	if left, _ := free(t, m.Crash(rand.New(rand.NewPCG(1, 1))), "."); left < 0 || left > 100 {
-		t.Errorf("%d free after a power loss", left)
+		t.Errorf("Free after a power loss = %d, want 0 to 100", left)
 	}
 
 	m.SetSize(200)
@@ -88,7 +88,7 @@ func TestFullDisk(t *testing.T) {
 	wantError(t, err, syscall.ENOSPC)
 	wantError(t, b.Preallocate(100), syscall.ENOSPC)
 	if n != 0 || content(t, m, "a") != "123456" {
-		t.Fatalf("%d bytes written to the full disk, found %q", n, content(t, m, "a"))
+		t.Fatalf("write to a full disk: got %d bytes and the content %q, want 0 and 123456", n, content(t, m, "a"))
 	}
 
 	m.SetSize(0)
