@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// corruptions returns functions that damage one range of a log, each in another way.
+// corruptions returns functions that each damage one byte range of a log in a different way.
 func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 	block := func(x *corruptedLog, s byteRange, size int64) []byte {
 		b := x.files[segmentName(s.segment)]
@@ -51,8 +51,9 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 	}
 }
 
-// TestCorruption damages every record of several logs in every way, and compares the result of Open with expected: the
-// whole log, the log with lost entries, or damage with an unchanged disk.
+// The test damages every record of several logs in every way. Each time, the result of Open must match that of the
+// reference implementation, corruptedLog.expected: the whole log, a log with lost entries, or a corruption error with
+// the disk unchanged.
 func TestCorruption(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(3) {
@@ -82,7 +83,7 @@ func TestCorruption(t *testing.T) {
 	}
 }
 
-// randomCovered returns the position of a random entry of the final log, for Options.Covered.
+// randomCovered returns the position of a random entry in the final log, for use as Options.Covered.
 func (r *recording) randomCovered(rng *rand.Rand) raft.LogStart {
 	w := r.states[r.writes[len(r.writes)-1].head.number]
 	if len(w.entries) == 0 {
@@ -91,7 +92,7 @@ func (r *recording) randomCovered(rng *rand.Rand) raft.LogStart {
 	return startAt(w.entries[rng.IntN(len(w.entries))].Position())
 }
 
-// disk returns a disk with the damaged files. Reads of the holes fail.
+// disk returns a disk with the damaged files, on which reading the holes fails.
 func (x *corruptedLog) disk(t *testing.T) *vfstest.Faulty {
 	t.Helper()
 	var rules []vfstest.Rule
@@ -112,8 +113,9 @@ func (x *corruptedLog) disk(t *testing.T) *vfstest.Faulty {
 	return vfstest.NewFaulty(x.files.disk(t), rules...)
 }
 
-// check opens the damaged log and compares it with the result of expected. Then it reopens the log, fills lost entries
-// and appends.
+// check opens the damaged log, compares the result with expected, and then calls repairAndAppend. It returns the kind
+// of outcome: "whole", "lost" (some entries have no content), "cut" (the log was compacted up to covered) or "damage"
+// (Open failed).
 func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) string {
 	t.Helper()
 	want := x.expected(covered)
@@ -145,8 +147,8 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 	return outcome
 }
 
-// repairAndAppend reopens the log, fills its lost entries in two steps, and appends an entry. Each change must be there
-// after a restart.
+// repairAndAppend reopens the log, restores its lost entries in two steps, and appends an entry. Each change must
+// survive a restart.
 func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfstest.Faulty, l *Log, w model, opts Options, what string) {
 	t.Helper()
 	var fills []raft.Entry
@@ -195,12 +197,12 @@ func (x *corruptedLog) allEntries() map[raft.Position]raft.Entry {
 	return all
 }
 
-// TestDamageNamesItsSegment: the error names the damaged segment, not its intact neighbor.
+// A CorruptionError refers to the damaged segment, not to its intact neighbor.
 func TestDamageNamesItsSegment(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
-	for i := range 3 { // the third entry begins segment 2
+	for i := range 3 { // the third entry starts segment 2
 		must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(i+1, 1, string(make([]byte, 1500)))}}}))
 	}
 
@@ -217,8 +219,8 @@ func TestDamageNamesItsSegment(t *testing.T) {
 	}
 }
 
-// TestPowerLossInRepair interrupts Open at each operation with which it changes a damaged disk. The next Open must
-// return the same as an uninterrupted one.
+// The test interrupts Open at each operation with which it repairs a damaged log. The next Open must return the same
+// result as an uninterrupted Open.
 func TestPowerLossInRepair(t *testing.T) {
 	r := recordLog(t, 7, 40)
 	repaired := 0

@@ -1,27 +1,39 @@
-// Package wal stores the Raft log of one member on disk: hard state and entries, in the order in which they were
-// written.
+// Package wal is the write-ahead log that stores one member's Raft log on disk: the hard state and the entries, in the
+// order in which they were written. Unlike most write-ahead logs, it can tell a torn write from later corruption, and
+// can often repair corrupted entries with a copy from a peer.
 //
-// Read write.go first, then replay.go for an undamaged log, corruption.go for the verdict on a write that fails its
-// checksum, and open.go for the changes that follow from it. salvage.go reads what is left of a log that Open rejects.
+// Read write.go first, then replay.go for reading an undamaged log, corruption.go for what happens when a write fails
+// its checksum, and open.go for the resulting repairs. salvage.go reads what is left of a log that Open rejects.
 //
 // # Terms
 //
-//   - Write: the records that become durable together, with one write call and one fdatasync.
-//   - Log start (raft.LogStart): the position before the first entry of the log, and the membership in force there.
-//   - Lost entry: an entry whose content is damaged on this disk. Its index, term and checksum are still known.
-//   - Unknown entry: an entry of which not even the term is known, so a peer's copy cannot be checked against it.
-//   - Proven write: a write of which later data on the disk shows that it was durable.
-//   - Torn write: a write that a crash interrupted before its sync, so that only parts of it are on the disk.
-//   - Seal: a write that only proves the write before it. It is not synced.
-//   - Salt: 56 secret random bits, not all zero, that every record of a log repeats (from Options.Salt).
+//   - Segment: one file of the log.
+//   - Write: a group of records that become durable together, with one write call and one fdatasync. Writes are
+//     numbered consecutively.
+//   - Head: the first record of a write. It describes the state of the log before that write, and includes a summary of
+//     the previous write.
+//   - Summary: the index, term and checksum of each entry in a write.
+//   - Proven write: a write for which later data on disk shows that it was durable.
+//   - Torn write: a write that a crash interrupted before its sync, so that only parts of it are on disk.
+//   - Seal: a write that consists of only a head, and whose only purpose is to prove the previous write. It is not
+//     synced.
+//   - Log start (raft.LogStart): the position before the log's first entry, and the membership at that position.
+//   - Cut: a record that moves the log start forward, for a log compaction.
+//   - Restart: a record that empties the log and sets a new log start, when a snapshot replaces the log.
+//   - Lost entry: an entry whose content is damaged on this disk, but whose index, term and checksum are known from a
+//     summary.
+//   - Fill: a record that restores the content of lost entries, from a peer's copy.
+//   - Unknown entry: an entry for which not even the term is known, so that a peer's copy cannot be verified.
+//   - Salt: 56 secret random bits, not all zero, that appear in every record of a log (see Options.Salt).
 //
 // # Format (version 3, frozen; integers are little-endian)
 //
-// A log is a directory of segments. The file name of a segment is its number in 16 hex digits and ".log". Numbers start
-// at 1 and have no gap; the oldest segments are removed when they are no longer needed. The file "spare", if present,
-// is the preallocated next segment, and readers ignore it. A segment starts with a header. Writes follow, one after
-// another. Every record starts at a multiple of 8. The rest of a segment is zeros: preallocated, or written ahead of
-// the records so that a sync needs no commit of the file system's journal (zeros.go).
+// A log is a directory of segments. A segment's file name is its number in 16 hex digits, followed by ".log". The
+// numbers start at 1 and have no gaps, and the oldest segments are removed when they are no longer needed. The file
+// "spare", if present, is the preallocated next segment, and readers ignore it. A segment starts with a header, which
+// is followed by writes. Every record starts at a multiple of 8 bytes. The rest of the segment is zeros, which are
+// either preallocated, or written ahead of the records so that a sync does not have to commit the file system's journal
+// (zeros.go).
 //
 //	segment header (48 bytes)
 //	offset size
@@ -63,119 +75,124 @@
 //	           segment. It is written when the next segment is durable, and is not synced by itself
 //	log start  index (8), term (8), index of the entry that holds the membership (8), membership
 //
-// The encodings of an entry and of a membership come from package raft (codec.go). Indexes are below 2^62.
+// Package raft defines the encodings of an entry and of a membership (codec.go). Indexes are below 2^62.
 //
-// Before the first write goes to a new segment, the name, size and header of this segment are durable, and so is
-// everything in the segments before it. Right after its head, this first write repeats the log start (as a cut) and the
-// hard state in force. All earlier segments can therefore be removed as soon as their entries are not needed.
+// Before the first write goes to a new segment, the segment's name, size and header are durable, and so is everything
+// in the earlier segments. Right after its head, that first write repeats the current log start (as a cut) and the
+// current hard state. All earlier segments can therefore be removed as soon as their entries are no longer needed.
 //
 // # Recovery
 //
-// A head names write w as durable only after the fdatasync of w, so it proves all writes up to w. The header of a
-// segment proves all writes before its first one. A next record proves all writes of its segment. When the log becomes
-// idle, Seal writes a head without other records and without a sync. It proves the last write.
+// A head lists write w as durable only after the fdatasync of w, so it proves all writes up to w. A segment header
+// proves all writes in earlier segments. A next record proves all writes in its own segment. When the log becomes idle,
+// Seal writes a head without other records and without a sync, in order to prove the last write.
 //
-// A write that verifies but is not proven may exist only in the page cache, even after a failed sync. Open therefore
-// writes it again and syncs it (rewriteUnproven).
+// A write that passes verification but is not proven may exist only in the page cache, even after a failed sync. Open
+// therefore writes it again and syncs it (rewriteUnproven).
 //
-// Open reads the writes in order. If write u fails verification and nothing after it proves u, then u is a torn write
-// that was not acknowledged, or one that was never proven. The log is truncated there. The rest of the segment is
-// overwritten with zeros and synced before the next write, so that old records cannot reappear.
+// Open reads the writes in order. If write u fails verification and nothing after it proves u, then u is either a torn
+// write that was not acknowledged, or a write that was never proven. The log is truncated there. The rest of the
+// segment is overwritten with zeros and synced before the next write, so that old records cannot reappear.
 //
-// If u is proven, it is damaged. Open continues at the next head that verifies, the head of write v. This head holds
-// the hard state and the last index before v, so that term and vote never go back behind a proven write. It also holds
-// the summary of write v-1. Segments that are missing or unreadable count as writes that fail verification.
+// If u is proven, it is damaged. Open continues at the next head that passes verification, which belongs to some write
+// v. That head holds the hard state and the last index before v, so the term and the vote never regress past a proven
+// write. It also holds the summary of write v-1. Missing or unreadable segments count as writes that fail verification.
 //
-//   - If v = u+1, the summary covers all of u. The entries of u are lost. They stay lost until a later write replaces
-//     them, a fill holds their content, or a cut or restart removes them from the log.
+//   - If v = u+1, the summary covers all of u, and the entries of u are lost. They stay lost until a later write
+//     replaces them, a fill restores their content, or a cut or restart removes them from the log.
 //   - If v > u+1, the entries before v are unknown, except for those in the summary, until a later write replaces them
 //     or restarts the log. Open accepts unknown entries only at or before the newest known log start, or at or before
-//     the position that the store holds durably (Options.Covered). In the second case it cuts the log at that position.
+//     the position that is durable in the store (Options.Covered). In the second case it cuts the log at that position.
 //
 // Damaged bytes stay in place as long as the entries after them are needed, and so does the head that describes them.
-// If that head belongs to a torn write at the end of the log, Open first starts a new segment, whose first write has
-// the same number and the same summary, and then clears the torn write.
+// If that head belongs to a torn write at the end of the log, Open first starts a new segment whose first write has the
+// same number and the same summary, and only then clears the torn write.
 //
-//	damaged                                                result of Open
-//	a write that is not proven, and everything after it    truncated
-//	entries, if the next head verifies                     lost: returned as placeholders, Read ends before them
-//	a hard state, if any later head verifies               restored from that head
-//	a fill                                                 its entries are lost again
-//	a cut, if all entries after the older log start exist  the older log start is in force
-//	a head, if the next head verifies                      the whole write counts as damaged
-//	a segment header, if the first head verifies           nothing is missing
-//	entries or a restart at or before the position of      the log is cut at the position of the store
-//	the store, segments that hold nothing else
-//	entries after that position, without a summary         damage
-//	a restart after it, without a later log start          damage
-//	a segment header and the first head, unless the        the write counts as damaged. Damage if no later head
-//	segment was being created when power was lost          verifies
-//	the last segment, missing or too short                 damage
-//	an unreadable range at the end                         damage: it may have held acknowledged writes
-//	the first write of a log, if nothing verifies after    damage, unless the log was being created
-//	it
-//	a head that contradicts the writes before it, or a     damage: an old or foreign copy replaced a part of the log
-//	write number that is too low, or a segment with
-//	another salt
+// The result of Open depends on what is damaged:
 //
-// CorruptionError is returned with file and offset, and Open leaves the disk unchanged.
+//   - A write that is not proven, and everything after it: the log is truncated.
+//   - Entries, if the next head is valid: they are lost. Open returns placeholders, and Read stops before them.
+//   - A hard state, if any later head is valid: it is restored from that head.
+//   - A fill: its entries are lost again.
+//   - A cut, if all entries after the older log start still exist: the older log start applies.
+//   - A head, if the next head is valid: the whole write counts as damaged.
+//   - A segment header, if the segment's first head is valid: nothing is missing.
+//   - A segment header and the first head, unless the segment was being created when power was lost: the first write
+//     counts as damaged.
+//   - Entries or a restart at or before the store's position, or segments that hold nothing else: the log is cut at the
+//     store's position.
 //
-// When Open has to cut a damaged log at the position of the store, the log may not contain that position: it ends
-// before it, or has another term there. This happens when the process stops after the store has switched to a snapshot
-// and before the log has restarted at it. Open then restarts the log at the position of the store. If the entry at that
-// position is unknown, the next entry has a higher term and the commit index is lower, Open cannot decide whether the
-// remaining entries follow the state of the store. This is damage as well.
+// Open fails in these cases:
 //
-// Two kinds of damage are not detected, because they leave no trace: the loss of the last writes together with the head
-// that proves them, and the loss of a new last segment together with the next record that names it.
+//   - Entries after the store's position are damaged, and there is no summary for them.
+//   - A restart after the store's position is damaged, and there is no later log start.
+//   - A segment header and the first head are damaged as above, and no later head is valid.
+//   - The last segment is missing or too short.
+//   - A range at the end of the log is unreadable, because it may have held acknowledged writes.
+//   - The log's first write is damaged and nothing after it is valid, unless the log was being created.
+//   - A head contradicts the writes before it, a write number is too low, or a segment has a different salt. This means
+//     that an old or foreign copy has replaced part of the log.
+//
+// When Open fails because of damage, it returns a CorruptionError with the file and offset, and leaves the disk
+// unchanged.
+//
+// When Open has to cut a damaged log at the store's position, the log may not contain that position: the log may end
+// earlier, or have a different term there. This happens if the process stops after the store has switched to a snapshot
+// but before the log was restarted at that snapshot. Open then restarts the log at the store's position. If the entry
+// at that position is unknown, the next entry has a higher term, and the commit index is lower, then Open cannot decide
+// whether the remaining entries follow the store's state. That also counts as damage.
+//
+// Two kinds of damage are not detected, because they leave no trace: losing the last writes together with the head that
+// proves them, and losing a new last segment together with the next record that refers to it.
 //
 // # The salt
 //
-// After a write that fails verification, Open searches all bytes for heads and next records, also the values of
-// clients. A client can guess the segment and offset of its value, and so compute a checksum. If Open took its value
-// for a head, the client would choose the term, the vote and the end of the log. But it cannot know the salt, and each
-// imitation has the right one with a chance of 2^-56. The salt is compared as a whole, so that this bound does not
-// depend on the CRC, which is linear and has only 32 bits.
+// After a write that fails verification, Open searches all following bytes for heads and next records, including the
+// bytes of client values. A client can guess the segment and offset of its value, and can therefore compute a valid
+// checksum. If Open mistook that value for a head, the client could choose the term, the vote and the end of the log.
+// However, the client cannot know the salt, so each forgery succeeds with a probability of only 2^-56. The salt is
+// compared directly, so that this bound does not depend on the CRC, which is linear and has only 32 bits.
 //
-// The caller keeps the salt outside the log, so that no damage to the log loses it, and so that the log of another
-// member is rejected as a whole. The copy in a segment header identifies such a segment, and serves RecoverSalt.
+// The caller stores the salt outside the log, so that damage to the log cannot destroy it, and so that another member's
+// log is rejected as a whole. The copy in each segment header identifies a foreign segment, and is used by RecoverSalt.
 //
 // # An example of a repair
 //
-// A write that fails its checksum looks the same after a power loss and after damage on the disk. But only a torn write
-// may be dropped: the leader may have counted the other one for a commit. The next head tells them apart.
+// A write that fails its checksum looks the same after a power loss as after disk corruption. However, only a torn
+// write may be dropped, because the leader may have counted a complete write toward a commit. The next head tells the
+// two cases apart. In the results below, lost entries are in parentheses.
 //
 //	write 2:  head                               entries 1 2
 //	write 3:  head (2 is durable; summary 1 2)   entries 3 4
 //	write 4:  head (3 is durable; summary 3 4)   entry 5
 //
-//	flipped bit  position of the store  Open returns
+//	flipped bit  the store's position   Open returns
 //	in entry 5   0                      1 2 3 4          nothing proves write 4, so it counts as torn
 //	in entry 3   0                      1 2 (3) (4) 5    all entries of write 3 are lost
 //	in entry 3   3                              (4) 5    the store has applied 3, so the log is cut there
 //
-// With lost entries the log still ends at 5, so the member votes as before. Package raft requests their content from a
-// peer. Append compares it with the terms and checksums of the summary, and writes a fill at the end of the log. Write
-// 3 is never rewritten: each later Open finds its entries lost, and then finds the fill.
+// With lost entries the log still ends at 5, so the member votes as before. Package raft requests the lost content from
+// a peer. Append compares that content with the terms and checksums from the summary, and writes a fill at the end of
+// the log. Write 3 is never rewritten. Each later Open first finds its entries lost, and then finds the fill.
 //
-// Invariants (Log.CheckInvariants):
+// Invariants (see Log.CheckInvariants):
 //
-//  1. Every index after the log start, up to the last one, has exactly one entry, which is stored or lost.
-//  2. A lost entry keeps its position, until a fill replaces exactly that entry.
-//  3. No entry is lost at or before Options.Covered. The member would wait for content that it does not need.
-//  4. The segment of each entry exists. For a lost or filled entry, so does the segment with its summary: a fill alone
-//     does not put an entry into the log.
-//  5. A later entry never needs an older segment than an earlier entry. So the first entry decides which segments a
-//     compaction may remove.
+//  1. Every index after the log start, up to the last index, has exactly one entry, which is either stored or lost.
+//  2. A lost entry keeps its position until a fill replaces exactly that entry.
+//  3. No entry is lost at or before Options.Covered. Otherwise the member would wait for content that it does not need.
+//  4. The segment of each entry exists. For a lost or filled entry, the segment with its summary exists too, because a
+//     fill alone does not put an entry into the log.
+//  5. A later entry never needs an older segment than an earlier entry does. The first entry therefore determines which
+//     segments a compaction may remove.
 //
 // # Memory
 //
-// A log may be many times larger than the memory of its member, so nothing in memory grows with the number of its
-// commands. All readers go through a segment in small windows (segment.go). Open returns only the newest commands, also
-// after a compaction or damage (replayed.go). The index has one item for about 100 KiB of the log (read.go).
+// A log may be many times larger than its member's memory, so no in-memory structure grows with the number of commands.
+// All readers go through a segment in small windows (segment.go). Open returns only the newest commands, even after a
+// compaction or damage (replayed.go). The index has one item for about 100 KiB of log (read.go).
 //
 // # Versions
 //
-// Open rejects a segment of another version if its header verifies as one of that version. A new version has a new last
-// byte in the magic and keeps the checksum of the header at the same offset.
+// Open rejects a segment with a different format version, provided that its header is valid for that version. A new
+// version must change the last byte of the magic, and keep the header's checksum at the same offset.
 package wal

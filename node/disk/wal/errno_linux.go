@@ -2,5 +2,5 @@ package wal
 
 import "syscall"
 
-// errFileSystemCorrupt is the error of a file system whose own structures are damaged.
+// errFileSystemCorrupt is the error that a file system returns when its own metadata is corrupt.
 const errFileSystemCorrupt = syscall.EUCLEAN

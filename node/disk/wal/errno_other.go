@@ -4,5 +4,6 @@ package wal
 
 import "syscall"
 
-// errFileSystemCorrupt is the error of a file system whose own structures are damaged. Only Linux has a separate one.
+// errFileSystemCorrupt is the error that a file system returns when its own metadata is corrupt. Only Linux has a
+// dedicated error number for that.
 const errFileSystemCorrupt = syscall.EIO

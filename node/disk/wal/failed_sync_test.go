@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestFailedSyncIsNotTrusted fails each sync of a workload in turn, so that its data stays only in the page cache. The
-// log is then opened again and continued. A later power loss must not take anything from it.
+// The test fails each sync of a workload in turn, so that its data stays only in the page cache. It then reopens the
+// log and continues writing. A later power loss must not lose anything.
 func TestFailedSyncIsNotTrusted(t *testing.T) {
 	options := Options{SegmentBytes: 4096, Create: true, Salt: testSalt}
 	for sync := range 40 {
@@ -36,7 +36,7 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 		o.model = model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
 		must(t, o.step(l), o.step(l), l.file.Sync(), l.Close())
 
-		// Open tolerates some holes, such as a missing header, so the records are checked too.
+		// Open tolerates some holes, such as a missing segment header, so check the individual records too.
 		disk = disk.Crash(o.rng)
 		must(t, Inspect(disk, "log", testSalt, func(r RecordInfo) error {
 			if r.Kind == kindDamaged {
@@ -54,8 +54,8 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 	}
 }
 
-// TestFailedClearingIsRepeated fails each sync of an Open that clears a torn write. After the next Open, no record of
-// that write may be left on the disk, where it could fill a hole in a later write.
+// The test fails each sync of an Open that is clearing a torn write. After the next Open, nothing of the torn write may
+// remain on disk, where it could fill a hole in a later write.
 func TestFailedClearingIsRepeated(t *testing.T) {
 	options := Options{SegmentBytes: 1 << 20, Create: true, Salt: testSalt}
 	torn := vfstest.NewMem()
@@ -87,8 +87,8 @@ func TestFailedClearingIsRepeated(t *testing.T) {
 	}
 }
 
-// TestOnlyVerifiedBytesAreWrittenAgain makes a page of the last write unreadable at each moment of an Open. That Open
-// may fail, but it must not overwrite the page.
+// Open rewrites the end of the log. The test makes one page there unreadable at each point during Open. Open may then
+// fail, but it must not overwrite that page with wrong data.
 func TestOnlyVerifiedBytesAreWrittenAgain(t *testing.T) {
 	options := Options{SegmentBytes: 4 * windowBytes, Create: true, Salt: testSalt}
 	want := model{entries: []raft.Entry{entry(1, 1, strings.Repeat("x", 2*windowBytes))}}

@@ -11,7 +11,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// The constants of format version 3, frozen.
+// This file encodes and decodes segment headers and records. A segment holds a sequence of writes, and each write is a
+// head record followed by the records that were synced with it. doc.go specifies the byte layout and defines the terms.
+
+// The constants of format version 3. They must not change.
 const (
 	magic             = "RAFTWAL\x03"
 	segmentHeaderSize = 48
@@ -25,10 +28,10 @@ const (
 	firstWriteNumber  = 1
 	maxSalt           = 1<<56 - 1
 
-	// Offsets in a record. Its length is at 0.
+	// Offsets within a record. The length is at offset 0.
 	checksumOffset  = 4
 	kindOffset      = 8                    // the salt follows
-	writeSizeOffset = recordHeaderSize + 8 // in a head
+	writeSizeOffset = recordHeaderSize + 8 // in a head record
 
 	kindHead    = 1
 	kindHard    = 2
@@ -38,7 +41,7 @@ const (
 	kindFill    = 6
 	kindNext    = 7
 
-	// The kinds of items in a write summary. They are the two highest bits of the item's index.
+	// The kinds of items in a write's summary. The kind is stored in the two highest bits of the item's index.
 	itemEntry   = 0
 	itemRestart = 1
 	itemFill    = 2
@@ -50,24 +53,25 @@ const (
 var (
 	// ErrCorrupt matches every CorruptionError.
 	ErrCorrupt = errors.New("log is damaged")
-	// ErrCompacted: the requested entries are before the log start.
+	// ErrCompacted is returned if the requested entries were removed by a compaction.
 	ErrCompacted = errors.New("entry was removed from the log")
-	// ErrLost: the first requested entry is damaged on this disk. Only its index, term and checksum are known.
+	// ErrLost is returned if the first requested entry is damaged on this disk, so that only its index, term and
+	// checksum are known.
 	ErrLost = errors.New("entry is damaged on this disk")
-	// ErrClosed: the log was closed, or a segment could not be opened.
+	// ErrClosed is returned if the log was closed, or if a segment could not be opened.
 	ErrClosed = errors.New("log is closed")
-	// ErrMissing: no log exists, and Options.Create is not set.
+	// ErrMissing is returned if no log exists and Options.Create is not set.
 	ErrMissing = errors.New("log does not exist")
 )
 
-// CorruptionError describes data in the log that was durable and now fails verification. It matches ErrCorrupt.
+// CorruptionError describes data in the log that was once durable but now fails verification. It matches ErrCorrupt.
 type CorruptionError struct {
 	File   string
 	Offset int64
 	Reason string
 }
 
-// Error says where the damage is and how to repair the cluster.
+// Error describes where the damage is and how to repair the cluster.
 func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("log segment %s is damaged at offset %d: %s; do not restart this member: "+
 		"if the other members are healthy, remove it from the cluster and add a new one", e.File, e.Offset, e.Reason)
@@ -78,14 +82,14 @@ func (e *CorruptionError) Is(target error) bool { return target == ErrCorrupt }
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// location is the location of a record. The record's checksum covers it.
+// location is a record's position on disk. It is covered by the record's checksum.
 type location struct {
 	segment uint64
 	offset  int64
 }
 
-// checksum covers the location and the whole record, except for the checksum field. So a block that the disk has
-// written to the wrong place fails there, although its bytes are intact.
+// checksum computes a record's checksum. It covers the location and the whole record except for the checksum field. A
+// block that the disk has written to the wrong place therefore fails verification, even though its bytes are intact.
 func checksum(p location, record []byte) uint32 {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], p.segment)
@@ -95,23 +99,25 @@ func checksum(p location, record []byte) uint32 {
 	return crc32.Update(sum, castagnoli(), record[kindOffset:])
 }
 
-// openRecord reserves a record's header at the end of b.
+// openRecord appends a record header to b, with a zero length and checksum. The caller appends the body and then calls
+// closeRecord.
 func openRecord(b []byte, kind byte, salt uint64) []byte {
 	return appendNumbers(b, 0, salt<<8|uint64(kind))
 }
 
-// fitSalt returns the 56 bits that stand for a salt on disk. They are not all zero, so they are a valid Options.Salt.
+// fitSalt reduces a salt to the 56 bits that are stored on disk. The result is never zero, so it is itself a valid
+// Options.Salt.
 func fitSalt(salt uint64) uint64 { return max(1, salt&maxSalt) }
 
-// closeRecord completes the record that begins at b[start:] and will be written at p: it fills in length and checksum,
-// and pads.
+// closeRecord completes the record that starts at b[start:] and will be written at p. It fills in the length and the
+// checksum, and appends the padding.
 func closeRecord(b []byte, start int, p location) []byte {
 	binary.LittleEndian.PutUint32(b[start:], uint32(len(b)-start-recordHeaderSize))
 	binary.LittleEndian.PutUint32(b[start+checksumOffset:], checksum(p, b[start:]))
 	return pad(b)
 }
 
-// pad appends zeros up to the beginning of the next record.
+// pad appends zeros up to the next aligned offset.
 func pad(b []byte) []byte {
 	for len(b)%align != 0 {
 		b = append(b, 0)
@@ -119,8 +125,8 @@ func pad(b []byte) []byte {
 	return b
 }
 
-// readRecord verifies the record at the start of b, which was read from p in a log with that salt. size includes the
-// padding.
+// readRecord verifies and decodes the record at the start of b, which was read from location p of a log with the given
+// salt. size includes the padding.
 func readRecord(b []byte, p location, salt uint64) (kind byte, body []byte, size int, ok bool) {
 	if !beginsRecord(b, salt) {
 		return 0, nil, 0, false
@@ -138,35 +144,36 @@ func readRecord(b []byte, p location, salt uint64) (kind byte, body []byte, size
 	return b[kindOffset], record[recordHeaderSize:], min(padded(len(record)), len(b)), true
 }
 
-// beginsRecord reports whether b begins with the header of a record in a log with that salt. The length and the
-// checksum in that header are not verified.
+// beginsRecord reports whether b starts with a record header that has a valid kind and the given salt. It does not
+// verify the length or the checksum.
 func beginsRecord(b []byte, salt uint64) bool {
 	if len(b) < recordHeaderSize || !isKind(b[kindOffset]) {
 		return false
 	}
 
-	// A client can compute a checksum for the place of its value. Only the salt tells a record from such an imitation.
+	// A client can put a record with a valid checksum into a value. Only the salt distinguishes a real record from such
+	// a forgery.
 	return binary.LittleEndian.Uint64(b[kindOffset:])>>8 == salt
 }
 
-// isKind reports whether a byte is the kind of a record. Zero is not, so the unused rest of a segment holds no record.
+// isKind reports whether b is a valid record kind. Zero is not, so the unused rest of a segment contains no records.
 func isKind(b byte) bool { return b >= kindHead && b <= kindNext }
 
-// padded returns the size of a record with its padding.
+// padded returns a record's size including its padding.
 func padded[T int | int64](size T) T { return (size + align - 1) / align * align }
 
-// head is the first record of a write. It repeats what Open needs in order to continue if the writes before it are
+// head is the first record of a write. It repeats the state that Open needs in order to continue if earlier writes are
 // damaged.
 type head struct {
 	number    uint64
-	size      uint64         // of the whole write, in bytes
-	durable   uint64         // the newest write that this head proves: number-1, or number-2 after a seal
-	hard      raft.HardState // before this write
-	lastIndex raft.Index     // before this write
-	summary   []byte         // of write number-1
+	size      uint64         // the size of the whole write, in bytes
+	durable   uint64         // the newest write known to be durable: number-1, or number-2 after a seal
+	hard      raft.HardState // the hard state before this write
+	lastIndex raft.Index     // the last index before this write
+	summary   []byte         // the encoded items that describe write number-1
 }
 
-// appendNumbers appends numbers of 8 bytes.
+// appendNumbers appends each number as 8 little-endian bytes.
 func appendNumbers(b []byte, numbers ...uint64) []byte {
 	for _, n := range numbers {
 		b = binary.LittleEndian.AppendUint64(b, n)
@@ -195,7 +202,7 @@ func readHead(body []byte) (h head, ok bool) {
 	}, err == nil
 }
 
-// item is one element of a write summary: an entry, a restart or a fill.
+// item is one element of a write's summary. It describes an entry, a restart or a fill, without its content.
 type item struct {
 	kind byte
 	at   raft.Position
@@ -207,7 +214,7 @@ func appendItem(b []byte, kind byte, at raft.Position, sum uint32) []byte {
 		sum)
 }
 
-// appendSummary appends the summary of a batch, in the order in which encode writes its records.
+// appendSummary appends the summary items for a batch, in the order in which Log.encode writes the batch's records.
 func appendSummary(b []byte, batch *raft.Batch) []byte {
 	if batch.LogStart != nil {
 		b = appendItem(b, itemRestart, batch.LogStart.Position, 0)
@@ -278,15 +285,16 @@ func appendSegmentHeader(b []byte, h header) []byte {
 	return append(b, 0, 0, 0, 0)
 }
 
-// readSegmentHeader verifies the header at the start of b. other is the version of a valid header of another format
-// version, else 0. A header with a damaged version byte is damaged, not of another version.
+// readSegmentHeader verifies the segment header at the start of b. If the header is valid but has a different format
+// version, other is that version, and otherwise 0. A header with a corrupt version byte counts as damaged, not as a
+// different version.
 func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) {
 	if len(b) < segmentHeaderSize || string(b[:7]) != magic[:7] {
 		return header{}, false, 0
 	}
 
 	version, covered := b[7], 40
-	switch version { // the headers of earlier versions were shorter
+	switch version { // earlier versions had shorter headers
 	case 1:
 		covered = 24
 	case 2:

@@ -22,8 +22,9 @@ func allocated(do func()) uint64 {
 	return count() - before
 }
 
-// checkAllocation fails the test if the prepared function allocates more than a few times the size of its input. The
-// count includes the rest of the process, so only a result that repeats four times counts.
+// checkAllocation fails the test if the function that prepare returns allocates more than a fixed multiple of the input
+// size. The measurement includes the rest of the process, so the test fails only if the limit is exceeded four times in
+// a row.
 func checkAllocation(t *testing.T, size int, prepare func() func()) {
 	t.Helper()
 	var n uint64
@@ -35,7 +36,7 @@ func checkAllocation(t *testing.T, size int, prepare func() func()) {
 	t.Fatalf("%d bytes allocated for an input of %d", n, size)
 }
 
-// corpus returns the segments of logs that contain every kind of record: restarts, fills, cuts, several segments.
+// corpus returns the segment files of several logs that together contain every kind of record.
 func corpus(f *testing.F) [][]byte {
 	f.Helper()
 	var all [][]byte
@@ -53,8 +54,8 @@ func corpus(f *testing.F) [][]byte {
 	return all
 }
 
-// FuzzOpen opens arbitrary bytes as the segments of a log, as they are or with correct checksums. Open must return a
-// log or an error, and must not allocate more than a few times the size of the input.
+// FuzzOpen opens arbitrary bytes as the segments of a log, either unchanged or with corrected checksums. Open must
+// return a log or an error, and must not allocate more than a fixed multiple of the input size.
 func FuzzOpen(f *testing.F) {
 	for _, b := range corpus(f) {
 		f.Add(b, byte(1), false)
@@ -92,8 +93,8 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// fixChecksums corrects the salts and checksums of a segment header and of the records after it, so that their content
-// is decoded.
+// fixChecksums corrects the salts and checksums of a segment header and of the records after it, so that the fuzzer
+// gets past them to the decoders.
 func fixChecksums(b []byte, number uint64) {
 	if len(b) < segmentHeaderSize {
 		return
@@ -111,8 +112,8 @@ func fixChecksums(b []byte, number uint64) {
 	}
 }
 
-// FuzzDecoders passes arbitrary bytes to every decoder of the package. What a decoder accepts must encode to the same
-// bytes.
+// FuzzDecoders passes arbitrary bytes to every decoder in the package. Whatever a decoder accepts must encode back to
+// the same bytes.
 func FuzzDecoders(f *testing.F) {
 	f.Add(appendHead(nil, head{number: 3, size: 80, durable: 2, lastIndex: 7}))
 	f.Add(appendItem(appendHead(nil, head{number: 3}), itemFill, raft.Position{Index: 9, Term: 2}, 5))

@@ -10,27 +10,27 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// RecordInfo is one record of a log as Inspect finds it, or a range without a valid record.
+// RecordInfo describes one record that Inspect has found, or a range that holds no valid record.
 type RecordInfo struct {
 	Segment string `json:"segment"`
-	// Offset is the position in the segment. Bytes is the length with header and padding.
+	// Offset is the position in the segment. Bytes is the length, including the header and the padding.
 	Offset int64 `json:"offset"`
 	Bytes  int64 `json:"bytes"`
-	// Kind is head, hard, entries, restart, cut, fill or next. It is damaged for a range that is not zero and holds no
-	// valid record.
+	// Kind is "head", "hard", "entries", "restart", "cut", "fill" or "next" (see the package documentation). It is
+	// "damaged" for a range that is not all zeros but holds no valid record.
 	Kind string `json:"kind"`
-	// Write is the number of the write that the record belongs to, or 0 if no readable head covers the record. Durable
-	// is set for a head only: the newest write that it proves durable.
+	// Write is the number of the write that the record belongs to, or 0 if that write's head record is unreadable.
+	// Durable is set only for a head record, and is the newest write that the head proves to be durable.
 	Write   uint64 `json:"write,omitempty"`
 	Durable uint64 `json:"durable,omitempty"`
-	// First and Last are the first and last index of a record of entries.
+	// First and Last are the first and last index in an entries record.
 	First raft.Index `json:"first,omitempty"`
 	Last  raft.Index `json:"last,omitempty"`
 }
 
-// Inspect calls show for every record of all segments, in order. It changes nothing and does not decide whether the log
-// is usable: Open does that. The log must not be open. It returns the first error of show or of the file system.
-// salt is Options.Salt. With another one, all records show as damaged.
+// Inspect calls show for every record in every segment, in order. It does not modify the log, and unlike Open it does
+// not decide whether the log is usable. The log must not be open. salt must be the log's Options.Salt, because with a
+// different salt all records appear damaged. Inspect returns the first error from show or from the file system.
 func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) (err error) {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil {
@@ -66,10 +66,11 @@ func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) 
 	return nil
 }
 
-// RecoverSalt returns the salt in the first segment header that verifies, or 0 if there is none. It is for tools that
-// read a log whose Options.Salt is lost. A member must not use it: it would accept the log of any other member.
+// RecoverSalt returns the salt from the first valid segment header, or 0 if there is none. It is meant for tools that
+// read a log whose Options.Salt was lost. A member must not use it, because the member would then accept any other
+// member's log.
 func RecoverSalt(fsys vfs.FS, dir string) uint64 {
-	numbers, _ := listSegments(fsys, dir) // Open and Inspect report what is unreadable
+	numbers, _ := listSegments(fsys, dir) // Open and Inspect will report any error
 
 	r := &replay{l: newReader(fsys, dir, 0)}
 	defer r.l.Close()
@@ -86,7 +87,7 @@ func RecoverSalt(fsys vfs.FS, dir string) uint64 {
 	return 0
 }
 
-// inspect checks every aligned offset of the segment for a record.
+// inspect yields the segment's records and damaged ranges. It checks every aligned offset for a record.
 func (s *segment) inspect() iter.Seq[RecordInfo] {
 	return func(yield func(RecordInfo) bool) {
 		_, ok, _ := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), s.number)
@@ -95,9 +96,9 @@ func (s *segment) inspect() iter.Seq[RecordInfo] {
 		}
 
 		var (
-			write    uint64 // the number of the last head
+			write    uint64 // the write number in the last head record
 			writeEnd int64  // the offset at which that write ends
-			bad      int64  // the first offset of a damaged range
+			bad      int64  // the start of the current damaged range, or 0
 		)
 		for at := int64(segmentHeaderSize); at < s.size; {
 			kind, body, n, ok := s.record(at, s.size)
@@ -143,12 +144,12 @@ func (s *segment) inspect() iter.Seq[RecordInfo] {
 	}
 }
 
-// isZero reports whether the n bytes at an offset are all zero. They must be within the segment.
+// isZero reports whether the n bytes at offset at are all zero. They must lie within the segment.
 func (s *segment) isZero(at, n int64) bool {
 	return len(bytes.Trim(s.bytesAt(at, n)[:n], "\x00")) == 0
 }
 
-// kindNames are the values of RecordInfo.Kind for the kinds of records.
+// kindNames maps each record kind to its RecordInfo.Kind.
 var kindNames = [...]string{
 	kindHead:    "head",
 	kindHard:    "hard",

@@ -7,8 +7,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestInspect: Inspect shows every record of a log with its position, and shows a record with a flipped byte as
-// damaged.
+// Inspect lists every record in a log with its position, and lists a record with a corrupt byte as damaged.
 func TestInspect(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{Create: true, Salt: testSalt, SegmentBytes: 1 << 20})
@@ -71,7 +70,8 @@ func TestInspect(t *testing.T) {
 		t.Errorf("after a byte of %+v was flipped: entries %+v, damaged %+v", hit, entries, damaged)
 	}
 
-	// The hole takes the head of the last write, so its entries must not count for an earlier write.
+	// Zero a range that includes the last write's head record. That write's entries must not be attributed to an
+	// earlier write.
 	if _, err := f.WriteAt(make([]byte, entries[1].Offset-hit.Offset), hit.Offset); err != nil {
 		t.Fatal(err)
 	}

@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// CheckInvariants returns the first invariant of the package documentation that the log violates. Only the writing
-// goroutine may call it. It reads nothing from the disk. A log that has failed or is closed has no invariants.
+// CheckInvariants verifies the invariants listed in the package documentation, and returns the first violation. It
+// checks only the in-memory index, and does not read from disk. Only the writing goroutine may call it. It returns nil
+// for a log that has failed or is closed.
 func (l *Log) CheckInvariants() error {
 	if l.failed != nil {
 		return nil
@@ -16,7 +17,7 @@ func (l *Log) CheckInvariants() error {
 
 	previous := run{last: l.start.Position.Index}
 	for i, r := range l.mu.runs {
-		if i == 0 { // a cut may have removed the beginning of the run
+		if i == 0 { // a compaction may have removed the start of the first run
 			r.first = max(r.first, previous.last+1)
 		}
 		if err := l.checkRunLocked(r, previous); err != nil {
@@ -32,6 +33,8 @@ func (l *Log) CheckInvariants() error {
 	return nil
 }
 
+// checkRunLocked checks one item of the index against the item before it. A run is a range of consecutive entries
+// together with their location on disk (see read.go).
 func (l *Log) checkRunLocked(r, previous run) error {
 	isLost := r.lost != nil
 	switch {

@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// openDocumented opens the example of the package documentation, after a bit of one payload has flipped.
+// openDocumented writes the example log from the package documentation, flips a bit in the entry whose payload is
+// damaged, and reopens the log.
 func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, raft.Restored) {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -36,6 +37,8 @@ func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, 
 	return l, restored
 }
 
+// Each key lists the entries that Open must return. Parentheses mark lost entries, which have a position but no
+// content.
 func TestDocumentedRepair(t *testing.T) {
 	for want, test := range map[string]struct {
 		damaged string
@@ -62,7 +65,8 @@ func TestDocumentedRepair(t *testing.T) {
 	}
 }
 
-// TestViolatedInvariants spoils a log with four runs: entries 1 and 2, the filled entry 3, the lost entry 4, entry 5.
+// The test starts from a log whose index has four runs: entries 1 and 2, the repaired entry 3, the lost entry 4, and
+// entry 5. It then breaks one invariant at a time. Each key is part of the expected error text.
 func TestViolatedInvariants(t *testing.T) {
 	for want, spoil := range map[string]func(*Log){
 		"do not follow":    func(l *Log) { l.mu.runs = slices.Delete(l.mu.runs, 2, 3) },
@@ -84,7 +88,7 @@ func TestViolatedInvariants(t *testing.T) {
 	}
 }
 
-// TestReplaceRestOfCompactedRecord: the log starts in the middle of a record, and a new leader replaces the rest of it.
+// The log was compacted up to the middle of a record, and a new leader replaces the rest of that record.
 func TestReplaceRestOfCompactedRecord(t *testing.T) {
 	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)

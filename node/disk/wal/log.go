@@ -17,65 +17,70 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// DefaultKeepBytes is the default of Options.KeepBytes. The offline commands use it, and must fit into the memory of
-// the smallest member.
+// This file has the Log type and its write operations. Each Append is one numbered "write": a head record and the
+// records that are synced with it. The head states which earlier write was durable, and summarizes the previous write,
+// so that recovery can tell a torn write from corruption. doc.go describes the format and defines the terms.
+
+// DefaultKeepBytes is the default for Options.KeepBytes. It is small because the offline commands use it, and they must
+// fit into the memory of the smallest member.
 const DefaultKeepBytes = 1 << 20
 
-// Options configure a log. Covered is the durable state of the store.
+// Options configures a log.
 type Options struct {
-	// SegmentBytes is the size of a segment. A write that does not fit gets a larger segment. Default 64 MiB.
+	// SegmentBytes is the size of a segment file. A write that does not fit gets a larger segment. The default is 64
+	// MiB.
 	SegmentBytes int64
-	// LeaveBytes is the free disk space that whole segments leave to the store, whose flush must precede a compaction
-	// of the log. Small writes continue below it, in short segments. 0 leaves nothing.
+	// LeaveBytes is the free disk space that full-size segments must leave for the store, which has to flush before the
+	// log can be compacted. With less free space, small writes continue in short segments. 0 leaves nothing.
 	LeaveBytes int64
-	// Create makes a new log where none exists, or where its creation was interrupted. Without it, Open returns
-	// ErrMissing or damage.
+	// Create creates a new log if none exists, or if its creation was interrupted. Without Create, Open returns
+	// ErrMissing or a CorruptionError in those cases.
 	Create bool
-	// Salt tells the records of this log from all other bytes; see the package doc. It is required, and must be the
-	// same in every Open of a log. It must not appear in errors or other output.
+	// Salt is a secret that distinguishes this log's records from all other bytes (see the package documentation). It
+	// is required, must be the same every time the log is opened, and must not appear in errors or other output.
 	Salt uint64
-	// Covered is the position that the store holds durably, the zero value if it is empty. Entries at or before it are
-	// not needed: if some of them are damaged, Open cuts the log there.
+	// Covered is the position up to which the store is durable, or the zero value if the store is empty. Entries at or
+	// before it are not needed, so if some of them are damaged, Open compacts the log up to Covered.
 	Covered raft.LogStart
-	// KeepBytes bounds the payload of the committed commands that Open holds, so that its memory use does not grow with
-	// the log. Older commands stay on disk (raft.Restored.OnDisk). The default is DefaultKeepBytes.
+	// KeepBytes limits the payload of the committed commands that Open keeps in memory, so that its memory use does not
+	// grow with the log. Older commands stay on disk (see raft.Restored.OnDisk). The default is DefaultKeepBytes.
 	KeepBytes int
-	// Clock times the writes and syncs for the metrics. It may be nil.
+	// Clock measures the write and sync latency for the metrics. It may be nil.
 	Clock metrics.Clock
 }
 
-// Stats are counters since Open.
+// Stats holds counters since Open.
 type Stats struct {
-	Syncs     uint64 // fdatasyncs of appended batches
+	Syncs     uint64 // fdatasyncs for appended batches
 	Entries   uint64 // entries appended
 	Bytes     uint64 // bytes written
-	Lost      uint64 // lost entries that Open found
-	Repaired  uint64 // lost entries that were filled since
+	Lost      uint64 // entries that Open found with damaged content
+	Repaired  uint64 // damaged entries that have been restored since then
 	TornBytes int64  // bytes of a torn write that Open removed from the end
 	Segments  int    // segments on disk
 }
 
-// Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine.
-// Read and Stats may be called concurrently.
+// Log is one member's write-ahead log. Append, Compact, Seal, Reserve, Release and Close must all be called from one
+// goroutine, the writing goroutine. Read and Stats may be called concurrently.
 type Log struct {
 	opts   Options
 	writes *metrics.Histogram
 	syncs  *metrics.Histogram
-	// syncBegan is when the running sync began, as the time since opened; 0 if none runs.
+	// syncBegan is the start of the current sync, as a duration since opened. It is 0 if no sync is running.
 	syncBegan atomic.Int64
 	opened    time.Time
 
-	// Owned by the writing goroutine, except for the constant fields of directory.
+	// These fields are owned by the writing goroutine, except for the constant fields of directory.
 	directory
 	state
 	file   vfs.File // the last segment
-	number uint64   // its number
-	offset int64    // of the next write
-	size   int64    // of the file
-	// zeroed and meanWrite, in bytes, belong to writeZerosAhead.
+	number uint64   // the last segment's number
+	offset int64    // where the next write goes
+	size   int64    // the size of file
+	// zeroed and meanWrite, both in bytes, are used by writeZerosAhead.
 	zeroed    int64
 	meanWrite int64
-	// durable is the number of the newest durable write. Between two calls, only a seal can be newer.
+	// durable is the number of the newest durable write. Between calls, only an unsynced seal can be newer.
 	durable uint64
 	buf     []byte // reused by each write
 	failed  error  // see fail
@@ -88,28 +93,27 @@ type Log struct {
 	}
 }
 
-// directory is the directory of a log, with the files in it that hold no part of the log.
+// directory is a log's directory, together with the open files that are not part of the log.
 type directory struct {
 	fs         vfs.FS
 	dir        string
-	spare      vfs.File   // the preallocated next segment, nil if there is none
+	spare      vfs.File   // the preallocated next segment, or nil
 	unreleased []vfs.File // removed segments that still occupy disk space
 }
 
-// state is the state of a log after its last write, as the head of the next write describes it.
+// state is the state of the log after its last write. The next write's head record contains it.
 type state struct {
-	write     uint64 // number of the next write
+	write     uint64 // the number of the next write
 	hard      raft.HardState
 	start     raft.LogStart
-	lastIndex raft.Index // index of the last entry, or of start if there is none
-	summary   []byte     // summary of the last write, for the next head
-	needsSeal bool       // no head proves the last write yet, and it is not a seal
+	lastIndex raft.Index // the index of the last entry, or of start if there is none
+	summary   []byte     // the summary of the last write, for the next head
+	needsSeal bool       // the last write is not a seal, and no later head proves it yet
 }
 
-// Append makes batches durable with one write and one fdatasync. Batches that do not fit the log are rejected before
-// anything is written, for example after a gap, or if a fill (a peer's copy of an entry that is damaged here) does not
-// match the lost entry. ErrNoSpace leaves the log usable. After any other error every later call returns the same
-// error.
+// Append makes the batches durable with one write and one fdatasync. It rejects batches that do not fit the log before
+// anything is written. Examples are entries after a gap, and a repair (raft.Batch.Repairs) that does not match the
+// damaged entry. The log stays usable after ErrNoSpace. After any other error, every later call returns the same error.
 func (l *Log) Append(batches []raft.Batch) error {
 	if l.failed != nil {
 		return l.failed
@@ -131,26 +135,26 @@ func (l *Log) Append(batches []raft.Batch) error {
 		return l.fail(err)
 	}
 
-	// Read finds entries through the index, on other goroutines. An earlier update would point it at bytes that are not
-	// written yet.
+	// Update the index only now. Read uses it from other goroutines, and must not be pointed at unwritten bytes.
 	l.updateIndex(w, batches)
 
-	// The check visits the whole index, which is too slow for every write.
+	// The check visits the whole index, which is too slow for every write, so run it only after repairs.
 	if invariants.Enabled && slices.ContainsFunc(w.runs, func(r run) bool { return r.fill }) {
 		invariants.Check(l.CheckInvariants)
 	}
 	return nil
 }
 
-// Seal writes a head record that proves the last write durable. It does not sync. Call it when the log is idle. Errors
-// are as for Append.
+// Seal writes a head record that proves that the last write was durable. It does not sync. Call it when the log is
+// idle. It returns the same errors as Append.
 //
 // Open needs that proof when a write fails its checksum:
 //
-//	write 7, bad write 8           a crash may have torn 8 before it was acknowledged: the log is cut there
-//	write 7, bad write 8, head     8 was synced, and may be acknowledged: it is damaged, and must be repaired
+//	write 7, bad write 8           8 may be a torn write that was never acknowledged, so it is dropped
+//	write 7, bad write 8, head     8 was synced and may have been acknowledged, so it is damaged and must be repaired
 func (l *Log) Seal() error {
-	// A new segment would cost syncs, and may find no space. The last write then stays unproven until the next write.
+	// Skip the seal if it does not fit, because a new segment would cost syncs and may find no space. The last write
+	// then stays unproven until the next write.
 	fits := l.offset+l.headSize()+nextRecordSize <= l.size
 	if l.failed != nil || !l.needsSeal || !fits {
 		return l.failed
@@ -158,7 +162,7 @@ func (l *Log) Seal() error {
 	return l.fail(l.writeHead(false))
 }
 
-// writeHead writes a head without other records. It holds the summary of the last write.
+// writeHead writes a head record without any other records.
 func (l *Log) writeHead(sync bool) error {
 	w, err := l.beginWrite(0)
 	if err != nil {
@@ -167,9 +171,9 @@ func (l *Log) writeHead(sync bool) error {
 	return l.finishWrite(w, sync)
 }
 
-// fail returns the error of a write, nil for none. ErrNoSpace leaves the log usable, because nothing has changed. Any
-// other error stops the log: every later call returns it. After a failed fsync it is unknown which data is on disk, so
-// it is never retried: Linux may mark the unwritten pages as clean, and a second fsync would then succeed without them.
+// fail wraps the error from a write, and returns nil for nil. ErrNoSpace leaves the log usable, because nothing has
+// changed. Any other error stops the log, and every later call returns it. In particular, a failed fsync is never
+// retried. Linux may mark the unwritten pages as clean, so a second fsync would succeed without writing them.
 func (l *Log) fail(err error) error {
 	if err == nil {
 		return nil
@@ -181,8 +185,8 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// checkBatches rejects batches that do not fit the log. On disk they would pass their checksums, and every later Open
-// would report them as damage.
+// checkBatches rejects batches that do not fit the log. If they were written, they would pass their checksums, and
+// every later Open would report the log as corrupt.
 func (l *Log) checkBatches(batches []raft.Batch) error {
 	start, end := l.start.Position.Index, l.lastIndex
 	replacedFrom := raft.Index(maxIndex) // the batches so far replace the entries from this index on
@@ -202,8 +206,8 @@ func (l *Log) checkBatches(batches []raft.Batch) error {
 				return err
 			}
 
-			// Entries may begin before the end: a new leader replaces a conflicting suffix (thesis §3.5). A log with
-			// the entries 5 to 9 accepts a first index from 5 to 10.
+			// Entries may start before the end of the log, because a new leader replaces a conflicting suffix (Raft
+			// thesis §3.5). For example, a log with entries 5 to 9 accepts a first index from 5 to 10.
 			first, last := b.Entries[0].Position(), b.Entries[n-1].Index
 			if first.Index > end+1 || first.Index <= start || last > maxIndex {
 				return fmt.Errorf("entry %v does not fit a log that starts after %d and ends at %d: %w",
@@ -221,7 +225,7 @@ func (l *Log) checkBatches(batches []raft.Batch) error {
 	return nil
 }
 
-// checkContiguous rejects entries with a gap.
+// checkContiguous returns an error if there is a gap between the entries.
 func checkContiguous(entries []raft.Entry) error {
 	for i := 1; i < len(entries); i++ {
 		if entries[i].Index != entries[i-1].Index+1 {
@@ -232,8 +236,8 @@ func checkContiguous(entries []raft.Entry) error {
 	return nil
 }
 
-// checkFills rejects fills that do not match a lost entry by term and checksum. Entries from replacedFrom on are being
-// replaced, so none of them can be filled.
+// checkFills validates fills, which are a peer's copies of entries that are damaged ("lost") on this disk. Each fill
+// must match a lost entry's term and checksum. Entries from replacedFrom on are being replaced, and cannot be filled.
 func (x *index) checkFills(fills []raft.Entry, replacedFrom raft.Index) error {
 	for i := range fills {
 		e := &fills[i]
@@ -278,9 +282,10 @@ func (l *Log) updateIndex(w *pendingWrite, batches []raft.Batch) {
 	l.mu.stats.Bytes += uint64(len(w.b))
 }
 
-// Compact moves the log start, durably, and removes the segments that are no longer needed. The store must hold
-// everything up to start durably. Release frees the disk space. A start at or before the current log start changes
-// nothing. Errors are as for Append; a start after the last entry is raft.ErrMalformed.
+// Compact durably moves the log start to start, and removes the segments that are no longer needed. Everything up to
+// start must be durable in the store. The disk space is freed later, by Release. A start at or before the current log
+// start has no effect, and a start after the last entry fails with raft.ErrMalformed. Other errors are the same as for
+// Append.
 func (l *Log) Compact(start raft.LogStart) error {
 	if l.failed != nil || start.Position.Index <= l.start.Position.Index {
 		return l.failed
@@ -296,8 +301,8 @@ func (l *Log) Compact(start raft.LogStart) error {
 }
 
 func (l *Log) compact(start raft.LogStart) error {
-	// The start is set first, because the first write of a new segment repeats it. After ErrNoSpace the log stays in
-	// use, so the old start must return.
+	// Set the start first, because the first write of a new segment repeats it. Restore the old start on error, because
+	// the log stays in use after ErrNoSpace.
 	before := l.start
 	l.start = start
 	w, err := l.beginWrite(recordOverhead + logStartSize(start))
@@ -306,8 +311,8 @@ func (l *Log) compact(start raft.LogStart) error {
 		return l.fail(err)
 	}
 
-	// The new start is synced before a segment is removed. In the other order, a crash would leave a log that lacks
-	// entries after its recorded start, which looks like damage.
+	// Sync the new start before removing any segment. In the other order, a crash would leave a log that lacks entries
+	// after its recorded start, which looks like corruption.
 	w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, start) })
 	if err := l.finishWrite(w, true); err != nil {
 		return l.fail(err)
@@ -315,13 +320,13 @@ func (l *Log) compact(start raft.LogStart) error {
 	return l.fail(l.dropCompacted())
 }
 
-// dropCompacted removes the entries up to the log start from the index, and the segments before the first segment that
-// is still needed.
+// dropCompacted removes the entries up to the log start from the index, and removes the segments that are no longer
+// needed.
 func (l *Log) dropCompacted() error {
 	l.mu.Lock()
 	l.mu.compact(l.start.Position)
 	needed := l.number
-	if len(l.mu.runs) > 0 { // no later entry needs an older segment (invariant 5)
+	if len(l.mu.runs) > 0 { // no later entry needs an older segment (invariant 5 in doc.go)
 		needed = l.mu.runs[0].origin
 	}
 
@@ -335,8 +340,8 @@ func (l *Log) dropCompacted() error {
 	return l.removeSegments(numbers[:gone])
 }
 
-// removeSegments removes segments, oldest first, so that a crash leaves no gap. Their files stay open, so they keep
-// their disk space until Release frees it in small steps.
+// removeSegments unlinks segments, oldest first, so that a crash leaves no gap. The files stay open, and keep their
+// disk space until Release frees it in small steps.
 func (l *Log) removeSegments(numbers []uint64) error {
 	l.mu.Lock()
 	for _, number := range numbers {
@@ -356,7 +361,7 @@ func (l *Log) removeSegments(numbers []uint64) error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// path returns the file name of a segment. Errors contain it.
+// path returns a segment's file path.
 func (d *directory) path(number uint64) string { return filepath.Join(d.dir, segmentName(number)) }
 
 // Stats returns the counters.
@@ -368,14 +373,14 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// HardState returns the hard state that is durable. It must be called from the goroutine that appends.
+// HardState returns the durable hard state. It must be called from the writing goroutine.
 func (l *Log) HardState() raft.HardState { return l.hard }
 
 // SegmentBytes returns Options.SegmentBytes. It may be called concurrently.
 func (l *Log) SegmentBytes() int64 { return l.opts.SegmentBytes }
 
-// Close closes all files. Everything that Append has returned for is durable already. Afterwards, writes return
-// ErrClosed.
+// Close closes all files. It does not need to sync, because every successful Append is already durable. Later writes
+// return ErrClosed.
 func (l *Log) Close() error {
 	l.failed = cmp.Or(l.failed, ErrClosed)
 	l.mu.Lock()

@@ -49,9 +49,9 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelWithCorruption compares the log with its model over random workloads. Between restarts one proven write is
-// damaged. Open must return the state of the model, possibly with lost entries, or damage. After damage the test
-// restores the files. The workload fills, replaces and cuts lost entries.
+// TestModelWithCorruption compares the log with its model over random workloads, and corrupts one durable write between
+// restarts. Open must either return the model's state, possibly with lost entries, or report corruption. In the second
+// case the test restores the undamaged files. The workload also repairs, replaces and compacts lost entries.
 func TestModelWithCorruption(t *testing.T) {
 	lost := 0
 	damaged := 0
@@ -108,7 +108,7 @@ func inMemory(number uint64, data []byte) *segment {
 	}
 }
 
-// corruptWrite flips a bit in a random write that is not the last one.
+// corruptWrite returns a copy of intact with one bit flipped in a random write that is not the last one in its segment.
 func (o *workload) corruptWrite(intact image) image {
 	im := intact.clone()
 	names := slices.Sorted(maps.Keys(im))
@@ -125,8 +125,8 @@ func (o *workload) corruptWrite(intact image) image {
 	return im
 }
 
-// markLost marks the lost entries that Open returned as lost in the model. If a cut is lost and all entries before it
-// still exist, the model takes over the older log start.
+// markLost updates the model for the lost entries that Open has returned, and returns their number. If the corruption
+// hit a compaction record and all earlier entries still exist, the model adopts the older log start.
 func (o *workload) markLost(got raft.Restored, ever map[raft.Position]uint32) (lost int) {
 	if n := int(o.model.start.Position.Index) - int(got.LogStart.Position.Index); n > 0 && n <= len(got.Entries) {
 		for _, e := range got.Entries[:n] {
@@ -150,6 +150,7 @@ func (o *workload) markLost(got raft.Restored, ever map[raft.Position]uint32) (l
 	return lost
 }
 
+// checkRead checks the log's invariants, and compares a Read at a random index with the model.
 func checkRead(t *testing.T, l *Log, o *workload) {
 	t.Helper()
 	must(t, l.CheckInvariants())
@@ -192,7 +193,7 @@ type noSync struct{ vfs.File }
 
 func (noSync) Sync() error { return errors.New("simulated power loss") }
 
-// TestFailedSyncIsFinal: after a failed fsync every later append fails.
+// After a failed fsync, every later Append fails.
 func TestFailedSyncIsFinal(t *testing.T) {
 	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	if err != nil {
@@ -215,8 +216,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 	}
 }
 
-// TestGapIsRefused: an entry after a gap is rejected before it is written. On disk it would make the whole log
-// unreadable.
+// An entry after a gap is rejected before it is written. On disk it would make the whole log unreadable.
 func TestGapIsRefused(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{Create: true, Salt: testSalt})
@@ -289,7 +289,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestOtherVersion: a log of an earlier or a later version is rejected because of its version, not as damage.
+// A log with an earlier or later format version is rejected because of its version, not as corrupt.
 func TestOtherVersion(t *testing.T) {
 	for version, checksumAt := range map[byte]int{1: 24, 2: 32, 4: 40} {
 		b := make([]byte, 4096)
@@ -304,7 +304,7 @@ func TestOtherVersion(t *testing.T) {
 	}
 }
 
-// TestDamagedVersion: a header with a flipped bit in its version byte is damaged, not of another version.
+// A header with a flipped bit in its version byte counts as damaged, not as a different version.
 func TestDamagedVersion(t *testing.T) {
 	complete := appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096, salt: testSalt})
 	for bit := range 8 {
@@ -316,7 +316,7 @@ func TestDamagedVersion(t *testing.T) {
 	}
 }
 
-// TestFillIsRefused: a fill that does not match a lost entry is rejected before it is written.
+// A repair (fill) that does not match a lost entry is rejected before anything is written.
 func TestFillIsRefused(t *testing.T) {
 	for name, corrupt := range map[string]func([]raft.Batch) []raft.Batch{
 		"whole": func([]raft.Batch) []raft.Batch {

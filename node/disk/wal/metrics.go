@@ -6,7 +6,7 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// RegisterMetrics adds the metrics of the log.
+// RegisterMetrics registers the log's metrics.
 func (l *Log) RegisterMetrics(r *metrics.Registry) {
 	r.Histogram("etcd_disk_wal_fsync_duration_seconds",
 		"Duration of one fdatasync of the log. Every write waits for it on a majority of members.",
@@ -25,7 +25,8 @@ func (l *Log) RegisterMetrics(r *metrics.Registry) {
 		func() float64 { return float64(l.Stats().Segments) })
 }
 
-// SyncTime returns the total duration of all syncs, including one that is running. It is safe for concurrent use.
+// SyncTime returns the total duration of all syncs, including a sync that is still running. It is safe for concurrent
+// use.
 func (l *Log) SyncTime() time.Duration {
 	if began := l.syncBegan.Load(); began != 0 {
 		return l.syncs.Sum() + l.opts.Clock.Since(l.opened) - time.Duration(began)

@@ -15,6 +15,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file has the helpers that the other tests share: a model of the log's content, a random workload that is applied
+// to both the log and the model, and in-memory images of a log directory.
+
 const testSalt = 0xa7a6a5a4a3a2a1
 
 func entry(i, t int, payload string) raft.Entry {
@@ -31,7 +34,8 @@ func startAt(p raft.Position) raft.LogStart {
 	}
 }
 
-// model is a simple model of the log: the state that Open must return. Its entries may be lost.
+// model is the state that Open must return. It may include lost entries, which are placeholders for entries whose
+// content is damaged.
 type model struct {
 	start   raft.LogStart
 	hard    raft.HardState
@@ -86,9 +90,11 @@ type workload struct {
 	rng         *rand.Rand
 	model       model
 	tried       model                     // the state that the failed step would have produced
-	lostContent map[raft.Index]raft.Entry // content of the lost entries
+	lostContent map[raft.Index]raft.Entry // the original content of the lost entries
 }
 
+// batch returns a random batch: a snapshot that replaces the log, a vote, repairs for lost entries, or new entries that
+// sometimes overwrite a suffix.
 func (o *workload) batch() raft.Batch {
 	var b raft.Batch
 	term := max(1, int(o.model.last().Term))
@@ -124,7 +130,7 @@ func (o *workload) batch() raft.Batch {
 	return b
 }
 
-// fills returns the content of some of the lost entries.
+// fills returns the original content of a random subset of the lost entries.
 func (o *workload) fills() []raft.Entry {
 	var fills []raft.Entry
 	for _, e := range o.model.entries {
@@ -135,8 +141,8 @@ func (o *workload) fills() []raft.Entry {
 	return fills
 }
 
-// step applies one append, cut or seal to the log and to the model. After an error the model is unchanged, and tried is
-// the state that the step would have produced.
+// step performs one random Append, Compact or Seal on both the log and the model. After an error the model is
+// unchanged, and o.tried is the state that the step would have produced.
 func (o *workload) step(l *Log) error {
 	dice := o.rng.IntN(12)
 	switch {
@@ -171,7 +177,7 @@ func (o *workload) step(l *Log) error {
 	return nil
 }
 
-// check fails the test if Open returned another state than the model has.
+// check fails the test if r, the result of Open, differs from the model. The format and args describe the situation.
 func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) {
 	t.Helper()
 	if w.equal(r) {
@@ -182,7 +188,7 @@ func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) 
 		r.LogStart.Position, r.Hard, list(r.Entries), w.start.Position, w.hard, list(w.entries))
 }
 
-// list formats the positions of entries, with lost ones in brackets.
+// list formats the positions of entries, with lost entries in brackets.
 func list(entries []raft.Entry) []string {
 	var all []string
 	for _, e := range entries {
@@ -195,7 +201,7 @@ func list(entries []raft.Entry) []string {
 	return all
 }
 
-// image holds the content of the files in a directory.
+// image holds the content of the files in a log directory, by name.
 type image map[string][]byte
 
 func imageOf(t *testing.T, disk vfs.FS) image {
@@ -229,7 +235,7 @@ func (im image) equal(other image) bool {
 	return maps.EqualFunc(im, other, bytes.Equal)
 }
 
-// disk returns a disk that holds these files durably.
+// disk returns a disk on which these files are durable.
 func (im image) disk(t *testing.T) *vfstest.Mem {
 	t.Helper()
 	disk := vfstest.NewMem()

@@ -14,10 +14,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Open reads the log, truncates a torn write at its end, and returns its content. Restored.Applied is left to the
-// caller. An entry whose content is damaged, but whose index, term and checksum are known, is returned as a placeholder
-// of kind raft.EntryLost. Damage beyond that is returned as *CorruptionError, which matches ErrCorrupt. The disk is
-// unchanged in this case.
+// This file opens a log and repairs it after a crash or after disk corruption. replay.go and corruption.go first read
+// the log and decide what is wrong with it, and the code here then makes the necessary changes on disk.
+//
+// A "write" is a group of records that were synced together, and its first record is its "head". A write is "proven" if
+// a later head states that it was durable. An entry is "lost" if only its position and checksum survive, and "unknown"
+// if not even those do. doc.go has the details.
+
+// Open reads the log, truncates a torn write at its end, and returns the log's content. The caller must set
+// Restored.Applied. An entry whose content is damaged, but whose index, term and checksum are known, is returned as a
+// placeholder of kind raft.EntryLost. For worse damage, Open returns a *CorruptionError, which matches ErrCorrupt, and
+// leaves the disk unchanged.
 func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	if opts.Salt == 0 {
 		return nil, raft.Restored{}, fmt.Errorf("open log %s: Options.Salt is required", dir)
@@ -48,8 +55,8 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	return l, restored, nil
 }
 
-// open first reads and decides, and only then changes the disk. A crash may interrupt each change, and the next Open
-// must come to the same log.
+// open first reads the whole log and decides what to do, and only then changes the disk. A crash may interrupt any
+// change, and the next Open must then arrive at the same log.
 func (l *Log) open() (raft.Restored, error) {
 	numbers, err := listSegments(l.fs, l.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -83,12 +90,13 @@ func (l *Log) open() (raft.Restored, error) {
 		return raft.Restored{}, err
 	}
 
-	// The member may acknowledge the last write from now on, so that write must not count as torn later.
+	// Seal the last write, because the member may acknowledge it from now on, and it must never be mistaken for a torn
+	// write.
 	return r.restored(), l.Seal()
 }
 
-// create makes a new log durable with its first, empty write. From then on a missing log is damage, even if nothing was
-// appended.
+// create creates a new log, and makes it durable with a first, empty write. From then on a missing log counts as
+// damage, even if nothing was ever appended.
 func (l *Log) create() error {
 	if !l.opts.Create {
 		return fmt.Errorf("log %s: %w", l.dir, ErrMissing)
@@ -99,11 +107,11 @@ func (l *Log) create() error {
 	return l.writeHead(true)
 }
 
-// listSegments returns the numbers of all segments in order.
+// listSegments returns the numbers of all segments in ascending order.
 func listSegments(fsys vfs.FS, dir string) ([]uint64, error) {
 	names, err := fsys.List(dir)
 	var numbers []uint64
-	for _, name := range names { // sorted
+	for _, name := range names { // names is sorted
 		if n, ok := parseSegmentName(name); ok {
 			numbers = append(numbers, n)
 		}
@@ -111,16 +119,17 @@ func listSegments(fsys vfs.FS, dir string) ([]uint64, error) {
 	return numbers, err
 }
 
-// startRepair is how Open removes damage at the beginning of the log, where the store makes the entries unnecessary.
+// startRepair specifies how Open removes damage at the start of the log, in entries that the store already contains.
 type startRepair int
 
 const (
 	keepStart      startRepair = iota
-	cutAtStore                 // the entries after the position of the store stay
-	restartAtStore             // no entry stays, because none follows the state of the store
+	cutAtStore                 // compact up to the store's position, and keep the later entries
+	restartAtStore             // drop all entries, because none follows the store's state
 )
 
-// checkStart returns damage unless all entries after the log start, or after the position of the store, are known.
+// checkStart decides whether the start of the log needs a repair. It returns a CorruptionError unless all entries after
+// the log start, or all entries after the store's position, are known.
 func (r *replay) checkStart() (startRepair, error) {
 	covered := r.l.opts.Covered.Position.Index
 	start := r.start.Position.Index
@@ -130,26 +139,27 @@ func (r *replay) checkStart() (startRepair, error) {
 		return keepStart, nil
 	}
 
-	// The store must reach the known entries. It must reach the log start too, which never moves back.
+	// The store must reach the known entries. It must also reach the log start, which never moves backward.
 	if covered+1 < r.firstKnown() || covered < start {
 		return keepStart, r.unknownErr
 	}
 	return r.repairAtStore()
 }
 
-// repairAtStore decides whether the entries after the position of the store follow its state. They may not: the store
-// switches to a snapshot before the log restarts at it, and a crash may come in between.
+// repairAtStore decides whether the entries after the store's position follow the store's state. They may not, because
+// the store switches to a snapshot before the log is restarted at that snapshot, and a crash may happen in between.
 //
-// Both mistakes are unsafe. A wrong cut joins two histories, and a wrong restart drops acknowledged entries. For a
-// store at 5@2 (index 5, term 2):
+// Both mistakes are unsafe. Wrongly keeping the entries (cut) joins two histories, and wrongly dropping them (restart)
+// loses acknowledged entries. For a store at 5@2 (index 5, term 2), where ? is an unknown entry at index 5:
 //
-//	4@2              restart    the log ends before the store
-//	5@2 6@3          cut
-//	5@1 6@1          restart    the snapshot has overruled these entries
-//	?                restart    no entry follows, so nothing is dropped
-//	?   6@2          cut        the leader of term 2 created both 5@2 and 6@2
-//	?   6@1          restart    terms never fall, so 6@1 does not follow 5@2
-//	?   6@3          cut if the commit index is 5 or more, because only 5@2 is committed at 5; else damage
+//	the log   decision   reason
+//	4@2       restart    the log ends before the store
+//	5@2 6@3   cut        the log contains the store's position
+//	5@1 6@1   restart    the snapshot has superseded these entries
+//	?         restart    no entry follows, so nothing is dropped
+//	?   6@2   cut        the leader of term 2 created both 5@2 and 6@2
+//	?   6@1   restart    terms never decrease, so 6@1 does not follow 5@2
+//	?   6@3   cut        if the commit index is at least 5, because only 5@2 is committed at 5; otherwise Open fails
 func (r *replay) repairAtStore() (startRepair, error) {
 	covered := r.l.opts.Covered.Position
 	from := r.firstKnown()
@@ -162,7 +172,7 @@ func (r *replay) repairAtStore() (startRepair, error) {
 		return cutAtStore, nil
 	case covered.Index >= from:
 		return restartAtStore, nil
-	case covered == r.start.Position: // only the membership is unknown, and the cut records it
+	case covered == r.start.Position: // only the membership is unknown, and the cut will record it
 		return cutAtStore, nil
 	case first == nil:
 		return restartAtStore, nil
@@ -175,30 +185,30 @@ func (r *replay) repairAtStore() (startRepair, error) {
 	}
 }
 
-// lostUpTo reports whether an entry after the log start and up to index is lost.
+// lostUpTo reports whether any entry between the log start and index is lost.
 func (r *replay) lostUpTo(index raft.Index) bool {
 	return slices.ContainsFunc(r.known.all(), func(e raft.Entry) bool {
 		return e.Lost() && e.Index > r.start.Position.Index && e.Index <= index
 	})
 }
 
-// prepareWriting clears everything after the end of the log, and hands the state of the replay to the log.
+// prepareWriting clears everything after the end of the log, and transfers the replay's state to the Log.
 func (r *replay) prepareWriting() error {
 	l := r.l
 	if err := l.removeSegments(r.numbers[r.i+1:]); err != nil {
 		return err
 	}
 
-	// The next write has the number and the offset of the torn write. If it were torn too, the old records could fill
-	// its holes: they would pass their checksums.
+	// Clear the torn write, because the next write will have the same number and offset. If that write were torn too,
+	// the old records could fill its holes and pass their checksums.
 	if !r.mustKeepTornWrite() {
 		if err := r.seg.clearFrom(r.offset); err != nil {
 			return err
 		}
 	}
 
-	// The writes that were read may exist only in the page cache, left by a process that crashed. The next head names
-	// them as durable, so that must be true first.
+	// The writes that were just read may exist only in the page cache, left there by a process that crashed. The next
+	// head will list them as durable, so make them durable first.
 	if err := r.rewriteUnproven(); err != nil {
 		return fmt.Errorf("write the end of segment %s again: %w", l.path(r.seg.number), err)
 	}
@@ -216,26 +226,28 @@ func (r *replay) prepareWriting() error {
 	return nil
 }
 
-// errEvicted is not damage: the next Open finds a torn write there.
+// errEvicted is returned if the end of the log changes between two reads. It does not mean corruption, because the next
+// Open will find a torn write there.
 var errEvicted = errors.New("it has changed since it was read, probably after a disk error: start the member again")
 
 // rewriteUnproven writes the unproven end of the log again, with the same bytes, so that the next sync covers it.
 //
-// After a failed sync, Linux keeps the pages in its cache but marks them as clean. The next process reads them, and its
-// own sync succeeds without writing them. The log would then continue after a hole, which only a power loss reveals.
+// After a failed sync, Linux keeps the pages in its cache but marks them as clean. The next process can read them, and
+// its own sync succeeds without writing them. The log would then continue after a hole that only a power loss reveals.
 //
-// Dropping the file from the cache is no alternative. If the failed write went to preallocated blocks, ext4 may then
-// fail all reads of these blocks, and the log would count as damaged.
+// Dropping the file from the page cache is not an alternative. If the failed write went to preallocated blocks, ext4
+// may then fail all reads of those blocks, and the log would count as damaged.
 func (r *replay) rewriteUnproven() error {
 	from := r.unproven
 	if from == segmentHeaderSize && r.seg.headerOK {
-		from = 0 // the sync of the header may have failed
+		from = 0 // the header's sync may have failed too
 	}
 	if from == r.offset {
 		return nil
 	}
 
-	// The kernel may evict clean pages at any time, so the bytes are verified again. verifyWrite uses the same window.
+	// The kernel may evict clean pages at any time, so verify the bytes again. verifyWrite reads from the same
+	// in-memory window as b.
 	b := r.seg.bytesAt(from, r.offset-from)[:r.offset-from]
 	if _, ok, _ := readSegmentHeader(b, r.seg.number); from == 0 && !ok {
 		return cmp.Or(r.readErr, errEvicted)
@@ -252,17 +264,18 @@ func (r *replay) rewriteUnproven() error {
 	return err
 }
 
-// mustKeepTornWrite reports whether the log ends at tornHead. If an interrupted Open has already created the next
-// segment, the log ends there instead, and clearing that segment destroys no summary that is needed.
+// mustKeepTornWrite reports whether the log ends at tornHead, whose summary must be preserved. If an interrupted Open
+// has already created the next segment, the log ends in that segment instead, and clearing it destroys no needed
+// summary.
 func (r *replay) mustKeepTornWrite() bool {
 	return r.tornHead != nil && r.tornHead.seg.number == r.seg.number
 }
 
-// writeFirst makes the first write after a start, if one is needed before the log can be used.
+// writeFirst performs the first write after opening, if one is needed before the log can be used.
 //
-// The hard case is a damaged write 7 whose only summary is in the head of a torn write 8. To clear 8 and write it again
-// in place would leave a moment without that head. After a crash there, 7 would be unproven and dropped as torn. So the
-// new write 8 goes to a new segment first:
+// The hard case is a damaged write 7 whose only summary is in the head of a torn write 8. Clearing 8 and rewriting it
+// in place would leave a moment without that head. After a crash at that moment, 7 would be unproven and would be
+// dropped as torn. The new write 8 therefore goes to a new segment first:
 //
 //	           segment 1                  segment 2
 //	found      damaged 7, torn 8
@@ -274,7 +287,7 @@ func (r *replay) writeFirst(repair startRepair) error {
 		l.file = nil // makes beginWrite create a segment
 	}
 
-	// Each of these writes begins with a head that holds the summary.
+	// Each of these writes starts with a head that holds the summary.
 	var err error
 	switch {
 	case repair == cutAtStore:
@@ -282,7 +295,7 @@ func (r *replay) writeFirst(repair startRepair) error {
 	case repair == restartAtStore:
 		r.known = replayedEntries{}
 		err = l.restartAt(l.opts.Covered)
-	case r.tornHead != nil || r.write == firstWriteNumber: // the latter completes an interrupted create
+	case r.tornHead != nil || r.write == firstWriteNumber: // the second condition completes an interrupted create
 		err = l.writeHead(true)
 	}
 
@@ -292,9 +305,10 @@ func (r *replay) writeFirst(repair startRepair) error {
 	return l.replaceTornWrite(r.tornHead)
 }
 
-// restartAt empties the log, which then starts at the position of the store.
+// restartAt empties the log, and makes it start at the store's position.
 func (l *Log) restartAt(start raft.LogStart) error {
-	// Package raft rejects a log with a term above the hard state's term. The old vote does not count in the new term.
+	// Package raft rejects a log whose term is above the hard state's term, so raise the term. The old vote does not
+	// apply to the new term.
 	hard := l.hard
 	if hard.Term < start.Position.Term {
 		hard = raft.HardState{Term: start.Position.Term}
@@ -305,9 +319,10 @@ func (l *Log) restartAt(start raft.LogStart) error {
 	return l.dropCompacted()
 }
 
-// replaceTornWrite replaces a torn write by a next record, once a head in the next segment describes its lost entries.
+// replaceTornWrite overwrites a torn write with a next record, which ends the segment. Call it only once a head in the
+// next segment has repeated the torn write's summary.
 func (l *Log) replaceTornWrite(torn *laterHead) error {
-	if l.mu.segments[torn.seg.number] == nil { // the cut has removed it
+	if l.mu.segments[torn.seg.number] == nil { // the compaction has removed that segment
 		return nil
 	}
 
@@ -324,7 +339,7 @@ func (l *Log) replaceTornWrite(torn *laterHead) error {
 	return nil
 }
 
-// restored returns the content of the log after the first write.
+// restored returns the log's content, as it is after writeFirst.
 func (r *replay) restored() raft.Restored {
 	l := r.l
 	entries := r.known.all()

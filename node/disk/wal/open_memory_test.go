@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// readRecorder records the size of the largest single read.
+// readRecorder is a file system that records the size of the largest single read.
 type readRecorder struct {
 	vfs.FS
 	largest atomic.Int64
@@ -35,7 +35,7 @@ func (f recordedFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// agedLog describes a log in which each write has one command, and commits the command before it.
+// agedLog describes a long log in which each write appends one command and commits the previous one.
 type agedLog struct {
 	entries      raft.Index
 	payloadBytes int
@@ -43,7 +43,7 @@ type agedLog struct {
 	compactTo    raft.Index // 0 for no compaction
 }
 
-// entry returns the entry at an index. A term has 70 entries.
+// entry returns the entry at index i. Each term has 70 entries.
 func (a agedLog) entry(i raft.Index) raft.Entry {
 	payload := make([]byte, a.payloadBytes)
 	_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), byte(i >> 16)}).Read(payload)
@@ -72,7 +72,7 @@ func (a agedLog) write(t *testing.T) *vfstest.Mem {
 	return disk
 }
 
-// damage changes the bytes of the segment that holds an entry. at is the offset of the entry's payload.
+// damage calls change on the bytes of the segment that holds entry i. at is the offset of that entry's payload.
 func (a agedLog) damage(t *testing.T, disk *vfstest.Mem, i raft.Index, change func(b []byte, at int)) {
 	t.Helper()
 	names, err := disk.List("log")
@@ -90,7 +90,8 @@ func (a agedLog) damage(t *testing.T, disk *vfstest.Mem, i raft.Index, change fu
 
 func flipPayloadBit(b []byte, at int) { b[at] ^= 1 }
 
-// requireSmall checks that a restored log holds at most keepBytes of committed commands, and at most that many entries.
+// requireSmall checks that a restored log holds at most keepBytes of committed commands, and at most the given number
+// of entries.
 func requireSmall(t *testing.T, log raft.Restored, keepBytes, entries int) {
 	t.Helper()
 	committed := log.Entries[:countUpTo(log.Entries, log.Hard.Commit)]
@@ -102,7 +103,8 @@ func requireSmall(t *testing.T, log raft.Restored, keepBytes, entries int) {
 	}
 }
 
-// requireEntries checks that the restored log has the terms, and the log the content, of all entries after an index.
+// requireEntries checks, for all entries after the given index, that restored has their terms and that l returns their
+// content.
 func (a agedLog) requireEntries(t *testing.T, l *Log, restored raft.Restored, after raft.Index) {
 	t.Helper()
 	for i := after + 1; i <= a.entries; {
@@ -125,8 +127,8 @@ func (a agedLog) requireEntries(t *testing.T, l *Log, restored raft.Restored, af
 	}
 }
 
-// TestOpenNeedsLittleMemory opens logs of 40 times KeepBytes. After a compaction, the first head describes an entry of
-// a removed segment, which looks like a lost entry until the log start is known.
+// The test opens logs that are 40 times as large as KeepBytes. A compacted log is a special case: its first record
+// describes an entry in a removed segment, which looks like a lost entry until the log start is known.
 func TestOpenNeedsLittleMemory(t *testing.T) {
 	const keep = 100_000
 	for name, test := range map[string]struct {
@@ -158,7 +160,8 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 			}
 			must(t, l.Close())
 
-			// The fill is at the end of the log, long after the replay has dropped the entries around the lost entry.
+			// The repair is at the end of the log, so the replay reads it long after it has dropped the lost entry's
+			// neighbors from memory.
 			l, restored, err = Open(disk, "log", Options{KeepBytes: keep, Salt: testSalt})
 			must(t, err)
 			defer l.Close()
@@ -175,8 +178,8 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 	}
 }
 
-// TestSmallWritesNeedLittleMemory: a log that is kept for an absent member can have millions of small writes. Neither
-// the running log nor Open may need memory for each of them.
+// A log that is retained for an absent member can have millions of small writes. Neither the running log nor Open may
+// need memory for each of them.
 func TestSmallWritesNeedLittleMemory(t *testing.T) {
 	const keep = 1000
 	aged := agedLog{entries: 7000, payloadBytes: 20, segmentBytes: 1 << 20}
@@ -185,7 +188,7 @@ func TestSmallWritesNeedLittleMemory(t *testing.T) {
 	must(t, err)
 	defer l.Close()
 
-	requireSmall(t, restored, keep, 300) // two entries of each of 100 terms, and the newest entries
+	requireSmall(t, restored, keep, 300) // two entries for each of 100 terms, plus the newest entries
 	aged.requireEntries(t, l, restored, 0)
 
 	for i := aged.entries + 1; i <= aged.entries+1000; i++ {
@@ -197,7 +200,7 @@ func TestSmallWritesNeedLittleMemory(t *testing.T) {
 	}
 }
 
-// TestRunEndsAtDamage: a run must not span a damaged write without entries, because Read would fail on it.
+// A run in the index must not span a damaged write that has no entries, such as a vote, because Read would fail on it.
 func TestRunEndsAtDamage(t *testing.T) {
 	aged := agedLog{entries: 1, payloadBytes: 20, segmentBytes: 1 << 20}
 	disk := aged.write(t)
@@ -217,8 +220,8 @@ func TestRunEndsAtDamage(t *testing.T) {
 	aged.requireEntries(t, l, restored, 0)
 }
 
-// TestSegmentsAreReadInSmallParts: no reader loads a whole segment. After damage, Open searches the values of clients
-// for heads, and must trust neither the lengths that it finds there nor a damaged length of a real head.
+// No reader loads a whole segment. After damage, Open searches through client values for head records. It must not
+// trust a length that it finds in a value, or the corrupt length of a real head.
 func TestSegmentsAreReadInSmallParts(t *testing.T) {
 	const payloadBytes = 100_000
 	aged := agedLog{entries: 100, payloadBytes: payloadBytes, segmentBytes: 16 << 20}
@@ -263,7 +266,7 @@ func TestSegmentsAreReadInSmallParts(t *testing.T) {
 	}
 }
 
-// TestLargeRecord: a record beyond largeRecordBytes is verified in parts, and then read.
+// A record larger than largeRecordBytes is verified in parts, and can then be read.
 func TestLargeRecord(t *testing.T) {
 	aged := agedLog{entries: 2, payloadBytes: largeRecordBytes + 12345, segmentBytes: 16 << 20}
 

@@ -14,7 +14,7 @@ import (
 
 var errPower = errors.New("simulated power loss")
 
-// session runs random steps and restarts on a disk that may fail at any of them.
+// session performs random operations and restarts on fsys, which may fail at any point. It returns the first error.
 func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) error {
 	t.Helper()
 	var l *Log
@@ -50,8 +50,8 @@ func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) e
 	return nil
 }
 
-// newWorkload returns a workload and its disk. For every third seed the disk has a log with lost entries, so that there
-// is something to fill; for the others it is empty.
+// newWorkload returns a workload and its disk. For every third seed, the disk holds a log with lost entries, so that
+// there is something to repair. For other seeds it is empty.
 func newWorkload(t *testing.T, seed uint64) (*workload, *vfstest.Mem) {
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 2)), lostContent: map[raft.Index]raft.Entry{}}
 	if seed%3 != 0 {
@@ -61,8 +61,8 @@ func newWorkload(t *testing.T, seed uint64) (*workload, *vfstest.Mem) {
 	return o, im.disk(t)
 }
 
-// loseWrite returns the files of a log in which the entries of one write are lost. The damaged write is the last one,
-// described by the head of a seal, or another write follows it.
+// loseWrite returns the files of a log in which one write is corrupt, so that its entries are lost. At random, that
+// write is followed either by just a seal or by another write.
 func (o *workload) loseWrite(t *testing.T) image {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -93,7 +93,7 @@ func (o *workload) loseWrite(t *testing.T) image {
 	return im
 }
 
-// markLostRange marks entries from first to last of term 2 or less as lost in the model.
+// markLostRange marks the entries from first to last as lost in the model, if their term is at most 2.
 func (o *workload) markLostRange(first, last raft.Index) {
 	for i, e := range o.model.entries {
 		if first <= e.Index && e.Index <= last && e.Term <= 2 {
@@ -107,9 +107,9 @@ func lostOf(e raft.Entry) raft.Entry {
 	return raft.Entry{Index: e.Index, Term: e.Term, Sum: e.Sum, Kind: raft.EntryLost}
 }
 
-// TestPowerLoss cuts the power at every operation of seeded workloads that changes the disk, some of them with half of
-// a write done, and with several outcomes for data that was not synced. Power may fail again while the log is opened.
-// All acknowledged data must be there, nothing else, no additional entry may be lost, and Open must not return damage.
+// The test cuts the power at every disk operation of several seeded workloads. Half of the interrupted writes are torn,
+// and each power loss is tried with several outcomes for the unsynced data. The power may fail again while the log is
+// being opened. Open must succeed and return all acknowledged data, with nothing invented and no additional entry lost.
 func TestPowerLoss(t *testing.T) {
 	const steps = 45
 	for seed := range uint64(seeds.Count(9)) {
@@ -137,7 +137,7 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// recover opens the log after a power loss, which may repeat during Open, and appends an entry.
+// recover opens the log after a power loss, possibly with another power loss during Open, and then appends an entry.
 func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
@@ -174,7 +174,7 @@ func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after i
 	w.check(t, again, "seed %d, power lost after %d operations: after recovery and one append", seed, after)
 }
 
-// checkEither checks that the log has the acknowledged state or the state after the interrupted step.
+// checkEither checks that the log has either the acknowledged state, or the state after the interrupted step.
 func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, after int) {
 	t.Helper()
 	if !o.tried.equal(got) {
@@ -182,7 +182,8 @@ func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, aft
 	}
 }
 
-// TestInterruptedCreation: a first segment without a header is replaced, and the new log is durable.
+// A first segment without a header is left over from an interrupted creation. It is replaced, and the new log is
+// durable.
 func TestInterruptedCreation(t *testing.T) {
 	disk := image{segmentName(1): make([]byte, 4096)}.disk(t)
 	l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
@@ -190,8 +191,7 @@ func TestInterruptedCreation(t *testing.T) {
 	appendAndCrash(t, disk, l, got)
 }
 
-// TestFailedSyncNamesTheFile: the error of a failed sync or write contains the file name and the error of the operating
-// system.
+// The error from a failed sync or write contains the file name and the operating system's error.
 func TestFailedSyncNamesTheFile(t *testing.T) {
 	for name, rule := range map[string]vfstest.Rule{
 		"sync":           {Ops: vfstest.OpSync, Err: syscall.EIO},

@@ -9,36 +9,40 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// index says where the entries of a log are stored. Records are never rewritten, so a run may cover only a part of its
-// records:
+// This file has the in-memory index that maps log indexes to locations on disk, and the reads that use it. An entry is
+// "lost" if its content is damaged on this disk, and a "fill" is a later record that restores that content from a peer.
+
+// index maps entries to their locations on disk, as a list of runs. Records are never rewritten, so a run may cover
+// only part of its records:
 //
-//	on disk    record A: 1 2    record B: 3 4    record C: 4 5, of a new leader
+//	on disk    record A: 1 2    record B: 3 4    record C: 4 5, from a new leader
 //	runs       1 to 3 in A and B                 4 to 5 in C
 type index struct {
 	start raft.Position // the log start
-	runs  []run         // in order of index, without a gap
+	runs  []run         // sorted by index, without gaps
 }
 
-// run is the location of a gap-free range of entries: consecutive records of one segment, one fill, or one lost entry.
+// run is the location of a range of consecutive entries. It is either consecutive records in one segment, one fill, or
+// one lost entry.
 type run struct {
 	first, last raft.Index
 	segment     uint64
-	offset      int64       // of the first record; for a fill, of the entry inside its record
-	bytes       uint32      // from offset on, including the entries after last that were replaced
-	fill        bool        // the run is one entry that was lost, and is stored in a fill
-	closed      bool        // damaged bytes follow the run, so it must not grow
-	lost        *raft.Entry // index, term and checksum of a lost entry; else nil
-	// origin is the oldest segment that must be kept as long as the run is needed. For a fill this is the segment with
-	// the lost entry's summary, because the fill applies only to an entry that is found lost there.
+	offset      int64       // the first record's offset; for a fill, the entry's offset
+	bytes       uint32      // the size from offset on, including replaced entries after last
+	fill        bool        // the run is one formerly lost entry that is stored in a fill
+	closed      bool        // damaged bytes follow the run, so it must not be extended
+	lost        *raft.Entry // for a lost entry, its index, term and checksum; otherwise nil
+	// origin is the oldest segment that must be kept as long as the run is needed. For a fill, that is the segment that
+	// describes the lost entry, because recovery applies a fill only to an entry that it has found to be lost.
 	origin uint64
 }
 
-// maxRunBytes is the size up to which a run grows by further records. Read loads a whole run to return one of its
-// entries. A run takes 56 bytes of memory, so the index of a log of 10 GB takes less than 10 MB. With a run for each
-// record it would take 1 GB if every write had one small entry.
+// maxRunBytes is the size up to which a run is extended with further records. It is a trade-off, because Read loads a
+// whole run to return one of its entries. A run takes 56 bytes of memory, so the index for a 10 GB log takes less than
+// 10 MB. With one run per record, it would take 1 GB if every write had one small entry.
 const maxRunBytes = 128 << 10
 
-// runOf returns the run of consecutive entries, from a record of that kind, that are stored at a location.
+// runOf returns the run for consecutive entries that are stored at the given location, in a record of the given kind.
 func runOf(kind byte, entries []raft.Entry, at location, bytes int) run {
 	return run{
 		first:   entries[0].Index,
@@ -51,10 +55,10 @@ func runOf(kind byte, entries []raft.Entry, at location, bytes int) run {
 	}
 }
 
-// inRecords reports whether the run consists of whole records of entries.
+// inRecords reports whether the run consists of whole entries records.
 func (r *run) inRecords() bool { return !r.fill && r.lost == nil }
 
-// extend adds the run that follows r in the log to r, and reports whether that was possible.
+// extend merges next, which must follow r in the log, into r. It reports whether that was possible.
 func (r *run) extend(next run) bool {
 	bytes := next.offset + int64(next.bytes) - r.offset
 	adjacent := r.inRecords() && next.inRecords() && !r.closed && r.segment == next.segment
@@ -67,14 +71,14 @@ func (r *run) extend(next run) bool {
 	return true
 }
 
-// closeRun makes the next entries begin a run of their own.
+// closeRun makes the next entries start a new run.
 func (x *index) closeRun() {
 	if n := len(x.runs); n > 0 {
 		x.runs[n-1].closed = true
 	}
 }
 
-// add adds a run. A fill replaces one lost entry. Any other run replaces everything from its first index on.
+// add adds a run. A fill replaces one lost entry. Any other run replaces all entries from its first index on.
 func (x *index) add(r run) {
 	at := x.find(r.first)
 	if r.fill {
@@ -83,14 +87,14 @@ func (x *index) add(r run) {
 		return
 	}
 
-	// Only a run that replaces nothing may join the run before it, so that no index occurs twice in one run.
+	// Merge with the previous run only if r replaces nothing, so that no index occurs twice within one run.
 	replacesNothing := at == len(x.runs)
 	if replacesNothing && at > 0 && x.runs[at-1].extend(r) {
 		return
 	}
 
-	// A run that is replaced in part keeps its beginning, unless that is compacted: of the entries 15 to 24 in a log
-	// that starts after 18, a new entry 19 leaves nothing.
+	// A partly replaced run keeps its first entries, unless those are compacted. For example, if a run has entries 15
+	// to 24 and the log starts after 18, a new entry 19 leaves nothing of that run.
 	replacesAll := r.first == x.start.Index+1
 	if !replacesAll && !replacesNothing && x.runs[at].first < r.first {
 		x.runs[at].last = r.first - 1
@@ -105,13 +109,13 @@ func (x *index) compact(start raft.Position) {
 	x.runs = slices.Delete(x.runs, 0, x.find(start.Index+1))
 }
 
-// find returns the position of the run that holds an entry, or the number of runs if the entry is after the last one.
+// find returns the position in x.runs of the run that holds entry i, or len(x.runs) if i is after the last entry.
 func (x *index) find(i raft.Index) int {
 	at, _ := slices.BinarySearchFunc(x.runs, i, func(r run, i raft.Index) int { return cmp.Compare(r.last, i) })
 	return at
 }
 
-// lostEntry returns the index, term and checksum of a lost entry, nil if the entry is not lost.
+// lostEntry returns the placeholder for entry i if that entry is lost, and nil otherwise.
 func (x *index) lostEntry(i raft.Index) *raft.Entry {
 	if at := x.find(i); at < len(x.runs) && x.runs[at].first <= i {
 		return x.runs[at].lost
@@ -119,9 +123,9 @@ func (x *index) lostEntry(i raft.Index) *raft.Entry {
 	return nil
 }
 
-// Read returns entries from index from on, at least one and about maxBytes of them, and the position before them. The
-// span ends before the first lost entry. Read returns ErrLost if the entry at from is lost, ErrCompacted if from is at
-// or before the log start, and an empty span if from is after the last entry.
+// Read returns the entries starting at index from, and the position before them. It returns at least one entry, and
+// about maxBytes in total. The span ends before the first lost entry. Read returns ErrLost if the entry at from is
+// lost, ErrCompacted if from is at or before the log start, and an empty span if from is after the last entry.
 func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -139,7 +143,7 @@ func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 		span.Prev = start
 	}
 
-	// The loop begins one entry early, because Prev needs the term of that entry.
+	// Start one entry early, because Prev needs that entry's term.
 	for _, r := range l.mu.runs[l.mu.find(max(from-1, start.Index+1)):] {
 		if bytes >= maxBytes || (r.lost != nil && r.first > from) {
 			break
@@ -164,7 +168,7 @@ func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 	return span, nil
 }
 
-// readRun returns the entries of a run. A lost entry has no content.
+// readRun returns a run's entries. For a lost entry it returns the placeholder, which has no content.
 func (l *Log) readRun(r run) ([]raft.Entry, error) {
 	if r.lost != nil {
 		return []raft.Entry{*r.lost}, nil
@@ -189,12 +193,12 @@ func (l *Log) readRun(r run) ([]raft.Entry, error) {
 		}
 	}
 
-	// Later writes have replaced the entries after the end of the run.
+	// Drop the entries after the end of the run, which later writes have replaced.
 	return slices.DeleteFunc(entries, func(e raft.Entry) bool { return e.Index > r.last }), nil
 }
 
-// decodeRun decodes the bytes of a run. It skips the records between the entries, such as heads and hard states. After
-// an error rest begins with the record or the entry that is invalid.
+// decodeRun decodes a run's bytes, and skips records of other kinds, such as hard states. After an error, rest starts
+// at the invalid record or entry.
 func (l *Log) decodeRun(r run, b []byte) (entries []raft.Entry, rest []byte, err error) {
 	if r.fill {
 		return decodeEntries(b)
@@ -219,10 +223,12 @@ func (l *Log) decodeRun(r run, b []byte) (entries []raft.Entry, rest []byte, err
 	return entries, nil, nil
 }
 
-// EndOfSegment returns the highest index up to limit after which a new segment begins, so that a compaction up to there
-// removes a segment. The newest keep segments, at least 1, are not considered. It returns 0 if there is no such index.
+// EndOfSegment returns the highest index, up to limit, that is the last entry of a segment, so that compacting up to
+// that index frees the segment. It ignores the newest keep segments, where keep must be at least 1. It returns 0 if
+// there is no such index.
 //
-// With the entries 1 to 9, 10 to 19 and 20 to 25 in three segments, and keep 1, the limit 15 gives 9, and 25 gives 19.
+// For example, with entries 1 to 9, 10 to 19 and 20 to 25 in three segments, and keep set to 1, a limit of 15 gives 9,
+// and a limit of 25 gives 19.
 func (l *Log) EndOfSegment(limit raft.Index, keep int) raft.Index {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -232,7 +238,7 @@ func (l *Log) EndOfSegment(limit raft.Index, keep int) raft.Index {
 		return 0
 	}
 
-	// Runs are in the order of their origins.
+	// Runs are also sorted by origin.
 	newest := runs[len(runs)-1].origin
 	needed := newest + 1 - min(uint64(keep), newest)
 	if at := l.mu.find(limit + 1); at < len(runs) {

@@ -12,27 +12,34 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file is the reference implementation for the corruption tests. recordLog writes a log, and records where each
+// write is stored and what the log contained after it. Given a damaged copy of the files, corruptedLog.expected then
+// computes what Open must return, by comparing the bytes with the original instead of verifying checksums.
+//
+// A write is a group of records that were synced together. Its first record, the head, states which earlier write was
+// durable ("proves" it), and summarizes the previous write. doc.go defines the other terms.
+
 // checkedHeaderBytes is the size of a segment header without its padding.
 const checkedHeaderBytes = 44
 
-// recordedWrite is one write as it is stored on an undamaged disk.
+// recordedWrite is one write as it is stored on the undamaged disk.
 type recordedWrite struct {
 	segment  uint64
 	at       int64
-	headSize int64 // size of the head record without padding
+	headSize int64 // the size of the head record, without padding
 	head     head
 	records  []record
 }
 
-// recording is a log with all its writes, and the state of the log after each of them.
+// recording is an undamaged log with all its writes, and the log's state after each write.
 type recording struct {
 	files  image
-	writes []recordedWrite // in order of number, without a gap
+	writes []recordedWrite // sorted by number, without gaps
 	states map[uint64]model
 	segs   map[uint64]header
 }
 
-// recordLog runs a workload to its end and seals the log.
+// recordLog runs a random workload with restarts, seals the log, and returns the recording.
 func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	t.Helper()
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 3))}
@@ -41,6 +48,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	opts := Options{SegmentBytes: 4096, Create: true, Salt: testSalt}
 	var l *Log
 
+	// note records the model's state for all writes since the last call.
 	note := func() {
 		for n := l.write - 1; n > 0; n-- {
 			if _, ok := r.states[n]; ok {
@@ -72,6 +80,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	return r
 }
 
+// parse finds the segment headers and the writes in r.files.
 func (r *recording) parse(t *testing.T) {
 	t.Helper()
 	for _, name := range slices.Sorted(maps.Keys(r.files)) {
@@ -111,7 +120,7 @@ type byteRange struct {
 	from, to int64
 }
 
-// parts returns the ranges of all segment headers and of all records.
+// parts returns the byte ranges of all segment headers and all records.
 func (r *recording) parts() []byteRange {
 	var all []byteRange
 	for number := range r.segs {
@@ -151,6 +160,7 @@ func (x *corruptedLog) isIntact(s byteRange) bool {
 	return !x.hidden(s)
 }
 
+// hidden reports whether a range overlaps an unreadable hole.
 func (x *corruptedLog) hidden(s byteRange) bool {
 	return slices.ContainsFunc(x.holes, func(h byteRange) bool {
 		return h.segment == s.segment && h.from < s.to && s.from < h.to
@@ -169,7 +179,8 @@ func (x *corruptedLog) writeIsIntact(w *recordedWrite) bool {
 	return ok
 }
 
-// proven returns the newest write that undamaged data still proves durable.
+// proven returns the newest write that the undamaged data still proves to be durable, through a head, a segment header
+// or a next record.
 func (x *corruptedLog) proven() uint64 {
 	proven := uint64(0)
 	for i := range x.recording.writes {
@@ -196,13 +207,13 @@ func (x *corruptedLog) proven() uint64 {
 	return proven
 }
 
-// expectation is the expected result of Open: a log, or damage.
+// expectation is the expected result of Open: either a corruption error (damaged), or the log in model.
 type expectation struct {
 	damaged bool
 	model   model
 }
 
-// knownEntries holds the known entries by index. They may be lost. An index without an entry is unknown.
+// knownEntries holds the entries whose position is known, by index. Their content may be lost.
 type knownEntries map[raft.Index]raft.Entry
 
 func (m knownEntries) cutFrom(first raft.Index) {
@@ -213,8 +224,8 @@ func (m knownEntries) cutFrom(first raft.Index) {
 	}
 }
 
-// expected returns the expected result of Open. It implements the rules of the package documentation in the simplest
-// way.
+// expected returns the expected result of Open. It implements the rules from the package documentation in the simplest
+// possible way.
 func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 	proven, last := x.proven(), uint64(0)
 	known, start := knownEntries{}, raft.LogStart{}
@@ -247,6 +258,7 @@ func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 	return x.expectedAtEnd(known, start, membershipUnknown, last, covered)
 }
 
+// applyWrite applies the records of an intact write, and returns the updated start and membershipUnknown.
 func (m knownEntries) applyWrite(records []record, start raft.LogStart, membershipUnknown bool) (raft.LogStart, bool) {
 	for _, rec := range records {
 		switch rec.kind {
@@ -269,6 +281,8 @@ func (m knownEntries) applyWrite(records []record, start raft.LogStart, membersh
 	return start, membershipUnknown
 }
 
+// applySummary applies the summary of a damaged write, whose entries become lost. If that write restarted the log, it
+// returns the new log start.
 func (m knownEntries) applySummary(summary []byte) (at raft.Position, restarted bool) {
 	for ; len(summary) > 0; summary = summary[itemSize:] {
 		switch x := readItem(summary); x.kind {
@@ -283,7 +297,7 @@ func (m knownEntries) applySummary(summary []byte) (at raft.Position, restarted 
 	return at, restarted
 }
 
-// expectedAtEnd returns the verdict on a log whose last write is last.
+// expectedAtEnd returns the expected result for a log whose last usable write has the number last.
 func (x *corruptedLog) expectedAtEnd(
 	known knownEntries,
 	start raft.LogStart,
@@ -327,8 +341,8 @@ func (x *corruptedLog) expectedAtEnd(
 	return expectation{model: w}
 }
 
-// endIsUnknown reports whether unreadable data follows the last write, or whether no head remains that describes the
-// last write if it is damaged.
+// endIsUnknown reports whether Open cannot know where the log ends: either unreadable data follows the last write, or
+// the last write is damaged and no intact head describes it.
 func (x *corruptedLog) endIsUnknown(last uint64) bool {
 	w := &x.recording.writes[last-x.recording.writes[0].head.number]
 	end := w.at + int64(w.head.size)
@@ -336,7 +350,7 @@ func (x *corruptedLog) endIsUnknown(last uint64) bool {
 	_, was := x.recording.segs[number+1]
 	if was && x.recording.segs[number+1].firstWrite == last+1 && !x.headerKnown(number+1) &&
 		x.isIntact(byteRange{number, end, end + nextRecordSize}) {
-		return true // a next record names the missing segment
+		return true // a next record refers to the missing segment
 	}
 
 	_, ok := x.files[segmentName(number+1)]
@@ -360,6 +374,7 @@ func (x *corruptedLog) endIsUnknown(last uint64) bool {
 	return true
 }
 
+// headerKnown reports whether a segment's first write number can still be read, from its header or its first head.
 func (x *corruptedLog) headerKnown(number uint64) bool {
 	if x.isIntact(byteRange{number, 0, checkedHeaderBytes}) {
 		return true

@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestRelease: the disk space of removed segments is freed in parts after their names are durably gone. Close frees the
-// rest.
+// Compact durably removes the segments' names, but leaves their disk space to Release, which frees it in small steps.
+// Close frees whatever is left.
 func TestRelease(t *testing.T) {
 	const segments, size = 3, 2*releaseBytes + 1
 	for _, atOnce := range []bool{false, true} {
@@ -66,7 +66,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// truncateRecorder records to what size files were truncated, and how many are open.
+// truncateRecorder is a file system that records the size to which each file was truncated, and how many files are
+// open.
 type truncateRecorder struct {
 	vfs.FS
 	least map[string]int64

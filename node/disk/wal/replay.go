@@ -9,53 +9,60 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file reads the log at startup and rebuilds its state. The log is a sequence of numbered writes. Each write is a
+// group of records that were synced together, and starts with a head record that describes the state before the write.
+// corruption.go takes over when a write fails verification. doc.go describes the format and defines the terms.
+
 const (
-	// unknownWrite stands for the number of a write that no header or head has given.
+	// unknownWrite is used as the write number until a segment header or a head has provided the real one.
 	unknownWrite = 0
-	// unknownEnd is the last index of a log of which nothing is known yet. An entry of any index may follow.
+	// unknownEnd is used as the last index while nothing is known about the log. An entry with any index may follow it.
 	unknownEnd = raft.Index(math.MaxInt64)
 )
 
-// replay reads the segments in order and rebuilds the state of the log.
+// replay reads the segments in order and rebuilds the log's state.
 //
-// The known entries are always a suffix of the log. Some of them may be lost: (7) has a position and no content.
+// After damage, some entries may be unknown (?), and others may be lost, which means that their position is known but
+// their content is not, like (7) below. The known entries are always a suffix of the log:
 //
 //	start   firstKnown  lastIndex
 //	3  ?  ?  6  (7)  8  9
 //
-// A cut only moves start, so firstKnown may also be before it. restored drops those entries at the end.
+// A compaction record (cut) only moves start, so firstKnown may also be before start. The restored method drops those
+// entries at the end.
 type replay struct {
 	l       *Log
-	numbers []uint64 // of the segments on disk
-	readErr error    // the first read error that is not damage; it overrides every verdict
+	numbers []uint64 // the numbers of the segments on disk
+	readErr error    // the first read error that is not data loss; it overrides any other result
 
 	// The state before the current write, whose number is state.write.
 	state
 	index             index
 	known             replayedEntries // from firstKnown to lastIndex
-	membershipUnknown bool            // the position of start is known, its membership is not
-	unknownErr        error           // why entries or the membership are unknown; Open returns it if they are needed
+	membershipUnknown bool            // the position of start is known, but its membership is not
+	unknownErr        error           // why entries or the membership are unknown; returned if they are needed
 
-	// The position of the current write. At the end it is the position of the next write.
-	i         int      // index of seg in numbers
+	// The position of the current write. After the replay, it is the position for the next write.
+	i         int      // the index of seg in numbers
 	seg, next *segment // next is nil in the last segment
 	offset    int64
-	unproven  int64 // the writes from this offset of seg up to offset verify, but no head proves them
+	unproven  int64 // the writes in seg from here to offset are valid, but not proven durable
 
-	// previous is how the segment before seg ends. findEnd needs it only if seg has no head. It is valid then, because
-	// only enterNext leads into such a segment.
+	// previous describes how the segment before seg ends. findEnd needs it only if seg contains no head. It is always
+	// set in that case, because only enterNext can lead into such a segment.
 	previous struct {
-		end           int64 // offset after its last write
+		end           int64 // the offset after its last write
 		hasNextRecord bool
 	}
 
-	// tornHead is the head at which continueAt has continued, until its write verifies. If it is still set at the end,
-	// that write is torn, and its head holds the only summary of a damaged write.
+	// tornHead is the head at which continueAt has resumed, until that head's write is verified. If it is still set
+	// after the replay, that write is torn, and its head holds the only summary of a damaged write.
 	tornHead     *laterHead
 	tornBytes    int64 // see Stats.TornBytes
 	neverCreated bool  // the creation of the first segment was interrupted, so no log exists
 
-	// salvaging is set by Salvage, which needs the entries before unreadable writes too. They are kept in fragments.
+	// salvaging is set by Salvage, which also needs the entries that precede unreadable writes. They are collected in
+	// fragments.
 	salvaging bool
 	fragments []fragment
 }
@@ -68,7 +75,7 @@ func (r *replay) firstKnown() raft.Index {
 	return r.lastIndex + 1
 }
 
-// nextFirstWrite returns the number of the first write of the next segment, or unknownWrite.
+// nextFirstWrite returns the number of the next segment's first write, or unknownWrite.
 func (r *replay) nextFirstWrite() uint64 {
 	if r.next == nil {
 		return unknownWrite
@@ -76,7 +83,7 @@ func (r *replay) nextFirstWrite() uint64 {
 	return r.next.firstWrite
 }
 
-// enter continues at an offset of segment i.
+// enter moves the replay to the given offset in seg, whose index in r.numbers is i.
 func (r *replay) enter(i int, seg *segment, offset int64) (err error) {
 	r.i = i
 	r.seg = seg
@@ -89,14 +96,15 @@ func (r *replay) enter(i int, seg *segment, offset int64) (err error) {
 	return err
 }
 
-// enterNext continues with the next segment.
+// enterNext moves the replay to the start of the next segment.
 func (r *replay) enterNext(hasNextRecord bool) error {
 	r.previous.end = r.offset
 	r.previous.hasNextRecord = hasNextRecord
 	return r.enter(r.i+1, r.next, segmentHeaderSize)
 }
 
-// run reads the log, write by write, to its end. It continues after a damaged write if a later head describes it.
+// run reads the log to its end, one write at a time. It continues after a damaged write if a later head describes that
+// write.
 func (r *replay) run() error {
 	first, err := r.readSegment(r.numbers[0])
 	if err != nil {
@@ -105,7 +113,7 @@ func (r *replay) run() error {
 
 	r.write = firstWriteNumber
 	if first.number != 1 {
-		// Compactions have removed the first segments, or they are missing. Only the final log start tells which.
+		// Either compactions have removed the first segments, or they are missing. Only the final log start will tell.
 		r.write = unknownWrite
 		r.unknownErr = &CorruptionError{
 			File:   segmentName(1),
@@ -124,10 +132,10 @@ func (r *replay) run() error {
 	}
 }
 
-// advance continues with the next segment if the current one ends here, and with the next write otherwise.
+// advance moves to the next segment if the current segment ends here, and otherwise processes the next write.
 //
-// The first write of the next segment decides where a segment ends. A next record is only the fallback: it is not
-// synced, so it may be missing.
+// A segment's end is determined by the first write number in the next segment. The next record that terminates a
+// segment is only a fallback, because it is not synced and may be missing.
 func (r *replay) advance() (done bool, err error) {
 	if r.next == nil || r.write == unknownWrite {
 		return r.step()
@@ -143,10 +151,11 @@ func (r *replay) advance() (done bool, err error) {
 	return r.step()
 }
 
-// leaveSegment continues with the next segment, which begins with the current write number.
+// leaveSegment moves to the next segment, which starts with the current write number.
 //
-// The rest of this segment may hold an abandoned write of the same number: a torn write that an interrupted Open had
-// not cleared yet, see writeFirst. If a head proves that write, it was not torn, and the log has two histories.
+// The rest of this segment may hold an abandoned write with the same number. That is a torn write that an interrupted
+// Open had not cleared yet (see writeFirst). However, if a head proves that write to be durable, it was not torn, and
+// the log has two conflicting histories.
 func (r *replay) leaveSegment() error {
 	hasNextRecord := r.seg.isNextRecord(r.offset)
 	if !hasNextRecord && r.seg.endFrom(r.offset) > r.offset {
@@ -161,7 +170,7 @@ func (r *replay) leaveSegment() error {
 	return r.enterNext(hasNextRecord)
 }
 
-// step applies the next write. If it fails verification, step continues at a later head or finds the end of the log.
+// step applies the next write. If that write fails verification, step either continues at a later head or ends the log.
 func (r *replay) step() (done bool, err error) {
 	h, records, bad, ok := r.seg.verifyWrite(r.offset)
 	switch {
@@ -174,9 +183,9 @@ func (r *replay) step() (done bool, err error) {
 		}
 		r.offset += int64(h.size)
 		return false, nil
-	case ok && h.number < r.write: // no crash leaves an older write here
+	case ok && h.number < r.write: // a crash cannot leave an older write here
 		return true, r.seg.corruption(r.offset, "found write %d, expected write %d", h.number, r.write)
-	case ok: // the writes before this one are missing, and its own head is the later head
+	case ok: // earlier writes are missing, and findLaterHead will find this write's head
 		bad = r.offset
 	}
 
@@ -194,9 +203,11 @@ func (r *replay) step() (done bool, err error) {
 	return false, r.continueAt(later, bad)
 }
 
-// applyWrite applies a verified write. If its content contradicts the log, it was written that way, so this is damage.
+// applyWrite applies a verified write. If its content contradicts the log, that cannot be the result of a crash, so
+// applyWrite returns a CorruptionError.
 func (r *replay) applyWrite(h head, records []record) error {
-	// Checksums do not detect an old copy of a block at its right place. But its head rarely continues the log.
+	// Checksums cannot detect a stale copy of a block in the right place, but such a block's head rarely matches the
+	// log's state.
 	if h.hard != r.hard || h.lastIndex != r.lastIndex {
 		return r.seg.corruption(
 			r.offset, "the head of write %d gives hard state %+v and last index %d, but the log has %+v and %d",
@@ -204,9 +215,9 @@ func (r *replay) applyWrite(h head, records []record) error {
 	}
 
 	r.tornHead = nil
-	r.needsSeal = len(records) > 0 // a head alone holds nothing that a seal could protect
+	r.needsSeal = len(records) > 0 // a lone head contains nothing that a seal would protect
 
-	// The records rebuild the summary. If this is the last write, the first head after Open must hold it.
+	// Rebuild the summary from the records. If this is the last write, the first head after Open must contain it.
 	r.summary = nil
 	for _, rec := range records {
 		if err := r.applyRecord(rec); err != nil {
@@ -243,7 +254,7 @@ func (r *replay) applyRecord(rec record) error {
 	return err
 }
 
-// restart empties the log. No earlier entry matters any more, whether it was lost or unknown.
+// restart empties the log. Earlier entries no longer matter, even if they were lost or unknown.
 func (r *replay) restart(start raft.LogStart) {
 	r.start, r.membershipUnknown = start, false
 	r.index, r.lastIndex = index{}, start.Position.Index
@@ -251,8 +262,7 @@ func (r *replay) restart(start raft.LogStart) {
 	r.known = replayedEntries{}
 }
 
-// decodeEntries decodes the body of a record of entries or fills. After an error rest begins with the entry that is
-// invalid.
+// decodeEntries decodes the body of an entries or fill record. After an error, rest starts at the invalid entry.
 func decodeEntries(b []byte) (entries []raft.Entry, rest []byte, err error) {
 	for len(b) > 0 {
 		e, after, err := raft.DecodeEntry(b)
@@ -284,7 +294,7 @@ func (r *replay) applyEntries(rec record) error {
 	return r.addEntries(entries, runOf(rec.kind, entries, at, recordHeaderSize+len(rec.body)))
 }
 
-// addEntries adds entries to the log. They replace everything from their first index on.
+// addEntries adds entries to the log, replacing all entries from their first index on.
 func (r *replay) addEntries(entries []raft.Entry, at run) error {
 	first := entries[0].Index
 	switch {
@@ -300,8 +310,9 @@ func (r *replay) addEntries(entries []raft.Entry, at run) error {
 	return nil
 }
 
-// applyFills restores the content of lost entries. A fill before the first known entry belongs to an entry that was
-// removed since. A fill of an entry that is not lost has the same content and is not needed.
+// applyFills restores the content of lost entries from a fill record. It ignores a fill before the first known entry,
+// because that entry has been removed since. It also ignores a fill for an entry that is not lost, because the content
+// is the same.
 func (r *replay) applyFills(rec record) error {
 	fills, _, err := decodeEntries(bytes.Clone(rec.body))
 	if err != nil {

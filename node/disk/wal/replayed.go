@@ -8,22 +8,23 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// replayedEntries holds the entries that a replay has read, in the form of raft.Restored.Entries.
+// replayedEntries holds the entries that were read at startup, in the form that raft.Restored.Entries needs.
 //
-// A log can be much larger than the memory of its member, both in bytes and in the number of entries. Therefore only
-// the newest entries are held in full. The older entries are committed, so no later write replaces them, and Read finds
-// them on disk. Of those, a start needs only the terms, the memberships and the lost entries:
+// A log can be much larger than the member's memory, both in bytes and in the number of entries. Therefore only the
+// newest entries are kept in full. The older entries are committed, so no later write replaces them, and Read can find
+// them on disk. For those, startup needs only the term boundaries, the memberships, and the lost entries (those whose
+// content is damaged). For example, where 5@1 means index 5 in term 1:
 //
 //	log       1@1 2@1 3@1 4@1 (5@1) 6@1 7@1 8@2 9@2 10@2 11@2 12@2      (5@1) is lost
 //	older     1@1             (5@1)     7@1 8@2     10@2
 //	recent                                               11@2 12@2
 //
-// Invariant: the first and the last known entry are always listed. An entry that is left out is a command, and has the
-// term of the listed entry before it.
+// Invariant: the first and the last known entry are always listed. An omitted entry is a command, and has the same term
+// as the listed entry before it.
 type replayedEntries struct {
 	older       []raft.Entry // with gaps; commands have no payload
 	recent      []raft.Entry // without gaps
-	recentBytes int          // payload of recent
+	recentBytes int          // the total payload of recent
 }
 
 // first returns the first known entry, or nil if there is none.
@@ -37,7 +38,7 @@ func (k *replayedEntries) first() *raft.Entry {
 	return nil
 }
 
-// atOrBefore returns the last listed entry up to an index, or nil if there is none.
+// atOrBefore returns the last listed entry at or before index, or nil if there is none.
 func (k *replayedEntries) atOrBefore(index raft.Index) *raft.Entry {
 	if n := countUpTo(k.recent, index); n > 0 {
 		return &k.recent[n-1]
@@ -48,7 +49,7 @@ func (k *replayedEntries) atOrBefore(index raft.Index) *raft.Entry {
 	return nil
 }
 
-// at returns the entry at an index, or nil if it is not listed.
+// at returns the entry at index, or nil if it is not listed.
 func (k *replayedEntries) at(index raft.Index) *raft.Entry {
 	if e := k.atOrBefore(index); e != nil && e.Index == index {
 		return e
@@ -56,7 +57,7 @@ func (k *replayedEntries) at(index raft.Index) *raft.Entry {
 	return nil
 }
 
-// countUpTo returns how many of the entries are at or before an index.
+// countUpTo returns the number of entries at or before index.
 func countUpTo(entries []raft.Entry, index raft.Index) int {
 	n, _ := slices.BinarySearchFunc(entries, index+1, func(e raft.Entry, i raft.Index) int {
 		return cmp.Compare(e.Index, i)
@@ -78,7 +79,7 @@ func (k *replayedEntries) onDisk() raft.Index {
 	return k.recent[0].Index - 1
 }
 
-// add adds entries without a gap. They replace all entries from their first index on.
+// add adds consecutive entries, replacing all entries from their first index on.
 func (k *replayedEntries) add(entries []raft.Entry) {
 	before := entries[0].Index - 1
 	kept := countUpTo(k.recent, before)
@@ -88,7 +89,7 @@ func (k *replayedEntries) add(entries []raft.Entry) {
 	k.recent = slices.Replace(k.recent, kept, len(k.recent), entries...)
 }
 
-// fill restores the content of an entry, and reports whether the entry was lost.
+// fill restores the content of a lost entry from e. It returns false if that entry is not lost.
 func (k *replayedEntries) fill(e raft.Entry) bool {
 	lost := k.at(e.Index)
 	switch {
@@ -107,11 +108,11 @@ func (k *replayedEntries) fill(e raft.Entry) bool {
 func (k *replayedEntries) shrink(commit raft.Index, keepBytes int) {
 	for k.recentBytes > keepBytes && k.recent[0].Index <= commit {
 		e := k.recent[0]
-		k.recent[0] = raft.Entry{} // the array would otherwise keep the payload in memory
+		k.recent[0] = raft.Entry{} // otherwise the backing array would keep the payload in memory
 		k.recent = k.recent[1:]
 		k.recentBytes -= len(e.Payload)
 
-		// The last of the older entries is left out if it is a command between two entries of its own term.
+		// Omit the last of the older entries if it is a command between two entries of the same term.
 		n := len(k.older)
 		if n >= 2 && k.older[n-1].Kind == raft.EntryCommand && k.older[n-2].Term == e.Term {
 			k.older = k.older[:n-1]
@@ -120,8 +121,8 @@ func (k *replayedEntries) shrink(commit raft.Index, keepBytes int) {
 	}
 }
 
-// withoutCommand returns an entry without its payload if it is a command. Any other payload is copied, because it would
-// keep its whole record in memory.
+// withoutCommand returns e without its payload if e is a command. Any other payload is copied, because it would
+// otherwise keep its whole record in memory.
 func withoutCommand(e raft.Entry) raft.Entry {
 	if e.Kind == raft.EntryCommand {
 		e.Payload = nil

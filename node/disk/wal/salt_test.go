@@ -11,10 +11,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// After corruption, Open searches the following bytes for records, including the bytes of client values. The tests in
+// this file check that the log's secret salt keeps a client from forging ("imitating") a record in a value.
+
 const sectorBytes = 512
 
-// logWithValue returns a log of term 1 with two entries, each in its own write. The second entry holds the value, and
-// its write begins at offset headAt. A value of 8 KiB or more goes to a second segment.
+// logWithValue returns a log with two entries in term 1, each in its own write. The second entry holds value, and its
+// write starts at offset headAt. A value of 8 KiB or more goes to a second segment. If sealed is set, the log proves
+// that the second write was durable.
 func logWithValue(t *testing.T, salt uint64, value []byte, sealed bool) (files image, headAt int64) {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -32,7 +36,7 @@ func logWithValue(t *testing.T, salt uint64, value []byte, sealed bool) (files i
 	return imageOf(t, disk), headAt
 }
 
-// logWithImitation is logWithValue for a value that holds a record with the right checksum for its place.
+// logWithImitation is like logWithValue, but the value contains record, with the correct checksum for its location.
 func logWithImitation(t *testing.T, record []byte, sealed bool) (files image, headAt, valueAt int64) {
 	t.Helper()
 	value := bytes.Repeat([]byte("x"), 2000)
@@ -45,7 +49,7 @@ func logWithImitation(t *testing.T, record []byte, sealed bool) (files image, he
 	return files, headAt, valueAt
 }
 
-// imitations returns the records for which Open searches.
+// imitations returns the two kinds of records that Open searches for, built with the given salt.
 func imitations(salt uint64) map[string][]byte {
 	return map[string][]byte{
 		"head":        appendHead(openRecord(nil, kindHead, salt), head{number: 1000, size: 72, durable: 999}),
@@ -53,7 +57,7 @@ func imitations(salt uint64) map[string][]byte {
 	}
 }
 
-// openAndDescribe returns the term and the entries of a log, or the error of Open.
+// openAndDescribe opens a log, and returns its term and entries as text, or the error from Open.
 func openAndDescribe(t *testing.T, files image, covered raft.LogStart) string {
 	t.Helper()
 	l, got, err := Open(files.disk(t), "log", Options{SegmentBytes: 8192, Covered: covered, Salt: testSalt})
@@ -64,10 +68,11 @@ func openAndDescribe(t *testing.T, files image, covered raft.LogStart) string {
 	return fmt.Sprintf("term %d: %s", got.Hard.Term, strings.Join(list(got.Entries), " "))
 }
 
-// TestValueIsNotTakenForARecord: a client's value imitates a record, and the write of this value fails verification.
-// Open must return the same as for any other value, whether the head of that write is lost or not.
+// A client's value imitates a record, and the write with that value is damaged. Open must return the same result as for
+// any other value, whether the start or the end of that write is damaged.
 func TestValueIsNotTakenForARecord(t *testing.T) {
-	// Without a seal the write is torn and dropped. With a seal it is damaged, and its entry is lost.
+	// Without a seal, the write counts as torn and is dropped. With a seal, it counts as damaged, and its entry is
+	// lost.
 	for sealed, want := range map[bool]string{false: "term 1: 1@1", true: "term 1: 1@1 [2@1]"} {
 		for _, guess := range []uint64{0, testSalt ^ 1, testSalt ^ 1<<55} {
 			for name, record := range imitations(guess) {
@@ -87,7 +92,7 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 		}
 	}
 
-	// The cases above show something only if the imitations lack nothing but the salt.
+	// Control: with the real salt the imitations do mislead Open, so the salt is what protected the cases above.
 	for name, record := range imitations(testSalt) {
 		files, headAt, valueAt := logWithImitation(t, record, false)
 		clear(files[segmentName(1)][headAt:valueAt])
@@ -97,8 +102,8 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 	}
 }
 
-// TestLostFirstSector: the only segment has lost its header and its first writes. Open continues after them if the
-// store covers them. Otherwise that is damage, also with Create: no new log may replace the writes that remain.
+// The only segment has lost its header and its first writes. Open continues after them if the store covers them.
+// Otherwise it reports corruption, even with Create, because a new log must not replace the remaining writes.
 func TestLostFirstSector(t *testing.T) {
 	for _, guess := range []uint64{0, 1} {
 		files, _, _ := logWithImitation(t, imitations(guess)["head"], true)
@@ -119,7 +124,7 @@ func TestLostFirstSector(t *testing.T) {
 	}
 }
 
-// TestRecoverSalt: any segment header tells the salt, and nothing else does.
+// The salt can be recovered from any segment header, but from nothing else.
 func TestRecoverSalt(t *testing.T) {
 	files, _ := logWithValue(t, testSalt, make([]byte, 8192), true)
 	for i, want := range []uint64{testSalt, 0} {
@@ -130,8 +135,8 @@ func TestRecoverSalt(t *testing.T) {
 	}
 }
 
-// TestSegmentOfAnotherLog: the last segment comes from a log that differs only in its salt. It must not pass for a
-// segment with a torn write. If it is the only segment, the member must not take over the vote in it.
+// The last segment comes from a log that differs only in its salt. It must not be mistaken for a segment with a torn
+// write. If it is the only segment, the member must not adopt the vote in it.
 func TestSegmentOfAnotherLog(t *testing.T) {
 	for last, value := range map[uint64][]byte{1: make([]byte, 10), 2: make([]byte, 8192)} {
 		files, _ := logWithValue(t, testSalt, value, true)
@@ -147,7 +152,7 @@ func TestSegmentOfAnotherLog(t *testing.T) {
 	}
 }
 
-// TestSaltIsRequired: a caller that forgets the salt gets an error, not a log with a known salt.
+// A caller that forgets the salt gets an error, instead of a log with a predictable salt.
 func TestSaltIsRequired(t *testing.T) {
 	if _, _, err := Open(vfstest.NewMem(), "log", Options{Create: true}); !contains(err, "Options.Salt") {
 		t.Errorf("Open: got %v, want an error that names Options.Salt", err)

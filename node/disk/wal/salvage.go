@@ -12,33 +12,35 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Remains is the readable part of a log that may be damaged. It serves to export data. A member must not run on it,
-// because it may lack votes and entries that the member has acknowledged.
+// SalvageReader reads whatever is still readable in a possibly damaged log, in order to export its data. A member must
+// not run on such a log, because it may lack votes and entries that the member has acknowledged.
 type Remains struct {
-	// Restored describes the log. Its entries are in order, but have gaps where writes are unreadable, and committed
-	// commands are left out or lack their payload. After returns the complete entries.
+	// Restored describes the log. Its entries are in order, but have gaps where the log is unreadable, and committed
+	// commands are omitted or lack their payload. Use After to get the complete entries.
 	Restored raft.Restored
-	// LastIndex is the index at which the log ends, whether that entry is readable or not. It is 0 if the log has no
-	// entries for the store, or if EndUnknown is set.
+	// LastIndex is the log's last index, whether or not that entry is readable. It is 0 if the log has no entries that
+	// apply to the store, or if EndUnknown is set.
 	LastIndex raft.Index
 	// EndUnknown is set if damage hides the end of the log, so that any number of entries may be missing there.
 	EndUnknown bool
-	// TornBytes is Stats.TornBytes. A crash leaves such bytes, but so does damage to the last writes.
+	// TornBytes is the same as Stats.TornBytes. Such bytes are normal after a crash, but can also result from damage to
+	// the last writes.
 	TornBytes int64
 
-	log  *Log // only holds the open files
+	log  *Log // used only to hold the open files
 	runs []run
 }
 
-// fragment is a range of known entries that is followed by unreadable writes.
+// fragment is a range of readable entries that is followed by an unreadable part of the log.
 type fragment struct {
 	entries []raft.Entry
 	runs    []run
-	commit  raft.Index // as recorded before the unreadable writes
+	commit  raft.Index // the commit index that was recorded before the unreadable part
 }
 
-// Salvage reads the entries that follow the position of a store, before and after any damage. It changes nothing on
-// disk. salt is Options.Salt. The error matches ErrMissing if there is no log. The caller must close the result.
+// Salvage returns a reader for the entries that follow the given position of a store, both before and after any damage.
+// It does not modify the log. salt is the log's Options.Salt. The error matches ErrMissing if there is no log. The
+// caller must close the reader.
 func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remains, error) {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -74,7 +76,7 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 	return remains, nil
 }
 
-// newReader returns a Log that only holds the open files of a replay. It cannot be written.
+// newReader returns a Log that only holds the open files for a replay. It cannot be written to.
 func newReader(fsys vfs.FS, dir string, salt uint64) *Log {
 	l := &Log{
 		opts:      Options{Salt: fitSalt(salt)},
@@ -84,11 +86,12 @@ func newReader(fsys vfs.FS, dir string, salt uint64) *Log {
 	return l
 }
 
-// prepend adds those entries of a fragment that the unreadable writes cannot have replaced.
+// prepend adds those entries of a fragment that the unreadable writes after it cannot have replaced.
 //
 // A valid checksum is not enough, because a new leader may have overwritten an uncommitted entry. The export would then
 // contain a write that never happened. An entry is safe if it was committed, or if the log continues in the same term,
-// because a leader never overwrites its own entries. With a commit index of 4 (5@2 is index 5, term 2):
+// because a leader never overwrites its own entries. For example, with a commit index of 4, where 5@2 means index 5 in
+// term 2:
 //
 //	4@2 5@2 ? ? 8@2    keeps 4 and 5
 //	4@2 5@2 ? ? 8@3    keeps only 4, because the leader of term 3 may have replaced 5
@@ -112,8 +115,8 @@ func (r *Remains) prepend(f fragment) {
 	}
 }
 
-// dropUnlessContinues drops all entries unless they are known to follow the state of the store. A snapshot may have
-// overruled them: see repairAtStore for the cases.
+// dropUnlessContinues drops all entries unless they are known to follow the store's state. They may not, because the
+// store may have installed a snapshot that supersedes them. repairAtStore lists the cases.
 func (r *Remains) dropUnlessContinues(store raft.Position) {
 	entries := r.Restored.Entries
 	i := slices.IndexFunc(entries, func(e raft.Entry) bool { return e.Index >= store.Index })
@@ -129,11 +132,11 @@ func (r *Remains) dropUnlessContinues(store raft.Position) {
 	r.Restored.Entries = nil
 	r.runs = nil
 	if overruled && entries[len(entries)-1].Index == r.LastIndex {
-		r.LastIndex = 0 // the cluster has dropped these entries too, so they are no loss
+		r.LastIndex = 0 // the cluster has dropped these entries too, so they do not count as lost
 	}
 }
 
-// After returns the readable entries after an index, in order and with their payload. It ends after an error.
+// After yields the readable entries after index, in order and with their payload. It stops after an error.
 func (r *Remains) After(index raft.Index) iter.Seq2[raft.Entry, error] {
 	return func(yield func(raft.Entry, error) bool) {
 		for _, run := range r.runs {
@@ -155,5 +158,5 @@ func (r *Remains) After(index raft.Index) iter.Seq2[raft.Entry, error] {
 	}
 }
 
-// Close closes the files of the log.
+// Close closes the log's files.
 func (r *Remains) Close() error { return r.log.Close() }

@@ -10,8 +10,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestSalvage writes one entry INDEX@TERM with each write, and zeroes the writes that are marked with x. A write that
-// is marked with c commits its entry, and a write "-" has no entry. The file is truncated before a write marked with t.
+// Each case lists the log's writes. A write INDEX@TERM appends that entry, and "-" is a write without an entry. The
+// suffix c commits the entry, x overwrites the write with zeros, and t truncates the file before the write. want lists
+// the salvaged entries, followed by "of" and the last index.
 func TestSalvage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -89,8 +90,8 @@ func damagedWrites(t *testing.T, writes string) *vfstest.Mem {
 	return disk
 }
 
-// TestSalvageAfterAnyDamage damages every record in every way. Salvage must succeed and return entries in order. If it
-// finds the end of the log, the entries must be those of the undamaged log.
+// The test damages every record in every way. Salvage must always succeed and return entries in order. If it finds the
+// end of the log, the entries must match the undamaged log.
 func TestSalvageAfterAnyDamage(t *testing.T) {
 	r := recordLog(t, 1, 50)
 	final := r.states[r.writes[len(r.writes)-1].head.number]

@@ -14,37 +14,40 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// segment is one segment as found on disk. Only parts of it are in memory, because a log may be larger than the memory
-// of the process.
+// This file reads and verifies a segment file during recovery. A segment holds a sequence of writes, each of which is a
+// head record followed by the records that were synced with it (see doc.go).
+
+// segment is one segment file as found on disk. Only parts of it are in memory at any time, because a log may be larger
+// than the process's memory.
 type segment struct {
 	replay     *replay
 	number     uint64
-	salt       uint64 // of the log
+	salt       uint64 // the log's salt, which every valid record contains
 	file       vfs.File
 	size       int64  // 0 if the file cannot be opened
-	lostReason string // why the whole segment is unusable, "" if it is not
-	truncated  bool   // the file is smaller than its header says
-	headerOK   bool   // the header verifies
-	firstWrite uint64 // from the header, else from the first head, else unknownWrite
+	lostReason string // why the whole segment is unusable, or "" if it is usable
+	truncated  bool   // the file is smaller than its header specifies
+	headerOK   bool   // the header is valid
+	firstWrite uint64 // the first write's number, from the header or else the first head; or unknownWrite
 
-	window  view // returned by bytesAt
-	scanned view // returned by scan
+	window  view // the cache for bytesAt
+	scanned view // the cache for scan
 }
 
-// view is a part of a segment in memory.
+// view is a part of a segment that is in memory.
 type view struct {
 	at   int64
 	data []byte
 }
 
-// windowBytes is the size of one read from a segment. A larger record is read at once.
+// windowBytes is the size of one read from a segment. A larger record is read in one piece.
 const windowBytes = 256 << 10
 
-// pageBytes is the size of one read in a range that cannot be read as a whole, and of one write of zeros.
+// pageBytes is the read size within a range that cannot be read as a whole. It is also the write size for zeros.
 const pageBytes = 4096
 
-// isDataLoss reports whether an error means that the disk has lost data. All other errors say nothing about the data:
-// a member must not be replaced because of a wrong permission or a lack of file descriptors.
+// isDataLoss reports whether err means that the disk has lost data. Other errors say nothing about the data, and a
+// member must not be replaced because of a wrong permission or a lack of file descriptors.
 func isDataLoss(err error) bool {
 	losses := []error{syscall.EIO, syscall.EBADMSG, syscall.ENODATA, syscall.EILSEQ, errFileSystemCorrupt}
 	return slices.ContainsFunc(losses, func(loss error) bool { return errors.Is(err, loss) })
@@ -67,10 +70,10 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	case other != 0:
 		return nil, fmt.Errorf("log segment %s has format version %d, but this program supports version %d: "+
 			"start this member with the version of Raftsman that wrote it", r.l.path(number), other, magic[7])
-	case !ok: // every head repeats the number of its write, so a damaged header alone loses nothing
+	case !ok: // a damaged header alone loses nothing, because every head repeats its write number
 		first, _, _ := s.headAt(segmentHeaderSize)
 		s.firstWrite = first.number
-	case h.salt != s.salt: // none of its records verifies, so it would pass for an empty segment at the end of the log
+	case h.salt != s.salt: // none of its records would be valid, so it could pass for an empty last segment
 		return nil, s.corruption(0, "the segment was written in the data directory of another member")
 	default:
 		s.headerOK = true
@@ -84,7 +87,8 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	return s, r.readErr
 }
 
-// open opens the file of a segment, unless it is open. A segment that cannot be opened stays in the log without a file.
+// open opens the segment's file, unless it is already open. A segment that cannot be opened stays in the log's list
+// with a nil file.
 func (s *segment) open() (err error) {
 	segments := s.replay.l.mu.segments
 	s.file = segments[s.number]
@@ -99,24 +103,24 @@ func (s *segment) open() (err error) {
 	return err
 }
 
-// corruption returns the error for damage at an offset of the segment.
+// corruption returns a CorruptionError for the given offset in the segment.
 func (s *segment) corruption(at int64, reason string, args ...any) error {
 	return &CorruptionError{File: segmentName(s.number), Offset: at, Reason: fmt.Sprintf(reason, args...)}
 }
 
-// bytesAt returns the bytes of the segment from offset at on, at least n of them, or nil if the segment is shorter.
-// They stay valid after further reads. Unreadable ranges are returned as zeros, see unreadableReason. Any other read
-// error is stored in replay.readErr, and the result must not be used then.
+// bytesAt returns at least n bytes of the segment starting at offset at, or nil if the segment is too short. The bytes
+// stay valid after further reads. Unreadable ranges are returned as zeros (see unreadableReason). Any other read error
+// is stored in replay.readErr, and the result must not be used in that case.
 func (s *segment) bytesAt(at, n int64) []byte {
 	return s.viewAt(&s.window, at, n, nil)
 }
 
-// scan is like bytesAt, for reading a whole segment in order. The next call overwrites the returned bytes.
+// scan is like bytesAt, but for reading a whole segment sequentially. The next call overwrites the returned bytes.
 func (s *segment) scan(at, n int64) []byte {
 	return s.viewAt(&s.scanned, at, n, s.scanned.data[:0])
 }
 
-// viewAt returns the bytes from offset at on, and reads them into the view if it does not hold them. It reuses the
+// viewAt returns the bytes starting at offset at, after reading them into v if v does not hold them yet. It reuses the
 // memory of spare if that is large enough.
 func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 	if at < 0 || n < 0 || at+n > s.size {
@@ -132,14 +136,15 @@ func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 	return v.data[at-v.at:]
 }
 
-// readInto reads the file from an offset on. Pages that cannot be read become zeros. hole says why there are any, else
-// it is "".
+// readInto fills b from the file, starting at offset from. Unreadable pages become zeros. hole is the reason why a page
+// was unreadable, or "" if all pages were readable.
 func (s *segment) readInto(b []byte, from int64) (hole string) {
 	if s.readPart(b, from) == "" {
 		return ""
 	}
 
-	// One bad sector fails the whole read. The pages around it may hold the head that describes the damage.
+	// One bad sector fails the whole read, so retry page by page. The surrounding pages may hold the head that
+	// describes the damaged write.
 	for page := range slices.Chunk(b, pageBytes) {
 		if lost := s.readPart(page, from); lost != "" {
 			hole = lost
@@ -150,7 +155,7 @@ func (s *segment) readInto(b []byte, from int64) (hole string) {
 	return hole
 }
 
-// readPart reads a part of the file. lost says why the disk has lost data of it, else it is "".
+// readPart reads part of the file. If the disk has lost data in that range, lost is the reason, and otherwise "".
 func (s *segment) readPart(b []byte, from int64) (lost string) {
 	n, err := s.file.ReadAt(b, from)
 	switch {
@@ -163,7 +168,8 @@ func (s *segment) readPart(b []byte, from int64) (lost string) {
 	return ""
 }
 
-// unreadableReason says why a part of the segment from an offset on is unreadable, "" if all of it is readable.
+// unreadableReason returns the reason why part of the segment at or after offset from is unreadable, or "" if all of it
+// is readable.
 func (s *segment) unreadableReason(from int64) string {
 	if s.lostReason != "" {
 		return s.lostReason
@@ -194,11 +200,11 @@ func (s *segment) record(at, end int64) (kind byte, body []byte, size int, ok bo
 	return readRecord(s.bytesAt(at, n)[:n], location{s.number, at}, s.salt)
 }
 
-// largeRecordBytes is the size beyond which a record is verified before it is read into memory. Such records are rare,
-// because they need an entry of more than a megabyte, so reading them twice costs little.
+// largeRecordBytes is the size above which a record's checksum is verified before the record is read into memory. Such
+// records are rare, because they need an entry of more than a megabyte, so reading them twice costs little.
 const largeRecordBytes = 2 * maxRecordBytes
 
-// checksumMatches verifies the checksum of the record of n bytes at an offset, one window at a time.
+// checksumMatches verifies the checksum of the n-byte record at offset at, reading one window at a time.
 func (s *segment) checksumMatches(at, n int64) bool {
 	header := s.bytesAt(at, recordHeaderSize)[:recordHeaderSize]
 	sum := checksum(location{s.number, at}, header)
@@ -212,21 +218,21 @@ func (s *segment) checksumMatches(at, n int64) bool {
 	return sum == binary.LittleEndian.Uint32(header[checksumOffset:])
 }
 
-// headAt decodes the head record at an offset. size is the size of this record with padding. h is zero if there is
-// none.
+// headAt decodes the head record at offset at. size is the record's size including padding. h is zero if there is no
+// valid head.
 func (s *segment) headAt(at int64) (h head, size int, ok bool) {
 	kind, body, size, ok := s.record(at, s.size)
 	if !ok || kind != kindHead {
 		return head{}, 0, false
 	}
 	h, ok = readHead(body)
-	if !ok || h.durable >= h.number { // no write proves itself, and so none has the number 0
+	if !ok || h.durable >= h.number { // a write cannot list itself as durable, which also rules out the number 0
 		return head{}, 0, false
 	}
 	return h, size, true
 }
 
-// isNextRecord reports whether a next record stands at an offset.
+// isNextRecord reports whether there is a next record, which ends the segment, at offset at.
 func (s *segment) isNextRecord(at int64) bool {
 	kind, body, _, ok := s.record(at, s.size)
 	return ok && kind == kindNext && len(body) == 8 && binary.LittleEndian.Uint64(body) == s.number+1
@@ -236,14 +242,14 @@ func (s *segment) isNextRecord(at int64) bool {
 type record struct {
 	kind   byte
 	body   []byte
-	offset int64 // of the body
+	offset int64 // the offset of the body
 }
 
-// verifyWrite verifies the write that begins at an offset, with all its records. bad is the offset where verification
-// fails.
+// verifyWrite verifies the write that starts at offset at, including all its records. On failure, bad is the offset of
+// the first invalid record.
 //
-// A write counts as a whole or not at all, because a power loss may keep any subset of its sectors. The size in the
-// head tells a complete write from a write that has lost its last records.
+// A write counts either entirely or not at all, because a power loss may keep any subset of its sectors. The size in
+// the head distinguishes a complete write from one that has lost its last records.
 func (s *segment) verifyWrite(at int64) (h head, records []record, bad int64, ok bool) {
 	h, size, ok := s.headAt(at)
 	if !ok || h.size < uint64(size) || h.size > uint64(s.size-at) {
@@ -263,13 +269,13 @@ func (s *segment) verifyWrite(at int64) (h head, records []record, bad int64, ok
 	return h, records, 0, true
 }
 
-// endFrom returns the offset after the last byte that is not zero, or at if all bytes from there on are zero.
+// endFrom returns the offset after the last nonzero byte, or at if all bytes from there on are zero.
 func (s *segment) endFrom(at int64) int64 {
 	end := at
 	for at < s.size {
 		b := s.scan(at, 1)
 
-		// Most of a segment is usually zeros. Count is vectorized, and TrimRight takes one byte at a time.
+		// Most of a segment is usually zeros. Check with Count first, which is vectorized, whereas TrimRight is not.
 		if bytes.Count(b, []byte{0}) < len(b) {
 			end = at + int64(len(bytes.TrimRight(b, "\x00")))
 		}
@@ -278,8 +284,8 @@ func (s *segment) endFrom(at int64) int64 {
 	return end
 }
 
-// clearFrom overwrites the segment with zeros from an offset to its last byte that is not zero. The file keeps its
-// size: a file that is smaller than its header says is damaged.
+// clearFrom overwrites the segment with zeros, from offset at to its last nonzero byte. It does not truncate the file,
+// because a file that is smaller than its header specifies counts as damaged.
 func (s *segment) clearFrom(at int64) error {
 	end := s.endFrom(at)
 	if s.replay.readErr != nil {
@@ -290,8 +296,9 @@ func (s *segment) clearFrom(at int64) error {
 	}
 	s.replay.tornBytes += end - at
 
-	// After a failed sync, the next Open reads the zeros from the page cache, although the disk still has the records.
-	// So the last byte stays until the other zeros are durable, and makes that Open clear the range again.
+	// Clear the last byte only after the other zeros are durable. If the sync fails, the next Open may read the zeros
+	// from the page cache although the disk still has the records. The remaining byte makes that Open clear the range
+	// again.
 	if err := s.writeZeros(at, end-1); err != nil {
 		return err
 	}

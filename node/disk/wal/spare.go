@@ -9,17 +9,17 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// ErrNoSpace: the disk has no space for another segment. Nothing was written, and the log stays usable: the same call
-// can be repeated once there is space.
+// ErrNoSpace is returned if the disk has no space for another segment. Nothing was written, and the log stays usable,
+// so the same call can be repeated once there is space.
 var ErrNoSpace = errors.New("no space for another segment")
 
-// spareName is the file of the preallocated next segment. It is renamed when the segment is used. Open ignores a file
-// that an earlier process has left, and Reserve replaces it.
+// spareName is the file name of the preallocated next segment. The file is renamed when the segment is put to use. Open
+// ignores a spare file that an earlier process has left, and Reserve replaces it.
 const spareName = "spare"
 
-// Reserve preallocates the next segment. A full disk is therefore detected here, while the current segment still has
-// room for writes. Before that it frees some disk space, as Release does. Call it from the writing goroutine, after a
-// write. The log stays usable after ErrNoSpace.
+// Reserve preallocates the next segment, so that a full disk is detected while the current segment still has room for
+// writes. It first frees some disk space by calling Release. Call it from the writing goroutine, after a write. The log
+// stays usable after ErrNoSpace.
 func (l *Log) Reserve() error {
 	if _, err := l.Release(); err != nil || l.spare != nil {
 		return err
@@ -34,10 +34,10 @@ func (l *Log) Reserve() error {
 	return l.fail(err)
 }
 
-// RemoveSpare removes the preallocated segment of a log that is not open, which frees its disk space.
+// RemoveSpare removes the preallocated segment of a log that is not open, to free its disk space.
 func RemoveSpare(fsys vfs.FS, dir string) error { return fsys.RemoveAll(filepath.Join(dir, spareName)) }
 
-// createWhole is createFile for a whole segment, which leaves Options.LeaveBytes.
+// createWhole is like createFile, but for a full-size segment, which must leave Options.LeaveBytes free.
 func (l *Log) createWhole(name string, size int64) (vfs.File, error) {
 	if !l.leavesEnough(size) {
 		if err := l.releaseAll(); err != nil {
@@ -50,7 +50,8 @@ func (l *Log) createWhole(name string, size int64) (vfs.File, error) {
 	return l.createFile(name, size)
 }
 
-// leavesEnough reports whether a new file of that size leaves Options.LeaveBytes, or the free space is unknown.
+// leavesEnough reports whether a new file of the given size would leave Options.LeaveBytes free. It returns true if the
+// free space is unknown.
 func (l *Log) leavesEnough(size int64) bool {
 	if l.opts.LeaveBytes == 0 {
 		return true
@@ -59,8 +60,8 @@ func (l *Log) leavesEnough(size int64) bool {
 	return err != nil || free-size >= l.opts.LeaveBytes
 }
 
-// createFile creates a file of zeros with its space reserved. If the disk is full, it removes the file again. If that
-// fails too, the error does not match ErrNoSpace, because a retry would fail on the existing file.
+// createFile creates a preallocated file of zeros. If the disk is full, it removes the file again. If the removal fails
+// too, the error does not match ErrNoSpace, because a retry would fail on the existing file.
 func (d *directory) createFile(name string, size int64) (vfs.File, error) {
 	file, err := d.fs.Create(name)
 	if err != nil {
@@ -88,7 +89,7 @@ func noSpace(err error) error {
 	return err
 }
 
-// createSegmentFile creates the file of a segment. It uses the spare one if that is large enough.
+// createSegmentFile creates a segment's file. It uses the spare file if that is large enough.
 func (l *Log) createSegmentFile(name string, size int64) (vfs.File, error) {
 	if l.spare == nil || size > l.opts.SegmentBytes {
 		return l.createWhole(name, size)

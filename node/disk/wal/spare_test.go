@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestSpareAndPowerLoss: with preallocated segments, all acknowledged data and nothing else is found after a power loss
-// at any step. A spare segment is never read as a part of the log, and Reserve works after the restart.
+// With preallocated segments, a power loss at any step leaves all acknowledged data and nothing else. A spare segment
+// is never read as part of the log, and Reserve works after the restart.
 func TestSpareAndPowerLoss(t *testing.T) {
 	for seed := range uint64(seeds.Count(8)) {
 		disk := vfstest.NewMem()
@@ -51,8 +51,8 @@ func TestSpareAndPowerLoss(t *testing.T) {
 	}
 }
 
-// TestNoSpace: Reserve reports a full disk while the current segment still has room. When this room is used up too, an
-// append is rejected without writing anything, and succeeds once there is space. Cuts free space.
+// Reserve reports a full disk while the current segment still has room. Once that room is used up too, Append fails
+// without writing anything, and succeeds again when there is space. Compact frees space.
 func TestNoSpace(t *testing.T) {
 	disk := vfstest.NewMem()
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
@@ -115,8 +115,8 @@ func TestNoSpace(t *testing.T) {
 	}
 }
 
-// TestNoSpaceAndNoRemoval: if the file of a segment that found no space cannot be removed, the error does not match
-// ErrNoSpace. A restart finds all acknowledged data.
+// If a segment cannot be allocated and its file cannot be removed either, the error does not match ErrNoSpace, because
+// a retry would not help. A restart finds all acknowledged data.
 func TestNoSpaceAndNoRemoval(t *testing.T) {
 	disk := vfstest.NewMem()
 	faulty := vfstest.NewFaulty(disk)
@@ -148,7 +148,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 	appendAndCrash(t, disk, again, got)
 }
 
-// TestFailedRenameOfSpare: Open does not read the spare segment, so a write to it must not be acknowledged.
+// If the spare segment cannot be renamed, Append must fail, because Open would not read a write in the spare file.
 func TestFailedRenameOfSpare(t *testing.T) {
 	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
@@ -162,7 +162,7 @@ func TestFailedRenameOfSpare(t *testing.T) {
 	}
 }
 
-// appendAndCrash appends to an opened log, and checks that the entry is there after another power loss.
+// appendAndCrash appends an entry to a newly opened log, and checks that the entry survives another power loss.
 func appendAndCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) {
 	t.Helper()
 	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}

@@ -9,38 +9,44 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// maxRecordBytes is the size from which a record takes no further entry. Read loads a whole record to return one of its
-// entries, so this limits what a lagging peer's request costs.
+// This file encodes and performs writes. A write is a group of records that become durable with one fdatasync. Its
+// first record, the head, holds the state of the log before the write, the number of the newest durable write, and a
+// summary of the previous write. Recovery uses the heads to tell a torn write from corruption, and to identify damaged
+// entries. A write takes three steps: beginWrite, encode and finishWrite. doc.go describes the format.
+
+// maxRecordBytes is the size at which a record is closed and further entries go into a new record. Read loads a whole
+// record to return one of its entries, so this limits the cost of a lagging peer's request.
 const maxRecordBytes = 1 << 20
 
-// recordOverhead bounds what header and padding add to the body of a record.
+// recordOverhead is the maximum number of bytes that the header and the padding add to a record's body.
 const recordOverhead = recordHeaderSize + align
 
-// shortSegmentBytes is the size of a segment on a disk that has no space for a whole one. It holds the writes that free
-// space: a cut of the log, or a command that deletes.
+// shortSegmentBytes is the segment size on a disk that has no space for a full-size segment. Such a segment holds the
+// writes that free space, such as a log compaction or a delete command.
 const shortSegmentBytes = 64 << 10
 
 // pendingWrite is a write that is being encoded.
 type pendingWrite struct {
 	b        []byte
-	at       location // of the first byte
-	salt     uint64   // of the log
-	runs     []run    // its entries
-	restarts bool     // the log restarts at its start
+	at       location // the location of the first byte
+	salt     uint64   // the log's salt
+	runs     []run    // the index items for the write's entries
+	restarts bool     // the write contains a restart record, which discards all earlier entries
 }
 
 func (w *pendingWrite) location(i int) location {
 	return location{w.at.segment, w.at.offset + int64(i)}
 }
 
-// add appends a record. body appends its content.
+// add appends a record. The function body must append the record's content.
 func (w *pendingWrite) add(kind byte, body func([]byte) []byte) {
 	start := len(w.b)
 	w.b = closeRecord(body(openRecord(w.b, kind, w.salt)), start, w.location(start))
 }
 
-// addEntries appends entries or fills as records of bounded size. A record of entries is one run, which the index may
-// join with the run before it. Each fill is a run of its own, because it replaces one lost entry.
+// addEntries appends entries, or fills (repaired entries), as records of bounded size. It also prepares their runs,
+// which are their items in the index. An entries record is one run, which the index may merge with the previous run.
+// Each fill gets its own run, because it replaces one lost entry.
 func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	for len(entries) > 0 {
 		start, n := len(w.b), 0
@@ -68,8 +74,8 @@ func logStartSize(start raft.LogStart) int64 {
 	return logStartFixedSize + int64(len(start.Membership.AppendTo(nil)))
 }
 
-// sizeOf returns an upper bound for the encoded size of batches. The segment must be chosen before they are encoded,
-// because each checksum covers the location of its record.
+// sizeOf returns an upper bound for the encoded size of batches. An estimate is needed because the segment must be
+// chosen before encoding, since each record's checksum covers its location.
 func sizeOf(batches []raft.Batch) int64 {
 	const recordsPerBatch = 4 // restart, hard state, entries, fills
 
@@ -99,15 +105,16 @@ func (s *state) headSize() int64 {
 	return int64(recordOverhead + headBodySize + len(s.summary))
 }
 
-// segmentStartSize returns an upper bound for the log start and hard state that the first write of a segment repeats.
+// segmentStartSize returns an upper bound for the size of the log start and the hard state, which the first write in
+// each segment repeats.
 func (s *state) segmentStartSize() int64 {
 	return 2*recordOverhead + hardStateSize + logStartSize(s.start)
 }
 
-// beginWrite starts a write of at most bytes, in a new segment if the current one is full. It always leaves room for
-// the next record at the end of the segment.
+// beginWrite starts a write whose records take at most the given number of bytes. It creates a new segment if the
+// current one is full, and always leaves room for the next record that ends a segment.
 //
-// Only this step of a write can fail with ErrNoSpace, and it does so before the state of the log has changed.
+// This is the only step of a write that can fail with ErrNoSpace, and it does so before the log's state has changed.
 func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	need := l.headSize() + bytes + nextRecordSize
 	if l.offset == segmentHeaderSize {
@@ -128,13 +135,14 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 		summary:   l.summary,
 	}
 
-	// The head stays open: finishWrite adds the size of the write, and then the checksum.
+	// Leave the head record incomplete. finishWrite fills in the size of the write, and then the checksum.
 	w.b = appendHead(openRecord(w.b, kindHead, w.salt), h)
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
 	w.b = pad(w.b)
 	l.summary = l.summary[:0]
 
-	// A compaction may remove all earlier segments, and the last records of these two kinds with them.
+	// Repeat the log start and the hard state in each new segment, because a compaction may remove all earlier
+	// segments.
 	if l.offset == segmentHeaderSize {
 		w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, l.start) })
 		w.add(kindHard, func(b []byte) []byte { return appendHard(b, l.hard) })
@@ -143,10 +151,11 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	return w, nil
 }
 
-// createSegment creates the next segment with room for need bytes of writes. Its size, header and name are durable
-// before the first write, so a segment that holds a write always had a valid header.
+// createSegment creates the next segment, with room for need bytes of writes. The segment's size, header and name are
+// durable before its first write, so a segment that holds a write always had a valid header.
 func (l *Log) createSegment(need int64) error {
-	// The new header proves all earlier writes. If a power loss then took an unsynced seal, Open would find damage.
+	// The new header implies that all earlier writes are durable, so sync any unsynced seal first. If a power loss
+	// dropped that seal, Open would report corruption.
 	if l.durable < l.write-1 {
 		if err := l.file.Sync(); err != nil {
 			return fmt.Errorf("sync segment %s: %w", l.path(l.number), err)
@@ -176,7 +185,8 @@ func (l *Log) createSegment(need int64) error {
 		return fmt.Errorf("sync segment %s: %w", l.path(number), err)
 	}
 
-	// The sync of a file does not cover its name. A power loss could otherwise remove the segment with all its writes.
+	// Syncing a file does not make its name durable. Without this, a power loss could remove the segment with all its
+	// writes.
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return fmt.Errorf("sync the directory after making segment %s: %w", l.path(number), err)
 	}
@@ -191,14 +201,15 @@ func (l *Log) createSegment(need int64) error {
 		return nil
 	}
 
-	// This comes last. A next record that reached the disk before the new segment would report that segment as missing.
+	// Do this last. If the next record reached the disk before the new segment, Open would report that segment as
+	// missing.
 	err = l.writeNextRecord(full, end)
-	full.DropCache() // only a peer that lags far behind needs it again
+	full.DropCache() // only a peer that lags far behind will need it again
 	return err
 }
 
-// writeNextRecord ends a segment with a next record. The record is not synced: it only serves to detect later that the
-// next segment is missing.
+// writeNextRecord ends a segment with a next record, which refers to the following segment. The record is not synced,
+// because its only purpose is to detect later that the following segment is missing.
 func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
 	b := openRecord(nil, kindNext, l.opts.Salt)
 	b = closeRecord(binary.LittleEndian.AppendUint64(b, at.segment+1), 0, at)
@@ -208,7 +219,7 @@ func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
 	return nil
 }
 
-// encode appends the records of a batch.
+// encode appends a batch's records to w, and updates the log's state.
 func (l *Log) encode(w *pendingWrite, b *raft.Batch) {
 	l.summary = appendSummary(l.summary, b)
 	if b.LogStart != nil {
@@ -229,8 +240,8 @@ func (l *Log) encode(w *pendingWrite, b *raft.Batch) {
 	w.addEntries(kindFill, b.Repairs)
 }
 
-// finishWrite completes the head with the size of the whole write, writes everything with one call and syncs if asked
-// to.
+// finishWrite completes the head with the size of the whole write, and writes everything with one call. It then syncs
+// if sync is set.
 func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	binary.LittleEndian.PutUint64(w.b[writeSizeOffset:], uint64(len(w.b)))
 	head := w.b[:recordHeaderSize+binary.LittleEndian.Uint32(w.b)]
@@ -246,7 +257,7 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	l.offset += int64(len(w.b))
 	l.write++
 	l.buf = w.b
-	l.needsSeal = sync // only a seal is not synced, and it needs no seal itself
+	l.needsSeal = sync // only a seal is unsynced, and a seal does not need a seal itself
 	if !sync {
 		return nil
 	}
@@ -264,7 +275,7 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	}
 	l.syncs.Observe(l.opts.Clock.Since(began))
 
-	// Only now may a head name this write as durable. The sync has covered a seal before it too.
+	// Only now may a later head list this write as durable. The sync has also covered any preceding seal.
 	l.durable = l.write - 1
 	return nil
 }

@@ -2,24 +2,26 @@ package wal
 
 import "fmt"
 
-// The blocks of a preallocated file are marked as unwritten. The first write to a block changes that mark, so its sync
-// also commits the file system's journal: three operations of the disk, one after the other, instead of one. The log
-// therefore writes zeros ahead of its records, and one commit of the journal serves many syncs:
+// This file reduces the cost of a sync. The blocks of a preallocated file are flagged as unwritten. The first write to
+// a block clears that flag, so the following sync must also commit the file system's journal, which takes three
+// sequential disk operations instead of one. The log therefore writes zeros ahead of its records, so that one journal
+// commit serves many syncs:
 //
 //	| records | this write | zeros, in the same sync | preallocated |
 //	                       ^ Log.offset              ^ Log.zeroed
 //
-// The file's content is the same with and without them, so recovery need not know of them.
+// The file's content is the same with or without these zeros, so recovery does not have to know about them.
 const (
 	zerosAheadBytes = 512 << 10
-	// smallWriteBytes is the mean size of writes up to which that pays. The zeros double the bytes of the log, and
-	// network volumes allow as few as 40 KiB for each operation that they allow.
+	// smallWriteBytes is the mean write size up to which writing zeros pays off. The zeros double the bytes that the
+	// log writes, and network volumes allow as little as 40 KiB of throughput per IOPS.
 	smallWriteBytes = 48 << 10
-	// meanOfWrites is about how many writes make up that mean.
+	// meanOfWrites is the approximate number of writes in the moving average of the write size.
 	meanOfWrites = 16
 )
 
-// writeZerosAhead follows a write of that size, and precedes its sync.
+// writeZerosAhead writes more zeros if the log has reached the end of the zeroed range. Call it after a write of the
+// given size, and before that write's sync.
 func (l *Log) writeZerosAhead(written int) error {
 	l.meanWrite += (int64(written) - l.meanWrite) / meanOfWrites
 	if l.offset <= l.zeroed || l.meanWrite > smallWriteBytes {
@@ -29,7 +31,8 @@ func (l *Log) writeZerosAhead(written int) error {
 	nextPage := (l.offset + pageBytes - 1) / pageBytes * pageBytes
 	l.zeroed = min(nextPage+zerosAheadBytes, l.size)
 
-	// Page by page: Linux would cache a larger write as one unit, and each later sync would have to handle all of it.
+	// Write page by page. Linux would cache a larger write as one unit, and every later sync would have to process all
+	// of it.
 	zeros := make([]byte, pageBytes)
 	for at := nextPage; at < l.zeroed; at += pageBytes {
 		if _, err := l.file.WriteAt(zeros[:min(pageBytes, l.zeroed-at)], at); err != nil {

@@ -10,15 +10,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestZerosAhead: few syncs of small writes reach new blocks, large writes get hardly any zeros, and the zeros
-// overwrite no entry, also after a restart in the middle of a segment.
+// The log writes zeros ahead of its records, so that few syncs of small writes touch new blocks. Large writes get
+// hardly any zeros. The zeros never overwrite an entry, even after a restart in the middle of a segment.
 func TestZerosAhead(t *testing.T) {
 	const writes = 200
 
 	for name, c := range map[string]struct {
 		sizes      []int
 		maxCommits int
-		maxBytes   float64 // for each byte of the entries
+		maxBytes   float64 // bytes written per byte of payload
 	}{
 		"small":        {sizes: []int{10_000}, maxCommits: writes / 10, maxBytes: 2.7},
 		"mostly large": {sizes: []int{200_000, 1000}, maxCommits: writes, maxBytes: 1.2},
@@ -58,7 +58,8 @@ func TestZerosAhead(t *testing.T) {
 	}
 }
 
-// journalFS counts the syncs for which a file system would commit its journal: those after a write to a new block.
+// journalFS counts the syncs for which a real file system would commit its journal, namely those that follow a write to
+// a new block.
 type journalFS struct {
 	vfs.FS
 	ends    map[string]int64 // the last written block of each file
