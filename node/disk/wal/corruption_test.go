@@ -60,25 +60,34 @@ func TestCorruption(t *testing.T) {
 		r := recordLog(t, seed, 50)
 		for at, part := range r.parts() {
 			for name, corrupt := range corruptions() {
-				if complete := name == "remove" || name == "unreadable file"; complete && part.from != 0 {
+				affectsWholeFile := name == "remove" || name == "unreadable file"
+				if affectsWholeFile && part.from != 0 {
 					continue
 				}
+
 				rng := rand.New(rand.NewPCG(seed, uint64(at)))
 				x := &corruptedLog{recording: r, files: r.files.clone()}
 				corrupt(x, part, rng)
-				seen[name+": "+x.check(t, raft.LogStart{}, fmt.Sprintf("seed %d, %s at %v", seed, name, part))]++
+
+				// Open the log with an empty store, and with a store that covers part of the log.
+				what := fmt.Sprintf("seed %d, %s at %v", seed, name, part)
+				outcome := x.check(t, raft.LogStart{}, what)
+				seen[name+": "+outcome]++
+
 				covered := r.randomCovered(rng)
-				seen[name+", covered: "+x.check(t, covered,
-					fmt.Sprintf("seed %d, %s at %v, covered %v", seed, name, part, covered.Position))]++
+				outcome = x.check(t, covered, fmt.Sprintf("%s, covered %v", what, covered.Position))
+				seen[name+", covered: "+outcome]++
 			}
 		}
 	}
-	for _, must := range []string{
+
+	// Make sure that the cases have exercised the important outcomes.
+	for _, required := range []string{
 		"flip: whole", "flip: lost", "zero 512: damage", "truncate: damage", "remove: damage", "zero 512, covered: cut",
 		"remove, covered: cut", "unreadable: lost",
 	} {
-		if seen[must] == 0 {
-			t.Errorf("no case had the outcome %q", must)
+		if seen[required] == 0 {
+			t.Errorf("no case had the outcome %q, want at least one", required)
 		}
 	}
 }
@@ -124,22 +133,23 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 	l, got, err := Open(disk, "log", opts)
 	if want.damaged || err != nil {
 		if !want.damaged || (!errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing)) {
-			t.Fatalf("%s: error %v, want damage %v", what, err, want.damaged)
+			t.Fatalf("%s: Open error = %v, want a corruption error = %v", what, err, want.damaged)
 		}
 		disk.Set()
 		if !imageOf(t, disk).equal(x.files) {
-			t.Fatalf("%s: Open returned damage and changed the disk", what)
+			t.Fatalf("%s: Open reported corruption, but also changed the disk", what)
 		}
 		return "damage"
 	}
 
 	want.model.check(t, got, "%s", what)
+	lastWrite := x.recording.writes[len(x.recording.writes)-1].head.number
+	undamagedStart := x.recording.states[lastWrite].start.Position
 	outcome := "whole"
 	switch {
-	case slices.ContainsFunc(want.model.entries, func(e raft.Entry) bool { return e.Lost() }):
+	case slices.ContainsFunc(want.model.entries, raft.Entry.Lost):
 		outcome = "lost"
-	case want.model.start.Position != x.recording.states[x.recording.writes[len(x.recording.writes)-
-		1].head.number].start.Position && want.model.start.Position == covered.Position:
+	case want.model.start.Position != undamagedStart && want.model.start.Position == covered.Position:
 		outcome = "cut"
 	}
 
@@ -178,9 +188,9 @@ func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfstest.Faulty, l *Lo
 		var got raft.Restored
 		var err error
 		if l, got, err = Open(disk, "log", opts); err != nil {
-			t.Fatalf("%s: Open fails after step %d of the repair: %v", what, step, err)
+			t.Fatalf("%s: Open after repair step %d: error = %v, want nil", what, step, err)
 		}
-		w.check(t, got, "%s: then, step %d", what, step)
+		w.check(t, got, "%s: after repair step %d", what, step)
 	}
 
 	must(t, l.Close())
@@ -198,7 +208,7 @@ func (x *corruptedLog) allEntries() map[raft.Position]raft.Entry {
 }
 
 // A CorruptionError refers to the damaged segment, not to its intact neighbor.
-func TestDamageNamesItsSegment(t *testing.T) {
+func TestCorruptionErrorRefersToDamagedSegment(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
@@ -214,7 +224,7 @@ func TestDamageNamesItsSegment(t *testing.T) {
 		corrupt(files)
 		_, _, err := Open(files.disk(t), "log", Options{Salt: testSalt})
 		if damage, ok := errors.AsType[*CorruptionError](err); !ok || damage.File != want {
-			t.Errorf("Open: got %v, want damage in %s", err, want)
+			t.Errorf("Open error = %v, want a CorruptionError for %s", err, want)
 		}
 	}
 }
@@ -257,7 +267,7 @@ func TestPowerLossInRepair(t *testing.T) {
 				again := disk.Crash(rng)
 				l, got, err = Open(again, "log", opts)
 				if err != nil {
-					t.Fatalf("%s at %v, covered %v, power lost after %d operations: %v",
+					t.Fatalf("%s at %v, covered %v, power lost after %d operations: Open error = %v, want nil",
 						name, part, opts.Covered.Position, after, err)
 				}
 
@@ -269,6 +279,6 @@ func TestPowerLossInRepair(t *testing.T) {
 	}
 
 	if repaired < 100 {
-		t.Errorf("power was lost at %d operations only", repaired)
+		t.Errorf("the test interrupted %d operations, want at least 100", repaired)
 	}
 }

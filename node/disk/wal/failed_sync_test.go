@@ -40,16 +40,16 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 		disk = disk.Crash(o.rng)
 		must(t, Inspect(disk, "log", testSalt, func(r RecordInfo) error {
 			if r.Kind == kindDamaged {
-				t.Errorf("sync %d has failed: %+v", sync, r)
+				t.Errorf("after failed sync %d: found the damaged range %+v, want none", sync, r)
 			}
 			return nil
 		}))
 
 		l, got, err = Open(disk, "log", options)
 		if err != nil {
-			t.Fatalf("sync %d has failed: %v", sync, err)
+			t.Fatalf("after failed sync %d: Open error = %v, want nil", sync, err)
 		}
-		o.model.check(t, got, "sync %d has failed", sync)
+		o.model.check(t, got, "after failed sync %d", sync)
 		must(t, l.Close())
 	}
 }
@@ -71,7 +71,7 @@ func TestFailedClearingIsRepeated(t *testing.T) {
 		disk := torn.Clone()
 		rule := vfstest.Rule{Ops: vfstest.OpSync, After: sync, Err: syscall.EIO}
 		if _, _, err := Open(vfstest.NewFaulty(disk, rule), "log", options); !errors.Is(err, syscall.EIO) {
-			t.Fatalf("sync %d has failed, and Open returns %v", sync, err)
+			t.Fatalf("Open with failing sync %d: error = %v, want EIO", sync, err)
 		}
 		must(t, disk.FailWriteback(path))
 
@@ -82,7 +82,7 @@ func TestFailedClearingIsRepeated(t *testing.T) {
 		content, err := vfs.ReadFile(disk.Crash(rand.New(rand.NewPCG(1, 1))), path, options.SegmentBytes)
 		must(t, err)
 		if strings.Contains(string(content), "torn") {
-			t.Errorf("sync %d has failed, and the torn write is still on the disk", sync)
+			t.Errorf("after failed sync %d: the torn write is still on disk, want it cleared", sync)
 		}
 	}
 }
@@ -119,6 +119,6 @@ func TestOnlyVerifiedBytesAreWrittenAgain(t *testing.T) {
 	}
 
 	if !noticed {
-		t.Error("the page never became unreadable between the replay and the rewrite")
+		t.Error("no Open returned errEvicted, so the test never failed a read between the replay and the rewrite")
 	}
 }

@@ -33,7 +33,7 @@ func checkAllocation(t *testing.T, size int, prepare func() func()) {
 			return
 		}
 	}
-	t.Fatalf("%d bytes allocated for an input of %d", n, size)
+	t.Fatalf("%d bytes allocated for an input of %d bytes, want at most %d", n, size, 64<<10+60*size)
 }
 
 // corpus returns the segment files of several logs that together contain every kind of record.
@@ -81,14 +81,14 @@ func FuzzOpen(f *testing.F) {
 		})
 		if err != nil {
 			if errors.Is(err, ErrCorrupt) && !imageOf(t, disk).equal(before) {
-				t.Fatalf("Open returned damage and changed the disk: %v", err)
+				t.Fatalf("Open reported corruption, but also changed the disk: %v", err)
 			}
 			return
 		}
 
 		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 9}}}), l.Close())
 		if _, got, err := Open(disk, "log", opts); err != nil || got.Hard.Term != 9 {
-			t.Fatalf("after an append and a restart: %+v, %v", got.Hard, err)
+			t.Fatalf("Open after an append = %+v, %v; want term 9 and no error", got.Hard, err)
 		}
 	})
 }
@@ -131,7 +131,7 @@ func decodeAll(t *testing.T, b []byte) {
 	t.Helper()
 	same := func(what string, again []byte) {
 		if string(again) != string(b) {
-			t.Fatalf("%s %x is encoded as %x", what, b, again)
+			t.Fatalf("%s was encoded back as %x, want the input %x", what, again, b)
 		}
 	}
 
@@ -149,12 +149,12 @@ func decodeAll(t *testing.T, b []byte) {
 		same("hard state", appendHard(nil, h))
 	}
 	if start, err := readLogStart(b); err == nil && len(appendLogStart(nil, start)) > len(b) {
-		t.Fatalf("log start %x has a longer encoding", b)
+		t.Fatalf("log start was encoded back as %x, want at most %d bytes", appendLogStart(nil, start), len(b))
 	}
 
 	h, ok, _ := readSegmentHeader(b, 1)
 	if ok && !bytes.HasPrefix(b, appendSegmentHeader(nil, h)[:checkedHeaderBytes]) {
-		t.Fatalf("segment header %x has a different encoding", b)
+		t.Fatalf("segment header was encoded back as %x, want a prefix of the input %x", appendSegmentHeader(nil, h), b)
 	}
 
 	if entries, _, err := decodeEntries(b); err == nil {
@@ -167,7 +167,7 @@ func decodeAll(t *testing.T, b []byte) {
 
 	kind, body, size, ok := readRecord(b, location{1, segmentHeaderSize}, testSalt)
 	if ok && (len(body) > len(b) || size > len(b) || kind > kindNext) {
-		t.Fatalf("a record of kind %d and %d bytes in %d", kind, size, len(b))
+		t.Fatalf("readRecord returned kind %d and %d bytes, want a valid kind and at most %d bytes", kind, size, len(b))
 	}
 
 	_, _ = parseSegmentName(string(b))

@@ -50,12 +50,20 @@ func TestInspect(t *testing.T) {
 	}
 
 	entries, damaged, durable := look()
-	if len(entries) != 3 || len(damaged) != 0 || entries[1].First != 3 || entries[1].Last != 4 ||
-		durable != entries[2].Write {
-		t.Fatalf("got entries %+v, damaged ranges %+v and durable write %d, "+
-			"want three durable records, the second of entries 3 to 4, and no damage", entries, damaged, durable)
+	if len(entries) != 3 {
+		t.Fatalf("entries records = %+v, want 3", entries)
+	}
+	if len(damaged) != 0 {
+		t.Fatalf("damaged ranges = %+v, want none", damaged)
+	}
+	if entries[1].First != 3 || entries[1].Last != 4 {
+		t.Fatalf("second entries record = %+v, want entries 3 to 4", entries[1])
+	}
+	if durable != entries[2].Write {
+		t.Fatalf("newest durable write = %d, want the last write, %d", durable, entries[2].Write)
 	}
 
+	// Corrupt a byte in the second entries record.
 	hit := entries[1]
 	f, err := disk.Open("log/" + hit.Segment)
 	if err != nil {
@@ -66,8 +74,11 @@ func TestInspect(t *testing.T) {
 	}
 
 	entries, damaged, _ = look()
-	if len(entries) != 2 || len(damaged) != 1 || damaged[0].Offset != hit.Offset || damaged[0].Bytes != hit.Bytes {
-		t.Errorf("after a byte of %+v was flipped: entries %+v, damaged %+v", hit, entries, damaged)
+	if len(entries) != 2 {
+		t.Fatalf("entries records after the corruption = %+v, want 2", entries)
+	}
+	if len(damaged) != 1 || damaged[0].Offset != hit.Offset || damaged[0].Bytes != hit.Bytes {
+		t.Errorf("damaged ranges = %+v, want exactly the range of %+v", damaged, hit)
 	}
 
 	// Zero a range that includes the last write's head record. That write's entries must not be attributed to an

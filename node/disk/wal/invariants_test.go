@@ -60,7 +60,7 @@ func TestDocumentedRepair(t *testing.T) {
 			got = append(got, text)
 		}
 		if strings.Join(got, " ") != want {
-			t.Errorf("got %v, want %s", got, want)
+			t.Errorf("entries after damaging %q = %v, want %s", test.damaged, got, want)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestViolatedInvariants(t *testing.T) {
 
 		spoil(l)
 		if err := l.CheckInvariants(); !contains(err, want) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("CheckInvariants = %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestModel(t *testing.T) {
 		for restart := range 8 {
 			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 			if err != nil {
-				t.Fatalf("seed %d, restart %d: Open fails: %v", seed, restart, err)
+				t.Fatalf("seed %d, restart %d: Open error = %v, want nil", seed, restart, err)
 			}
 			if !o.model.equal(got) {
 				t.Fatalf("seed %d, restart %d: found %v %v with %d entries, want %v %v with %d",
@@ -37,7 +37,7 @@ func TestModel(t *testing.T) {
 
 			for range 20 {
 				if err := o.step(l); err != nil {
-					t.Fatalf("seed %d: a step of the workload fails: %v", seed, err)
+					t.Fatalf("seed %d: workload step: error = %v, want nil", seed, err)
 				}
 				checkRead(t, l, o)
 			}
@@ -91,8 +91,15 @@ func TestModelWithCorruption(t *testing.T) {
 		}
 	}
 
-	if lost < 50 || damaged > 200 || filled < 50 {
-		t.Errorf("%d entries lost, %d filled, %d times damaged", lost, filled, damaged)
+	// Make sure that the workloads have exercised the interesting cases.
+	if lost < 50 {
+		t.Errorf("%d entries were lost, want at least 50", lost)
+	}
+	if filled < 50 {
+		t.Errorf("%d entries were repaired, want at least 50", filled)
+	}
+	if damaged > 200 {
+		t.Errorf("Open reported corruption %d times, want at most 200", damaged)
 	}
 }
 
@@ -156,7 +163,7 @@ func checkRead(t *testing.T, l *Log, o *workload) {
 	must(t, l.CheckInvariants())
 
 	if _, err := l.Read(o.model.start.Position.Index, 1); !errors.Is(err, ErrCompacted) {
-		t.Fatalf("read at the cut: %v, want ErrCompacted", err)
+		t.Fatalf("Read at the log start: error = %v, want ErrCompacted", err)
 	}
 	if len(o.model.entries) == 0 {
 		return
@@ -176,9 +183,11 @@ func checkRead(t *testing.T, l *Log, o *workload) {
 	if k > 0 {
 		prev = o.model.entries[k-1].Position()
 	}
-	if span.Prev != prev || len(span.Entries) == 0 {
-		t.Fatalf("read from %d: prev %v, want %v, %d entries",
-			o.model.entries[k].Index, span.Prev, prev, len(span.Entries))
+	if span.Prev != prev {
+		t.Fatalf("Read from %d: Prev = %v, want %v", o.model.entries[k].Index, span.Prev, prev)
+	}
+	if len(span.Entries) == 0 {
+		t.Fatalf("Read from %d returned no entries, want at least one", o.model.entries[k].Index)
 	}
 
 	for i, e := range span.Entries {
@@ -207,12 +216,12 @@ func TestFailedSyncIsFinal(t *testing.T) {
 
 	l.file = noSync{l.file}
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, "y")}}}); err == nil {
-		t.Fatal("append with a failing fsync succeeded")
+		t.Fatal("Append with a failing fsync succeeded, want an error")
 	}
 
 	l.file = l.file.(noSync).File
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, "y")}}}); err == nil {
-		t.Fatal("append after a failed fsync succeeded")
+		t.Fatal("Append after a failed fsync succeeded, want an error")
 	}
 }
 
@@ -229,7 +238,7 @@ func TestGapIsRefused(t *testing.T) {
 
 	err = l.Append([]raft.Batch{{}, {Entries: []raft.Entry{entry(4, 1, "d")}}})
 	if !errors.Is(err, raft.ErrMalformed) {
-		t.Errorf("a gap is accepted: %v", err)
+		t.Errorf("Append after a gap: error = %v, want ErrMalformed", err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -242,11 +251,11 @@ func TestGapIsRefused(t *testing.T) {
 	defer l.Close()
 
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(4, 1, "d")}}}); !errors.Is(err, raft.ErrMalformed) {
-		t.Errorf("a gap is accepted after a restart: %v", err)
+		t.Errorf("Append after a gap and a restart: error = %v, want ErrMalformed", err)
 	}
 }
 
-func TestMissing(t *testing.T) {
+func TestMissingLogIsAnErrorWithoutCreate(t *testing.T) {
 	if _, _, err := Open(vfstest.NewMem(), "log", Options{Salt: testSalt}); !errors.Is(err, ErrMissing) {
 		t.Fatalf("open a missing log: %v, want ErrMissing", err)
 	}
@@ -285,12 +294,12 @@ func TestGolden(t *testing.T) {
 
 	want, err := os.ReadFile("testdata/segments.hex")
 	if err != nil || dump.String() != string(want) {
-		t.Fatalf("the format has changed (version 3 is frozen):\n%s\nwant:\n%s", dump.String(), want)
+		t.Fatalf("segments (format version 3 must not change):\n%s\nwant:\n%s", dump.String(), want)
 	}
 }
 
 // A log with an earlier or later format version is rejected because of its version, not as corrupt.
-func TestOtherVersion(t *testing.T) {
+func TestOtherVersionIsNotCorruption(t *testing.T) {
 	for version, checksumAt := range map[byte]int{1: 24, 2: 32, 4: 40} {
 		b := make([]byte, 4096)
 		copy(b, appendNumbers(append([]byte("RAFTWAL"), version), 1, 1))
@@ -298,20 +307,20 @@ func TestOtherVersion(t *testing.T) {
 
 		_, _, err := Open(image{segmentName(1): b}.disk(t), "log", Options{Salt: testSalt})
 		if errors.Is(err, ErrCorrupt) || !contains(err, fmt.Sprint("format version ", version)) {
-			t.Errorf("Open of a log of version %d: got %v, want an error that names the version and is no damage",
+			t.Errorf("Open of a log of version %d: got %v, want an error with that version that is not ErrCorrupt",
 				version, err)
 		}
 	}
 }
 
 // A header with a flipped bit in its version byte counts as damaged, not as a different version.
-func TestDamagedVersion(t *testing.T) {
+func TestDamagedVersionByteIsNotAnotherVersion(t *testing.T) {
 	complete := appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096, salt: testSalt})
 	for bit := range 8 {
 		b := bytes.Clone(complete)
 		b[7] ^= 1 << bit
 		if _, ok, other := readSegmentHeader(b, 1); ok || other != 0 {
-			t.Errorf("version byte %#02x: verifies %v, version %d", b[7], ok, other)
+			t.Errorf("version byte %#02x: ok = %v and other version = %d, want false and 0", b[7], ok, other)
 		}
 	}
 }
@@ -319,7 +328,7 @@ func TestDamagedVersion(t *testing.T) {
 // A repair (fill) that does not match a lost entry is rejected before anything is written.
 func TestFillIsRefused(t *testing.T) {
 	for name, corrupt := range map[string]func([]raft.Batch) []raft.Batch{
-		"whole": func([]raft.Batch) []raft.Batch {
+		"entry is not lost": func([]raft.Batch) []raft.Batch {
 			return []raft.Batch{{Repairs: []raft.Entry{entry(1, 1, "one")}}}
 		},
 		"past end": func([]raft.Batch) []raft.Batch {
@@ -347,7 +356,7 @@ func TestFillIsRefused(t *testing.T) {
 			t.Errorf("%s: Append of the fill: got %v, want ErrMalformed", name, err)
 		}
 		if !imageOf(t, disk).equal(before) {
-			t.Errorf("%s: something was written", name)
+			t.Errorf("%s: the rejected Append changed the disk", name)
 		}
 
 		must(t, l.Close())

@@ -184,7 +184,7 @@ func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) 
 		return
 	}
 	t.Errorf(format, args...)
-	t.Fatalf("found %v %+v %v, want %v %+v %v",
+	t.Fatalf("Open returned start %v, hard state %+v and entries %v; want %v, %+v and %v",
 		r.LogStart.Position, r.Hard, list(r.Entries), w.start.Position, w.hard, list(w.entries))
 }
 

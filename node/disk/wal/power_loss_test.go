@@ -120,11 +120,11 @@ func TestPowerLoss(t *testing.T) {
 			opts := Options{SegmentBytes: 4096, Create: true, Salt: testSalt}
 			err := o.session(t, faulty, opts, steps)
 			if err != nil && !errors.Is(err, errPower) {
-				t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
+				t.Fatalf("seed %d, power lost after %d operations: got %v, want no other error", seed, after, err)
 			}
 
-			for coin := range uint64(3) {
-				o.recover(t, disk.Crash(rand.New(rand.NewPCG(seed, coin))), seed, after)
+			for outcome := range uint64(3) {
+				o.recover(t, disk.Crash(rand.New(rand.NewPCG(seed, outcome))), seed, after)
 			}
 
 			if err == nil {
@@ -154,14 +154,14 @@ func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after i
 			o.checkEither(t, got, seed, after)
 			must(t, l.Close())
 		} else if !errors.Is(err, errPower) {
-			t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
+			t.Fatalf("seed %d, power lost after %d operations: Open error = %v, want nil or errPower", seed, after, err)
 		}
 		disk = disk.Crash(rng)
 	}
 
 	l, got, err := Open(disk, "log", opts)
 	if err != nil {
-		t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
+		t.Fatalf("seed %d, power lost after %d operations: Open error = %v, want nil", seed, after, err)
 	}
 
 	o.checkEither(t, got, seed, after)
@@ -192,7 +192,7 @@ func TestInterruptedCreation(t *testing.T) {
 }
 
 // The error from a failed sync or write contains the file name and the operating system's error.
-func TestFailedSyncNamesTheFile(t *testing.T) {
+func TestFailedSyncErrorContainsFileName(t *testing.T) {
 	for name, rule := range map[string]vfstest.Rule{
 		"sync":           {Ops: vfstest.OpSync, Err: syscall.EIO},
 		"write":          {Ops: vfstest.OpWrite, Err: syscall.EIO},

@@ -88,7 +88,7 @@ func (r *recording) parse(t *testing.T) {
 		s := inMemory(number, r.files[name])
 		h, ok, _ := readSegmentHeader(s.window.data, number)
 		if !ok {
-			t.Fatalf("segment %d does not verify", number)
+			t.Fatalf("the header of undamaged segment %d is invalid", number)
 		}
 
 		r.segs[number] = h
@@ -98,7 +98,7 @@ func (r *recording) parse(t *testing.T) {
 				break
 			}
 			if n := len(r.writes); n > 0 && r.writes[n-1].head.number+1 != h.number {
-				t.Fatalf("write %d follows write %d", h.number, r.writes[n-1].head.number)
+				t.Fatalf("write number = %d, want %d", h.number, r.writes[n-1].head.number+1)
 			}
 
 			r.writes = append(r.writes, recordedWrite{
@@ -310,27 +310,34 @@ func (x *corruptedLog) expectedAtEnd(
 	}
 
 	state := x.recording.states[last].clone()
-	gaps, lost := membershipUnknown, false
+
+	// Unknown and lost entries that the store covers make Open cut the log. Other unknown entries make it fail.
+	mustCut := membershipUnknown
 	for i := start.Position.Index + 1; i <= state.last().Index; i++ {
-		e, ok := known[i]
-		behind := i <= covered.Position.Index
-		gaps, lost = gaps || !ok, lost || (ok && e.Lost() && behind)
-		if !ok && !behind {
+		e, isKnown := known[i]
+		isCovered := i <= covered.Position.Index
+		if !isKnown && !isCovered {
 			return expectation{damaged: true}
+		}
+		if isCovered && (!isKnown || e.Lost()) {
+			mustCut = true
 		}
 	}
 
-	if gaps || lost {
+	if mustCut {
 		at := covered.Position
-		next, more := known[at.Index+1]
-		_, there := known[at.Index]
-		if at.Index < start.Position.Index ||
-			(more && !there && at != start.Position && next.Term > at.Term && state.hard.Commit < at.Index) {
+		next, hasNext := known[at.Index+1]
+		_, hasCovered := known[at.Index]
+
+		// This is the last case in the table at repairAtStore.
+		undecidable := hasNext && !hasCovered && at != start.Position && next.Term > at.Term &&
+			state.hard.Commit < at.Index
+		if at.Index < start.Position.Index || undecidable {
 			return expectation{damaged: true}
 		}
 		start = covered
 		if at.Index > state.last().Index && state.hard.Term < at.Term {
-			state.hard = raft.HardState{Term: at.Term} // the log restarts at the position of the store
+			state.hard = raft.HardState{Term: at.Term} // the log restarts at the store's position
 		}
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // Compact durably removes the segments' names, but leaves their disk space to Release, which frees it in small steps.
 // Close frees whatever is left.
-func TestRelease(t *testing.T) {
+func TestReleaseFreesSpaceInSteps(t *testing.T) {
 	const segments, size = 3, 2*releaseBytes + 1
 	for _, atOnce := range []bool{false, true} {
 		disk := vfstest.NewMem()
@@ -61,7 +61,7 @@ func TestRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		if truncated.open != 0 {
-			t.Errorf("at once %v: %d files are open after Close", atOnce, truncated.open)
+			t.Errorf("without Release = %v: %d files are open after Close, want 0", atOnce, truncated.open)
 		}
 	}
 }

@@ -118,7 +118,7 @@ func TestLostFirstSector(t *testing.T) {
 			disk := files.disk(t)
 			_, _, err := Open(disk, "log", Options{Create: create, Salt: testSalt})
 			if !errors.Is(err, ErrCorrupt) || !imageOf(t, disk).equal(files) {
-				t.Errorf("head with salt %x, Create %v: got %v, want damage and an unchanged disk", guess, create, err)
+				t.Errorf("head with salt %x, Create %v: got %v, want ErrCorrupt and no change", guess, create, err)
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func TestSegmentOfAnotherLog(t *testing.T) {
 		for _, create := range []bool{false, true} {
 			_, _, err := Open(files.disk(t), "log", Options{Create: create, Salt: testSalt})
 			if !errors.Is(err, ErrCorrupt) || !contains(err, "another member") {
-				t.Errorf("segment %d, Create %v: got %v, want damage that names another member", last, create, err)
+				t.Errorf("segment %d, Create %v: got %v, want ErrCorrupt about another member", last, create, err)
 			}
 		}
 	}
@@ -155,6 +155,6 @@ func TestSegmentOfAnotherLog(t *testing.T) {
 // A caller that forgets the salt gets an error, instead of a log with a predictable salt.
 func TestSaltIsRequired(t *testing.T) {
 	if _, _, err := Open(vfstest.NewMem(), "log", Options{Create: true}); !contains(err, "Options.Salt") {
-		t.Errorf("Open: got %v, want an error that names Options.Salt", err)
+		t.Errorf("Open: got %v, want an error that mentions Options.Salt", err)
 	}
 }

@@ -116,8 +116,11 @@ func TestSalvageAfterAnyDamage(t *testing.T) {
 			previous := final.start.Position.Index
 			for e, err := range remains.After(previous) {
 				must(t, err)
-				if e.Index <= previous || (foundEnd && sums[e.Position()] != e.Sum) {
-					t.Fatalf("%s at %v: unexpected entry %v after index %d", name, part, e.Position(), previous)
+				if e.Index <= previous {
+					t.Fatalf("%s at %v: got entry %v, want an index above %d", name, part, e.Position(), previous)
+				}
+				if want := sums[e.Position()]; foundEnd && e.Sum != want {
+					t.Fatalf("%s at %v: checksum of entry %v = %x, want %x", name, part, e.Position(), e.Sum, want)
 				}
 				previous = e.Index
 				if foundEnd {
@@ -129,6 +132,6 @@ func TestSalvageAfterAnyDamage(t *testing.T) {
 	}
 
 	if compared == 0 {
-		t.Error("no entry was compared")
+		t.Error("Salvage never found the end of the log, so no entry was compared")
 	}
 }

@@ -31,15 +31,15 @@ func TestSpareAndPowerLoss(t *testing.T) {
 			if err := o.step(l); err != nil {
 				t.Fatal(err)
 			}
-			for coin := range uint64(4) {
-				after := disk.Crash(rand.New(rand.NewPCG(seed, coin)))
+			for outcome := range uint64(4) {
+				after := disk.Crash(rand.New(rand.NewPCG(seed, outcome)))
 				again, got, err := Open(after, "log", Options{SegmentBytes: 4096, Salt: testSalt})
 				if err != nil {
-					t.Fatalf("seed %d, step %d, coin %d: Open after a power loss fails: %v", seed, step, coin, err)
+					t.Fatalf("seed %d, step %d, outcome %d: Open error = %v, want nil", seed, step, outcome, err)
 				}
 				if !o.model.equal(got) {
-					t.Fatalf("seed %d, step %d, coin %d: found %d entries, want %d",
-						seed, step, coin, len(got.Entries), len(o.model.entries))
+					t.Fatalf("seed %d, step %d, outcome %d: found %d entries, want the model's %d",
+						seed, step, outcome, len(got.Entries), len(o.model.entries))
 				}
 				if err := again.Reserve(); err != nil {
 					t.Fatal(err)
@@ -53,7 +53,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 
 // Reserve reports a full disk while the current segment still has room. Once that room is used up too, Append fails
 // without writing anything, and succeeds again when there is space. Compact frees space.
-func TestNoSpace(t *testing.T) {
+func TestLogRecoversFromFullDisk(t *testing.T) {
 	disk := vfstest.NewMem()
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
@@ -85,7 +85,7 @@ func TestNoSpace(t *testing.T) {
 	}
 
 	if early < 10 {
-		t.Errorf("Reserve reported the full disk only %d appends before the log was full, of %d", early, taken)
+		t.Errorf("Reserve reported the full disk for the last %d of %d appends, want at least 10", early, taken)
 	}
 
 	checkRead(t, l, o)
@@ -98,7 +98,7 @@ func TestNoSpace(t *testing.T) {
 	disk.SetSize(1 << 20)
 	b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
 	if err := errors.Join(l.Append([]raft.Batch{b}), l.Reserve()); err != nil {
-		t.Fatalf("append once there is space: %v", err)
+		t.Fatalf("Append and Reserve once there is space: error = %v, want nil", err)
 	}
 
 	o.model.apply(b)
@@ -108,7 +108,7 @@ func TestNoSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after, _, _ := disk.Free("."); after < before+2*4096 {
-		t.Errorf("a cut freed only %d bytes", after-before)
+		t.Errorf("Compact freed %d bytes, want at least two segments (%d)", after-before, 2*4096)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)

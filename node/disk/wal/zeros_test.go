@@ -49,10 +49,11 @@ func TestZerosAhead(t *testing.T) {
 			must(t, err)
 			want.check(t, got, "at the end")
 
-			bytes := float64(journal.bytes) / float64(payload)
-			if journal.commits > c.maxCommits || bytes > c.maxBytes {
-				t.Errorf("%d of %d syncs reach new blocks; each byte is written %.2f times",
-					journal.commits, writes, bytes)
+			if journal.commits > c.maxCommits {
+				t.Errorf("%d of %d syncs touched new blocks, want at most %d", journal.commits, writes, c.maxCommits)
+			}
+			if bytes := float64(journal.bytes) / float64(payload); bytes > c.maxBytes {
+				t.Errorf("%.2f bytes were written per byte of payload, want at most %.2f", bytes, c.maxBytes)
 			}
 		})
 	}
