@@ -270,7 +270,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 // applyReadableEntries passes the readable entries after the index after to the salvager, and reports the gaps between
 // them. It returns the last index that the log is known to have had.
 func applyReadableEntries(
-	log *wal.Remains, after raft.Index, to *kv.Salvager, report func(kv.Loss),
+	log *wal.SalvageReader, after raft.Index, to *kv.Salvager, report func(kv.Loss),
 ) (raft.Index, error) {
 	reportLost := func(entries string) {
 		report(kv.Loss{Kind: kv.LostEntries, Text: entries + " of the log; they " + lostEntryEffects})

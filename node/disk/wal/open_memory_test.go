@@ -247,11 +247,11 @@ func TestSegmentsAreReadInSmallParts(t *testing.T) {
 			return l.Close()
 		},
 		"Salvage": func(fsys vfs.FS) error {
-			remains, err := Salvage(fsys, "log", testSalt, raft.Position{})
+			reader, err := Salvage(fsys, "log", testSalt, raft.Position{})
 			if err != nil {
 				return err
 			}
-			return remains.Close()
+			return reader.Close()
 		},
 		"Inspect": func(fsys vfs.FS) error {
 			return Inspect(fsys, "log", RecoverSalt(fsys, "log"), func(RecordInfo) error { return nil })

@@ -14,7 +14,7 @@ import (
 
 // SalvageReader reads whatever is still readable in a possibly damaged log, in order to export its data. A member must
 // not run on such a log, because it may lack votes and entries that the member has acknowledged.
-type Remains struct {
+type SalvageReader struct {
 	// Restored describes the log. Its entries are in order, but have gaps where the log is unreadable, and committed
 	// commands are omitted or lack their payload. Use After to get the complete entries.
 	Restored raft.Restored
@@ -41,7 +41,7 @@ type fragment struct {
 // Salvage returns a reader for the entries that follow the given position of a store, both before and after any damage.
 // It does not modify the log. salt is the log's Options.Salt. The error matches ErrMissing if there is no log. The
 // caller must close the reader.
-func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remains, error) {
+func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*SalvageReader, error) {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -57,7 +57,7 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 		return nil, errors.Join(cmp.Or(r.readErr, err), l.Close())
 	}
 
-	remains := &Remains{
+	reader := &SalvageReader{
 		Restored:   raft.Restored{LogStart: r.start, Hard: r.hard, Entries: r.known.all()},
 		LastIndex:  r.lastIndex,
 		EndUnknown: err != nil,
@@ -65,15 +65,15 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Remain
 		runs:       r.index.runs,
 	}
 	for _, f := range slices.Backward(r.fragments) {
-		remains.prepend(f)
+		reader.prepend(f)
 	}
-	remains.dropUnlessContinues(store)
-	if remains.EndUnknown {
-		remains.LastIndex = 0
+	reader.dropUnlessContinues(store)
+	if reader.EndUnknown {
+		reader.LastIndex = 0
 	} else {
-		remains.TornBytes = r.seg.endFrom(r.offset) - r.offset
+		reader.TornBytes = r.seg.endFrom(r.offset) - r.offset
 	}
-	return remains, nil
+	return reader, nil
 }
 
 // newReader returns a Log that only holds the open files for a replay. It cannot be written to.
@@ -95,7 +95,7 @@ func newReader(fsys vfs.FS, dir string, salt uint64) *Log {
 //
 //	4@2 5@2 ? ? 8@2    keeps 4 and 5
 //	4@2 5@2 ? ? 8@3    keeps only 4, because the leader of term 3 may have replaced 5
-func (r *Remains) prepend(f fragment) {
+func (r *SalvageReader) prepend(f fragment) {
 	next := raft.Position{Index: r.LastIndex + 1, Term: r.Restored.Hard.Term}
 	if later := r.Restored.Entries; len(later) > 0 {
 		next = later[0].Position()
@@ -117,7 +117,7 @@ func (r *Remains) prepend(f fragment) {
 
 // dropUnlessContinues drops all entries unless they are known to follow the store's state. They may not, because the
 // store may have installed a snapshot that supersedes them. repairAtStore lists the cases.
-func (r *Remains) dropUnlessContinues(store raft.Position) {
+func (r *SalvageReader) dropUnlessContinues(store raft.Position) {
 	entries := r.Restored.Entries
 	i := slices.IndexFunc(entries, func(e raft.Entry) bool { return e.Index >= store.Index })
 	if i < 0 || store.Index <= r.Restored.LogStart.Position.Index || entries[i].Term == store.Term {
@@ -137,7 +137,7 @@ func (r *Remains) dropUnlessContinues(store raft.Position) {
 }
 
 // After yields the readable entries after index, in order and with their payload. It stops after an error.
-func (r *Remains) After(index raft.Index) iter.Seq2[raft.Entry, error] {
+func (r *SalvageReader) After(index raft.Index) iter.Seq2[raft.Entry, error] {
 	return func(yield func(raft.Entry, error) bool) {
 		for _, run := range r.runs {
 			if run.last <= index || run.lost != nil {
@@ -159,4 +159,4 @@ func (r *Remains) After(index raft.Index) iter.Seq2[raft.Entry, error] {
 }
 
 // Close closes the log's files.
-func (r *Remains) Close() error { return r.log.Close() }
+func (r *SalvageReader) Close() error { return r.log.Close() }

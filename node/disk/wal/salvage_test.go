@@ -35,17 +35,17 @@ func TestSalvage(t *testing.T) {
 		{"possibly overruled", "1@1 2@3x 3@3x 4@3", raft.Position{Index: 2, Term: 2}, "of 4"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			remains, err := Salvage(damagedWrites(t, c.writes), "log", testSalt, c.store)
+			reader, err := Salvage(damagedWrites(t, c.writes), "log", testSalt, c.store)
 			must(t, err)
-			defer remains.Close()
+			defer reader.Close()
 
 			var got strings.Builder
-			for e, err := range remains.After(c.store.Index) {
+			for e, err := range reader.After(c.store.Index) {
 				must(t, err)
 				fmt.Fprintf(&got, "%d@%d ", e.Index, e.Term)
 			}
-			fmt.Fprintf(&got, "of %d", remains.LastIndex)
-			if remains.EndUnknown {
+			fmt.Fprintf(&got, "of %d", reader.LastIndex)
+			if reader.EndUnknown {
 				got.WriteString(" or more")
 			}
 
@@ -109,12 +109,12 @@ func TestSalvageAfterAnyDamage(t *testing.T) {
 				continue
 			}
 
-			remains, err := Salvage(x.disk(t), "log", testSalt, raft.Position{})
+			reader, err := Salvage(x.disk(t), "log", testSalt, raft.Position{})
 			must(t, err)
-			foundEnd := remains.LastIndex == final.last().Index && remains.Restored.Hard == final.hard
+			foundEnd := reader.LastIndex == final.last().Index && reader.Restored.Hard == final.hard
 
 			previous := final.start.Position.Index
-			for e, err := range remains.After(previous) {
+			for e, err := range reader.After(previous) {
 				must(t, err)
 				if e.Index <= previous {
 					t.Fatalf("%s at %v: got entry %v, want an index above %d", name, part, e.Position(), previous)
@@ -127,7 +127,7 @@ func TestSalvageAfterAnyDamage(t *testing.T) {
 					compared++
 				}
 			}
-			must(t, remains.Close())
+			must(t, reader.Close())
 		}
 	}
 
