@@ -46,8 +46,8 @@ const (
 // lineage describes the data from which a cluster was restored or recovered. It is empty for a cluster that started
 // without data.
 type lineage struct {
-	// Inherited is the revision at which the cluster started, and Ancestors are the clusters that its data came from.
-	// See kv.Origin.
+	// Inherited is the revision of the data that the cluster was created from, and Ancestors are the clusters that
+	// this data came from, newest first. See kv.Origin.
 	Inherited int64            `json:"inherited"`
 	Ancestors []raft.ClusterID `json:"ancestors"`
 	// Established is true once the cluster has replaced its ancestors, which happens at its first successful start.

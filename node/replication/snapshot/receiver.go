@@ -87,7 +87,7 @@ func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 	return err
 }
 
-// Acquire claims the receiver for a new connection, and tells the sender which chunks of an interrupted snapshot this
+// Acquire locks the receiver for a new connection, and tells the sender which chunks of an interrupted snapshot this
 // member holds. Unless Acquire fails, the caller must call Release. The error matches ErrBusy if another snapshot is
 // being received, or comes from w.
 func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {

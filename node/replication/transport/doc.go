@@ -101,7 +101,8 @@
 //	32     8    highest term of these reports
 //	40     8    highest committed index that the receiver acknowledged as durable
 //	48     1    reason of a refusal, 0 from a dialer: 0 none, 2 the member has not joined a cluster and does not
-//	            join this one, 5 a newer incarnation of the dialer has been seen, or another run ID in the same incarnation
+//	            join this one, 5 a newer incarnation of the dialer has been seen, or another run ID in the same
+//	            incarnation
 //	49     4    CRC-32C of all bytes before
 //
 // A member compares its peer's last-seen message with its own disk. The member's volume is an older copy if the peer
