@@ -33,13 +33,13 @@ const (
 	kindOffset      = 8                    // the salt follows
 	writeSizeOffset = recordHeaderSize + 8 // in a head record
 
-	kindHead    = 1
-	kindHard    = 2
-	kindEntries = 3
-	kindRestart = 4
-	kindCut     = 5
-	kindFill    = 6
-	kindNext    = 7
+	kindHead    = 1 // starts a write
+	kindHard    = 2 // a hard state
+	kindEntries = 3 // log entries
+	kindRestart = 4 // a snapshot replaces the log
+	kindCut     = 5 // a compaction moves the log start
+	kindFill    = 6 // restores the content of damaged entries
+	kindNext    = 7 // ends a segment
 
 	// The kinds of items in a write's summary. The kind is stored in the two highest bits of the item's index.
 	itemEntry   = 0
