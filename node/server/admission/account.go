@@ -11,64 +11,73 @@ import (
 )
 
 var (
-	// ErrFull: a queue has no room for a request or its response; the request was not executed.
+	// ErrFull means that a queue had no capacity for a request or its response. The request was not executed.
 	ErrFull = fair.ErrFull
-	// ErrResponseDropped: the request was executed, but there is no memory for its response.
+	// ErrResponseDropped means that the request was executed, but there is no memory for its response.
 	ErrResponseDropped = errors.New("no memory for the response")
-	// ErrSlowClient: there is no memory for the next message of a stream.
+	// ErrSlowClient means that there is no memory for the next message of a stream.
 	ErrSlowClient = errors.New("client does not read")
 )
 
 const (
-	// RequestTimeout is how long a request waits for memory for itself. It holds its encoded form meanwhile.
+	// RequestTimeout is how long a request may wait for the memory that it needs to be decoded. It is short because the
+	// encoded request occupies memory in the meantime.
 	RequestTimeout = time.Second
-	// ResponseTimeout is how long a request waits for a processor, or for memory for its response.
+	// ResponseTimeout is how long a request may wait for a processor, or for the memory for its response.
 	ResponseTimeout = 30 * time.Second
 )
 
-// Each kind of memory leaves room for the kinds below it: see fair.Request.Headroom.
+// These are the values of fair.Request.Headroom for the different uses of memory, from the least to the most urgent.
+// With a headroom of N, a reservation succeeds only if 1/N of the user's total remains free afterwards. Each use
+// therefore leaves memory for the more urgent uses: for example, a user whose responses have filled the memory can
+// still send requests.
 const (
-	headroomKept     = 8
+	// Long-lived state of streams, such as watchers.
+	headroomKept = 8
+	// Responses.
 	headroomResponse = 16
+	// Incoming requests.
 	headroomArriving = 32
-	headroomSmall    = 64 // for the arriving bytes of a connection that holds at most smallBytes
+	// Incoming requests on a connection that holds at most smallBytes.
+	headroomSmall = 64
 
 	smallBytes = ConnectionBytes + 96<<10
 )
 
-// Account holds the memory of one connection.
+// Account tracks the memory that is charged to one connection, and is the handle through which the connection's
+// requests use the Controller's queues.
 type Account struct {
 	controller *Controller
 	memory     *fair.Ticket
 	opened     time.Time
 	disconnect func()
 	streams    atomic.Pointer[Streams]
-	login      chan struct{} // holds a value during a login, see RunLogin
+	login      chan struct{} // semaphore that allows one login at a time; see RunLogin
 
-	// Written under the controller's lock:
+	// These fields are written under the controller's lock.
 	user  atomic.Pointer[user]
-	place *list.Element // in user.accounts; nil after Close
+	place *list.Element // the account's entry in user.accounts; nil after Close
 }
 
-// Streams is how the server of a connection lets the controller reclaim memory.
+// Streams holds the callbacks that a connection's server provides so that the controller can reclaim memory.
 type Streams struct {
-	// Cancel cancels all requests after the connection was closed. Their memory counts as free from then on, so they
-	// must not continue until their server reads from the connection again.
+	// Cancel cancels all requests after the connection has been closed. Their memory already counts as free, so they
+	// must stop now, not when the server next reads from the connection and notices the error.
 	Cancel func()
-	// Stalled, if not nil, returns the streams that have waited for their client since before a time.
+	// Stalled returns the streams that have been waiting for the client since before the given time. It may be nil.
 	Stalled func(before time.Time) []Stall
 }
 
-// SetStreams connects the account to its server.
+// SetStreams registers the callbacks of the connection's server.
 func (a *Account) SetStreams(s Streams) { a.streams.Store(&s) }
 
-// Controller returns the controller of the account.
+// Controller returns the controller that the account belongs to.
 func (a *Account) Controller() *Controller { return a.controller }
 
-// User returns the owner of the account.
+// User returns the user who currently owns the account.
 func (a *Account) User() fair.User { return a.user.Load().User }
 
-// Identify moves the account, with all that it holds, to a user.
+// Identify transfers the account, with all the memory that it holds, to the given user.
 func (a *Account) Identify(owner fair.User) {
 	if a.User() == owner {
 		return
@@ -108,22 +117,26 @@ func (a *Account) leaveLocked() {
 	}
 }
 
-// Reserve reserves memory for bytes that cannot wait. The error matches ErrFull.
+// Reserve reserves memory without waiting, for bytes that are already arriving. It may evict connections to make room.
+// The error matches ErrFull.
 func (a *Account) Reserve(bytes int64) error {
 	r := fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes)}
 	if a.tryGrow(r) || a.displaceFor(r) {
 		return nil
 	}
 	if a.isClosed() {
-		return ErrFull // no client is left to be refused
+		return ErrFull // the client has gone, so there is no rejection to log
 	}
 
 	a.controller.noteRefusal(a.controller.memory.Missing(a.User(), r))
 	return a.Refuse(a.controller.memory.Reject(bytes))
 }
 
-// tryGrow reserves memory if there is room now. The events of a revision are queued together, so they can take the room
-// that is left for small requests. Those then borrow it back.
+// tryGrow reserves memory if it is available now.
+//
+// The watch events of one revision are queued all at once, so they can overshoot into the headroom that is meant for
+// small requests. To compensate, a small request may exceed the limit by as much as the events hold, up to the size of
+// the response headroom.
 func (a *Account) tryGrow(r fair.Request) bool {
 	if a.memory.TryGrow(r) {
 		return true
@@ -138,7 +151,8 @@ func (a *Account) tryGrow(r fair.Request) bool {
 	return true
 }
 
-// headroomOfArriving keeps a busy connection from taking the last room from the other connections of its user.
+// headroomOfArriving returns the headroom for incoming bytes. A busy connection must leave more memory free than an
+// idle one, so that it cannot lock out its user's other connections.
 func (a *Account) headroomOfArriving(bytes int64) int64 {
 	if a.memory.Held()+bytes <= smallBytes {
 		return headroomSmall
@@ -146,7 +160,8 @@ func (a *Account) headroomOfArriving(bytes int64) int64 {
 	return headroomArriving
 }
 
-// AwaitRequest is Reserve for a request that can wait for RequestTimeout. The error may also be the context's.
+// AwaitRequest is like Reserve, but waits for up to RequestTimeout. The error matches ErrFull or is the context's
+// error.
 func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
 	if bytes > a.controller.MaxResponseBytes() {
 		return a.Refuse(a.controller.memory.Reject(bytes))
@@ -154,24 +169,25 @@ func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
 	return a.await(ctx, fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes), Timeout: RequestTimeout})
 }
 
-// AwaitMessage reserves memory for a message of a stream. The error matches ErrFull after ResponseTimeout, or is a
-// *TooLargeError or the context's.
+// AwaitMessage reserves memory for an outgoing stream message, and waits for up to ResponseTimeout. The error matches
+// ErrFull, or is a *TooLargeError or the context's error.
 func (a *Account) AwaitMessage(ctx context.Context, bytes int64) error {
 	if err := a.CheckResponse(bytes); err != nil {
 		return err
 	}
 
 	r := fair.Request{Cost: bytes, Headroom: headroomResponse, Timeout: ResponseTimeout}
-	if bytes <= IncludedResponseBytes { // such as a renewal, which must not wait behind the user's large responses
+	if bytes <= IncludedResponseBytes { // for example a lease renewal, which must not wait behind large responses
 		r.Headroom = a.headroomOfArriving(bytes)
 	}
 	return a.await(ctx, r)
 }
 
-// SpareBytes returns how much memory may be used only to go faster: what is left of the first quarter of the limit.
+// SpareBytes returns how much memory is available for optional speed-ups. That is the unused part of the first quarter
+// of the request memory.
 func (a *Account) SpareBytes() int64 { return max(0, a.controller.Limit()/4-a.controller.Used()) }
 
-// Keep is AwaitMessage for memory that a stream keeps while it sends messages.
+// AwaitStreamMemory is like AwaitMessage, but for memory that a stream holds for a long time while it sends messages.
 func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) error {
 	if err := a.CheckResponse(bytes); err != nil {
 		return err
@@ -179,8 +195,9 @@ func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) 
 	return a.await(ctx, fair.Request{Cost: bytes, Headroom: headroomKept, Timeout: timeout})
 }
 
-// KeepWatcher is Keep for a watcher, or a call that waits for a lock. Clients do not retry these, so they may pass the
-// responses of their user until they hold a quarter of the memory, and they wait until stalled streams can be ended.
+// AwaitWatcherMemory is like AwaitStreamMemory, but for a watcher or a call that waits for a lock. Clients do not retry
+// these requests, so they get two privileges. They take priority over their user's responses until the user's watchers
+// hold a quarter of the request memory, and they wait long enough for stalled streams to be ended.
 func (a *Account) KeepWatcher(ctx context.Context, bytes int64) (release func(), err error) {
 	r := fair.Request{Cost: bytes, Headroom: headroomKept, Timeout: stalledAfter + RequestTimeout}
 	watching := &a.user.Load().watching
@@ -198,6 +215,7 @@ func (a *Account) KeepWatcher(ctx context.Context, bytes int64) (release func(),
 	}, nil
 }
 
+// await reserves memory, and makes the controller reclaim memory for as long as the request has to wait.
 func (a *Account) await(ctx context.Context, r fair.Request) error {
 	if a.tryGrow(r) {
 		return nil
@@ -207,10 +225,11 @@ func (a *Account) await(ctx context.Context, r fair.Request) error {
 	return a.controller.logIfFull(a.User(), a.memory.Admit(ctx, r))
 }
 
-// Release releases reserved bytes.
+// Release releases bytes that were reserved earlier.
 func (a *Account) Release(bytes int64) { a.memory.Add(-bytes) }
 
-// Refuse logs that a request of the account exceeds a limit. It returns the error, which must name that limit.
+// LogRejection logs that one of the account's requests was rejected, and returns its argument. The error must describe
+// the limit that was exceeded.
 func (a *Account) Refuse(limit error) error {
 	a.controller.warn(refusedMessage, a.User(), limit)
 	return limit
@@ -223,7 +242,7 @@ func (c *Controller) logIfFull(u fair.User, err error) error {
 	return err
 }
 
-// Close releases everything. Later reservations fail, and later releases have no effect.
+// Close releases all of the account's memory. Afterwards, attempts to reserve memory fail, and releases have no effect.
 func (a *Account) Close() {
 	a.controller.mu.Lock()
 	defer a.controller.mu.Unlock()
@@ -243,8 +262,8 @@ func (a *Account) closeLocked() {
 	}
 }
 
-// Disconnect closes the connection, and then cancels its requests. In this order the client sees a broken connection,
-// after which it may retry.
+// Disconnect closes the connection, and then cancels its requests. With this order the client sees a broken connection,
+// which it may retry, instead of a canceled request.
 func (a *Account) Disconnect() {
 	if a.disconnect != nil {
 		a.disconnect()

@@ -14,40 +14,46 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// ConnectionBytes is charged for each connection: its goroutines, its buffers and the state of TLS.
+// ConnectionBytes is the memory that is charged for each connection. It covers goroutines, buffers and TLS state.
 const ConnectionBytes = 40 << 10
 
-// MaxConnections returns how many connections the given request memory admits. They leave two fifths of it to their
-// requests.
+// MaxConnections returns the connection limit for the given amount of request memory. The limit leaves two fifths of
+// the memory for requests.
 func MaxConnections(memoryBytes int64) int { return int(memoryBytes / 5 * 3 / ConnectionBytes) }
 
 // Config holds the limits of a Controller.
 type Config struct {
-	// MemoryBytes is the request memory: connections, requests, responses, watchers and queued events.
+	// MemoryBytes is the size of the request memory, which holds connections, requests, responses, watchers and queued
+	// watch events.
 	MemoryBytes int64
-	// WriteBytes bounds the writes that are proposed and not applied yet. The last one may exceed it.
+	// WriteBytes limits the total size of the writes that have been proposed but not yet applied. The last admitted
+	// write may exceed the limit.
 	WriteBytes int64
-	// WriteTimeout is how long a write may wait before it is proposed.
+	// WriteTimeout is how long a write may wait in the write queue.
 	WriteTimeout time.Duration
-	Connections  int
-	Log          logr.Logger
+	// Connections is the maximum number of client connections.
+	Connections int
+	Log         logr.Logger
 }
 
-// Controller holds the queues and the accounts of a member. Controllers and accounts are safe for concurrent use.
+// Controller holds a member's three admission queues and the accounts of all client connections. Controller and Account
+// are safe for concurrent use.
 type Controller struct {
 	cfg        Config
 	memory     *fair.Queue
 	processors *fair.Queue
 	writes     *fair.Queue
-	events     *fair.Ticket
-	applier    *fair.Ticket
+	// events holds the memory of queued watch events, and applier holds the applier's processor.
+	events  *fair.Ticket
+	applier *fair.Ticket
 
 	reclaim   reclaimer
-	logLimits map[string]*logging.Limit // by message
-	stalled   atomic.Uint64             // streams that were ended for lack of progress
-	dropped   atomic.Uint64             // connections that were refused or displaced
+	logLimits map[string]*logging.Limit // rate limits, by log message
+	stalled   atomic.Uint64             // number of streams that were ended for lack of progress
+	dropped   atomic.Uint64             // number of connections that were rejected or evicted
 
-	// A request that finds room does not need this lock. It is taken before the lock of a queue.
+	// mu guards the set of users and their connections. A request that fits into the memory does not take this lock.
+	// Lock order: mu before the lock of any queue.
 	mu struct {
 		sync.Mutex
 		users       map[fair.User]*user
@@ -55,12 +61,12 @@ type Controller struct {
 	}
 }
 
-// user is a user that has connections.
+// user is the state of a user who has at least one connection.
 type user struct {
 	fair.User
-	messages fair.User    // see Account.MessageSlot
-	accounts list.List    // of *Account, the oldest first; under the controller's lock
-	waiting  atomic.Int64 // bytes held by requests that wait for the memory of their responses
+	messages fair.User    // separate share for encoding and decoding; see Account.MessageSlot
+	accounts list.List    // of *Account, oldest first; guarded by the controller's lock
+	waiting  atomic.Int64 // bytes held by requests that are waiting for response memory
 	watching atomic.Int64 // bytes held by watchers
 }
 
@@ -86,25 +92,28 @@ func New(cfg Config) *Controller {
 // Limit returns the size of the request memory in bytes.
 func (c *Controller) Limit() int64 { return c.memory.Capacity() }
 
-// Used returns how many bytes are charged.
+// Used returns how many bytes of the request memory are in use.
 func (c *Controller) Used() int64 { return c.memory.Used() }
 
-// MaxResponseBytes returns the most memory that one response may take.
+// MaxResponseBytes returns the maximum memory for a single response.
 func (c *Controller) MaxResponseBytes() int64 { return c.Limit() / 8 * 7 }
 
-// MaxEventBytes returns the most memory that queued events may take.
+// MaxEventBytes returns the maximum memory for queued watch events.
 func (c *Controller) MaxEventBytes() int64 { return c.Limit() / 4 }
 
-// ChargeEvents adds to the memory of queued events; bytes is negative when events leave the queues.
+// ChargeEvents adds bytes to the memory that is charged for queued watch events. The argument is negative when events
+// leave the queues.
 func (c *Controller) ChargeEvents(bytes int64) { c.events.Add(bytes) }
 
-// RoomForEvents reports whether more events may be queued. A few always may, so that no user can stop all watchers.
+// RoomForEvents reports whether more watch events may be queued. A small amount is always allowed, so that a user who
+// fills the memory cannot stop all watchers.
 func (c *Controller) RoomForEvents() bool {
 	return c.events.Held() <= c.Limit()/headroomSmall || c.Limit()-c.Used() >= c.Limit()/headroomResponse
 }
 
-// Open creates the account of a connection, which must be closed when the connection ends. disconnect closes the
-// connection if it is displaced; with nil it is never displaced. The error matches ErrFull.
+// Open creates the account for a new connection. The caller must close the account when the connection ends. The
+// controller calls disconnect to evict the connection; if disconnect is nil, the connection is never evicted. The error
+// matches ErrFull.
 func (c *Controller) Open(owner fair.User, disconnect func()) (*Account, error) {
 	a := &Account{
 		controller: c,
@@ -130,21 +139,21 @@ func (c *Controller) Open(owner fair.User, disconnect func()) (*Account, error) 
 	return a, nil
 }
 
-// What a limit can do to a user.
+// Log messages for the three ways in which the controller enforces a limit.
 const (
 	refusedMessage = "refused a client because of a limit"
 	endedMessage   = "ended a stream whose client does not read or send"
 	droppedMessage = "closed a connection in favor of another client"
 )
 
-// warn logs what a limit has done to a user.
+// warn logs, with rate limiting, that a limit was enforced against the user.
 func (c *Controller) warn(message string, u fair.User, limit error) {
 	if omitted, allowed := c.logLimits[message].Allow(); allowed {
 		logging.Warn(c.cfg.Log, message, "user", u.Name, "limit", limit.Error(), "omitted", omitted)
 	}
 }
 
-// RegisterMetrics adds the metrics of the queues and the connections.
+// RegisterMetrics registers the queue and connection metrics.
 func (c *Controller) RegisterMetrics(r *metrics.Registry) {
 	fair.RegisterMetrics(r, c.memory, c.processors, c.writes)
 	r.Gauge("raftsman_request_memory_bytes",

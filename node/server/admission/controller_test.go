@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
+// limit is the size of the request memory in most tests.
 const limit = 64 << 20
 
 var (
@@ -46,7 +47,7 @@ func open(t *testing.T, q *Controller, id fair.User) *Account {
 	return a
 }
 
-// fill reserves until there is no room, and displaces no connection.
+// fill reserves memory with the given headroom until no more fits. It never evicts a connection.
 func fill(a *Account, headroom int64) {
 	for bytes := int64(limit); bytes > 0; bytes /= 2 {
 		for a.memory.TryGrow(fair.Request{Cost: bytes, Headroom: headroom}) {
@@ -54,8 +55,8 @@ func fill(a *Account, headroom int64) {
 	}
 }
 
-// TestOneUserLeavesRoom: a user can use most of the memory. Each kind of its reservations leaves room for the
-// more urgent kinds, and all leave room for another user.
+// TestOneUserLeavesRoom checks that although one user can take most of the memory, each headroom class leaves memory
+// for the more urgent classes, and all of them leave memory for another user.
 func TestOneUserLeavesRoom(t *testing.T) {
 	q := newController(limit, 10)
 	busy := open(t, q, alice)
@@ -75,12 +76,12 @@ func TestOneUserLeavesRoom(t *testing.T) {
 	}
 }
 
-// TestSharesOfMemory: a user that holds everything, on however many connections, has to yield a share that depends
-// on the classes.
+// TestSharesOfMemory checks that a user who holds all the memory, spread over many connections, must give up a share to
+// a second user. The size of the share depends on the classes of both users.
 func TestSharesOfMemory(t *testing.T) {
 	for _, test := range []struct {
 		first, second fair.User
-		percent       int64 // that the second one gets
+		percent       int64 // share of the memory that the second user gets
 	}{
 		{alice, bob, 32},
 		{alice, root, 79},
@@ -90,7 +91,8 @@ func TestSharesOfMemory(t *testing.T) {
 	} {
 		q := newController(limit, 1000)
 		for range 200 {
-			_ = open(t, q, test.first).Reserve(limit/200 - ConnectionBytes) // the last ones find no room
+			// The last calls fail because the memory is full.
+			_ = open(t, q, test.first).Reserve(limit/200 - ConnectionBytes)
 			if q.Used() > limit/100*96 {
 				break
 			}
@@ -106,7 +108,8 @@ func TestSharesOfMemory(t *testing.T) {
 	}
 }
 
-// TestLargeRequestDisplacesNoSmallerShare: what a user asks for counts as its share already.
+// TestLargeRequestEvictsNoSmallerShare checks that the requested bytes count towards the requester's share when the
+// controller decides whether to evict another user.
 func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
 	q := newController(limit, 10)
 	first := open(t, q, alice)
@@ -120,13 +123,13 @@ func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
 	}
 }
 
-// TestSharesOfConnections: the same as TestSharesOfMemory for the number of connections. Only root and callers without
-// a user displace their own, beginning with the oldest.
+// TestSharesOfConnections checks how the connection limit is divided when a second user connects after the first has
+// taken all connections. Only root and unauthenticated clients evict their own connections, oldest first.
 func TestSharesOfConnections(t *testing.T) {
 	const slots = 90
 	for _, test := range []struct {
 		first, second fair.User
-		kept          int // by the first one
+		kept          int // connections that the first user keeps
 	}{
 		{alice, bob, 60},
 		{alice, root, 18},
@@ -157,7 +160,7 @@ func TestSharesOfConnections(t *testing.T) {
 	}
 }
 
-// TestAwait: a request waits for room until its timeout. It does not wait for bytes that can never fit.
+// TestAwaitStreamMemory checks the four ways in which a wait for memory ends.
 func TestAwait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, newController(limit, 10), alice)
@@ -186,7 +189,8 @@ func TestAwait(t *testing.T) {
 	})
 }
 
-// TestWaitingDisplacesLate: a large response gives another user time to read its responses before it displaces it.
+// TestWaitingRequestDelaysEviction checks that a request for a large response gives another user time to read its
+// responses before that user is evicted.
 func TestWaitingDisplacesLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 10)
@@ -202,7 +206,7 @@ func TestWaitingDisplacesLate(t *testing.T) {
 	})
 }
 
-// respond builds a response of 100 parts slowly, and holds it for a moment.
+// respond slowly builds a response of the given size in 100 parts, and then releases its memory.
 func respond(ctx context.Context, r *ResponseMemory, bytes int) error {
 	defer r.Release()
 	parts := func(add func(int) error) (err error) {
@@ -216,7 +220,8 @@ func respond(ctx context.Context, r *ResponseMemory, bytes int) error {
 	return r.Build(ctx, parts)
 }
 
-// TestResponsesWaitForEachOther: responses that fill the memory together when each is partly built all succeed.
+// TestResponsesWaitForEachOther checks that concurrent responses do not deadlock when their partial results together
+// would fill the memory.
 func TestResponsesWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 100)
@@ -237,8 +242,8 @@ func TestResponsesWaitForEachOther(t *testing.T) {
 	})
 }
 
-// TestWaitingRequestsAreBounded: large requests fill the memory and each needs room for a response. Some fail at once,
-// so that the others succeed.
+// TestWaitingRequestsAreBounded fills the memory with large requests that each need more memory for a response. Some
+// must be rejected immediately, so that the others can succeed.
 func TestWaitingRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = limit / 32
@@ -270,7 +275,8 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 	})
 }
 
-// TestEventsShareTheMemory: queued events take room from requests, and requests from all but a few events.
+// TestEventsShareTheMemory checks that queued watch events and requests compete for the same memory, but that neither
+// can lock the other out completely.
 func TestEventsShareTheMemory(t *testing.T) {
 	q := newController(limit, 2)
 	a := open(t, q, alice)
@@ -297,7 +303,8 @@ func TestEventsShareTheMemory(t *testing.T) {
 	}
 }
 
-// TestListener: a connection has an account from accept to close, and is closed if it is displaced.
+// TestListenerOpensAndClosesAccounts checks that a connection has an account from Accept until Close, and that an
+// evicted connection is closed.
 func TestListener(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -324,6 +331,7 @@ func TestListener(t *testing.T) {
 		return client, server
 	}
 
+	// The limit is one connection, so the second connection evicts the first.
 	displaced, _ := connect()
 	_, server := connect()
 	if err := displaced.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
@@ -338,8 +346,8 @@ func TestListener(t *testing.T) {
 	}
 }
 
-// TestSheddingBlocksNoRequest: a request that finds room does not need the lock under which connections are chosen and
-// closed. One call closes thousands of them.
+// TestEvictionBlocksNoRequest checks that a request which fits does not need the controller's lock. That lock can be
+// held for a long time, because a single call may evict thousands of connections.
 func TestSheddingBlocksNoRequest(t *testing.T) {
 	const connections = 20_000
 	c := newController(connections*ConnectionBytes/15*16, connections+1)
@@ -352,6 +360,7 @@ func TestSheddingBlocksNoRequest(t *testing.T) {
 		t.Errorf("%d connections were closed: %v", c.dropped.Load(), err)
 	}
 
+	// The calls below would deadlock if they needed the lock.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -363,8 +372,8 @@ func TestSheddingBlocksNoRequest(t *testing.T) {
 	}
 }
 
-// TestFullWriteQueue: bytes, work and the number of writes each fill it. The next write is refused after 5 s, and the
-// log names the user and the limit.
+// TestFullWriteQueue fills the write queue in three ways: by the number of writes, by bytes and by work. The next write
+// must be rejected after the timeout, and the log must mention the user and the limit.
 func TestFullWriteQueue(t *testing.T) {
 	for _, write := range []struct{ bytes, work, fit int }{{1, 0, maxWrites}, {600 << 10, 0, 2}, {1, MaxWriteWork, 1}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -388,8 +397,8 @@ func TestFullWriteQueue(t *testing.T) {
 	}
 }
 
-// TestLongWorkSharesProcessors: behind a thousand scans of one user, the scan of another takes about its own time. Only
-// as many of the thousand have begun as there are processors.
+// TestLongWorkSharesProcessors checks that a thousand queued scans of one user only about double the duration of
+// another user's scan, and that only one of the thousand scans per processor has started.
 func TestLongWorkSharesProcessors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newController(limit, 2)
@@ -428,8 +437,8 @@ func TestLongWorkSharesProcessors(t *testing.T) {
 	})
 }
 
-// TestShortScanPassesLongScans: a short read does not wait for the long reads of its own user. Each long read begins
-// twice at most, and few are open at a time. A long read that is alone begins once.
+// TestShortScanPassesLongScans checks that a short read does not wait for the same user's long reads. Each long read is
+// restarted at most twice, and only a few are open at a time. A long read that runs alone is not restarted.
 func TestShortScanPassesLongScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newController(limit, 1)
@@ -443,7 +452,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 			err := r.Scan(t.Context(), func(_ func(int) error, step func() error) (err error) {
 				attempts++
 				defer reading.Add(-1)
-				if n := reading.Add(1); n > 3*processors { // for each length
+				if n := reading.Add(1); n > 3*processors { // one per processor for each of the three lengths
 					t.Errorf("%d reads are open", n)
 				}
 
@@ -463,7 +472,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 		for range 50 * processors {
 			all.Go(func() { scan(30, 3) })
 		}
-		<-time.After(300 * time.Millisecond) // a fifth of their work
+		<-time.After(300 * time.Millisecond) // about a fifth of the long reads finish in this time
 
 		began := time.Now()
 		scan(0, 1)
@@ -474,7 +483,8 @@ func TestShortScanPassesLongScans(t *testing.T) {
 	})
 }
 
-// TestOrderOfScans: a read passes a backlog of longer reads, whether their steps or their bytes make them longer.
+// TestOrderOfScans checks that a read overtakes a backlog of longer reads, whether those are longer in steps or in
+// bytes.
 func TestOrderOfScans(t *testing.T) {
 	type list struct{ steps, bytes int }
 	small := list{0, 100}
@@ -525,8 +535,7 @@ func TestOrderOfScans(t *testing.T) {
 	}
 }
 
-// TestSocketsAreNotPaced: a connection transfers its bytes without any pause, also while the applier lags so far that
-// the queue for writes is full.
+// TestSocketsAreNotPaced checks that a connection transfers bytes without delay even while the write queue is full.
 func TestSocketsAreNotPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, newController(limit, 1), alice)
@@ -548,8 +557,8 @@ func TestSocketsAreNotPaced(t *testing.T) {
 	})
 }
 
-// TestBusyUsersKeepTheirConnections: while responses are being read, users wait for each other, however long that takes
-// for all of them. Each can still add a watcher.
+// TestBusyUsersKeepTheirConnections checks that users with similar loads wait for each other instead of evicting each
+// other, however long the backlog is, as long as responses are being read. Each user can still add a watcher.
 func TestBusyUsersKeepTheirConnections(t *testing.T) {
 	for _, load := range []struct{ users, requests, bytes int }{{3, 300, limit / 50}, {30, 1, limit / 3}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -12,50 +12,56 @@ import (
 	"time"
 )
 
-// bodyCopies is how many times the bytes of a request's body are charged: a decoder's buffer grows by doubling,
-// and the decoded request is encoded for the gRPC server.
+// bodyCopies is the factor by which a request body's size is multiplied when it is charged. The JSON decoder's buffer
+// grows by doubling, and the decoded request is then encoded again for the gRPC server.
 const bodyCopies = 4
 
-// Estimates for the memory of a decoded request, in addition to its encoded size.
+// Estimates of the memory that a decoded request needs in addition to its encoded size.
 const (
-	// MessageBytes is charged for each message in a request.
+	// MessageBytes is charged for each protobuf message in a request.
 	MessageBytes = 192
 	// ElementBytes is charged for each string or number in a list.
 	ElementBytes = 32
-	// HeaderFieldBytes is charged for each field of an HTTP header.
+	// HeaderFieldBytes is charged for each HTTP header field.
 	HeaderFieldBytes = 128
-	// jsonListBytes is the JSON decoder's stack for a list, which may nest another transaction.
+	// jsonListBytes is charged for each JSON list. It covers the decoder's stack, because a list may contain a nested
+	// transaction.
 	jsonListBytes = 4 << 10
 )
 
-// httpOverhead is the memory of an HTTP request without its headers and body: its goroutines and buffers, and a page of
-// metrics.
+// httpOverhead is the memory that an HTTP request needs apart from its headers and body: goroutines, buffers, and a
+// response as large as the metrics page.
 const httpOverhead = 56 << 10
 
-// accountKey and httpCallKey are the context's keys for an *Account and an *HTTPCall.
+// accountKey and httpCallKey are the context keys for an *Account and an *HTTPCall.
 type (
 	accountKey  struct{}
 	httpCallKey struct{}
 )
 
-// HTTPCall is an HTTP request that passes responses on to its client in another format.
+// HTTPCall tracks the memory of one request to the HTTP server. The JSON gateway forwards such a request to the gRPC
+// server, and converts the responses to JSON. The call holds the charges for the request body and for each response
+// until that response has been written to the client. Whatever remains is released when the request ends.
 type HTTPCall struct {
-	Account  *Account      // of the request's connection
+	Account  *Account      // the account of the request's connection
 	received chan struct{} // see NoteReceived
 	refused  atomic.Bool
-	slot     *Slot // only the handler's goroutine uses it
+	slot     *Slot // used only by the handler's goroutine
 
-	messageBytes int64 // the cost of the body since AwaitReceived; only the goroutine that reads the body uses it
+	// messageBytes is the cost of the body bytes that were read since the last AwaitReceived. It is used only by the
+	// goroutine that reads the body.
+	messageBytes int64
 
 	mu          sync.Mutex
-	unsent      []int64 // the charges of the responses that are not written yet
-	bodyBytes   int64   // bytes charged for the request's body
-	bufferBytes int64   // see ChargeMessages
+	unsent      []int64 // bytes charged for each response that is not yet written, oldest first
+	bodyBytes   int64   // bytes charged for the request body
+	bufferBytes int64   // bytes charged for gRPC's read buffers; see ChargeMessages
 	ended       bool
 }
 
-// ConnContext adds the connection's account to the context of its requests, which ends if the controller closes the
-// connection. Use it as ConnContext of an http.Server without a BaseContext, which would keep every such context.
+// ConnContext returns the context for the requests of connection c. The context carries the connection's account, and
+// is canceled if the controller closes the connection. Use the function as http.Server.ConnContext. The server must not
+// have a BaseContext, because a cancelable parent would retain the context of every connection.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	account := AccountOf(c.RemoteAddr())
 	ctx, cancel := context.WithCancel(ctx)
@@ -63,8 +69,8 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, accountKey{}, account)
 }
 
-// Handler charges each request and the part of its body that h reads, and makes it an HTTPCall. The server needs
-// ConnContext and a listener of Controller.Listener.
+// Handler wraps h so that each request is charged for its headers, and for as much of its body as h reads. It adds an
+// HTTPCall to the request's context. The server must use ConnContext and a listener from Controller.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		httpCall := &HTTPCall{Account: r.Context().Value(accountKey{}).(*Account), received: make(chan struct{}, 1)}
@@ -79,7 +85,7 @@ func Handler(h http.Handler) http.Handler {
 
 		httpCall.slot = httpCall.Account.MessageSlot(r.Context())
 		defer httpCall.slot.Release()
-		httpCall.Account.passProcessors() // a page of metrics takes milliseconds
+		httpCall.Account.passProcessors() // for example, rendering the metrics page takes milliseconds
 
 		r = r.WithContext(context.WithValue(r.Context(), httpCallKey{}, httpCall))
 		r.Body = &body{ReadCloser: r.Body, ctx: r.Context(), httpCall: httpCall}
@@ -97,10 +103,10 @@ func requestCost(r *http.Request) int64 {
 	return int64(cost)
 }
 
-// rejectRequest responds as the JSON gateway does when the memory is used up. The response is not charged, so its
-// deadline is short.
+// rejectRequest writes the same response as the JSON gateway does when the memory is exhausted. The write deadline is
+// short because this response is not charged.
 func rejectRequest(w http.ResponseWriter) {
-	// It fails only on a closed connection.
+	// Setting the deadline fails only on a closed connection.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(RequestTimeout))
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Connection", "close") // otherwise the server waits for the rest of the body
@@ -108,13 +114,14 @@ func rejectRequest(w http.ResponseWriter) {
 	_, _ = io.WriteString(w, `{"code":8,"message":"etcdserver: too many requests"}`)
 }
 
-// HTTPCallOf returns the HTTP request for which a call is made, nil if there is none.
+// HTTPCallOf returns the HTTPCall in ctx, or nil if the request did not come through the HTTP server.
 func HTTPCallOf(ctx context.Context) *HTTPCall {
 	httpCall, _ := ctx.Value(httpCallKey{}).(*HTTPCall)
 	return httpCall
 }
 
-// AddUnsent takes over the charge of a response, until NoteWritten or the end of the request.
+// AddUnsent takes ownership of the bytes that were reserved for a response. They are released by NoteWritten, or when
+// the request ends.
 func (r *HTTPCall) AddUnsent(bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -125,22 +132,23 @@ func (r *HTTPCall) AddUnsent(bytes int64) {
 	r.unsent = append(r.unsent, bytes)
 }
 
-// BeginEncoding waits for a slot in which a large response is converted. EndEncoding must precede the next write. Both
-// do nothing for a nil call.
+// BeginEncoding waits for a processor slot if a response of the given size is large. The caller converts the response
+// and must call EndEncoding before it writes to the client. Both methods do nothing if r is nil.
 func (r *HTTPCall) BeginEncoding(bytes int) {
 	if r != nil && bytes > LargeMessageBytes {
-		_ = r.slot.Step() // the request was executed, so its response is sent in any case
+		_ = r.slot.Step() // the request has been executed, so send the response even without a slot
 	}
 }
 
-// EndEncoding releases the slot of BeginEncoding.
+// EndEncoding releases the slot that BeginEncoding acquired.
 func (r *HTTPCall) EndEncoding() {
 	if r != nil {
 		r.slot.Release()
 	}
 }
 
-// NoteWritten records that a response of a stream was written to the client. It does nothing for a nil call.
+// NoteWritten releases the memory of the oldest unsent response, which has been written to the client. It does nothing
+// if r is nil.
 func (r *HTTPCall) NoteWritten() {
 	if r == nil {
 		return
@@ -154,10 +162,10 @@ func (r *HTTPCall) NoteWritten() {
 	}
 }
 
-// Refused reports whether there was no room for a part of the request. It is false for a nil call.
+// Rejected reports whether a part of the request was rejected for lack of memory. It returns false if r is nil.
 func (r *HTTPCall) Refused() bool { return r != nil && r.refused.Load() }
 
-// charge charges more bytes, and adds them to one of the call's counts. It waits for room.
+// charge waits for the given number of bytes, and adds them to *part, which is r.bodyBytes or r.bufferBytes.
 func (r *HTTPCall) charge(ctx context.Context, part *int64, bytes int64) error {
 	if err := r.Account.AwaitRequest(ctx, bytes); err != nil {
 		r.refused.Store(errors.Is(err, ErrFull))
@@ -185,18 +193,19 @@ func (r *HTTPCall) release() {
 	r.ended = true
 }
 
-// body is a request's body that is charged until the request ends: all of it, or the largest message of a stream.
+// body wraps a request body and charges the bytes that are read from it until the request ends. For a stream, only the
+// largest message stays charged; see AwaitReceived.
 type body struct {
 	io.ReadCloser
 	ctx      context.Context
 	httpCall *HTTPCall
 	charged  int64
-	hasList  bool // in the bytes read so far
+	hasList  bool // whether the bytes read so far contain a JSON list
 }
 
-// decodedGrowth estimates by how much the next bytes grow when they are decoded as JSON. Counting characters is enough,
-// because keys and values are in base64. A request without a list has only a few messages, so streams of lease renewals
-// add nothing.
+// decodedGrowth estimates how much additional memory p needs once it is decoded from JSON. Counting punctuation is
+// sufficient because keys and values are base64-encoded. A request without a list contains only a few messages, so it
+// is charged nothing extra. This keeps streams of lease renewals cheap.
 func (b *body) decodedGrowth(p []byte) int64 {
 	count := func(c byte) int64 { return int64(bytes.Count(p, []byte{c})) }
 	lists := count('[')
@@ -206,7 +215,7 @@ func (b *body) decodedGrowth(p []byte) int64 {
 	return lists*jsonListBytes + count('{')*MessageBytes + count(',')*ElementBytes
 }
 
-// Read implements io.Reader. The error is ErrFull if there is no room.
+// Read implements io.Reader. The error matches ErrFull if there is no memory for the bytes.
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.httpCall.messageBytes += bodyCopies*int64(n) + b.decodedGrowth(p[:n])

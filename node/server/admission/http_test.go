@@ -15,8 +15,8 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// TestHTTPRequestsAreCharged checks that requests without a body take room, too, as HTTP/2 carries many on one
-// connection.
+// TestHTTPRequestsAreCharged checks that requests without a body are charged too, because HTTP/2 allows many concurrent
+// requests on one connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, served := newController(ConnectionBytes+5*httpOverhead, 1), 0
@@ -29,7 +29,7 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 		h = Handler(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			served++
 			if served < 10 {
-				h.ServeHTTP(w, r) // while this request still runs
+				h.ServeHTTP(w, r) // start another request while this one is still running
 			}
 		}))
 
@@ -41,7 +41,7 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 	})
 }
 
-// TestDecodedJSONIsCharged checks that a body is charged for what it becomes, before a decoder receives it.
+// TestDecodedJSONIsCharged checks that a body is charged for its estimated decoded size before the decoder sees it.
 func TestDecodedJSONIsCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for body, want := range map[string]error{
@@ -66,7 +66,8 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 	})
 }
 
-// TestBufferedMessagesAreCharged reads ahead as gRPC does, from a client that sends one byte at a time.
+// TestBufferedMessagesAreCharged reads ahead, as gRPC does, from a client that sends one byte at a time. The memory
+// must run out if and only if the handler does not receive the messages.
 func TestBufferedMessagesAreCharged(t *testing.T) {
 	const message, messages = "\x00\x00\x00\x00\x03abc", 50_000
 
@@ -99,7 +100,8 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 	})
 }
 
-// TestDisplacementCancelsRequests: the requests of a displaced connection end although it is not being read.
+// TestEvictionCancelsRequests checks that the requests of an evicted connection are canceled even if the server is not
+// reading from the connection.
 func TestDisplacementCancelsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 1)
@@ -121,7 +123,8 @@ func TestDisplacementCancelsRequests(t *testing.T) {
 	})
 }
 
-// TestStreamIsChargedForOneMessage: the messages of a body may add up to more than the request memory.
+// TestStreamIsChargedForOneMessage checks that a streaming body is charged for one message at a time, so that its total
+// size may exceed the request memory.
 func TestStreamIsChargedForOneMessage(t *testing.T) {
 	const messageBytes, messages = 100_000, 100
 

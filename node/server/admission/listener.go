@@ -8,11 +8,14 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// BeginHandshake prepares a connection for an account, which Controller.Listener opens. It must be called below TLS,
-// because the HTTP server needs the *tls.Conn itself. Until done is called, the work after each read needs a slot. The
-// user is not known yet, so the handshakes from one IP address have one share.
+// BeginHandshake wraps a raw connection so that its TLS handshake is subject to the processor queue: until done is
+// called, the computation that follows each read runs in a slot. The user is not known yet, so all handshakes from one
+// IP address have one share together.
+//
+// The wrapper later also carries the account that Controller.Listener opens. It must sit below TLS, because the HTTP
+// server needs the outermost connection to be the *tls.Conn.
 func (c *Controller) BeginHandshake(raw net.Conn) (_ net.Conn, done func()) {
-	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // empty if there is none
+	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // empty if the address has no host
 	prepared := newConn(raw)
 	prepared.handshake = c.slot(context.Background(), fair.User{Name: "handshakes from " + host, Class: fair.Normal})
 
@@ -28,8 +31,8 @@ func newConn(inner net.Conn) *conn {
 	return c
 }
 
-// Listener returns a listener that opens an account for every connection of l, and closes those that find no room.
-// AccountOf returns the account. identify returns the first user of a connection.
+// Listener wraps l so that an account is opened for every accepted connection. Connections for which there is no
+// capacity are closed. identify returns a connection's initial user. Use AccountOf to look up the account.
 func (c *Controller) Listener(l net.Listener, identify func(net.Conn) fair.User) net.Listener {
 	return &listener{Listener: l, controller: c, identify: identify}
 }
@@ -46,35 +49,36 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+		// A connection that has not passed through BeginHandshake has no wrapper yet.
 		if _, prepared := accepted.RemoteAddr().(*remote); !prepared {
 			accepted = newConn(accepted)
 		}
 
 		c := accepted.RemoteAddr().(*remote).conn
-		disconnect := func() { _ = c.Conn.Close() } // its server receives the error
+		disconnect := func() { _ = c.Conn.Close() } // the connection's server then gets a read error and cleans up
 		account, err := l.controller.Open(l.identify(accepted), disconnect)
 		if err == nil {
 			c.account.Store(account)
 			return accepted, nil
 		}
 
-		disconnect() // first, so that TLS does not wait to send an alert
+		disconnect() // close the raw connection first, so that TLS does not block sending an alert
 		_ = accepted.Close()
 	}
 }
 
-// conn closes its account when it is closed.
+// conn is a client connection that carries an account, and closes the account when it is closed.
 type conn struct {
 	net.Conn
 	remote    *remote
 	account   atomic.Pointer[Account]
-	handshake *Slot // nil afterwards
+	handshake *Slot // nil once the TLS handshake is over
 }
 
-// RemoteAddr returns the client's address, from which AccountOf gets the account.
+// RemoteAddr returns the client's address, in a form from which AccountOf can get the account.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
-// NetConn returns the underlying connection, as the method of tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -82,6 +86,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		return c.Conn.Read(b)
 	}
 
+	// Do not hold a processor while waiting for the client.
 	c.handshake.Release()
 	n, err := c.Conn.Read(b)
 	if err != nil {
@@ -104,14 +109,15 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// remote is a client's address with its connection. The address is all that gRPC passes to request handlers about the
-// connection.
+// remote is a client address that points back to its connection. This is necessary because the addresses are the only
+// information about a connection that gRPC passes to request handlers.
 type remote struct {
 	net.Addr
 	conn *conn
 }
 
-// AccountOf returns the account of the connection from that address; nil if Listener has not accepted it.
+// AccountOf returns the account of the connection with the given remote address. It returns nil if the connection was
+// not accepted through Controller.Listener.
 func AccountOf(from net.Addr) *Account {
 	if r, ok := from.(*remote); ok {
 		return r.conn.account.Load()

@@ -6,46 +6,51 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// A step of a read takes about a millisecond if its data is in memory, and up to a second if it is on a network volume.
-// The read cannot release its processor before it blocks, because only the kernel knows what the page cache contains.
-// Instead, a timer lends the processor of a slow step to other work, much as the Go runtime does for a slow system
-// call. The read queues again before its next step. For example, with two processors:
+// This file keeps reads that are blocked on the disk from occupying the processor slots.
 //
-//	0 ms     lists A and B begin a step, and wait for the disk; list C and a list of one key queue
-//	5 ms     A and B lend their processors; the list of one key is served
-//	300 ms   A and B get processors for their next steps, and lend them again 5 ms later
+// One step of a read takes about a millisecond if the data is cached, and up to a second if it comes from a network
+// volume. The read cannot release its slot before it blocks, because only the kernel knows what is in the page cache.
+// Instead, a timer marks a slow step as blocked and hands its processor to other work, much as the Go runtime does for
+// a slow system call. The read queues for a processor again before its next step. For example, with two processors:
 //
-// Long lists such as C stop being admitted once their line has a loan for each processor. So the number of open
-// iterators remains bounded, and one user cannot fill the disk's queue with lists.
+//	0 ms     lists A and B start a step and block on the disk; long list C and a one-key list are queued
+//	5 ms     A and B are marked as blocked and lose their processors; the one-key list is served
+//	300 ms   A and B get processors for their next steps, and are marked as blocked again 5 ms later
+//
+// C keeps waiting, because a user may have only one blocked long read per processor. This bounds the number of open
+// iterators, and prevents one user from filling the disk's queue with lists.
 
-// lendAfter is how long a read may keep its processor without queueing again. It covers a time slice and the processor
-// time of an ordinary step. So loans admit no more work than the processors can do, even if the disk was not the reason
-// for a slow step.
+// blockedAfter is how long a step of a read may take before the read counts as blocked. It is longer than a time slice
+// plus the CPU time of an ordinary step. Therefore the processors are not oversubscribed even if a step was slow for a
+// reason other than the disk.
 const lendAfter = 5 * time.Millisecond
 
-// Limits for the number of loans, per processor.
+// Limits on the number of blocked reads, per processor.
 const (
-	// loansPerLine applies to the reads of one user and one length.
+	// maxBlockedPerFlow applies to each flow (see package fair), that is, to one user's reads of one fair.Length.
 	loansPerLine = 1
-	// loansPerShortLine is higher, because every list and transaction takes its first step in the line for short work.
+	// maxBlockedPerShortFlow applies to a user's short reads. It is higher because every list and transaction counts as
+	// short during its first step.
 	loansPerShortLine = 4
-	// loansPerMember bounds the blocked threads. It is more than all lines of one user can take. Beyond it, a slow step
-	// keeps its processor.
+	// maxBlockedPerMember bounds the number of blocked threads. It exceeds the sum of one user's limits. Once it is
+	// reached, a slow step keeps its processor.
 	loansPerMember = 16
 )
 
-// loan is the part of a Slot that lends its processor. Between startLoanTimer and stopLoanTimer, the timer's goroutine
-// may read the slot and write active and since.
+// blockDetector is the part of a Slot that detects a blocked step. Between startBlockTimer and stopBlockTimer, the
+// timer's goroutine may read the slot and write the fields blocked and since.
 type loan struct {
-	allowed bool // false for pure computation, which does use its processor during a long step
-	active  bool
-	since   time.Time
+	allowed bool // false for pure computation, which really uses its processor during a long step
+	// blocked reports whether the slot has lost its processor, and since is when that happened.
+	active bool
+	since  time.Time
 
 	timer   *time.Timer
 	started bool
-	fired   chan struct{} // receives a value when lend has ended
+	fired   chan struct{} // receives a value when markBlocked has finished
 }
 
+// maxBlocked returns how many reads in the slot's flow may be blocked at the same time.
 func (s *Slot) maxLoans() int64 {
 	if s.length == fair.Short {
 		return loansPerShortLine * s.controller.processors.Capacity()
@@ -67,6 +72,7 @@ func (s *Slot) startLoanTimer() {
 	}
 }
 
+// stopBlockTimer stops the timer. If the timer has already fired, it waits for markBlocked to finish.
 func (s *Slot) stopLoanTimer() {
 	if s.loan.started && !s.loan.timer.Stop() {
 		<-s.loan.fired
@@ -74,6 +80,7 @@ func (s *Slot) stopLoanTimer() {
 	s.loan.started = false
 }
 
+// markBlocked runs on the timer's goroutine, and hands the slot's processor to other work.
 func (s *Slot) lend() {
 	s.loan.active = s.ticket.Lend(s.request(), loansPerMember*s.controller.processors.Capacity())
 	s.loan.since = time.Now()

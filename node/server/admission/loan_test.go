@@ -12,19 +12,19 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// coldStep is the duration of a step that waits for the disk.
+// coldStep is the duration of a step that misses the cache and blocks on the disk.
 const coldStep = 300 * time.Millisecond
 
-// slowReads runs reads with slow steps on two processors.
+// slowReads is a controller with two processors, and helpers that simulate reads whose steps each take stepTime.
 type slowReads struct {
 	*Controller
 	ctx      context.Context
 	stepTime time.Duration
 	all      sync.WaitGroup
-	begun    atomic.Int64 // reads that have begun and not ended
+	begun    atomic.Int64 // number of reads in progress
 }
 
-// withSlowReads runs a test on a fake clock. Afterwards it cancels the reads, and checks that they leave nothing held.
+// withSlowReads runs test on a fake clock. Afterwards it cancels the reads and checks that they released everything.
 func withSlowReads(t *testing.T, stepTime time.Duration, test func(*testing.T, *slowReads)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -66,7 +66,7 @@ func (r *slowReads) stream(a *Account, chunks int) (err error) {
 	return err
 }
 
-// checkShortWork checks that short work of every kind waits for one turn of the slow reads at most.
+// checkShortWork checks that every kind of short work waits for at most one time slice of the slow reads.
 func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
 	t.Helper()
 	nothing := func() error { return nil }
@@ -84,8 +84,8 @@ func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
 	}
 }
 
-// TestShortWorkPassesSlowReads: however many long reads wait for the disk, they delay the short work of no user, and
-// only a few of them are open.
+// TestShortWorkPassesSlowReads checks that long reads which block on the disk do not delay any user's short work,
+// however many there are, and that only a few of them are open at a time.
 func TestShortWorkPassesSlowReads(t *testing.T) {
 	for name, read := range map[string]func(*slowReads, *Account, int) error{
 		"lists":   (*slowReads).list,
@@ -99,7 +99,7 @@ func TestShortWorkPassesSlowReads(t *testing.T) {
 						r.all.Go(func() { _ = read(r, a, 1000) })
 						<-time.After(stepTime * 33 / 10)
 					}
-					<-time.After(time.Second) // all have turned out to be long
+					<-time.After(time.Second) // by now, all reads have been classified as long
 
 					r.checkShortWork(t, a)
 					r.checkShortWork(t, open(t, r.Controller, bob))
@@ -115,8 +115,9 @@ func TestShortWorkPassesSlowReads(t *testing.T) {
 	}
 }
 
-// TestShortWorkPassesColdShortReads: a count or a small transaction may wait for the disk in its only step. Several of
-// them do not delay their own user, and a flood of reads of all kinds does not delay another user.
+// TestShortWorkPassesColdShortReads covers reads that block on the disk in their only step, such as a count or a small
+// transaction. A few of them must not delay the same user, and a flood of all kinds of reads must not delay another
+// user.
 func TestShortWorkPassesColdShortReads(t *testing.T) {
 	withSlowReads(t, coldStep, func(t *testing.T, r *slowReads) {
 		a := open(t, r.Controller, alice)
@@ -135,7 +136,7 @@ func TestShortWorkPassesColdShortReads(t *testing.T) {
 	})
 }
 
-// TestLoansAreBounded: the reads of many users on a stalled disk do not all begin.
+// TestBlockedReadsAreBounded checks the member-wide limit: on a stalled disk, the reads of many users do not all start.
 func TestLoansAreBounded(t *testing.T) {
 	withSlowReads(t, time.Minute, func(t *testing.T, r *slowReads) {
 		for i := range 200 {
@@ -150,7 +151,8 @@ func TestLoansAreBounded(t *testing.T) {
 	})
 }
 
-// TestComputationKeepsItsProcessor: a password check is slow because it uses its processor, so it does not lend it.
+// TestComputationKeepsItsProcessor checks that a slow password check is not treated as blocked, because it really uses
+// its processor.
 func TestComputationKeepsItsProcessor(t *testing.T) {
 	withSlowReads(t, time.Second, func(t *testing.T, r *slowReads) {
 		for i := range 10 {

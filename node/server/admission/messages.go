@@ -9,17 +9,19 @@ import (
 )
 
 const (
-	// prefixBytes is the length of the prefix of a gRPC message: a flag, and the message's length.
+	// prefixBytes is the size of a gRPC message's prefix: a compression flag and the message length.
 	prefixBytes = 5
-	// bufferOverhead is the memory with which gRPC's ServeHTTP keeps track of one read of a body, however short.
+	// bufferOverhead is the memory that gRPC's ServeHTTP needs to track one read from a request body, however short the
+	// read is.
 	bufferOverhead = 128
 )
 
-// ChargeMessages wraps the ServeHTTP of a gRPC server, which keeps a separate buffer for each read of a body. A
-// message that arrives one byte at a time would therefore take 45 times its size. gRPC's limit on reading ahead does
-// not prevent this, because it does not count the message that a handler is receiving.
+// ChargeMessages wraps a gRPC server's ServeHTTP method so that its read buffers are charged.
 //
-// ChargeMessages joins short reads, and charges each message of an HTTPCall until the handler has received it.
+// ServeHTTP keeps a separate buffer for each read from the request body, so a message that arrives one byte at a time
+// would take 45 times its size. gRPC's read-ahead limit does not prevent this, because it does not count the message
+// that a handler is currently receiving. ChargeMessages therefore coalesces short reads, and charges each message to
+// the HTTPCall until the handler has received it.
 func ChargeMessages(server http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if httpCall := HTTPCallOf(r.Context()); httpCall != nil {
@@ -30,16 +32,17 @@ func ChargeMessages(server http.Handler) http.Handler {
 	})
 }
 
-// messageBody is a body of gRPC messages. A read fills its buffer unless the message ends, so each message causes at
-// most one short read.
+// messageBody wraps a request body that consists of gRPC messages. Read fills the whole buffer unless the current
+// message ends first, so each message causes at most one short read.
 type messageBody struct {
 	io.ReadCloser
 	ctx      context.Context
 	httpCall *HTTPCall
-	left     int64 // bytes of the current message that are not read yet
+	left     int64 // unread bytes of the current message
 }
 
-// Read implements io.Reader for buffers of at least prefixBytes. The error is ErrFull if there is no room.
+// Read implements io.Reader. The buffer must hold at least prefixBytes. The error matches ErrFull if there is no memory
+// for another message.
 func (b *messageBody) Read(p []byte) (n int, err error) {
 	if b.left == 0 {
 		if n, err = io.ReadFull(b.ReadCloser, p[:prefixBytes]); err != nil {
@@ -57,11 +60,12 @@ func (b *messageBody) Read(p []byte) (n int, err error) {
 	return n + read, err
 }
 
-// ForwardMessage reads one message of a WebSocket, and passes it to send, which makes it one message of the call's
-// gRPC stream. It returns when the stream's handler has received that: gRPC would buffer any number of them.
+// ForwardMessage reads one WebSocket message and passes it to send, which must forward it as one message on the call's
+// gRPC stream. ForwardMessage returns only when the stream's handler has received the message, because gRPC would
+// otherwise buffer an unlimited number of messages.
 //
-// The message is charged like a request's body, but only until then, so a WebSocket may stay open for any time. The
-// error is ErrFull, or comes from message, send or the context.
+// The message is charged like a request body, but only until ForwardMessage returns, so a WebSocket can stay open
+// indefinitely. The error matches ErrFull, or comes from message, send or the context.
 func (r *HTTPCall) ForwardMessage(ctx context.Context, message io.Reader, send func([]byte) error) error {
 	defer r.releasePart(&r.bodyBytes, math.MaxInt64)
 
@@ -75,9 +79,9 @@ func (r *HTTPCall) ForwardMessage(ctx context.Context, message io.Reader, send f
 	return r.AwaitReceived(ctx)
 }
 
-// AwaitReceived waits until the stream's handler has received the message that was read last. The next message of the
-// body then reuses its charge, which is not released because a decoder keeps its buffer. The error is the context's.
-// It does nothing for a nil call.
+// AwaitReceived waits until the stream's handler has received the most recently read message. The memory that was
+// charged for that message is not released, because the decoder keeps its buffer. Instead, the next message in the body
+// reuses it. AwaitReceived returns the context's error if ctx ends first, and does nothing if r is nil.
 func (r *HTTPCall) AwaitReceived(ctx context.Context) error {
 	if r == nil {
 		return nil
@@ -92,7 +96,7 @@ func (r *HTTPCall) AwaitReceived(ctx context.Context) error {
 	}
 }
 
-// NoteReceived records that the handler of the call's stream has received a message. It does nothing for a nil call.
+// NoteReceived records that the stream's handler has received a message. It does nothing if r is nil.
 func (r *HTTPCall) NoteReceived() {
 	if r == nil {
 		return
@@ -101,11 +105,11 @@ func (r *HTTPCall) NoteReceived() {
 	r.releasePart(&r.bufferBytes, bufferOverhead)
 	select {
 	case r.received <- struct{}{}:
-	default: // the request is gRPC, and does not use AwaitReceived
+	default: // a native gRPC request never calls AwaitReceived
 	}
 }
 
-// releasePart undoes charge for at most that many bytes.
+// releasePart releases up to the given number of bytes that charge has added to *part.
 func (r *HTTPCall) releasePart(part *int64, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,24 +10,29 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
+// This file frees memory for requests that do not fit. First it ends stalled streams, whose clients have stopped
+// reading or sending. If that is not enough, it evicts (closes) connections of a user who holds far more than the
+// requesting user. Eviction also enforces the connection limit. See "When memory is short" in the package doc.
+
 const (
-	// reclaimInterval is how often memory is reclaimed while requests find no room.
+	// reclaimInterval is how often memory is reclaimed during a shortage.
 	reclaimInterval = 200 * time.Millisecond
-	// stalledAfter is the time without progress from which a stream may be ended for its memory.
+	// stalledAfter is how long a stream must have made no progress before it may be ended to free its memory.
 	stalledAfter = 3 * time.Second
-	// displaceAfter is how long a request for all of the memory would be next before it displaces another user, whose
-	// responses are probably being sent. A smaller request waits for its fraction of this time, and a second more.
+	// evictAfter delays evictions for a waiting request, because the other user's responses are probably being sent and
+	// will free memory soon. A request for a fraction f of the request memory causes an eviction after it has been
+	// first in its flow for f*evictAfter plus one second.
 	displaceAfter = 10 * time.Second
 )
 
-// Stall is a stream that waits for its client.
+// StalledStream is a stream that is waiting for its client to read or send.
 type Stall struct {
 	Account *Account
-	Bytes   int64 // that it holds
+	Bytes   int64 // memory that the stream holds
 	End     func()
 }
 
-// EndFor ends the stream, and logs the limit that requires this.
+// EndFor ends the stream, and logs the limit that made this necessary.
 func (s Stall) EndFor(limit error) {
 	c := s.Account.controller
 	c.stalled.Add(1)
@@ -35,21 +40,22 @@ func (s Stall) EndFor(limit error) {
 	s.End()
 }
 
-// reclaimer is the state of the timer that reclaims memory. It runs only while there is a shortage.
+// reclaimer is the state of the timer that reclaims memory. The timer runs only during a shortage.
 type reclaimer struct {
 	scheduled atomic.Bool
-	waiting   atomic.Int64 // number of requests
-	refused   atomic.Int64 // bytes that the last refused request has lacked
+	waiting   atomic.Int64 // number of requests that are waiting for memory
+	refused   atomic.Int64 // bytes that the most recently rejected request was short of
 }
 
-// noteWaiting reclaims memory until the returned function is called.
+// noteWaiting records a waiting request. Memory is reclaimed periodically until the returned function is called.
 func (c *Controller) noteWaiting() (done func()) {
 	c.reclaim.waiting.Add(1)
 	c.scheduleReclaim()
 	return func() { c.reclaim.waiting.Add(-1) }
 }
 
-// noteRefusal reclaims memory for the retry of a request that could not wait.
+// noteRejection records that a request which could not wait was short of the given number of bytes. The controller then
+// reclaims that much, so that the client's retry can succeed.
 func (c *Controller) noteRefusal(missing int64) {
 	c.reclaim.refused.Store(missing)
 	c.scheduleReclaim()
@@ -69,7 +75,7 @@ func (c *Controller) scheduleReclaim() {
 	})
 }
 
-// reclaimMemory applies the two rules of the package doc.
+// reclaimMemory ends stalled streams and evicts connections on behalf of the rejected and the waiting requests.
 func (c *Controller) reclaimMemory() {
 	stalls := c.stalls()
 	stalls, _ = c.endStalls(stalls, c.reclaim.refused.Swap(0))
@@ -79,7 +85,8 @@ func (c *Controller) reclaimMemory() {
 		var covered bool
 		stalls, covered = c.endStalls(stalls, missing)
 
-		// Other requests may take the memory of the ended streams, so they delay a displacement only for some time.
+		// Even if the ended streams held enough memory, other requests may take it. Ending them therefore only
+		// postpones the eviction.
 		delay := RequestTimeout + time.Duration(float64(displaceAfter)*float64(s.Cost)/float64(c.Limit()))
 		if covered {
 			delay += RequestTimeout
@@ -92,7 +99,7 @@ func (c *Controller) reclaimMemory() {
 	}
 }
 
-// stalls returns the stalled streams of all connections, the largest first.
+// stalls returns the stalled streams of all connections, largest first.
 func (c *Controller) stalls() (all []Stall) {
 	var accounts []*Account
 	c.mu.Lock()
@@ -111,8 +118,9 @@ func (c *Controller) stalls() (all []Stall) {
 	return all
 }
 
-// endStalls ends as many of the streams as hold the missing bytes, and returns the others. It ends none if all together
-// hold less than half. Queued events may be waiting for any of the streams.
+// endStalls ends streams from the front of stalls until they free the missing bytes. It returns the remaining streams,
+// and whether enough was freed. If all the streams together would free less than half of the missing bytes, it ends
+// none. That test also counts the memory of queued watch events, because any of the streams may be holding them up.
 func (c *Controller) endStalls(stalls []Stall, missing int64) (rest []Stall, covered bool) {
 	count, half := 0, missing/2
 	for ; count < len(stalls) && missing > 0; count++ {
@@ -132,7 +140,7 @@ func (c *Controller) memoryLimit() error {
 	return fmt.Errorf("the request memory of %d MiB is used up", c.Limit()>>20)
 }
 
-// displaceFor closes connections until a request fits, and reports whether it has reserved the request's memory.
+// evictFor evicts connections until the request fits, and reports whether it reserved the request's memory.
 func (a *Account) displaceFor(r fair.Request) bool {
 	c := a.controller
 	c.mu.Lock()
@@ -150,7 +158,7 @@ func (a *Account) displaceFor(r fair.Request) bool {
 		return false
 	}
 
-	// The charge comes first. Otherwise waiting requests would take the memory as it becomes free.
+	// Charge the memory before evicting. Otherwise waiting requests would take it as soon as it became free.
 	missing := c.memory.Missing(a.User(), r)
 	a.memory.Add(r.Cost)
 	if !c.displaceLocked(loser, missing, a) {
@@ -160,18 +168,22 @@ func (a *Account) displaceFor(r fair.Request) bool {
 	return true
 }
 
-// mayBeAdministrator reports whether the account may replace other connections of its own user, to get more bytes.
+// mayBeAdministrator reports whether the account may evict other connections of its own user in order to get more
+// bytes. This is allowed for a small connection of root, or of an unauthenticated client that may be about to log in as
+// root.
 func (a *Account) mayBeAdministrator(more int64) bool {
 	return a.User().Class != fair.Normal && a.memory.Held()+more <= smallBytes
 }
 
 func (c *Controller) memoryOf(u *user) int64 { return c.memory.Held(u.User) }
 
-// largerUserLocked returns the user that holds the most for its class. It returns nil unless that is more than twice
-// what the user that asks would hold: users with similar loads must wait for each other, not disconnect each other.
+// largerUserLocked chooses the user to evict connections from, when requester needs more units of a resource. holds
+// returns a user's current usage. The result is the user with the highest usage, weighted by class, or nil if that
+// usage is at most twice what requester would hold. Users with similar loads must wait for each other instead of
+// disconnecting each other.
 func (c *Controller) largerUserLocked(asks fair.User, more int64, holds func(*user) int64) (largest *user) {
 	own := c.mu.users[asks]
-	if own == nil { // it has left
+	if own == nil { // the user's last connection has closed
 		return nil
 	}
 
@@ -184,7 +196,8 @@ func (c *Controller) largerUserLocked(asks fair.User, more int64, holds func(*us
 	return largest
 }
 
-// displaceLocked closes the largest connections of a user, if not nil, and reports whether they held the missing bytes.
+// evictLocked closes the victim's largest connections, other than except, until they free the missing bytes. It reports
+// whether enough was freed. victim may be nil.
 func (c *Controller) displaceLocked(loser *user, missing int64, except *Account) bool {
 	if loser == nil {
 		return false
@@ -203,8 +216,9 @@ func (c *Controller) displaceLocked(loser *user, missing int64, except *Account)
 	return missing <= 0
 }
 
-// limitConnectionsLocked closes the oldest connection of the user with the most, if a new one exceeds their limit. The
-// error matches ErrFull if the new one has to be closed instead.
+// limitConnectionsLocked enforces the connection limit after a connection was added. It evicts the oldest connection of
+// the user who has the most. If no connection may be evicted, it returns an error that matches ErrFull, and the caller
+// must close the new connection.
 func (c *Controller) limitConnectionsLocked(added *Account) error {
 	if c.mu.connections <= c.cfg.Connections {
 		return nil
@@ -231,7 +245,7 @@ func (c *Controller) dropLocked(a *Account, limit error) {
 	a.closeLocked()
 	c.dropped.Add(1)
 	c.warn(droppedMessage, a.User(), limit)
-	go a.Disconnect() // it may take locks that the caller holds
+	go a.Disconnect() // Disconnect may take locks that the caller holds
 }
 
 func (u *user) appendAccountsLocked(to []*Account) []*Account {

@@ -9,16 +9,18 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// IncludedResponseBytes of a response are part of the charge for its request, so a small response never waits.
+// IncludedResponseBytes is the response size that is already covered by the charge for a request. A small response
+// therefore never waits for memory.
 const IncludedResponseBytes = 2 << 10
 
-// TooLargeError says that a request or its response can never fit in the request memory. It was not executed.
+// TooLargeError reports that a request or its response can never fit in the request memory. The request was not
+// executed.
 type TooLargeError struct {
-	Request bool  // otherwise the response
+	Request bool  // true if the request is too large, false if the response is
 	Limit   int64 // in bytes
 }
 
-// Error names the limit and the remedies.
+// Error describes the limit and how to stay within it.
 func (e *TooLargeError) Error() string {
 	what := "response"
 	remedy := "read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv), " +
@@ -31,7 +33,7 @@ func (e *TooLargeError) Error() string {
 		"%s, or raise the member's memory limit", what, float64(e.Limit)/(1<<20), remedy)
 }
 
-// CheckResponse returns a *TooLargeError if a response may not take that much memory.
+// CheckResponse returns a *TooLargeError if bytes exceeds the memory limit for a single response.
 func (a *Account) CheckResponse(bytes int64) error {
 	if limit := a.controller.MaxResponseBytes(); bytes > limit {
 		return a.Refuse(&TooLargeError{Limit: limit})
@@ -39,8 +41,8 @@ func (a *Account) CheckResponse(bytes int64) error {
 	return nil
 }
 
-// CheckRequest returns a *TooLargeError if a request may not have that many bytes. It is charged once, but the log and
-// the store make several copies of a write.
+// CheckRequest returns a *TooLargeError if bytes exceeds the size limit for a single request. The limit is lower than
+// for a response, because a write is charged only once although the log and the store make several copies of it.
 func (a *Account) CheckRequest(bytes int64) error {
 	if limit := a.controller.Limit() / 4; bytes > limit {
 		return a.Refuse(&TooLargeError{Request: true, Limit: limit})
@@ -48,25 +50,30 @@ func (a *Account) CheckRequest(bytes int64) error {
 	return nil
 }
 
-// errNoRoom stops an attempt of ResponseMemory.Build.
+// errNoRoom aborts one attempt in ResponseMemory.Build.
 var errNoRoom = errors.New("no room for the next part of the response")
 
-// ResponseMemory is the memory for the response to one request, while the response is built. It is used by one goroutine.
+// ResponseMemory tracks the memory for one response while the response is being built. It is not safe for concurrent
+// use.
+//
+// The size of a response is not known in advance, so the memory is reserved piece by piece. If requests waited while
+// holding partial responses, they could fill the memory and deadlock. Instead, a request that runs out of memory
+// releases all of it, waits for a larger amount, and builds the response again from the start.
 type ResponseMemory struct {
 	Account *Account
-	// Copies is how many times each byte of the response is charged.
+	// Copies is the factor by which the response size is multiplied when it is charged.
 	Copies int64
 	// RequestBytes is the memory that the request itself holds.
 	RequestBytes int64
-	// Bytes are reserved. The owner must release them.
+	// Bytes is the memory that is currently reserved. The owner of the ResponseMemory must release it.
 	Bytes int64
 
 	waited time.Duration
 }
 
-// Build builds a response whose size is not known. build calls reserve before it allocates each part, and returns the
-// error of reserve without having changed anything. It is then called again with more room. The error comes from build
-// or Await.
+// Build calls build to construct a response of unknown size. build must call reserve before it allocates each part. If
+// reserve fails, build must return that error without side effects. Build then waits for more memory and calls build
+// again. The returned error comes from build or Await.
 func (r *ResponseMemory) Build(ctx context.Context, build func(reserve func(bytes int) error) error) error {
 	for {
 		needed := 0
@@ -87,18 +94,20 @@ func (r *ResponseMemory) Build(ctx context.Context, build func(reserve func(byte
 	}
 }
 
-// Scan is Build with a processor, for a read whose length is not known. The read calls step after each part of its
-// work, and returns the error of step like the error of reserve.
+// Scan is like Build, but also runs read in a processor slot. It is for reads of unknown length. read must call step
+// after each part of its work, and must return an error from step just like an error from reserve. Scan may restart
+// read, so read must be safe to call more than once.
 //
-// Every read begins in its user's line for short work, and moves on when it turns out to be longer:
+// Every read starts in its user's flow for short work, and moves to another flow when it turns out to be longer:
 //
-//	a list of 3 keys                    ends before its first step
-//	a list of 200 KB                    continues as medium work
-//	a list of 5 MB                      continues as medium work, and then as long work
-//	either, while such work waits       stops, and begins again behind that work
+//	a list of 3 keys                           finishes before its first step
+//	a list of 200 KB                           continues as medium work
+//	a list of 5 MB                             continues as medium work, and then as long work
+//	either list, if that flow has a backlog    stops, and restarts at the end of the backlog
 //
-// A list thus begins again at most twice, and repeats a few milliseconds of work. If lists paused or took turns
-// instead, thousands could each keep an iterator open, and with it memtables for which no account is charged.
+// A list is therefore restarted at most twice for this reason, and repeats a few milliseconds of work. If lists were
+// paused or served round-robin instead, thousands of them could each keep an iterator open, and so pin memtables that
+// are not charged to any account.
 func (r *ResponseMemory) Scan(ctx context.Context, read func(reserve func(int) error, step func() error) error) error {
 	slot := r.Account.controller.readSlot(ctx, r.Account.User(), fair.Short)
 	build := func(reserve func(bytes int) error) error {
@@ -110,20 +119,20 @@ func (r *ResponseMemory) Scan(ctx context.Context, read func(reserve func(int) e
 		if err := r.Build(ctx, build); !errors.Is(err, errLongRead) {
 			return err
 		}
-		if r.waited == 0 { // otherwise it would wait twice for the same memory
+		if r.waited == 0 { // a read that has waited for its memory keeps it, so as not to wait twice
 			r.Release()
 		}
 	}
 }
 
-// A read is long beyond either limit. Higher limits would add to the work that each long read repeats under overload.
-// The bytes reveal a list of large values before it has fetched them.
+// A read counts as long once it exceeds either of these limits. Higher limits would increase the work that each long
+// read repeats under overload. The byte limit detects a list of large values before the values are fetched.
 const (
 	mediumSteps = 2
 	mediumBytes = 1 << 20
 )
 
-// scanAttempt measures the length of one attempt of Scan.
+// scanAttempt counts the steps and bytes of one attempt in Scan, to classify the read as medium or long.
 type scanAttempt struct {
 	slot  *Slot
 	grow  func(bytes int) error
@@ -144,18 +153,19 @@ func (a *scanAttempt) step() error {
 	return a.slot.stepOfScan(fair.Medium)
 }
 
-// MaxSize returns the size of the largest response, in bytes.
+// MaxSize returns the maximum response size in bytes.
 func (r *ResponseMemory) MaxSize() int {
 	return int(r.Account.controller.MaxResponseBytes() / r.Copies)
 }
 
-// NextSize returns the size to wait for after a response has needed at least some bytes. Doubling bounds the work of
-// all attempts. Large sizes grow more slowly, because twice the room may never become free.
+// NextSize returns the response size to wait for after an attempt has run out of memory at needed bytes. Doubling
+// bounds the total work of all attempts. Large sizes grow more slowly, because twice the memory may never become free.
 func (r *ResponseMemory) NextSize(needed int) int {
 	return max(needed, min(2*needed, needed+r.MaxSize()/8, r.MaxSize()))
 }
 
-// Try grows the reservation for a response of the given size, if there is room now.
+// Try reserves enough memory for a response of the given total size, and reports whether that memory was available
+// immediately.
 func (r *ResponseMemory) Try(size int) bool {
 	missing := r.Copies*int64(size) - IncludedResponseBytes - r.Bytes
 	if missing <= 0 {
@@ -169,8 +179,8 @@ func (r *ResponseMemory) Try(size int) bool {
 	return true
 }
 
-// Await is Try, but waits for room, for ResponseTimeout in all calls together. The error matches ErrFull, or is a
-// *TooLargeError or the context's.
+// Await is like Try, but waits for the memory. All calls together wait for at most ResponseTimeout. The error matches
+// ErrFull, or is a *TooLargeError or the context's error.
 func (r *ResponseMemory) Await(ctx context.Context, size int) error {
 	if r.Try(size) {
 		return nil
@@ -181,8 +191,8 @@ func (r *ResponseMemory) Await(ctx context.Context, size int) error {
 		return err
 	}
 
-	// Waiting requests must not fill the room that they wait for: neither with parts of their responses, nor with
-	// their own bytes.
+	// Waiting requests must not fill the memory that they are waiting for. Release the partial response, and limit the
+	// memory that the user's waiting requests hold themselves.
 	r.Release()
 	waiting := &a.user.Load().waiting
 	defer waiting.Add(-r.RequestBytes)

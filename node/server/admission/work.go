@@ -8,20 +8,24 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// timeSlice is how long work keeps a processor while other work waits for one.
+// timeSlice is how long a request may keep a processor while other requests are waiting for one.
 const timeSlice = 2 * time.Millisecond
 
 // LargeMessageBytes is the size above which a message is decoded or encoded in a slot.
 const LargeMessageBytes = 16 << 10
 
-// Slot is the right of one request to keep a processor busy. Go runs all goroutines in rotation, so without slots a
-// thousand scans would delay each step of Raft by a thousand time slices. A slot is used by one goroutine.
+// Slot is one request's permit to use a CPU. There are as many permits as processors. The Go scheduler runs all
+// runnable goroutines round-robin, so without slots a thousand concurrent scans would delay each step of the Raft loop
+// by a thousand time slices.
+//
+// The request calls Step before each part of its work, and Release when it has finished or has to wait for something
+// else. A Slot is not safe for concurrent use.
 type Slot struct {
 	ctx        context.Context
 	controller *Controller
 	owner      fair.User
 	ticket     *fair.Ticket
-	since      time.Time // the beginning of the time slice
+	since      time.Time // when the current time slice began
 	length     fair.Length
 	loan       loan
 }
@@ -30,7 +34,7 @@ func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
 	return &Slot{ctx: ctx, controller: c, owner: owner, ticket: c.processors.Ticket(owner)}
 }
 
-// readSlot returns a slot for work that reads the store, and so may wait for the disk.
+// readSlot returns a slot for work that reads the store, and so may block on the disk.
 func (c *Controller) readSlot(ctx context.Context, owner fair.User, length fair.Length) *Slot {
 	s := c.slot(ctx, owner)
 	s.length = length
@@ -38,35 +42,36 @@ func (c *Controller) readSlot(ctx context.Context, owner fair.User, length fair.
 	return s
 }
 
-// Slot returns a slot for a read of unknown length. It has no processor until its first Step. The caller must call
-// Release.
+// Slot returns a slot for a read of unknown length. The slot holds no processor until the first call to Step. The
+// caller must call Release.
 func (a *Account) Slot(ctx context.Context) *Slot {
 	return a.controller.readSlot(ctx, a.User(), fair.Unknown)
 }
 
-// LongSlot is Slot for work that is known to be long. The other work of its user does not wait behind it.
+// LongSlot is like Slot, but for work that is known to be long. The user's other work does not queue behind it.
 func (a *Account) LongSlot(ctx context.Context) *Slot {
 	return a.controller.readSlot(ctx, a.User(), fair.Long)
 }
 
-// MessageSlot is Slot for decoding or encoding one message, which does not wait behind the scans of its user.
+// MessageSlot is like Slot, but for decoding or encoding one message. It does not queue behind the user's scans.
 func (a *Account) MessageSlot(ctx context.Context) *Slot {
 	return a.controller.slot(ctx, a.user.Load().messages)
 }
 
-// BackgroundReadSlot is Slot for a pass over the whole store. It has the share of the user's BackgroundSlot.
+// BackgroundReadSlot is like Slot, but for a scan of the whole store. It uses the same share as a BackgroundSlot with
+// the user's name.
 func (a *Account) BackgroundReadSlot(ctx context.Context) *Slot {
 	return a.controller.readSlot(ctx, fair.User{Name: a.User().Name, Class: fair.Background}, fair.Long)
 }
 
-// BackgroundSlot is Slot for background computation. All work with the same name has one share.
+// BackgroundSlot is like Slot, but for background computation. All slots with the same name have one share together.
 func (a *Account) BackgroundSlot(ctx context.Context, name string) *Slot {
 	return a.controller.slot(ctx, fair.User{Name: name, Class: fair.Background})
 }
 
-// RunLogin checks a password in the BackgroundSlot with the given name. A connection queues one login at a time, so
-// that its thousands of guesses do not stand before the login of another client with the same address. The error is
-// that of Slot.Run.
+// RunLogin runs a password check in the BackgroundSlot with the given name. Each connection queues only one login at a
+// time, so that thousands of guesses on one connection do not delay another client at the same address. It returns the
+// same errors as Slot.Run.
 func (a *Account) RunLogin(ctx context.Context, name string, check func() error) error {
 	select {
 	case a.login <- struct{}{}:
@@ -80,8 +85,8 @@ func (a *Account) RunLogin(ctx context.Context, name string, check func() error)
 	return a.BackgroundSlot(ctx, name).Run(check)
 }
 
-// SetApplying takes a processor for the applier, without waiting, or returns it. Every write and every linearizable
-// read waits for that one goroutine.
+// SetApplying takes a processor for the applier if working is true, and returns the processor otherwise. The applier
+// never waits for a processor, because every write and every linearizable read depends on that one goroutine.
 func (c *Controller) SetApplying(working bool) {
 	if working {
 		c.applier.Add(1)
@@ -90,11 +95,11 @@ func (c *Controller) SetApplying(working bool) {
 	}
 }
 
-// Step precedes each part of the work. It waits for a processor if the slot has none, or if its time slice is over. The
-// error matches ErrFull, or is the context's.
+// Step must be called before each part of the work. It waits for a processor if the slot holds none or its time slice
+// is over. The error matches ErrFull or is the context's error.
 func (s *Slot) Step() (err error) {
 	if s.loan.started && time.Since(s.since) < timeSlice {
-		return nil // some reads take a step for every key, which is too often to reset a timer
+		return nil // some reads call Step for every key, which is too often to reset a timer
 	}
 
 	s.stopLoanTimer()
@@ -124,10 +129,11 @@ func (s *Slot) request() fair.Request {
 	return fair.Request{Cost: 1, Timeout: ResponseTimeout, MaxLoans: s.maxLoans(), Length: s.length}
 }
 
-// errLongRead stops an attempt of ResponseMemory.Scan.
+// errLongRead aborts one attempt in ResponseMemory.Scan.
 var errLongRead = errors.New("the read must wait behind other long work")
 
-// stepOfScan is Step within a read. The read has turned out to have at least the given length.
+// stepOfScan is Step for a read that has turned out to have at least the given length. If the read has to move to a
+// flow that has a backlog, stepOfScan returns errLongRead so that the read restarts behind that backlog.
 func (s *Slot) stepOfScan(length fair.Length) error {
 	if length <= s.length {
 		return s.Step()
@@ -141,8 +147,8 @@ func (s *Slot) stepOfScan(length fair.Length) error {
 	return s.Step()
 }
 
-// Release returns the processor, if the slot has one. It must precede every wait for a client, for memory or for
-// another member. It does nothing for a nil slot.
+// Release returns the processor, if the slot holds one. Call it before waiting for a client, for memory or for another
+// member. It does nothing if s is nil.
 func (s *Slot) Release() {
 	if s == nil {
 		return
@@ -155,13 +161,14 @@ func (s *Slot) Release() {
 	}
 }
 
-// EndChunk is Release after a chunk of a stream. Streams of a single chunk do not wait behind its further chunks.
+// EndChunk releases the slot after one chunk of a streamed read. The remaining chunks queue in a separate flow, so that
+// streams with a single chunk do not wait behind them.
 func (s *Slot) EndChunk() {
 	s.Release()
 	s.length = fair.Continued
 }
 
-// Run runs work between Step and Release. The error comes from Step or work.
+// Run calls Step, work and Release. The error comes from Step or work.
 func (s *Slot) Run(work func() error) error {
 	defer s.Release()
 	if err := s.Step(); err != nil {
@@ -170,8 +177,9 @@ func (s *Slot) Run(work func() error) error {
 	return work()
 }
 
-// endSlice counts the time slices for which the slot has held its processor beyond the admitted one. A password hash
-// takes about thirty. The caller yields or releases the ticket next, which also ends a loan.
+// endSlice charges the user for the extra time slices if the slot has held its processor for more than one. For
+// example, a password hash takes about thirty. Time spent blocked is not charged. The caller must yield or release the
+// ticket next, which also clears the ticket's blocked state.
 func (s *Slot) endSlice() {
 	held := time.Since(s.since)
 	if s.loan.active {
@@ -184,28 +192,29 @@ func (s *Slot) endSlice() {
 	}
 }
 
-// passProcessors waits for a processor on behalf of a library, which may block at any point and so cannot hold a Slot.
-// A new goroutine returns the processor. It runs at once on an idle member, and otherwise when the caller has blocked.
+// waitForProcessor throttles library code that may block at any point, and so cannot hold a Slot. It waits for a
+// processor, and starts a goroutine that releases the processor. That goroutine runs immediately on an idle member. On
+// a busy member it runs once the caller has blocked.
 func (a *Account) passProcessors() {
 	slot := a.MessageSlot(context.Background())
-	_ = slot.Step() // after the timeout the caller continues without one
+	_ = slot.Step() // after a timeout, the caller continues without a processor
 	go slot.Release()
 }
 
-// More than burstSteps frames or messages in burstTime are a flood.
+// More than burstSteps frames or messages within burstTime count as a flood.
 const (
 	burstSteps = 64
 	burstTime  = 10 * time.Millisecond
 )
 
-// Burst makes a flood of small frames or messages queue for the processors, like other long work. Each goroutine that
-// reads them has its own.
+// FloodLimiter makes a flood of small frames or messages queue for a processor like other long work, although a single
+// one needs no slot. Each goroutine that reads frames or messages has its own FloodLimiter.
 type Burst struct {
 	steps int
 	began time.Time
 }
 
-// Step precedes a frame or a message.
+// Step must be called before each frame or message is handled. It blocks during a flood if the processors are busy.
 func (b *Burst) Step(a *Account) {
 	b.steps++
 	if b.steps%burstSteps != 0 {
@@ -218,16 +227,16 @@ func (b *Burst) Step(a *Account) {
 	b.began = time.Now()
 }
 
-// The queue for writes is full with maxWrites of any size, or with writes that may visit MaxWriteWork keys. Every later
-// write waits until they are applied.
+// Besides its byte limit, the write queue is full when it holds maxWrites writes of any size, or writes that may visit
+// MaxWriteWork keys in total. These limits bound latency, because every later write waits until those are applied.
 const (
 	maxWrites    = 1024
 	MaxWriteWork = 100_000
 )
 
-// AdmitWrite waits until a write may be proposed that has some bytes, and may visit work keys. The caller ends the
-// ticket once the write is applied or lost, and not earlier because its client has left. The error matches ErrFull, or
-// is the context's.
+// AdmitWrite waits until a write of the given size, which may visit up to work keys, may be proposed. The caller must
+// end the ticket when the write has been applied or lost. It must not do so earlier because the client has gone. The
+// error matches ErrFull or is the context's error.
 func (a *Account) AdmitWrite(ctx context.Context, bytes, work int) (*fair.Ticket, error) {
 	writes := a.controller.writes
 	cost := max(int64(bytes), writes.Capacity()/maxWrites, writes.Capacity()*int64(work)/MaxWriteWork)

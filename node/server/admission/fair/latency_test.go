@@ -15,7 +15,7 @@ import (
 // partTime is how long a job holds the resource for each of its parts.
 const partTime = time.Millisecond
 
-// job is work that yields between its parts.
+// job is a piece of work that yields the resource between its parts.
 type job struct {
 	Request
 	parts int
@@ -36,7 +36,7 @@ func (j job) run(ctx context.Context, q *Queue, user User) error {
 	return err
 }
 
-// resource is a queue as package admission uses it.
+// resource describes one of package admission's queues, with a typical short job and a typical long job.
 type resource struct {
 	name        string
 	capacity    int64
@@ -66,8 +66,9 @@ func randomResources(random *rand.Rand) []resource {
 	}}
 }
 
-// timeBehind returns how long a job of the first user takes, while the clients of some users repeat another job. All
-// begin at a full queue, and the measured job arrives last.
+// timeBehind returns how long the measured job of user "0" takes while the given number of clients, spread over the
+// given number of users, run the repeated job in a loop. The queue is full at the start, and the measured job arrives
+// last.
 func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients int) (took time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(r.name, r.capacity, "units")
@@ -98,21 +99,23 @@ func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients
 	return took
 }
 
-// TestShortAndLongWork: short work does not wait for a backlog of long work from any user, and a flood of short
-// work does not starve long work. The bounds depend on the number of users, but not on the number of their requests.
+// TestShortAndLongWork checks that short work does not wait for any user's backlog of long work, and that a flood of
+// short work does not starve long work. The latency bounds depend on the number of users, but not on the number of
+// requests.
 func TestShortAndLongWork(t *testing.T) {
 	for _, seed := range seeds.Of(t, 100) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		for _, r := range randomResources(random) {
 			users := 1 + random.IntN(3)
 			clients := 200 + random.IntN(500)
-			round := time.Duration(2*users+1) * partTime // in which each line has a turn
+			round := time.Duration(2*users+1) * partTime // the time in which every flow is served once
 
 			if took := timeBehind(t, r, r.short, r.long, users, clients); took > round {
 				t.Errorf("seed %d, %+v: short work took %v", seed, r, took)
 			}
 
-			// A strict capacity keeps no room free for a waiting request, because short work would then wait for it.
+			// A queue with a strict capacity does not hold capacity back for a waiting request, because that would
+			// delay short work. Limit the flood so that the long job still fits.
 			if r.long.Headroom > 0 {
 				clients = min(clients, int((r.capacity*7/8-r.long.Cost)/r.short.Cost))
 			}

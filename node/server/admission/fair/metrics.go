@@ -2,7 +2,7 @@ package fair
 
 import "raftsman.dev/node/metrics"
 
-// RegisterMetrics adds the metrics of some queues, with their names in the label "queue".
+// RegisterMetrics registers the metrics of the given queues. The label "queue" holds each queue's name.
 func RegisterMetrics(r *metrics.Registry, queues ...*Queue) {
 	register := func(name string, kind metrics.Type, help string, collect func(metrics.Series, *Queue)) {
 		m := metrics.Metric{Name: name, Type: kind, Labels: []string{"queue"}, Help: help}

@@ -1,26 +1,28 @@
 // Package fair divides a limited resource fairly between users. Package admission has one Queue each for memory,
 // processors and writes.
 //
-// A request that finds room is admitted at once. The others wait in a line of their user, in the order of their
-// arrival. Of the lines whose first request fits, the one with the least recent use is next. Use is counted on a
-// virtual clock, as in self-clocked fair queueing (Golestani, 1994): a request is due at the time of its predecessor in
-// the line plus its cost, and a new line begins at the time of the request that was admitted last.
+// A request that fits is admitted immediately. Other requests wait in a flow, which is a FIFO queue that belongs to one
+// user. Among the flows whose first request fits, the flow with the least recent usage is served next. Usage is
+// measured on a virtual clock, as in self-clocked fair queueing (Golestani, 1994). A request's virtual finish time is
+// the finish time of the previous request in its flow plus its own cost, and the earliest finish time is served first.
+// A new flow starts at the finish time of the most recently admitted request.
 //
-//	alice queues three requests of cost 4    they are due at 4, 8 and 12
-//	her first is admitted                    the clock shows 4
-//	bob queues five requests of cost 1       they are due at 5, 6, 7, 8 and 9, so three pass her second one
+//	alice queues three requests of cost 4    their finish times are 4, 8 and 12
+//	her first request is admitted            the clock advances to 4
+//	bob queues five requests of cost 1       their finish times are 5 to 9, so three overtake alice's second request
 //
-// The clock advances with every admission, so each line becomes the first at some time.
+// The clock advances with every admission, so every flow eventually has the earliest finish time.
 //
-// A user has a line for each kind of request, so that its short work does not wait behind its long work. These lines
-// divide the user's share: with two lines, each request counts twice.
+// A user has a separate flow for each kind of request, so that short work does not wait behind the same user's long
+// work. These flows split the user's share: with two flows, each request's cost counts twice.
 //
-// A holder that cannot use its part for a while, such as a read that waits for the disk, may lend it to other requests.
-// Each line has a limit for its loans. Otherwise the next requests of the same line would take the part, stall for the
-// same reason, and lend it again, until all of them had begun.
+// A ticket that temporarily cannot use the resource, such as a read that is waiting for the disk, can be marked as
+// blocked. Its part of the resource then goes to other requests. Each flow has a limit on its blocked tickets. Without
+// that limit, the next requests in the same flow would be admitted and block for the same reason, until all of them had
+// started.
 //
-// Invariants: the tickets of a user add up to what it holds, and all users to Used. Between calls, the first request of
-// no line fits.
+// Invariants: a user's usage is the sum of that user's tickets, and Used is the sum over all users. Whenever the lock
+// is free, no flow's first request fits.
 package fair
 
 import (
@@ -37,57 +39,63 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// ErrFull means that a request has found no room in time.
+// ErrFull means that a request could not be admitted in time.
 var ErrFull = errors.New("no room")
 
-// Class says how large a share a user gets when a resource is short.
+// Class determines the size of a user's share when the resource is short.
 type Class uint8
 
-// The classes. Each gets an eighth of the share of the one before, so none starves.
+// Each class gets an eighth of the share of the previous class. These are weights, not strict priorities, so no class
+// starves.
 const (
 	System Class = iota
 	Normal
 	Background
 )
 
-// Weigh makes the amounts of different classes comparable.
+// Weigh scales an amount by the class's weight, so that the usage of different classes can be compared.
 func (c Class) Weigh(amount int64) int64 { return amount << (3 * c) }
 
-// User has one share of a queue, however many connections and requests it has.
+// User identifies the holder of one share of a queue, regardless of the number of connections and requests.
 type User struct {
 	Name  string
 	Class Class
 }
 
-// Request asks for a part of the resource.
+// Request asks for Cost units of the resource.
 type Request struct {
 	Cost int64
-	// Headroom makes the capacity a strict limit: the request must also leave one part in Headroom of what its user
-	// holds free. One user can then take most of the resource, but not all (Choudhury and Hahne, Dynamic Queue Length
-	// Thresholds, 1998). With 0, a request of any cost fits while anything is free, so small ones cannot starve it.
+	// Headroom selects when the request fits.
+	//
+	// If Headroom is positive, the capacity is a strict limit, and after admitting the request, 1/Headroom of the
+	// user's usage must still be free. One user can then take most of the resource, but never all of it (Choudhury and
+	// Hahne, Dynamic Queue Length Thresholds, 1998).
+	//
+	// If Headroom is 0, a request of any cost fits as long as anything is free, so small requests cannot starve it.
 	Headroom int64
-	// Timeout bounds the wait.
+	// Timeout is the maximum time to wait.
 	Timeout time.Duration
-	// Length is the size of the whole work, if the request is one of its parts, so that the cost does not show it.
+	// Length classifies the whole job if the request is only one step of it, in which case Cost does not reflect the
+	// job's size.
 	Length Length
-	// MaxLoans makes the request wait while that many requests of its user and kind have lent their parts; see
-	// Ticket.Lend. 0 is no limit.
+	// MaxBlocked makes the request wait while its flow has this many blocked tickets; see Ticket.MarkBlocked. Zero
+	// means no limit.
 	MaxLoans int64
 }
 
-// Length classifies work by the number of its parts. Work does not wait behind work of another length.
+// Length classifies a job by its number of steps. Jobs of different lengths wait in different flows.
 type Length uint8
 
-// The lengths.
+// The possible lengths of a job.
 const (
 	Short Length = iota
 	Medium
 	Long
-	Unknown   // work that cannot move to another line when it turns out to be long
+	Unknown   // a job that cannot move to another flow when it turns out to be long
 	Continued // the chunks of a stream after its first chunk
 )
 
-// Queue is a resource with the requests that wait for it. Queues and tickets are safe for concurrent use.
+// Queue manages one resource and the requests that are waiting for it. Queue and Ticket are safe for concurrent use.
 type Queue struct {
 	name     string
 	capacity int64
@@ -101,43 +109,45 @@ type Queue struct {
 	mu struct {
 		sync.Mutex
 		held  map[User]int64
-		kinds map[User]int64 // the number of its lines
-		lines []*line        // none is empty
-		clock int64          // it may overflow, so times are compared by their difference
+		kinds map[User]int64 // number of flows per user
+		lines []*line        // only flows that have waiting requests
+		clock int64          // virtual time; it may overflow, so compare times by their difference
 
-		loans    map[lineKey]int64 // the number of tickets that have lent their parts
+		loans    map[lineKey]int64 // number of blocked tickets per flow
 		allLoans int64
 	}
 }
 
-// line holds the waiting requests of one user and one kind.
+// flow holds one user's waiting requests of one kind, in FIFO order.
 type line struct {
 	user    User
 	kind    kind
-	moved   time.Time // when it began, or last had a request admitted
+	moved   time.Time // when the flow was created, or a request was last admitted from it
 	waiters list.List // of *waiter
-	clock   int64     // when the predecessor of the first request was due
+	clock   int64     // virtual finish time of the previous request
 }
 
-// lineKey identifies a line, even while no request waits in it.
+// flowKey identifies a flow, even while the flow has no waiting requests.
 type lineKey struct {
 	user User
 	kind kind
 }
 
-// kind separates requests that must not wait behind each other. One with another Headroom, or a much smaller one, may
-// fit long before the first, and may have to end before that can begin.
+// kind separates requests that must not wait behind each other. A request with a different Headroom, or a much smaller
+// request, may fit long before the first request in the flow does. It may even have to finish before that request can
+// start.
 type kind struct {
 	headroom int64
 	size     int
 	length   Length
 }
 
-// kindOf returns the kind of a request. Small sizes are divided coarsely: where the capacity is strict, smaller kinds
-// can keep taking the room for which a request waits, and this way only hundreds of requests together can do that.
+// kindOf returns the kind of r. Small sizes share coarse size classes for the following reason. With a strict capacity,
+// requests of a smaller class can keep taking the capacity that a larger request is waiting for. With coarse classes,
+// it takes hundreds of concurrent requests to do that.
 //
-//	part of the capacity   1/4096 to 1/256   to 1/16   to 1/8   to 1/4   to 1/2
-//	size                   -2                -1        1        2        3
+//	fraction of the capacity   1/4096 to 1/256   to 1/16   to 1/8   to 1/4   to 1/2
+//	size class                 -2                -1        1        2        3
 func (q *Queue) kindOf(r Request) kind {
 	size := bits.Len64(uint64(16 * r.Cost / q.capacity))
 	if size == 0 {
@@ -156,15 +166,15 @@ type waiter struct {
 
 func (l *line) first() *waiter { return l.waiters.Front().Value.(*waiter) }
 
-// dueLocked returns when the first request of a line is due.
+// finishTimeLocked returns the virtual finish time of the flow's first request.
 func (q *Queue) dueLocked(l *line) int64 {
 	return l.clock + l.user.Class.Weigh(l.first().Cost)*q.mu.kinds[l.user]
 }
 
-// WaitedKey is the context's key for an *atomic.Int64, to which every queue adds the nanoseconds that a request waits.
+// WaitedKey is a context key for an *atomic.Int64. Every queue adds the nanoseconds that a request has waited to it.
 type WaitedKey struct{}
 
-// New returns a queue. Its name appears in errors and metrics, and the unit of its capacity in errors.
+// New returns a queue with the given capacity. name appears in errors and metrics, and unit appears in errors.
 func New(name string, capacity int64, unit string) *Queue {
 	q := &Queue{
 		name:     name,
@@ -181,24 +191,24 @@ func New(name string, capacity int64, unit string) *Queue {
 // Capacity returns the size of the resource.
 func (q *Queue) Capacity() int64 { return q.capacity }
 
-// Used returns how much all tickets hold.
+// Used returns the total amount that all tickets hold.
 func (q *Queue) Used() int64 { return q.used.Load() }
 
-// Reject counts a request as rejected, and returns its error, which matches ErrFull.
+// Reject counts a request of the given cost as rejected, and returns an error for it that matches ErrFull.
 func (q *Queue) Reject(cost int64) error {
 	q.rejected.Add(1)
 	return fmt.Errorf("%w in the queue for %s: %d of %d %s are in use, and the request needs %d and a margin",
 		ErrFull, q.name, q.Used(), q.capacity, q.unit, cost)
 }
 
-// Shortage describes the first request of a line.
+// FlowHead describes the first waiting request of a flow.
 type Shortage struct {
 	Request
 	User   User
-	Waited time.Duration // since the last admission from its line
+	Waited time.Duration // time since the flow last made progress
 }
 
-// Shortages returns the requests that are next for their users.
+// FlowHeads returns the first waiting request of every flow.
 func (q *Queue) Shortages() (all []Shortage) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -209,14 +219,14 @@ func (q *Queue) Shortages() (all []Shortage) {
 	return all
 }
 
-// Missing returns how much must be released before a request fits; 0 or less if it fits now.
+// Missing returns how much must be released before r fits. The result is zero or negative if r fits now.
 func (q *Queue) Missing(user User, r Request) int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.missingLocked(user, r)
 }
 
-// Held returns how much the tickets of a user hold.
+// Held returns the total amount that the user's tickets hold.
 func (q *Queue) Held(user User) int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -239,7 +249,7 @@ func (q *Queue) atLoanLimitLocked(user User, r Request) bool {
 	return r.MaxLoans > 0 && q.mu.loans[lineKey{user, q.kindOf(r)}] >= r.MaxLoans
 }
 
-// dispatchLocked admits waiting requests while any of them fits.
+// dispatchLocked admits waiting requests, earliest finish time first, until no flow's first request fits.
 func (q *Queue) dispatchLocked() {
 	for q.Used() < q.capacity {
 		var next *line
@@ -264,7 +274,7 @@ func (q *Queue) dispatchLocked() {
 	}
 }
 
-// HasBacklog reports whether a request would wait behind other requests of the same user and kind.
+// HasBacklog reports whether r would have to wait behind other requests in its flow, either waiting or blocked.
 func (q *Queue) HasBacklog(user User, r Request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -280,7 +290,7 @@ func (q *Queue) findLineLocked(user User, k kind) *line {
 	return nil
 }
 
-// lineLocked returns a line to which the caller adds a request.
+// flowLocked returns the flow for r, and creates it if necessary. The caller must add a request to the flow.
 func (q *Queue) lineLocked(user User, r Request) *line {
 	k := q.kindOf(r)
 	if l := q.findLineLocked(user, k); l != nil {
@@ -307,7 +317,7 @@ func (q *Queue) removeLocked(l *line, place *list.Element) {
 	}
 }
 
-// waitLocked adds a request to its line with push, and waits for its admission. It releases the lock meanwhile.
+// waitLocked adds r to its flow with push, and waits until r is admitted. It releases the lock while it waits.
 func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(*list.List, any) *list.Element) error {
 	w := &waiter{Request: r, ticket: t, since: time.Now(), admitted: make(chan struct{})}
 	l := q.lineLocked(t.user, r)
@@ -335,7 +345,7 @@ func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(
 		}
 	default:
 		q.removeLocked(l, place)
-		q.dispatchLocked() // its successor may be smaller
+		q.dispatchLocked() // the next request in the flow may be small enough to fit
 	}
 
 	if err := ctx.Err(); err != nil {

@@ -11,14 +11,15 @@ import (
 	"time"
 )
 
-// batch is a number of equal requests.
+// batch describes count identical requests from one user.
 type batch struct {
 	user  User
 	count int
 	cost  int64
 }
 
-// order queues the batches at a full queue, and returns the names of their users in the order of admission.
+// admissionOrder adds the batches to a full queue, frees the queue, and returns the concatenated user names in the
+// order in which the requests were admitted.
 func order(t *testing.T, batches ...batch) (names string) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New("test", 1, "bytes")
@@ -45,6 +46,7 @@ func order(t *testing.T, batches ...batch) (names string) {
 	return names
 }
 
+// TestOrderFollowsCostAndClass checks that users are served in proportion to their class, and inversely to their costs.
 func TestOrder(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
 	for want, batches := range map[string][]batch{
@@ -59,7 +61,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// TestLinesDivideTheShare: a user gets no more by sending requests of several kinds.
+// TestFlowsDivideTheShare checks that a user cannot get a larger share by sending requests of several kinds. The costs
+// 63 and 64 fall into different size classes.
 func TestLinesDivideTheShare(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
 	got := order(t, batch{a, 40, 63}, batch{a, 40, 64}, batch{b, 40, 64})
@@ -68,7 +71,8 @@ func TestLinesDivideTheShare(t *testing.T) {
 	}
 }
 
-// TestLargeRequestBlocksNoSmallerOne: a request that does not fit waits alone, until its timeout.
+// TestLargeRequestBlocksNoSmallerOne checks that a request which does not fit times out without holding up a smaller
+// request of the same user.
 func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New("test", 1000, "bytes")
@@ -94,7 +98,7 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	})
 }
 
-// TestInvariants checks the invariants of the package doc after each of many random calls.
+// TestInvariants checks the invariants in the package doc after each of many random calls.
 func TestInvariants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
@@ -118,7 +122,7 @@ func TestInvariants(t *testing.T) {
 			switch random.IntN(6) {
 			case 0:
 				tickets[i].Done()
-				tickets[i].Add(-7) // a late release
+				tickets[i].Add(-7) // a release after Done must have no effect
 				tickets[i] = q.Ticket(anyUser())
 			case 1:
 				tickets[i].Move(anyUser())

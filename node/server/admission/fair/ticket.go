@@ -6,15 +6,16 @@ import (
 	"sync/atomic"
 )
 
-// Ticket holds a part of a queue's resource for a user.
+// Ticket holds some amount of a queue's resource on behalf of a user. The amount can grow and shrink over the ticket's
+// lifetime.
 type Ticket struct {
 	queue *Queue
 	held  atomic.Int64 // written under the queue's lock
 
-	// Under the queue's lock:
+	// These fields are guarded by the queue's lock.
 	user   User
 	closed bool
-	loan   *lineKey // nil unless the ticket has lent its part
+	loan   *lineKey // the flow in which the ticket counts as blocked; nil if it is not blocked
 }
 
 // Ticket returns a ticket that holds nothing yet.
@@ -23,7 +24,8 @@ func (q *Queue) Ticket(user User) *Ticket { return &Ticket{queue: q, user: user}
 // Held returns how much the ticket holds.
 func (t *Ticket) Held() int64 { return t.held.Load() }
 
-// TryGrow adds the cost of a request to the ticket if it fits now. It never waits, so holders cannot block each other.
+// TryGrow adds r.Cost to the ticket if r fits now, and reports whether it did. It never waits, so tickets that already
+// hold a part of the resource cannot deadlock.
 func (t *Ticket) TryGrow(r Request) bool {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
@@ -38,7 +40,7 @@ func (t *Ticket) tryGrowLocked(r Request) bool {
 	return fits
 }
 
-// Admit is TryGrow, but waits until the request fits. The error matches ErrFull, or is the context's.
+// Admit is like TryGrow, but waits until r fits. The error matches ErrFull or is the context's error.
 func (t *Ticket) Admit(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
@@ -49,8 +51,9 @@ func (t *Ticket) Admit(ctx context.Context, r Request) error {
 	return t.queue.waitLocked(ctx, t, r, (*list.List).PushBack)
 }
 
-// Yield releases the cost of an admitted request or ends its loan, and queues it again before the other requests of its
-// line. Work that has begun thus ends before more begins. It fails like Admit.
+// Yield gives other flows a chance to run. It releases the cost of the admitted request r, or clears the ticket's
+// blocked state, and then waits until r is admitted again. r is queued at the front of its flow, so that a job that has
+// started finishes before more jobs start. Yield returns the same errors as Admit.
 func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
@@ -69,9 +72,9 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	return t.queue.waitLocked(ctx, t, r, (*list.List).PushFront)
 }
 
-// Lend releases the cost of an admitted request whose work continues without the resource. The loan counts towards
-// Request.MaxLoans until Yield, Release or Done. If the whole queue already has limit loans, Lend does nothing and
-// returns false.
+// MarkBlocked releases the cost of the admitted request r, whose job continues without using the resource. The ticket
+// counts towards Request.MaxBlocked until the next Yield, Release or Done. If the whole queue already has limit blocked
+// tickets, MarkBlocked does nothing and returns false.
 func (t *Ticket) Lend(r Request, limit int64) bool {
 	q := t.queue
 	q.mu.Lock()
@@ -104,7 +107,7 @@ func (t *Ticket) endLoanLocked() {
 	t.loan = nil
 }
 
-// Release releases everything that the ticket holds or has lent. The ticket can be used again.
+// Release releases everything that the ticket holds, and clears its blocked state. The ticket can be reused.
 func (t *Ticket) Release() {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
@@ -114,8 +117,9 @@ func (t *Ticket) Release() {
 	t.queue.dispatchLocked()
 }
 
-// Book counts what a request has used beyond its admitted cost. It delays only the requests in the same line. If it
-// delayed the user's other lines, long work that overruns every turn would keep short work waiting until its end.
+// ChargeOverrun records that r has used cost more units than it was admitted for. This delays only the requests in r's
+// flow. If it also delayed the user's other flows, a long job that overruns every time slice would keep short jobs
+// waiting until it finished.
 func (t *Ticket) Book(r Request, cost int64) {
 	q := t.queue
 	q.mu.Lock()
@@ -126,7 +130,7 @@ func (t *Ticket) Book(r Request, cost int64) {
 	}
 }
 
-// Add changes what the ticket holds, whether that fits or not. A negative amount is released.
+// Add adds amount to the ticket unconditionally, even if that exceeds the capacity. A negative amount is released.
 func (t *Ticket) Add(amount int64) {
 	if amount == 0 {
 		return
@@ -139,7 +143,7 @@ func (t *Ticket) Add(amount int64) {
 	t.queue.dispatchLocked()
 }
 
-// Move gives the ticket to another user.
+// Move transfers the ticket, with everything that it holds, to another user.
 func (t *Ticket) Move(to User) {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
@@ -151,7 +155,7 @@ func (t *Ticket) Move(to User) {
 	t.queue.dispatchLocked()
 }
 
-// Done releases everything. Later requests fail, and later releases have no effect.
+// Done releases everything and closes the ticket. Later requests fail, and later releases have no effect.
 func (t *Ticket) Done() {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()

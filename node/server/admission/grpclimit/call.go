@@ -13,30 +13,31 @@ import (
 )
 
 const (
-	// messageOverhead is the memory that keeps track of a message that is being sent.
+	// messageOverhead is the bookkeeping memory for a message that is being sent.
 	messageOverhead = 512
-	// gatewayCopies is how many times a response of the JSON gateway is charged: it is encoded, decoded, and written as
-	// JSON to a buffer that grows.
+	// gatewayCopies is the factor by which a JSON gateway response is multiplied when it is charged. The response is
+	// encoded, decoded, and then written as JSON to a growing buffer.
 	gatewayCopies = 4
 )
 
-// call is the context of a handler, with the memory of its last request and of its response.
+// call tracks the memory of one RPC's most recent request and of its response. It is also the context that the RPC's
+// handler receives.
 type call struct {
 	context.Context
 	account  *admission.Account
 	stream   *stream             // nil if the call came through the HTTP server
-	httpCall *admission.HTTPCall // nil otherwise
-	maxBytes int                 // of a request
+	httpCall *admission.HTTPCall // nil unless the call came through the HTTP server
+	maxBytes int                 // maximum request size
 
 	reservation  admission.ResponseMemory
 	burst        admission.Burst
-	arrivedBytes int // of the last request, as the stream has charged it
-	requestBytes int // of the last request after decompression
+	arrivedBytes int // size of the last request on the wire, as charged by the stream
+	requestBytes int // size of the last request after decompression
 
-	// The goroutine that receives may outlive the handler.
+	// The lock is needed because a goroutine that receives requests may outlive the handler.
 	mu struct {
 		sync.Mutex
-		decoded int64 // bytes that are charged for decoding the last request
+		decoded int64 // bytes charged for decoding the last request
 		ended   bool
 	}
 }
@@ -71,7 +72,7 @@ func callOf(ctx context.Context) *call {
 	return c
 }
 
-// Account returns the account that is charged for the request of ctx; nil if it has not come through a Server.
+// Account returns the account that the RPC of ctx is charged to, or nil if the RPC did not come through a Server.
 func Account(ctx context.Context) *admission.Account {
 	if c := callOf(ctx); c != nil {
 		return c.account
@@ -79,15 +80,15 @@ func Account(ctx context.Context) *admission.Account {
 	return nil
 }
 
-// ResponseMemory returns the memory for the response to the unary request of ctx. It stays charged until the response is
-// written.
+// ResponseMemory returns the response memory of the unary RPC of ctx. The memory stays charged until the response has
+// been written.
 func ResponseMemory(ctx context.Context) *admission.ResponseMemory { return &callOf(ctx).reservation }
 
-// RequestBytes returns the encoded size of the unary request of ctx.
+// RequestBytes returns the encoded request size of the unary RPC of ctx.
 func RequestBytes(ctx context.Context) int { return callOf(ctx).requestBytes }
 
-// EndStream ends the stream of ctx, also while a Send waits for the client, and logs the limit that requires this. Over
-// HTTP, and at a second call, it closes the connection.
+// EndStream ends the stream of ctx, even while a Send is blocked on the client, and logs the limit that made this
+// necessary. If the stream came through the HTTP server, or on the second call, it closes the whole connection.
 func EndStream(ctx context.Context, limit error) {
 	c := callOf(ctx)
 	stall := admission.Stall{Account: c.account, End: c.account.Disconnect}
@@ -97,7 +98,8 @@ func EndStream(ctx context.Context, limit error) {
 	stall.EndFor(limit)
 }
 
-// reserveDecoded reserves more memory for the last request. It fails like Account.AwaitRequest.
+// reserveDecoded reserves additional memory for decoding the last request. It returns the same errors as
+// admission.Account.AwaitRequest.
 func (c *call) reserveDecoded(bytes int64) error {
 	if err := c.account.AwaitRequest(c, bytes); err != nil {
 		return err
@@ -115,7 +117,7 @@ func (c *call) reserveDecoded(bytes int64) error {
 	return nil
 }
 
-// releaseRequest ends the charges for the last request of a stream.
+// releaseRequest releases the memory of the last request that was received on a streaming RPC.
 func (c *call) releaseRequest() {
 	c.stream.releaseArrived(int64(c.arrivedBytes))
 	c.arrivedBytes = 0
@@ -126,7 +128,7 @@ func (c *call) releaseRequest() {
 	c.mu.decoded = 0
 }
 
-// end follows the return of the handler.
+// end releases the memory of the last decoded request. It is called when the handler has returned.
 func (c *call) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,14 +137,15 @@ func (c *call) end() {
 	c.mu.ended = true
 }
 
-// cost returns the charge for a message of the given size while it is sent.
+// cost returns the memory to charge for an outgoing message of the given size.
 func (c *call) cost(size int) int64 { return c.reservation.Copies*int64(size) + messageOverhead }
 
-// respond turns the reservation into the charge of a unary response. The error is admission.ErrResponseDropped.
+// respond transfers the call's response memory to the outgoing unary response, and reserves more if necessary. If that
+// fails, it returns admission.ErrResponseDropped.
 func (c *call) respond(response proto.Message) (*outgoing, error) {
 	out := &outgoing{call: c, message: response, size: proto.Size(response), reserved: c.reservation.Bytes}
 
-	// Handlers reserve nothing for responses without keys, such as a list of users.
+	// Handlers do not reserve memory for responses that contain no keys, such as a user list.
 	if missing := c.cost(out.size) - admission.IncludedResponseBytes - out.reserved; missing > messageOverhead {
 		if c.account.Reserve(missing) != nil {
 			return nil, admission.ErrResponseDropped
@@ -153,10 +156,12 @@ func (c *call) respond(response proto.Message) (*outgoing, error) {
 	return out, nil
 }
 
-// SendEncoded sends a message of at most the given size, which encode appends to an empty buffer. It calls encode only
-// when there is room, and for a large message in a slot, because many clients may ask for one at the same time.
-// Otherwise the slot is nil. The error is admission.ErrSlowClient if there is no room in time,
-// *admission.TooLargeError, or comes from encode, the stream or its context.
+// SendEncoded sends a message of at most size bytes, which encode appends to an empty buffer. Because many clients may
+// need a large message at the same time, encode is called only once the memory has been reserved, and for a large
+// message also a processor slot. For a small message, the slot argument is nil.
+//
+// The error is admission.ErrSlowClient if no memory became available in time. It may also be an
+// *admission.TooLargeError, or come from encode, the stream or the stream's context.
 func SendEncoded(s grpc.ServerStream, size int, encode func([]byte, *admission.Slot) ([]byte, error)) error {
 	out, err := admitMessage(s.Context(), size)
 	if err != nil {
@@ -174,7 +179,8 @@ func SendEncoded(s grpc.ServerStream, size int, encode func([]byte, *admission.S
 	return s.SendMsg(out)
 }
 
-// admitMessage waits for the memory and the slot of a stream's next message. The caller must release the slot.
+// admitMessage waits for the memory for a stream's next message, and for a slot if the message is large. The caller
+// must release the slot.
 func admitMessage(ctx context.Context, size int) (*outgoing, error) {
 	c := callOf(ctx)
 	out := &outgoing{call: c, size: size, reserved: c.cost(size)}

@@ -13,32 +13,36 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// readBufferBytes is the size of the buffer that replaces gRPC's own. Larger reads bypass it.
+// readBufferBytes is the size of the read buffer, which replaces gRPC's own buffer. Larger reads bypass it.
 const readBufferBytes = 8 << 10
 
 var errNotReading = errors.New("the client exceeds its share of memory and does not read")
 
-// conn is a client's HTTP/2 connection. gRPC reads it on one goroutine and writes it on another.
+// conn sits between gRPC and a client's decrypted HTTP/2 connection, and parses the frame headers in both directions.
+// It charges incoming DATA frames before gRPC buffers them, and releases the memory of responses as their frames are
+// written. To reset a stream, it injects an invalid frame into the bytes that gRPC reads; see appendStreamError.
+//
+// gRPC reads from the connection on one goroutine and writes to it on another.
 type conn struct {
 	net.Conn
 	account         *admission.Account
 	maxMessageBytes int
 	writing         atomic.Bool
 
-	// Only the reader uses these.
+	// These fields are used only by the reading goroutine.
 	in        *bufio.Reader
 	burst     admission.Burst
-	inserted  []byte // frames that gRPC reads before the rest of the client's
-	unread    int    // bytes before the next frame from the client
+	inserted  []byte // injected frames, which gRPC reads before the client's next frame
+	unread    int    // bytes that remain before the client's next frame header
 	opening   frame  // the last HEADERS frame from the client
-	inHeaders bool   // a CONTINUATION frame must follow
+	inHeaders bool   // a CONTINUATION frame must follow, so nothing may be injected
 
 	mu struct {
 		sync.Mutex
 		out     scanner
 		streams map[uint32]*stream
-		resets  []byte // frames that are to be inserted
-		woken   bool   // the read deadline has passed, so that the reader finds the resets
+		resets  []byte // frames that are waiting to be injected
+		woken   bool   // stream.reset has set the read deadline to wake the reader
 	}
 }
 
@@ -75,7 +79,8 @@ func (c *conn) stalledStreams(before time.Time) (all []admission.Stall) {
 	return all
 }
 
-// localAddr leads from a stream to its connection. The addresses are all that gRPC passes on about a connection.
+// localAddr is an address that points back to its connection, so that a stream can find its conn. The addresses are the
+// only information about a connection that gRPC exposes.
 type localAddr struct {
 	net.Addr
 	conn *conn
@@ -84,7 +89,8 @@ type localAddr struct {
 // LocalAddr implements net.Conn.
 func (c *conn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
 
-// Read never continues beyond the end of a frame, so gRPC has handled each frame before the next one is examined.
+// Read implements net.Conn. It never reads past the end of a frame, so gRPC has handled each frame before conn examines
+// the next.
 func (c *conn) Read(b []byte) (n int, err error) {
 	for n == 0 && err == nil && len(b) > 0 {
 		switch {
@@ -105,7 +111,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// insertResets reports whether there were frames to insert.
+// insertResets moves the pending reset frames to c.inserted, and reports whether there were any.
 func (c *conn) insertResets() bool {
 	if c.inHeaders {
 		return false
@@ -117,7 +123,7 @@ func (c *conn) insertResets() bool {
 	return len(c.inserted) > 0
 }
 
-// wasWoken reports whether stream.reset has set the read deadline, and removes it.
+// wasWoken reports whether a read timeout was caused by stream.reset, and if so clears the read deadline.
 func (c *conn) wasWoken() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +133,8 @@ func (c *conn) wasWoken() bool {
 	return woken && c.SetReadDeadline(time.Time{}) == nil
 }
 
-// nextFrame examines the client's next frame. After a read error it has changed nothing.
+// nextFrame peeks at the client's next frame and updates the charges. After a read error it has changed nothing, so it
+// can be called again.
 func (c *conn) nextFrame() error {
 	header, err := c.in.Peek(headerBytes)
 	if err != nil {
@@ -152,7 +159,8 @@ func (c *conn) nextFrame() error {
 	return nil
 }
 
-// receiveData returns when a frame is charged, or when gRPC will discard it because its stream has ended.
+// receiveData charges a DATA frame. If the frame starts a unary request that is rejected, receiveData instead waits
+// until the stream has ended, so that gRPC discards the frame.
 func (c *conn) receiveData(f frame) error {
 	start, err := c.in.Peek(headerBytes + min(f.length, 1+prefixBytes))
 	if err != nil {
@@ -166,7 +174,7 @@ func (c *conn) receiveData(f frame) error {
 		start = start[1:]
 	}
 
-	var announced int64 // the size of the message, if the frame begins one
+	var announced int64 // the length in the gRPC prefix; meaningful only if the frame starts a message
 	if bytes >= prefixBytes {
 		announced = int64(binary.BigEndian.Uint32(start[1:]))
 	}
@@ -184,8 +192,8 @@ func (c *conn) receiveData(f frame) error {
 	}
 }
 
-// abandon ends a stream that the client has reset. Its unsent messages stay charged while gRPC's writer waits for the
-// client, because only that goroutine discards them.
+// abandon ends a stream that the client has reset. If gRPC's writer goroutine is blocked on the client, the stream's
+// unsent messages stay charged for now, because only that goroutine discards them.
 func (c *conn) abandon(id uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -197,6 +205,7 @@ func (c *conn) abandon(id uint32) {
 	}
 }
 
+// endWhenIdleLocked releases the stream's memory as soon as it has no unsent messages or the writer is not blocked.
 func (c *conn) endWhenIdleLocked(s *stream) {
 	if len(s.unsent) == 0 || !c.writing.Load() {
 		c.endLocked(s.id)
@@ -210,7 +219,7 @@ func (c *conn) endWhenIdleLocked(s *stream) {
 	})
 }
 
-// Write implements net.Conn.
+// Write implements net.Conn. It releases the memory of the messages and streams that b completes.
 func (c *conn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	c.mu.out.scan(b, c.sentLocked)
@@ -232,9 +241,9 @@ func (c *conn) sentLocked(f frame) {
 	}
 }
 
-// Close releases all that the connection has reserved.
+// Close closes the connection and releases all of its memory.
 func (c *conn) Close() error {
-	c.account.Close() // from now on no stream can be opened
+	c.account.Close() // from now on, no new stream can be opened
 	defer c.cancelStreams()
 	return c.Conn.Close()
 }

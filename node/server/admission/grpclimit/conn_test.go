@@ -47,7 +47,7 @@ func newServer(memory int64) *Server {
 	}, grpc.InitialWindowSize(testLimit))
 }
 
-// server is a metered server on a network in memory.
+// server is a test server with admission control that listens on an in-memory network.
 type server struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
@@ -62,21 +62,21 @@ func (s *server) Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error) {
 	return &pb.PutResponse{}, nil
 }
 
-// responseBytes is the size of the responses of Range and Watch.
+// responseBytes is the size of the Range and Watch responses.
 const responseBytes = testLimit / 2
 
 func (s *server) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
 	return page(responseBytes), nil
 }
 
-// Watch sends one response, and reads nothing.
+// Watch sends one response and never reads a request.
 func (s *server) Watch(w pb.Watch_WatchServer) error {
 	err := w.Send(&pb.WatchResponse{CancelReason: strings.Repeat("x", responseBytes)})
 	<-w.Context().Done()
 	return err
 }
 
-// LeaseKeepAlive reads everything.
+// LeaseKeepAlive reads and discards all requests.
 func (s *server) LeaseKeepAlive(l pb.Lease_LeaseKeepAliveServer) (err error) {
 	for err == nil {
 		_, err = l.Recv()
@@ -84,7 +84,7 @@ func (s *server) LeaseKeepAlive(l pb.Lease_LeaseKeepAliveServer) (err error) {
 	return err
 }
 
-// withServer runs a test with a simulated clock, and checks that nothing stays charged after it.
+// withServer runs test on a fake clock, and checks that no memory stays charged afterwards.
 func withServer(t *testing.T, test func(*testing.T, *server)) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newServer(testLimit)
@@ -99,7 +99,7 @@ func withServer(t *testing.T, test func(*testing.T, *server)) {
 	})
 }
 
-// checkUsed checks the charges beyond that for the connection.
+// checkUsed checks that the charged memory, not counting the connection itself, is between least and most.
 func (s *server) checkUsed(t *testing.T, least, most int64) {
 	t.Helper()
 	synctest.Wait()
@@ -108,14 +108,15 @@ func (s *server) checkUsed(t *testing.T, least, most int64) {
 	}
 }
 
-// rawClient writes frames, and grants no window for responses. It ignores write errors: closed reports a disconnection.
+// rawClient is an HTTP/2 client that writes individual frames. Its initial flow-control window is zero, so the server
+// cannot send responses until grant is called. It ignores write errors; the field closed reports a disconnection.
 type rawClient struct {
 	*http2.Framer
 	conn   net.Conn
 	opened uint32
-	ended  atomic.Uint32 // streams whose status has arrived
-	resets atomic.Uint32 // streams that were reset without a status
-	deaf   atomic.Bool   // it stops reading
+	ended  atomic.Uint32 // number of streams whose status has arrived
+	resets atomic.Uint32 // number of streams that were reset without a status
+	deaf   atomic.Bool   // set to make the client stop reading
 	closed atomic.Bool
 }
 
@@ -144,7 +145,7 @@ func (s *server) dialRaw(t *testing.T) *rawClient {
 	return c
 }
 
-// open opens a stream with further header fields as names and values.
+// open opens a stream and returns its ID. more holds additional header fields, as alternating names and values.
 func (c *rawClient) open(method string, more ...string) uint32 {
 	var block bytes.Buffer
 	encoder := hpack.NewEncoder(&block)
@@ -159,13 +160,13 @@ func (c *rawClient) open(method string, more ...string) uint32 {
 	return id
 }
 
-// grant lets the server send more bytes on a stream.
+// grant increases the flow-control window, so that the server can send more bytes on the stream.
 func (c *rawClient) grant(id, bytes uint32) {
 	_ = c.WriteWindowUpdate(0, bytes)
 	_ = c.WriteWindowUpdate(id, bytes)
 }
 
-// sendPart sends all but the last byte of a message, in frames of the given size.
+// sendPart sends all but the last byte of a message of the given size, in frames of frameSize bytes.
 func (c *rawClient) sendPart(id uint32, size, frameSize int) {
 	for part := range slices.Chunk(append(prefix(size), make([]byte, size-1)...), frameSize) {
 		_ = c.WriteData(id, false, part)
@@ -174,12 +175,12 @@ func (c *rawClient) sendPart(id uint32, size, frameSize int) {
 
 func prefix(size int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(size)) }
 
-// TestShareOfConnection checks that the server ends the streams that exceed a connection's share, and keeps the
-// connection.
+// TestShareOfConnection opens twice as many streams as fit in the memory. The server must end the excess streams and
+// keep the connection.
 func TestShareOfConnection(t *testing.T) {
 	const put = pb.KV_Put_FullMethodName
 	for name, x := range map[string]struct {
-		memory uint32 // at least, of one stream
+		memory uint32 // lower bound for the memory of one stream
 		send   func(*rawClient)
 	}{
 		"no message":     {4 << 10, func(c *rawClient) { c.open(put) }},
@@ -209,8 +210,8 @@ func TestShareOfConnection(t *testing.T) {
 	}
 }
 
-// TestStalledStreams: a stream that waits for its client stays for any time, until its memory is needed. Then it ends.
-// The other streams of its connection continue, unless the client reads nothing at all.
+// TestStalledStreams checks that a stream may wait for its client indefinitely, but is ended when its memory is needed.
+// The connection's other streams continue, unless the client does not read from the connection at all.
 func TestStalledStreams(t *testing.T) {
 	unreadConnection := func(c *rawClient) uint32 {
 		c.deaf.Store(true)
@@ -240,6 +241,7 @@ func TestStalledStreams(t *testing.T) {
 				<-time.After(time.Hour)
 				s.checkUsed(t, testLimit/9, testLimit)
 
+				// Another connection now needs nearly all of the memory.
 				other, _ := s.controller.Open(asUser(nil), nil)
 				defer other.Close()
 				if err := other.AwaitMessage(t.Context(), s.controller.MaxResponseBytes()); err != nil {
@@ -256,8 +258,8 @@ func TestStalledStreams(t *testing.T) {
 	}
 }
 
-// TestChargeEndsWithResponse: a response is charged until its last byte is written. A client that reads slowly keeps
-// it, although another request waits for the memory.
+// TestChargeEndsWithResponse checks that a response is charged until its last byte is written. A client that reads
+// slowly keeps its stream, even though another request is waiting for the memory.
 func TestChargeEndsWithResponse(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		c := s.dialRaw(t)
@@ -282,7 +284,8 @@ func TestChargeEndsWithResponse(t *testing.T) {
 	})
 }
 
-// TestLongStream checks that no charge accumulates, even with padding and with fields that have their default value.
+// TestLongStreamLeaksNoMemory checks that charges do not accumulate on a long stream, even if frames are padded and
+// messages explicitly encode default values.
 func TestLongStream(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		c := s.dialRaw(t)
@@ -294,7 +297,8 @@ func TestLongStream(t *testing.T) {
 	})
 }
 
-// TestConcurrentLargeRequests checks that some of too many requests succeed, and that the others are not executed.
+// TestConcurrentLargeRequests sends more requests than fit in the memory. Some must succeed, and the rejected ones must
+// not be executed.
 func TestConcurrentLargeRequests(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.listener.DialContext(ctx) }
@@ -328,8 +332,8 @@ func TestConcurrentLargeRequests(t *testing.T) {
 	})
 }
 
-// FuzzFrames sends arbitrary frames on open streams. It also checks that a scanner finds the same frames however they
-// are split.
+// FuzzFrames sends arbitrary frames on open streams, and checks that no memory leaks. It also checks that the scanner
+// finds the same frames regardless of how the input is split.
 func FuzzFrames(f *testing.F) {
 	f.Add([]byte{
 		0, 0, 5, frameData, flagEndStream, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, frameReset, 0, 0, 0, 0, 3, 0, 0, 0, 8,
@@ -357,8 +361,8 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// TestDisconnectCancelsStreams: the streams of a connection that the controller has closed end although gRPC does not
-// read from it.
+// TestDisconnectCancelsStreams checks that the streams of an evicted connection are canceled even if gRPC is not
+// reading from the connection.
 func TestDisconnectCancelsStreams(t *testing.T) {
 	account, err := newServer(testLimit).cfg.Controller.Open(asUser(nil), func() {})
 	if err != nil {
@@ -387,23 +391,24 @@ func liveAfterCollection() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// TestRejectedCallsAreFreed checks that gRPC cancels a call that the tap handle has rejected. Otherwise the timer of
-// the call's deadline keeps more than 300 bytes, which are not charged to anybody.
+// TestRejectedCallsAreFreed checks that gRPC cancels a call that the tap handle has rejected. Otherwise the call's
+// deadline timer would retain more than 300 uncharged bytes.
 func TestRejectedCallsAreFreed(t *testing.T) {
 	const calls, maxBytesPerCall = 10_000, 50
 
 	withServer(t, func(t *testing.T, s *server) {
-		// These streams are large, so that the memory runs out before HTTP/2's limit on streams is reached.
+		// Fill the memory. The streams are large, so that the memory runs out before the HTTP/2 stream limit is
+		// reached.
 		c := s.dialRaw(t)
 		for c.ended.Load() == 0 {
 			c.open(pb.Lease_LeaseKeepAlive_FullMethodName, "a", strings.Repeat("a", 8<<10))
 			synctest.Wait()
 		}
-		c.open(pb.Lease_LeaseKeepAlive_FullMethodName) // there may be room for a smaller one
+		c.open(pb.Lease_LeaseKeepAlive_FullMethodName) // a smaller stream may still fit
 		synctest.Wait()
 		c.ended.Store(0)
 
-		runtime.GC() // it takes two collections to empty the pools of earlier tests
+		runtime.GC() // it takes two collections to empty the sync.Pools of earlier tests
 		before := liveAfterCollection()
 		for range calls {
 			c.open(pb.Lease_LeaseKeepAlive_FullMethodName, "grpc-timeout", "1H")
@@ -419,7 +424,7 @@ func TestRejectedCallsAreFreed(t *testing.T) {
 	})
 }
 
-// TestFramesAreNotPooled: one garbage collection frees the frames of requests that have ended.
+// TestFramesAreNotPooled checks that a single garbage collection frees the frames of a finished request.
 func TestFramesAreNotPooled(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		c := s.dialRaw(t)

@@ -11,19 +11,25 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
+// A request can be far larger in memory than on the wire: two bytes encode an empty nested message, which decodes to a
+// struct of about 150 bytes. This file therefore postpones decoding. It first estimates the decoded size from the wire
+// format, reserves that memory, and only then unmarshals the request.
+
 const (
-	// includedGrowth is by how many bytes a request may grow without a further charge.
+	// includedGrowth is how many bytes a request may grow during decoding without an additional charge.
 	includedGrowth = 8 << 10
-	// smallRequestBytes is the encoded size up to which a request grows by little more than includedGrowth.
+	// smallRequestBytes is the encoded size up to which the growth is not estimated, because it can exceed
+	// includedGrowth only slightly.
 	smallRequestBytes = 128
-	// levelBytes is the decoder's stack for one level of nesting.
+	// levelBytes is the stack memory that the decoder needs for each level of nesting.
 	levelBytes = 1 << 10
 )
 
-// incoming is a request that is not decoded yet.
+// incoming is a request that has not been decoded yet.
 type incoming struct{ data mem.BufferSlice }
 
-// Unmarshal implements encoding.CodecV2. It only keeps the bytes: gRPC would turn any error here into Internal.
+// Unmarshal implements encoding.CodecV2. It only retains the bytes for call.receive to decode, because gRPC would
+// report any error from here, including a rejection, with the code Internal.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.traffic.received.Add(uint64(data.Len()))
 	data.Ref()
@@ -31,8 +37,9 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// receive reads the next request into m. It reserves the memory by which the request grows, before it decompresses and
-// before it decodes it. The error comes from read, package admission or the context, or is a gRPC status.
+// receive reads the next request into m. Before it decompresses the request, and again before it decodes it, it
+// reserves the additional memory that the step needs. The error comes from read, package admission or the context, or
+// is a gRPC status.
 func (c *call) receive(read func(any) error, m proto.Message) error {
 	var in incoming
 	if err := read(&in); status.Code(err) == codes.ResourceExhausted {
@@ -82,13 +89,13 @@ func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (er
 	}
 
 	if err := proto.Unmarshal(encoded, m); err != nil {
-		return status.Errorf(codes.Internal, "decode the request: %v", err) // gRPC uses this code, too
+		return status.Errorf(codes.Internal, "decode the request: %v", err) // the same code that gRPC uses
 	}
 	return nil
 }
 
-// decodedGrowth estimates by how many bytes a message grows when it is decoded. It does not recurse, because the stack
-// for a deeply nested message is part of the memory that is not reserved yet.
+// decodedGrowth estimates how many bytes a message grows by when it is decoded. It is iterative, because recursing into
+// a deeply nested message would use stack memory that has not been reserved yet.
 func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 	levels := append(make([]encodedFields, 0, 8), encodedFields{encoded, of.Fields()})
 	growth, depth := int64(0), 0
@@ -115,13 +122,14 @@ func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 	return growth + int64(depth)*levelBytes
 }
 
-// encodedFields are the fields of a message that have not been examined yet.
+// encodedFields holds the fields of an encoded message that have not been examined yet.
 type encodedFields struct {
 	rest  []byte
 	known protoreflect.FieldDescriptors
 }
 
-// next consumes one field, or all if that is malformed. The field is nil if it is unknown or malformed.
+// next consumes one field. If the field is malformed, it consumes all remaining bytes. The returned descriptor is nil
+// for an unknown or malformed field.
 func (e *encodedFields) next() (field protoreflect.FieldDescriptor, kind protowire.Type, content []byte) {
 	number, kind, tagBytes := protowire.ConsumeTag(e.rest)
 	valueBytes := 0

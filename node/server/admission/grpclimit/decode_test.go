@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// sendThroughLimiter sends a request to a gRPC server with the given memory. It fails unless the handler receives it
-// unchanged.
+// sendThroughLimiter sends a request to a new gRPC server that has limit bytes of request memory. method is "unary" or
+// "stream". It returns an error unless the handler receives the request unchanged.
 func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.Message) error {
 	compare := func(_ context.Context, got any) (any, error) {
 		if !proto.Equal(got.(proto.Message), request) {
@@ -70,8 +70,8 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 	return conn.Invoke(t.Context(), "/test/"+method, request, &emptypb.Empty{})
 }
 
-// TestDecodedSizeIsCharged sends requests whose encoded size fits into the small memory, and whose decoded size does
-// not.
+// TestDecodedSizeIsCharged sends requests that fit in the small memory while encoded, but not once decoded. They must
+// be rejected with the small memory and accepted with the large memory.
 func TestDecodedSizeIsCharged(t *testing.T) {
 	const small, large = 2 << 20, 64 << 20
 	nest := func(r *pb.TxnRequest, depth int) *pb.TxnRequest {
@@ -81,6 +81,7 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 		return r
 	}
 
+	// raw returns a message that is sent as exactly the given bytes.
 	raw := func(encoded []byte) proto.Message {
 		r := &pb.TxnRequest{}
 		r.ProtoReflect().SetUnknown(encoded)

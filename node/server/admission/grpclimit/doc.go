@@ -1,25 +1,27 @@
-// Package grpclimit charges the requests and responses of a gRPC server to their connections. Package admission
-// describes the rules. Interceptors and handlers see only decoded requests.
+// Package grpclimit applies admission control to a gRPC server: it charges the memory of every request and response to
+// the connection's admission.Account. Package admission describes the rules. Interceptors and handlers see only
+// ordinary decoded requests.
 //
-// This is the only package that relies on more of grpc-go than its stable API. Each such part has a test that fails
-// when the library changes:
+// This is the only package that depends on grpc-go behavior beyond the stable API. Each such dependency is listed here
+// with the tests that fail if the library changes:
 //
-//   - conn reads the headers of the HTTP/2 frames in both directions (RFC 9113, section 4.1). grpc-go renews a
-//     connection's flow-control window whether or not a handler reads, so one connection can make it hold a request of
-//     the maximum size on each of thousands of streams. And it does not report when it has written a response. A tap
-//     handle links each stream to its frames. TestShareOfConnection, TestChargeEndsWithResponse.
+//   - conn parses the HTTP/2 frame headers in both directions (RFC 9113, section 4.1). grpc-go replenishes a
+//     connection's flow-control window whether or not a handler reads, so one connection can make the server buffer a
+//     maximum-size request on each of thousands of streams. grpc-go also does not report when a response has been
+//     written. A tap handle associates each stream with its frames. TestShareOfConnection, TestChargeEndsWithResponse.
 //   - gRPC cancels the context of a call that the tap handle rejects. TestRejectedCallsAreFreed.
-//   - ServeHTTP runs the tap handle too, and keeps a buffer for each read of a body. TestCallsOverHTTPAreCharged.
-//   - conn inserts a frame to reset a stream. A handler can only end one after all of its messages were read.
-//     TestStalledStreams.
+//   - ServeHTTP also runs the tap handle, and keeps a buffer for each read from a body. TestCallsOverHTTPAreCharged.
+//   - conn resets a stream by injecting a frame, because a handler can only end a stream after the client has read all
+//     of its messages. TestStalledStreams.
 //   - The codec leaves large requests encoded until they have memory and a processor, because two bytes can encode a
-//     message that takes 150. A unary handler must start before its request has arrived, so that it can refuse it.
-//     TestDecodedSizeIsCharged, TestConcurrentLargeRequests.
-//   - The server has no pool of buffers. In a pool, the frames of requests that have ended would outlast two garbage
-//     collections without a charge. TestFramesAreNotPooled.
-//   - The deprecated decompressor leaves requests in gzip compressed for as long. Its successor is global, and would
-//     compress responses without a charge. TestCompressedFlood in node/integration.
+//     message that takes 150 bytes when decoded. A unary handler must start before its request has arrived, so that it
+//     can reject the request. TestDecodedSizeIsCharged, TestConcurrentLargeRequests.
+//   - The server does not pool buffers. A pool would keep the frames of finished requests, uncharged, for two garbage
+//     collections. TestFramesAreNotPooled.
+//   - The deprecated decompressor API lets gzip requests stay compressed until they have memory and a processor. The
+//     newer API is global, and would also compress responses without charging them. TestCompressedFlood in
+//     node/integration.
 //
-// Sending a message of more than 256 KiB removes the messages that are nested in it. The values of such a range may
-// be sent without a copy, so they must not change afterwards.
+// Sending a message of more than 256 KiB modifies it: its nested messages are removed as they are encoded. The values
+// in such a range response may be sent without being copied, so they must not be modified afterwards.
 package grpclimit

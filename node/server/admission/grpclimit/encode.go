@@ -13,17 +13,18 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// outgoing is a response with the memory that is reserved for it.
+// outgoing is a response together with the memory that is reserved for it.
 type outgoing struct {
 	call     *call
-	message  proto.Message   // nil once it is encoded
-	encoded  mem.BufferSlice // instead of message, from SendEncoded
-	size     int             // of the encoded message, or of its buffer
+	message  proto.Message   // nil once the message has been encoded
+	encoded  mem.BufferSlice // set by SendEncoded instead of message
+	size     int             // size of the encoded message, or of its buffer
 	reserved int64
-	slot     *admission.Slot // nil, or held until the message is encoded
+	slot     *admission.Slot // held until the message has been encoded; may be nil
 }
 
-// codec encodes outgoing messages, passes incoming ones to their calls, and counts all bytes.
+// codec is the server's gRPC codec. It encodes outgoing messages, passes incoming messages to their calls undecoded,
+// and counts the bytes in both directions.
 type codec struct{ traffic *Traffic }
 
 // Name implements encoding.CodecV2.
@@ -32,7 +33,7 @@ func (codec) Name() string { return "proto" }
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	out := v.(*outgoing)
-	defer out.slot.Release() // gRPC may wait for the client next
+	defer out.slot.Release() // gRPC may block on the client next
 
 	chunks := out.encoded
 	if message := out.message; message != nil {
@@ -46,7 +47,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	c.traffic.sent.Add(uint64(chunks.Len()))
 
-	// The encoded form is smaller than the structures from which it was made.
+	// The encoded message is smaller than the structs that it was built from, so release the difference.
 	kept := min(out.reserved, out.call.cost(out.size))
 	out.call.account.Release(out.reserved - kept)
 	if out.call.stream != nil {
@@ -57,11 +58,11 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return chunks, nil
 }
 
-// chunkBytes is the size of the buffers into which a larger message is encoded.
+// chunkBytes is the size of the buffers into which a large message is encoded.
 const chunkBytes = 256 << 10
 
-// encode encodes a message of the given size. It removes the parts of a large message as it encodes them, so that the
-// message and its encoded form together never take much more memory than one of them.
+// encode encodes m, whose encoded size is size. If m is large, encode removes its parts as it encodes them, so that the
+// message and its encoding together never take much more memory than either does alone.
 func encode(m proto.Message, size int) (mem.BufferSlice, error) {
 	e := encoder{chunks: make(mem.BufferSlice, 0, 1), left: size}
 	err := e.message(m, size)
@@ -69,10 +70,11 @@ func encode(m proto.Message, size int) (mem.BufferSlice, error) {
 	return e.chunks, err
 }
 
+// encoder encodes a message into a list of chunks instead of one contiguous buffer.
 type encoder struct {
 	chunks mem.BufferSlice
 	buffer []byte // the chunk that is being written
-	left   int    // bytes of the message that are not in chunks yet
+	left   int    // bytes of the message that are not yet in chunks
 }
 
 func (e *encoder) message(m proto.Message, size int) (err error) {
@@ -93,22 +95,24 @@ func (e *encoder) message(m proto.Message, size int) (err error) {
 	return err
 }
 
-// largeValueBytes is the average size from which the values of a range are not copied. The two chunks of a key take
-// about 100 bytes without a charge, which must be little beside its value.
+// largeValueBytes is the average value size from which the values in a range response are sent without copying. Each
+// key then needs two chunks, whose bookkeeping takes about 100 uncharged bytes. That must be small compared with the
+// value.
 const largeValueBytes = 2 << 10
 
-// The numbers of the fields RangeResponse.Kvs and KeyValue.Value.
+// The protobuf field numbers of RangeResponse.Kvs and KeyValue.Value.
 const (
 	kvsField   = 2
 	valueField = 5
 )
 
-// largeValues encodes and removes the keys of a range. The store has copied each value for this response, so the value
-// itself becomes a chunk, after a chunk with all that precedes it:
+// largeValues encodes the key-value pairs of a range response and removes them from it. The store has already copied
+// each value for this response, so the value is used as a chunk directly. A small chunk with the rest of the pair
+// precedes it:
 //
 //	[tag and size of the KeyValue, its other fields, tag and size of the value] [value]
 //
-// For lists of values of 10 KB, that saves a tenth of the member's CPU time.
+// For lists of 10 KB values, this saves a tenth of the member's CPU time.
 func (e *encoder) largeValues(page *pb.RangeResponse) (err error) {
 	e.endChunk()
 
@@ -137,7 +141,8 @@ func (e *encoder) largeValues(page *pb.RangeResponse) (err error) {
 	return nil
 }
 
-// nestedMessages encodes and removes the fields that hold messages. Protocol buffers allow fields in any order.
+// nestedMessages encodes the message-typed fields of m and removes them from it. This changes the order of the fields,
+// which protobuf allows.
 func (e *encoder) nestedMessages(m protoreflect.Message) (err error) {
 	m.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
@@ -168,8 +173,8 @@ func (e *encoder) field(number protowire.Number, m proto.Message) error {
 	return e.message(m, size)
 }
 
-// makeRoom makes the buffer large enough for more bytes. It gets room for a whole number of such parts and their tags,
-// because the next parts probably have a similar size.
+// makeRoom ensures that the buffer has room for the given number of bytes. A new buffer is sized for a whole number of
+// such parts and their tags, because the next parts probably have a similar size.
 func (e *encoder) makeRoom(bytes int) {
 	if bytes <= cap(e.buffer)-len(e.buffer) {
 		return
@@ -181,8 +186,8 @@ func (e *encoder) makeRoom(bytes int) {
 	e.buffer = make([]byte, 0, min(max(1, chunkBytes/part)*part, max(e.left, bytes)))
 }
 
-// endChunk adds the buffer to the chunks. A buffer that is not nearly full is copied: its whole capacity would stay in
-// memory without a charge.
+// endChunk appends the buffer to the chunks. A buffer that is not nearly full is copied first, because its unused
+// capacity would otherwise stay in memory uncharged.
 func (e *encoder) endChunk() {
 	chunk := e.buffer
 	if len(chunk) < cap(chunk)-cap(chunk)/16 {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// page returns a response with values of the given sizes.
+// page returns a range response with values of the given sizes.
 func page(sizes ...int) *pb.RangeResponse {
 	r := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}, More: true, Count: 9}
 	for i, size := range sizes {
@@ -24,7 +24,8 @@ func page(sizes ...int) *pb.RangeResponse {
 	return r
 }
 
-// TestEncode: a message decodes to what it was, takes little more than its size, and no longer holds its large parts.
+// TestEncodeInChunks checks that the encoding round-trips, that the chunks waste little capacity, and that the large
+// parts are removed from the original message.
 func TestEncode(t *testing.T) {
 	inTxn := func(ranges ...*pb.RangeResponse) *pb.TxnResponse {
 		txn := &pb.TxnResponse{Succeeded: true}
@@ -69,7 +70,8 @@ func TestEncode(t *testing.T) {
 	}
 }
 
-// TestLargeValuesAreNotCopied: only small values are, because their chunks would take much memory without a charge.
+// TestLargeValuesAreNotCopied checks that large values become chunks of their own. Small values are copied, because a
+// chunk for each would take too much uncharged memory.
 func TestLargeValuesAreNotCopied(t *testing.T) {
 	for size, wantShared := range map[int]bool{largeValueBytes / 2: false, largeValueBytes: true} {
 		m := page(slices.Repeat([]int{size}, 500)...)

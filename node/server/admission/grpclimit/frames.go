@@ -2,7 +2,7 @@ package grpclimit
 
 import "encoding/binary"
 
-// The parts of HTTP/2 that this package reads (RFC 9113, sections 3.4, 4.1 and 6).
+// The HTTP/2 sizes, frame types and flags that this package needs (RFC 9113, sections 3.4, 4.1 and 6).
 const (
 	prefaceBytes  = 24
 	headerBytes   = 9
@@ -19,18 +19,19 @@ const (
 	flagPadded     = 8
 )
 
-// prefixBytes is the length of the prefix of a gRPC message: a flag for compression, and the message's length.
+// prefixBytes is the size of a gRPC message's prefix: a compression flag and the message length.
 const prefixBytes = 5
 
-// appendStreamError appends a frame at which a server must reset one stream, and keep the connection: a WINDOW_UPDATE
-// of 0 bytes (section 6.9). A gRPC client reports the code Internal, after which etcd's clients resume their watches.
+// appendStreamError appends a WINDOW_UPDATE frame with an increment of 0. A server that reads this invalid frame must
+// reset the stream but keep the connection (section 6.9). The gRPC client then reports the code Internal, after which
+// etcd clients resume their watches.
 func appendStreamError(b []byte, stream uint32) []byte {
 	b = append(b, 0, 0, 4, frameWindowUpdate, 0)
 	b = binary.BigEndian.AppendUint32(b, stream)
 	return binary.BigEndian.AppendUint32(b, 0)
 }
 
-// frame is the header of a frame.
+// frame is a parsed HTTP/2 frame header.
 type frame struct {
 	length      int
 	kind, flags byte
@@ -46,14 +47,14 @@ func parseFrame(header []byte) frame {
 	}
 }
 
-// scanner finds the frames in a sequence of writes.
+// scanner finds the frame headers in a byte stream that arrives in arbitrary pieces.
 type scanner struct {
 	header  [headerBytes]byte
-	filled  int // bytes of header
-	payload int // bytes before the next header
+	filled  int // how many bytes of header are filled
+	payload int // payload bytes that remain before the next header
 }
 
-// scan calls found for each header that b completes.
+// scan consumes the next piece of the stream, and calls found for each frame header that ends within it.
 func (s *scanner) scan(b []byte, found func(frame)) {
 	for len(b) > s.payload {
 		b, s.payload = b[s.payload:], 0

@@ -12,9 +12,11 @@ import (
 )
 
 const (
-	// gzipMagic begins gzip's format (RFC 1952). No protocol buffer begins with it: 0x1f is a tag of an invalid type.
+	// gzipMagic is the start of gzip data (RFC 1952). No protobuf message starts with it, because 0x1f is a tag with an
+	// invalid wire type.
 	gzipMagic = "\x1f\x8b"
-	// gzipFramingBytes is the size of gzip's header and trailer. The last four bytes are the size of the content.
+	// gzipFramingBytes is the size of the gzip header and trailer. The trailer ends with the uncompressed size, in four
+	// bytes.
 	gzipFramingBytes = 18
 )
 
@@ -24,8 +26,8 @@ func isCompressed(encoded []byte) bool {
 	return len(encoded) >= gzipFramingBytes && bytes.HasPrefix(encoded, []byte(gzipMagic))
 }
 
-// deferringDecompressor makes gRPC accept requests in gzip, but leaves them compressed. gRPC would decompress them
-// without a reservation. Responses are not compressed.
+// deferringDecompressor makes gRPC accept gzip requests, but leaves them compressed for call.decompress. gRPC itself
+// would decompress them without reserving memory. Responses are not compressed.
 type deferringDecompressor struct{}
 
 // Type implements grpc.Decompressor.
@@ -40,12 +42,12 @@ func (deferringDecompressor) Do(r io.Reader) ([]byte, error) {
 	return compressed, err
 }
 
-// decompress returns the content of a request. It first passes the size in the trailer to reserve, so the request costs
-// as much as one that arrives with this size.
+// decompress returns the uncompressed request. It first reserves the size that the gzip trailer declares, so the
+// request is charged as much as an uncompressed request of that size.
 func (c *call) decompress(compressed []byte, reserve func(bytes int64) error) ([]byte, error) {
 	size := int64(binary.LittleEndian.Uint32(compressed[len(compressed)-4:]))
 	if size > int64(c.maxBytes) {
-		return nil, c.account.Refuse(status.Errorf(codes.ResourceExhausted, // gRPC's own message
+		return nil, c.account.Refuse(status.Errorf(codes.ResourceExhausted, // the same message that gRPC uses
 			"grpc: received message after decompression larger than max %d", c.maxBytes))
 	}
 	if err := c.account.CheckRequest(size); err != nil {
@@ -57,12 +59,12 @@ func (c *call) decompress(compressed []byte, reserve func(bytes int64) error) ([
 
 	content, err := gunzip(compressed, size)
 	if err != nil {
-		return nil, status.Errorf(codes.Internal, "decompress the request: %v", err) // gRPC uses this code, too
+		return nil, status.Errorf(codes.Internal, "decompress the request: %v", err) // the same code that gRPC uses
 	}
 	return content, nil
 }
 
-// gunzip returns the content, which must have the given size.
+// gunzip decompresses data whose uncompressed size must be exactly size.
 func gunzip(compressed []byte, size int64) ([]byte, error) {
 	r, err := gzip.NewReader(bytes.NewReader(compressed))
 	if err != nil {
@@ -75,7 +77,7 @@ func gunzip(compressed []byte, size int64) ([]byte, error) {
 		return nil, err
 	}
 
-	// Only a read at the end verifies the checksum.
+	// The reader verifies the checksum only when a read reaches the end of the data.
 	_, err = io.ReadFull(r, make([]byte, 1))
 	if err == nil {
 		return nil, errWrongSize

@@ -17,7 +17,7 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// idleWatch is a service whose handler receives no message.
+// idleWatch is a Watch service whose handler never reads a request.
 type idleWatch struct{ pb.UnimplementedWatchServer }
 
 func (idleWatch) Watch(w pb.Watch_WatchServer) error {
@@ -25,8 +25,9 @@ func (idleWatch) Watch(w pb.Watch_WatchServer) error {
 	return nil
 }
 
-// TestCallsOverHTTPAreCharged compares the charge of calls with the heap that gRPC's ServeHTTP really keeps for them,
-// if their clients send one byte at a time. If it passes without admission.ChargeMessages, that can be removed.
+// TestCallsOverHTTPAreCharged checks that a call whose client sends one byte at a time is charged at least as much as
+// gRPC's ServeHTTP really keeps on the heap for it. If the test ever passes without admission.ChargeMessages, that
+// wrapper can be removed.
 func TestCallsOverHTTPAreCharged(t *testing.T) {
 	const calls = 4
 
@@ -46,7 +47,7 @@ func TestCallsOverHTTPAreCharged(t *testing.T) {
 
 				handler := admission.Handler(admission.ChargeMessages(g))
 				ctx := connContext(t, g.cfg.Controller)
-				runtime.GC() // it takes two collections to empty the pools of earlier tests
+				runtime.GC() // it takes two collections to empty the sync.Pools of earlier tests
 				before := liveAfterCollection()
 
 				for range calls {
@@ -75,7 +76,7 @@ func TestCallsOverHTTPAreCharged(t *testing.T) {
 	}
 }
 
-// connContext returns the context that an HTTP server gives to the requests of a new connection.
+// connContext returns the context that an HTTP server would give to the requests of a new connection.
 func connContext(t *testing.T, controller *admission.Controller) context.Context {
 	network := bufconn.Listen(1)
 	listener := controller.Listener(network, asUser)

@@ -6,13 +6,13 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// Traffic counts the bytes of the messages that pass the codec.
+// Traffic counts the bytes of the gRPC messages that the server receives and sends.
 type Traffic struct {
 	received atomic.Uint64
 	sent     atomic.Uint64
 }
 
-// RegisterMetrics adds the metrics of the messages.
+// RegisterMetrics registers the traffic metrics.
 func (t *Traffic) RegisterMetrics(r *metrics.Registry) {
 	r.Counter("etcd_network_client_grpc_received_bytes_total",
 		"Bytes of gRPC messages received from clients, including requests that other members forward.",

@@ -6,43 +6,45 @@ import (
 )
 
 const (
-	// requestOverhead is the memory of a stream, of its goroutine, and of a small request and response.
+	// requestOverhead is charged for every stream. It covers the stream, its goroutine, and a small request and
+	// response.
 	requestOverhead = 14 << 10
-	// streamOverhead is the memory of the second goroutine of a streaming method.
+	// streamOverhead is charged in addition for a streaming RPC, which has a second goroutine.
 	streamOverhead = 16 << 10
-	// includedBytes of data are part of requestOverhead. Large requests therefore cannot cause the reset of the
-	// watches and lease renewals on their connection.
+	// includedBytes is how much incoming data requestOverhead covers. Small messages therefore need no further memory,
+	// so large requests cannot cause watches and lease renewals on the same connection to be reset.
 	includedBytes = 1 << 10
-	// itemOverhead is the memory that keeps track of one frame or one header field.
+	// itemOverhead is the bookkeeping memory for one frame or one header field.
 	itemOverhead = 64
 )
 
-// stream is the charge of one HTTP/2 stream, from its headers until the server sends its status or either side resets
-// it. It is also the context of its request.
+// stream tracks the memory that is charged for one HTTP/2 stream: a fixed overhead, the incoming frames that the
+// handler has not finished with, and the outgoing messages that have not been written. It exists from the stream's
+// headers until the server sends the status or either side resets the stream. It is also the request's context.
 type stream struct {
 	context.Context
 	cancel context.CancelFunc
 	conn   *conn
 	id     uint32
-	begun  chan struct{} // closed at the first DATA frame of a unary request; nil if none is expected
+	begun  chan struct{} // closed at the first DATA frame of a unary request; nil if no such frame is expected
 
-	// Under the lock of conn:
-	overhead int64 // charged until the stream ends
-	prepaid  int64 // the memory of frames that overhead includes
-	bytes    int64 // that have arrived, of messages that the handler has not finished with
-	memory   int64 // that the frames of these bytes take
+	// These fields are guarded by conn.mu.
+	overhead int64 // bytes charged until the stream ends
+	prepaid  int64 // frame memory that overhead already covers
+	bytes    int64 // received message bytes that the handler has not finished with
+	memory   int64 // memory of the frames that contain those bytes
 	unsent   []unsentMessage
 
 	hasData    bool
 	incomplete bool      // a unary request is still arriving
-	progress   time.Time // when the client last sent or read, or began to be waited for
+	progress   time.Time // when the client last sent or read data, or the server started waiting for it
 	abandoned  bool      // either side has reset the stream
 	refused    error
-	ended      chan struct{} // nil unless the reader waits for the end
+	ended      chan struct{} // closed when the stream ends; nil unless the reader is waiting for that
 }
 
 type unsentMessage struct {
-	bytes    int // that are not written yet
+	bytes    int // bytes that have not been written yet
 	reserved int64
 }
 
@@ -56,7 +58,7 @@ func (s *stream) Value(key any) any {
 	return s.Context.Value(key)
 }
 
-// open charges the stream whose headers were read last.
+// open creates and charges the stream whose HEADERS frame was read last.
 func (c *conn) open(ctx context.Context, overhead int64, unary bool) (*stream, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,8 +78,9 @@ func (c *conn) open(ctx context.Context, overhead int64, unary bool) (*stream, e
 	return s, nil
 }
 
-// awaitRequest waits until the size of a unary request is known, and returns the error of its reservation. Once a
-// handler reads, gRPC lets it return no error of its own. It does nothing for a nil stream.
+// awaitRequest waits until the size of a unary request is known, and returns an error if no memory could be reserved
+// for it. This must happen before the handler reads the request, because after that gRPC does not let the handler
+// return its own error. It does nothing if s is nil.
 func (s *stream) awaitRequest() error {
 	if s == nil || s.begun == nil {
 		return nil
@@ -91,10 +94,12 @@ func (s *stream) awaitRequest() error {
 	}
 }
 
-// charge charges a DATA frame with the given bytes of messages, or resets its stream.
+// charge charges a DATA frame that contains the given number of message bytes. If there is no memory, it resets the
+// stream.
 //
-// The first frame of a unary request reserves all of the announced message, so requests cannot fill the memory with
-// their first halves. If that fails, the handler refuses the request, and the returned channel is closed afterwards.
+// The first frame of a unary request reserves memory for the whole announced message, so that half-received requests
+// cannot fill the memory and deadlock. If that fails, the handler rejects the request, and charge returns a channel
+// that is closed once the stream has ended. Otherwise it returns nil.
 func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,16 +138,16 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 	return nil
 }
 
-// prepayLocked reserves the memory of a message and of its frames.
+// prepayLocked reserves the memory for a message of the given size and for its frames.
 func (s *stream) prepayLocked(size int64) error {
 	if size > int64(s.conn.maxMessageBytes) {
-		return nil // gRPC refuses it
+		return nil // gRPC itself rejects the message
 	}
 	if err := s.conn.account.CheckRequest(size); err != nil {
 		return err
 	}
 
-	frames := 4 * (size/maxFrameBytes + 1) // flow control makes clients split some
+	frames := 4 * (size/maxFrameBytes + 1) // with a margin, because flow control makes clients split frames
 	more := s.chargeFor(prefixBytes + size + frames*itemOverhead)
 	if more == 0 {
 		return nil
@@ -155,11 +160,11 @@ func (s *stream) prepayLocked(size int64) error {
 	return nil
 }
 
-// chargeFor returns what is reserved for the memory of frames, besides the overhead.
+// chargeFor returns how much must be charged for the given frame memory, in addition to s.overhead.
 func (s *stream) chargeFor(memory int64) int64 { return max(0, memory-s.prepaid) }
 
-// releaseArrived ends the charge for bytes of messages, and for their share of the frames. It does nothing for a nil
-// stream.
+// releaseArrived releases the given number of received message bytes, and a proportional part of the frame memory. It
+// does nothing if s is nil.
 func (s *stream) releaseArrived(bytes int64) {
 	if s == nil {
 		return
@@ -178,12 +183,13 @@ func (s *stream) releaseArrived(bytes int64) {
 	s.conn.account.Release(before - s.chargeFor(s.memory))
 }
 
-// addUnsent takes over the reservation of a message until its last byte is written.
+// addUnsent takes ownership of the memory that was reserved for an outgoing message. The memory is released when the
+// message's last byte is written.
 func (s *stream) addUnsent(size int, reserved int64) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 
-	if s.conn.mu.streams[s.id] == nil { // gRPC discards the message
+	if s.conn.mu.streams[s.id] == nil { // the stream has ended, so gRPC discards the message
 		s.conn.account.Release(reserved)
 		return
 	}
@@ -193,7 +199,7 @@ func (s *stream) addUnsent(size int, reserved int64) {
 	s.unsent = append(s.unsent, unsentMessage{bytes: prefixBytes + size, reserved: reserved})
 }
 
-// sentLocked counts written bytes of messages.
+// sentLocked records that the given number of message bytes were written, and releases the completed messages.
 func (s *stream) sentLocked(bytes int) {
 	for len(s.unsent) > 0 && s.unsent[0].bytes <= bytes {
 		bytes -= s.unsent[0].bytes
@@ -206,7 +212,7 @@ func (s *stream) sentLocked(bytes int) {
 	}
 }
 
-// heldLocked returns all that the stream has reserved.
+// heldLocked returns the total memory that is charged for the stream.
 func (s *stream) heldLocked() int64 {
 	held := s.overhead + s.chargeFor(s.memory)
 	for _, m := range s.unsent {
@@ -216,7 +222,7 @@ func (s *stream) heldLocked() int64 {
 }
 
 // reset makes gRPC reset the stream and discard its messages. If an earlier reset has not ended the stream, the client
-// does not read the connection at all, which is then closed.
+// is not reading from the connection at all, so reset closes the connection.
 func (s *stream) reset() {
 	c := s.conn
 	c.mu.Lock()
@@ -226,17 +232,17 @@ func (s *stream) reset() {
 	case c.mu.streams[s.id] == nil:
 	case s.abandoned:
 		c.account.Close()
-		go c.account.Disconnect() // it takes the lock
+		go c.account.Disconnect() // Disconnect takes c.mu
 	default:
 		s.abandoned = true
 		s.progress = time.Now()
 		c.mu.resets = appendStreamError(c.mu.resets, s.id)
 		c.mu.woken = true
-		_ = c.SetReadDeadline(time.Now()) // it fails only on a closed connection
+		_ = c.SetReadDeadline(time.Now()) // wakes the reader; fails only on a closed connection
 	}
 }
 
-// endLocked ends all charges of a stream, if it is open.
+// endLocked releases all memory of the stream with the given ID, if that stream is open.
 func (c *conn) endLocked(id uint32) {
 	s := c.mu.streams[id]
 	if s == nil {
