@@ -64,15 +64,18 @@ func TestOneUserLeavesRoom(t *testing.T) {
 		before := q.Used()
 		fill(busy, headroom)
 		if got := q.Used() - before; got < limit/50 {
-			t.Errorf("reservations that leave 1/%d got %d bytes", headroom, got)
+			t.Errorf("reserved %d bytes with headroom 1/%d, want at least %d", got, headroom, limit/50)
 		}
 	}
 
 	if err := open(t, q, alice).Reserve(16 << 10); err != nil {
-		t.Errorf("a small request on another connection: %v", err)
+		t.Errorf("small request on another connection of the same user: error = %v, want nil", err)
 	}
-	if err := open(t, q, bob).Reserve(1 << 20); err != nil || busy.isClosed() {
-		t.Errorf("a request of another user: %v; displaced the first: %v", err, busy.isClosed())
+	if err := open(t, q, bob).Reserve(1 << 20); err != nil {
+		t.Errorf("request of another user: error = %v, want nil", err)
+	}
+	if busy.isClosed() {
+		t.Error("the first user's connection was evicted, want it to stay open")
 	}
 }
 
@@ -101,9 +104,11 @@ func TestSharesOfMemory(t *testing.T) {
 		second := open(t, q, test.second)
 		for second.Reserve(limit/1000) == nil {
 		}
-		if got := second.memory.Held() * 100 / limit; got < test.percent-4 || got > test.percent+4 || q.Used() > limit {
-			t.Errorf("%v got %d %% from %v, want %d %%; %d bytes are used",
-				test.second, got, test.first, test.percent, q.Used())
+		if got := second.memory.Held() * 100 / limit; got < test.percent-4 || got > test.percent+4 {
+			t.Errorf("%v took %d %% of the memory from %v, want %d ± 4 %%", test.second, got, test.first, test.percent)
+		}
+		if q.Used() > limit {
+			t.Errorf("%v after %v: Used = %d, want at most %d", test.second, test.first, q.Used(), limit)
 		}
 	}
 }
@@ -118,8 +123,11 @@ func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
 	}
 
 	err := open(t, q, bob).Reserve(limit / 10 * 7)
-	if !errors.Is(err, ErrFull) || first.isClosed() {
-		t.Errorf("a request for 70 %%: %v; displaced the holder of 40 %%: %v", err, first.isClosed())
+	if !errors.Is(err, ErrFull) {
+		t.Errorf("Reserve of 70 %% of the memory: error = %v, want ErrFull", err)
+	}
+	if first.isClosed() {
+		t.Error("the user who holds 40 % was evicted, want the connection to stay open")
 	}
 }
 
@@ -150,7 +158,7 @@ func TestSharesOfConnections(t *testing.T) {
 
 		for i, a := range first {
 			if want := i < slots-test.kept; a.isClosed() != want {
-				t.Fatalf("connection %d of %v is displaced by %v: %v, want %v",
+				t.Fatalf("connection %d of %v after %v connected: evicted = %v, want %v",
 					i, test.first, test.second, a.isClosed(), want)
 			}
 		}
@@ -165,26 +173,35 @@ func TestAwait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, newController(limit, 10), alice)
 		fill(a, headroomKept)
+
+		// The memory stays full, so the request times out.
 		began := time.Now()
-		if err := a.Keep(t.Context(), 100, time.Second); !errors.Is(err, ErrFull) || time.Since(began) < time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+		if err := a.Keep(t.Context(), 100, time.Second); !errors.Is(err, ErrFull) {
+			t.Errorf("with full memory: error = %v, want ErrFull", err)
+		}
+		if waited := time.Since(began); waited < time.Second {
+			t.Errorf("with full memory: waited %v, want at least 1s", waited)
 		}
 
+		// Memory is released during the wait.
 		time.AfterFunc(time.Second/2, func() { a.Release(100) })
 		if err := a.Keep(t.Context(), 100, time.Second); err != nil {
-			t.Errorf("there is room, and waiting ends with %v", err)
+			t.Errorf("after memory was released: error = %v, want nil", err)
 		}
 
+		// A request that can never fit fails immediately.
 		began = time.Now()
-		err := a.Keep(t.Context(), limit, time.Second)
-		if !errors.As(err, new(*TooLargeError)) || time.Since(began) != 0 {
-			t.Errorf("for what can never fit it waited %v: %v", time.Since(began), err)
+		if err := a.Keep(t.Context(), limit, time.Second); !errors.As(err, new(*TooLargeError)) {
+			t.Errorf("oversized request: error = %v, want a *TooLargeError", err)
+		}
+		if waited := time.Since(began); waited != 0 {
+			t.Errorf("oversized request: waited %v, want 0", waited)
 		}
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if err := a.Keep(ctx, 100, time.Second); !errors.Is(err, context.Canceled) {
-			t.Errorf("with a canceled context: %v", err)
+			t.Errorf("with a canceled context: error = %v, want context.Canceled", err)
 		}
 	})
 }
@@ -200,8 +217,14 @@ func TestWaitingDisplacesLate(t *testing.T) {
 		began := time.Now()
 		err := open(t, q, bob).AwaitMessage(t.Context(), limit/4)
 		took := time.Since(began)
-		if err != nil || !holder.isClosed() || took < displaceAfter/4 || took > displaceAfter/2 {
-			t.Errorf("after %v: %v; displaced: %v", took, err, holder.isClosed())
+		if err != nil {
+			t.Errorf("AwaitMessage: error = %v, want nil", err)
+		}
+		if !holder.isClosed() {
+			t.Error("the user who holds the memory was not evicted")
+		}
+		if took < displaceAfter/4 || took > displaceAfter/2 {
+			t.Errorf("AwaitMessage took %v, want %v to %v", took, displaceAfter/4, displaceAfter/2)
 		}
 	})
 }
@@ -230,14 +253,14 @@ func TestResponsesWaitForEachOther(t *testing.T) {
 			r := &ResponseMemory{Account: open(t, q, fair.User{Name: fmt.Sprint(i % 3), Class: fair.Normal}), Copies: 1}
 			all.Go(func() {
 				if err := respond(t.Context(), r, limit/5*3); err != nil {
-					t.Errorf("response %d: %v", i, err)
+					t.Errorf("response %d: error = %v, want nil", i, err)
 				}
 			})
 		}
 
 		all.Wait()
 		if q.Used() != 20*ConnectionBytes {
-			t.Errorf("%d bytes are used, want the bytes of 20 connections", q.Used())
+			t.Errorf("Used = %d, want %d for the 20 connections", q.Used(), 20*ConnectionBytes)
 		}
 	})
 }
@@ -269,8 +292,11 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 				succeeded++
 			}
 		}
-		if took := time.Since(began); succeeded < 8 || took >= ResponseTimeout {
-			t.Errorf("%d of %d requests succeeded in %v, want at least 8", succeeded, requests, took)
+		if succeeded < 8 {
+			t.Errorf("%d of %d requests succeeded, want at least 8", succeeded, requests)
+		}
+		if took := time.Since(began); took >= ResponseTimeout {
+			t.Errorf("the requests took %v, want less than %v", took, ResponseTimeout)
 		}
 	})
 }
@@ -282,24 +308,26 @@ func TestEventsShareTheMemory(t *testing.T) {
 	a := open(t, q, alice)
 	q.ChargeEvents(limit / 5)
 	if !q.RoomForEvents() {
-		t.Error("no room for events in a memory that is mostly free")
+		t.Error("RoomForEvents = false while most of the memory is free, want true")
 	}
 
 	fill(a, headroomArriving)
-	if a.memory.Held() > limit/5*4 || q.RoomForEvents() {
-		t.Errorf("requests got %d bytes beside the events; room for more events: %v",
-			a.memory.Held(), q.RoomForEvents())
+	if got := a.memory.Held(); got > limit/5*4 {
+		t.Errorf("requests hold %d bytes in addition to the events, want at most %d", got, limit/5*4)
+	}
+	if q.RoomForEvents() {
+		t.Error("RoomForEvents = true while events and requests fill the memory, want false")
 	}
 
 	q.ChargeEvents(-limit / 5)
 	fill(a, headroomArriving)
 	if !q.RoomForEvents() {
-		t.Error("no room for a first event")
+		t.Error("RoomForEvents = false while no events are queued, want true")
 	}
 
 	q.ChargeEvents(limit / 20)
 	if err := open(t, q, alice).Reserve(1000); err != nil {
-		t.Errorf("a small request after a large revision: %v", err)
+		t.Errorf("small request after events overshot the limit: error = %v, want nil", err)
 	}
 }
 
@@ -325,8 +353,11 @@ func TestListener(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if AccountOf(server.RemoteAddr()) == nil || server.RemoteAddr().String() != client.LocalAddr().String() {
-			t.Fatalf("the connection from %v has no account", server.RemoteAddr())
+		if AccountOf(server.RemoteAddr()) == nil {
+			t.Fatalf("AccountOf(%v) = nil, want an account", server.RemoteAddr())
+		}
+		if got, want := server.RemoteAddr().String(), client.LocalAddr().String(); got != want {
+			t.Fatalf("RemoteAddr = %s, want %s", got, want)
 		}
 		return client, server
 	}
@@ -338,11 +369,14 @@ func TestListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := displaced.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the displaced connection is open: %v", err)
+		t.Errorf("Read on the evicted connection: error = %v, want io.EOF", err)
 	}
 
-	if err := server.Close(); err != nil || q.Used() != 0 {
-		t.Errorf("%d bytes are used after the connection's end: %v", q.Used(), err)
+	if err := server.Close(); err != nil {
+		t.Errorf("Close: error = %v, want nil", err)
+	}
+	if q.Used() != 0 {
+		t.Errorf("Used after Close = %d, want 0", q.Used())
 	}
 }
 
@@ -356,8 +390,11 @@ func TestSheddingBlocksNoRequest(t *testing.T) {
 	}
 
 	other := open(t, c, bob)
-	if err := other.Reserve(c.Limit() / 3); err != nil || c.dropped.Load() < connections/4 {
-		t.Errorf("%d connections were closed: %v", c.dropped.Load(), err)
+	if err := other.Reserve(c.Limit() / 3); err != nil {
+		t.Errorf("Reserve of a third of the memory: error = %v, want nil", err)
+	}
+	if got := c.dropped.Load(); got < connections/4 {
+		t.Errorf("%d connections were evicted, want at least %d", got, connections/4)
 	}
 
 	// The calls below would deadlock if they needed the lock.
@@ -368,7 +405,7 @@ func TestSheddingBlocksNoRequest(t *testing.T) {
 	other.Release(c.Limit() / 3)
 	_, err := other.AdmitWrite(t.Context(), 1, 0)
 	if err := errors.Join(err, other.Reserve(1<<20), other.Slot(t.Context()).Step()); err != nil {
-		t.Error(err)
+		t.Errorf("requests while the controller is locked: error = %v, want nil", err)
 	}
 }
 
@@ -385,13 +422,15 @@ func TestFullWriteQueue(t *testing.T) {
 			began := time.Now()
 			for i := range write.fit + 1 {
 				if _, err := a.AdmitWrite(t.Context(), write.bytes, write.work); (err == nil) != (i < write.fit) {
-					t.Fatalf("%+v, number %d: %v", write, i, err)
+					t.Fatalf("%+v: write %d: error = %v, want only the first %d to succeed", write, i, err, write.fit)
 				}
 			}
 
-			named := strings.Contains(logged, "alice") && strings.Contains(logged, "queue for writes")
-			if took := time.Since(began); took != 5*time.Second || !named {
-				t.Errorf("refused after %v, with the log %s", took, logged)
+			if took := time.Since(began); took != 5*time.Second {
+				t.Errorf("%+v: the last write was rejected after %v, want 5s", write, took)
+			}
+			if !strings.Contains(logged, "alice") || !strings.Contains(logged, "queue for writes") {
+				t.Errorf("%+v: log = %q, want it to mention the user and the queue", write, logged)
 			}
 		})
 	}
@@ -425,14 +464,20 @@ func TestLongWorkSharesProcessors(t *testing.T) {
 		began := time.Now()
 		err := scan(open(t, c, bob).Slot(ctx), 100)
 		took := time.Since(began)
-		if err != nil || took > 220*time.Millisecond || begun.Load() != c.processors.Capacity()+1 {
-			t.Errorf("after %v, %d scans have begun: %v", took, begun.Load(), err)
+		if err != nil {
+			t.Errorf("the second user's scan: error = %v, want nil", err)
+		}
+		if took > 220*time.Millisecond {
+			t.Errorf("the second user's scan took %v, want at most 220ms", took)
+		}
+		if got, want := begun.Load(), c.processors.Capacity()+1; got != want {
+			t.Errorf("%d scans have started, want %d", got, want)
 		}
 
 		cancel()
 		all.Wait()
 		if used := c.processors.Used(); used != 0 {
-			t.Errorf("%d processors stay in use", used)
+			t.Errorf("%d processors are in use after all scans ended, want 0", used)
 		}
 	})
 }
@@ -453,7 +498,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 				attempts++
 				defer reading.Add(-1)
 				if n := reading.Add(1); n > 3*processors { // one per processor for each of the three lengths
-					t.Errorf("%d reads are open", n)
+					t.Errorf("%d reads are open, want at most %d", n, 3*processors)
 				}
 
 				for i := 0; i < steps && err == nil; i++ {
@@ -462,8 +507,11 @@ func TestShortScanPassesLongScans(t *testing.T) {
 				}
 				return err
 			})
-			if err != nil || attempts > maxAttempts {
-				t.Errorf("a read of %d steps has begun %d times: %v", steps, attempts, err)
+			if err != nil {
+				t.Errorf("read of %d steps: error = %v, want nil", steps, err)
+			}
+			if attempts > maxAttempts {
+				t.Errorf("read of %d steps took %d attempts, want at most %d", steps, attempts, maxAttempts)
 			}
 		}
 		scan(30, 1)
@@ -477,7 +525,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 		began := time.Now()
 		scan(0, 1)
 		if took := time.Since(began); took > 2*timeSlice {
-			t.Errorf("the short read took %v", took)
+			t.Errorf("the short read took %v, want at most %v", took, 2*timeSlice)
 		}
 		all.Wait()
 	})
@@ -513,7 +561,7 @@ func TestOrderOfScans(t *testing.T) {
 					return err
 				})
 				if err != nil {
-					t.Error(err)
+					t.Errorf("Scan of %+v: error = %v, want nil", l, err)
 				}
 				ended <- l
 			}
@@ -528,7 +576,7 @@ func TestOrderOfScans(t *testing.T) {
 			go scan(x.last)
 			for earlier := range backlog/2 + 1 {
 				if <-ended == x.last && earlier > 4*processors {
-					t.Errorf("%+v: %d longer reads have ended first", x, earlier)
+					t.Errorf("%+v: %d longer reads finished first, want at most %d", x, earlier, 4*processors)
 				}
 			}
 		})
@@ -551,8 +599,11 @@ func TestSocketsAreNotPaced(t *testing.T) {
 		go io.Copy(io.Discard, client)
 
 		began := time.Now()
-		if _, err := client.Write(make([]byte, 20<<20)); err != nil || time.Since(began) > 0 {
-			t.Errorf("after %v: %v", time.Since(began), err)
+		if _, err := client.Write(make([]byte, 20<<20)); err != nil {
+			t.Errorf("Write: error = %v, want nil", err)
+		}
+		if took := time.Since(began); took > 0 {
+			t.Errorf("Write took %v of simulated time, want 0", took)
 		}
 	})
 }
@@ -583,8 +634,11 @@ func TestBusyUsersKeepTheirConnections(t *testing.T) {
 				})
 			}
 
-			if err := all.Wait(); err != nil || c.dropped.Load() > 0 {
-				t.Errorf("%+v: %d connections were closed: %v", load, c.dropped.Load(), err)
+			if err := all.Wait(); err != nil {
+				t.Errorf("%+v: error = %v, want all requests to succeed", load, err)
+			}
+			if got := c.dropped.Load(); got > 0 {
+				t.Errorf("%+v: %d connections were evicted, want 0", load, got)
 			}
 		})
 	}

@@ -19,7 +19,8 @@ import (
 // requests on one connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, served := newController(ConnectionBytes+5*httpOverhead, 1), 0
+		q := newController(ConnectionBytes+5*httpOverhead, 1)
+		served := 0
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
 			http.MethodGet, "/", nil)
 		r.Header.Set("Large", strings.Repeat("a", httpOverhead))
@@ -34,9 +35,14 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 		}))
 
 		h.ServeHTTP(w, r)
-		if served != 2 || w.Code != http.StatusTooManyRequests || q.Used() != ConnectionBytes {
-			t.Errorf("%d requests were served, want 2; the next got status %d; %d bytes stay charged",
-				served, w.Code, q.Used())
+		if served != 2 {
+			t.Errorf("%d requests were served, want 2", served)
+		}
+		if w.Code != http.StatusTooManyRequests {
+			t.Errorf("status of the next request = %d, want %d", w.Code, http.StatusTooManyRequests)
+		}
+		if q.Used() != ConnectionBytes {
+			t.Errorf("Used after the requests = %d, want %d for the connection", q.Used(), ConnectionBytes)
 		}
 	})
 }
@@ -55,12 +61,14 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
 				http.MethodPost, "/", strings.NewReader(body))
 			var err error
-			Handler(
-				http.HandlerFunc(
-					func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })).ServeHTTP(
-				httptest.NewRecorder(), r)
-			if !errors.Is(err, want) || q.Used() != ConnectionBytes {
-				t.Errorf("%.30s: %v, want %v; %d bytes stay charged", body, err, want, q.Used())
+			readBody := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })
+			Handler(readBody).ServeHTTP(httptest.NewRecorder(), r)
+
+			if !errors.Is(err, want) {
+				t.Errorf("read body %.30s: error = %v, want %v", body, err, want)
+			}
+			if q.Used() != ConnectionBytes {
+				t.Errorf("body %.30s: Used after the request = %d, want %d", body, q.Used(), ConnectionBytes)
 			}
 		}
 	})
@@ -83,7 +91,7 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 				for err == nil {
 					var n int
 					if n, err = r.Body.Read(buffer); err == nil && string(buffer[:n]) != message {
-						t.Fatalf("read %q", buffer[:n])
+						t.Fatalf("Read = %q, want the whole message %q", buffer[:n], message)
 					}
 					if handlerKeepsUp {
 						HTTPCallOf(r.Context()).NoteReceived()
@@ -93,8 +101,11 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 
 			request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", body)
 			Handler(ChargeMessages(server)).ServeHTTP(httptest.NewRecorder(), request)
-			if !errors.Is(err, want) || q.Used() != ConnectionBytes {
-				t.Errorf("got %v, want %v; %d bytes stay charged", err, want, q.Used())
+			if !errors.Is(err, want) {
+				t.Errorf("handlerKeepsUp=%v: Read error = %v, want %v", handlerKeepsUp, err, want)
+			}
+			if q.Used() != ConnectionBytes {
+				t.Errorf("Used after the request = %d, want %d for the connection", q.Used(), ConnectionBytes)
 			}
 		}
 	})
@@ -118,7 +129,7 @@ func TestDisplacementCancelsRequests(t *testing.T) {
 		open(t, q, alice)
 		synctest.Wait()
 		if ctx.Err() == nil {
-			t.Error("the requests continue")
+			t.Error("the context of the evicted connection was not canceled")
 		}
 	})
 }
@@ -140,8 +151,11 @@ func TestStreamIsChargedForOneMessage(t *testing.T) {
 			httpCall.NoteReceived()
 			err = errors.Join(err, httpCall.AwaitReceived(ctx))
 
-			if charged := q.Used() - before; err != nil || charged != bodyCopies*messageBytes {
-				t.Fatalf("after message %d, %d bytes are charged: %v", i, charged, err)
+			if err != nil {
+				t.Fatalf("message %d: error = %v, want nil", i, err)
+			}
+			if got, want := q.Used()-before, int64(bodyCopies*messageBytes); got != want {
+				t.Fatalf("%d bytes are charged after message %d, want %d", got, i, want)
 			}
 		}
 	})

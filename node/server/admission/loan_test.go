@@ -34,9 +34,12 @@ func withSlowReads(t *testing.T, stepTime time.Duration, test func(*testing.T, *
 
 		cancel()
 		r.all.Wait()
-		hasLoans := !r.processors.Ticket(root).Lend(fair.Request{}, 1)
-		if used := r.processors.Used(); used != 0 || hasLoans {
-			t.Errorf("%d processors stay in use; loans remain: %v", used, hasLoans)
+		if used := r.processors.Used(); used != 0 {
+			t.Errorf("%d processors are in use after all reads ended, want 0", used)
+		}
+		// With a limit of 1, MarkBlocked succeeds only if no other ticket is blocked.
+		if !r.processors.Ticket(root).MarkBlocked(fair.Request{}, 1) {
+			t.Error("a ticket still counts as blocked after all reads ended")
 		}
 	})
 }
@@ -78,8 +81,11 @@ func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
 	} {
 		<-time.After(r.stepTime / 3)
 		began := time.Now()
-		if err := work(); err != nil || time.Since(began) > 2*lendAfter {
-			t.Errorf("a short %s of %s took %v: %v", name, a.User().Name, time.Since(began), err)
+		if err := work(); err != nil {
+			t.Errorf("short %s of %s: error = %v, want nil", name, a.User().Name, err)
+		}
+		if took := time.Since(began); took > 2*lendAfter {
+			t.Errorf("short %s of %s took %v, want at most %v", name, a.User().Name, took, 2*lendAfter)
 		}
 	}
 }
@@ -162,7 +168,7 @@ func TestComputationKeepsItsProcessor(t *testing.T) {
 
 		<-time.After(time.Second / 2)
 		if got := r.begun.Load(); got != r.processors.Capacity() {
-			t.Errorf("%d checks run on %d processors", got, r.processors.Capacity())
+			t.Errorf("%d password checks are running, want %d (one per processor)", got, r.processors.Capacity())
 		}
 	})
 }

@@ -89,7 +89,7 @@ func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients
 		began := time.Now()
 		time.AfterFunc(partTime, blocker.Done)
 		if err := measured.run(ctx, q, User{"0", Normal}); err != nil {
-			t.Errorf("run the measured job with %+v: %v", r, err)
+			t.Errorf("%+v: measured job: error = %v, want nil", r, err)
 		}
 		took = time.Since(began) - partTime
 
@@ -111,7 +111,7 @@ func TestShortAndLongWork(t *testing.T) {
 			round := time.Duration(2*users+1) * partTime // the time in which every flow is served once
 
 			if took := timeBehind(t, r, r.short, r.long, users, clients); took > round {
-				t.Errorf("seed %d, %+v: short work took %v", seed, r, took)
+				t.Errorf("seed %d, %+v: short work took %v, want at most %v", seed, r, took, round)
 			}
 
 			// A queue with a strict capacity does not hold capacity back for a waiting request, because that would
@@ -119,8 +119,9 @@ func TestShortAndLongWork(t *testing.T) {
 			if r.long.Headroom > 0 {
 				clients = min(clients, int((r.capacity*7/8-r.long.Cost)/r.short.Cost))
 			}
-			if took := timeBehind(t, r, r.long, r.short, users, clients); took > time.Duration(r.long.parts)*round {
-				t.Errorf("seed %d, %+v: long work took %v", seed, r, took)
+			bound := time.Duration(r.long.parts) * round
+			if took := timeBehind(t, r, r.long, r.short, users, clients); took > bound {
+				t.Errorf("seed %d, %+v: long work took %v, want at most %v", seed, r, took, bound)
 			}
 		}
 	}

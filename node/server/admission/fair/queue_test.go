@@ -56,7 +56,7 @@ func TestOrder(t *testing.T) {
 		"aaaaaaaazaaaaz": {{a, 12, 1}, {User{"z", Background}, 2, 1}},
 	} {
 		if got := order(t, batches...); got != want {
-			t.Errorf("%+v: got %s, want %s", batches, got, want)
+			t.Errorf("%+v: admission order = %s, want %s", batches, got, want)
 		}
 	}
 }
@@ -66,8 +66,8 @@ func TestOrder(t *testing.T) {
 func TestLinesDivideTheShare(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
 	got := order(t, batch{a, 40, 63}, batch{a, 40, 64}, batch{b, 40, 64})
-	if strings.Count(got[:40], "b") < 19 {
-		t.Errorf("the order is %s", got)
+	if n := strings.Count(got[:40], "b"); n < 19 {
+		t.Errorf("b got %d of the first 40 admissions, want at least 19 (order: %s)", n, got)
 	}
 }
 
@@ -87,13 +87,16 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 
 		smaller := Request{Cost: 400, Headroom: 100, Timeout: 2 * time.Second}
 		if err := q.Ticket(User{"a", Normal}).Admit(t.Context(), smaller); err != nil {
-			t.Error(err)
+			t.Errorf("smaller request: error = %v, want nil", err)
 		}
 		if err := <-refused; !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "900 of 1000") {
-			t.Errorf("the large request: %v", err)
+			t.Errorf("large request: error = %v, want ErrFull with 900 of 1000 bytes in use", err)
 		}
-		if _, waits := q.waits.Buckets(); waits != 2 || q.rejected.Load() != 1 {
-			t.Errorf("%d waits and %d rejections were counted", waits, q.rejected.Load())
+		if _, waits := q.waits.Buckets(); waits != 2 {
+			t.Errorf("counted %d waits, want 2", waits)
+		}
+		if got := q.rejected.Load(); got != 1 {
+			t.Errorf("counted %d rejections, want 1", got)
 		}
 	})
 }
@@ -147,14 +150,20 @@ func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 		total += ticket.Held()
 	}
 
+	if q.Used() != total {
+		t.Fatalf("Used = %d, want %d (the sum of all tickets)", q.Used(), total)
+	}
+	if total > q.capacity {
+		t.Fatalf("the tickets hold %d, want at most the capacity %d", total, q.capacity)
+	}
 	for user, want := range held {
-		if q.Held(user) != want || q.Used() != total || total > q.capacity {
-			t.Fatalf("%v holds %d of %d, its tickets %d of %d", user, q.Held(user), q.Used(), want, total)
+		if got := q.Held(user); got != want {
+			t.Fatalf("Held(%v) = %d, want %d (the sum of the user's tickets)", user, got, want)
 		}
 	}
 	for _, s := range q.Shortages() {
 		if q.Used() < q.capacity && q.Missing(s.User, s.Request) <= 0 {
-			t.Fatalf("%+v fits, and waits", s)
+			t.Fatalf("request %+v is still waiting although it fits", s)
 		}
 	}
 }

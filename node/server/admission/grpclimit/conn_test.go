@@ -196,8 +196,11 @@ func TestShareOfConnection(t *testing.T) {
 				}
 
 				s.checkUsed(t, testLimit/3, testLimit)
-				if open := c.opened - c.ended.Load() - c.resets.Load(); open > room || c.closed.Load() {
-					t.Errorf("%d streams are open, there is room for %d; disconnected: %v", open, room, c.closed.Load())
+				if open := c.opened - c.ended.Load() - c.resets.Load(); open > room {
+					t.Errorf("%d streams are open, want at most %d", open, room)
+				}
+				if c.closed.Load() {
+					t.Error("the server closed the connection, want only streams to be ended")
 				}
 
 				for i := range c.opened {
@@ -250,8 +253,10 @@ func TestStalledStreams(t *testing.T) {
 
 				synctest.Wait()
 				err := c.WriteData(renewals, false, prefix(0))
-				if kept := err == nil && c.resets.Load() == 1; kept == c.deaf.Load() {
-					t.Errorf("%d streams were reset; a renewal: %v", c.resets.Load(), err)
+				onlyStreamReset := err == nil && c.resets.Load() == 1
+				if want := !c.deaf.Load(); onlyStreamReset != want {
+					t.Errorf("connection survived with one stream reset = %v, want %v (resets: %d, write error: %v)",
+						onlyStreamReset, want, c.resets.Load(), err)
 				}
 			})
 		})
@@ -274,12 +279,15 @@ func TestChargeEndsWithResponse(t *testing.T) {
 		for range 9 {
 			<-time.After(2 * time.Second)
 			if len(admitted) > 0 {
-				t.Fatal("the charge has ended before the response was read")
+				t.Fatal("the memory was released before the client had read the whole response")
 			}
 			c.grant(id, responseBytes/8)
 		}
-		if err := <-admitted; err != nil || c.resets.Load() > 0 {
-			t.Errorf("%d streams were reset: %v", c.resets.Load(), err)
+		if err := <-admitted; err != nil {
+			t.Errorf("waiting request: error = %v, want nil", err)
+		}
+		if got := c.resets.Load(); got > 0 {
+			t.Errorf("%d streams were reset, want 0", got)
 		}
 	})
 }
@@ -313,21 +321,24 @@ func TestConcurrentLargeRequests(t *testing.T) {
 		var succeeded atomic.Int64
 		for range 40 {
 			all.Go(func() {
-				switch _, err := pb.NewKVClient(c).Put(t.Context(),
-					&pb.PutRequest{Value: make([]byte, testLimit/10)}); status.Code(err) {
+				_, err := pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{Value: make([]byte, testLimit/10)})
+				switch status.Code(err) {
 				case codes.OK:
 					succeeded.Add(1)
 				case codes.ResourceExhausted:
 				default:
-					t.Error(err)
+					t.Errorf("Put: error = %v, want nil or ResourceExhausted", err)
 				}
 			})
 		}
 
 		all.Wait()
 		s.checkUsed(t, 0, 0)
-		if n := succeeded.Load(); n == 0 || n != s.puts.Load() {
-			t.Errorf("%d requests succeeded, %d were executed", n, s.puts.Load())
+		if succeeded.Load() == 0 {
+			t.Error("no request succeeded, want at least one")
+		}
+		if got, want := s.puts.Load(), succeeded.Load(); got != want {
+			t.Errorf("%d requests were executed, want only the %d that succeeded", got, want)
 		}
 	})
 }
@@ -348,7 +359,7 @@ func FuzzFrames(f *testing.F) {
 		}
 
 		if !slices.Equal(whole, split) {
-			t.Errorf("found %v at once, and %v byte by byte", whole, split)
+			t.Errorf("frames when scanning byte by byte = %v, want %v as when scanning all at once", split, whole)
 		}
 
 		withServer(t, func(t *testing.T, s *server) {
@@ -380,7 +391,7 @@ func TestDisconnectCancelsStreams(t *testing.T) {
 
 	account.Disconnect()
 	if stream.Err() == nil {
-		t.Error("the stream continues")
+		t.Error("the stream's context was not canceled by Disconnect")
 	}
 }
 
@@ -416,7 +427,7 @@ func TestRejectedCallsAreFreed(t *testing.T) {
 		}
 
 		if rejected := c.ended.Load(); rejected != calls {
-			t.Fatalf("%d of %d calls were rejected", rejected, calls)
+			t.Fatalf("%d calls were rejected, want all %d", rejected, calls)
 		}
 		if kept := (liveAfterCollection() - before) / calls; kept > maxBytesPerCall {
 			t.Errorf("each rejected call keeps %d bytes, want at most %d", kept, maxBytesPerCall)
@@ -437,7 +448,7 @@ func TestFramesAreNotPooled(t *testing.T) {
 		_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
 		synctest.Wait()
 		if freed := before - liveAfterCollection(); freed < testLimit/2 {
-			t.Errorf("%d bytes were freed", freed)
+			t.Errorf("the collection freed %d bytes, want at least %d", freed, testLimit/2)
 		}
 	})
 }

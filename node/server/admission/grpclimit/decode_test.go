@@ -100,19 +100,19 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 		} {
 			err := sendThroughLimiter(t, small, method, request)
 			if !strings.Contains(status.Convert(err).Message(), "memory") {
-				t.Errorf("%s, %s, small memory: %v, want a refusal", method, name, err)
+				t.Errorf("%s, %s, small memory: error = %v, want a rejection for lack of memory", method, name, err)
 			}
 			if err := sendThroughLimiter(t, large, method, request); err != nil {
-				t.Errorf("%s, %s, large memory: %v", method, name, err)
+				t.Errorf("%s, %s, large memory: error = %v, want nil", method, name, err)
 			}
 		}
 
 		compares := bytes.Repeat([]byte{1<<3 | 2, 0}, 20_000)
 		if err := sendThroughLimiter(t, small, method, &pb.PutRequest{Value: compares}); err != nil {
-			t.Errorf("%s, a value that looks like messages: %v", method, err)
+			t.Errorf("%s, value that looks like nested messages: error = %v, want nil", method, err)
 		}
 		if err := sendThroughLimiter(t, large, method, raw(compares[:1001])); status.Code(err) != codes.Internal {
-			t.Errorf("%s, a truncated request: %v, want the code Internal", method, err)
+			t.Errorf("%s, truncated request: error = %v, want code Internal", method, err)
 		}
 	}
 }

@@ -53,19 +53,24 @@ func TestEncode(t *testing.T) {
 		}
 
 		got := m.ProtoReflect().New().Interface()
-		if err := proto.Unmarshal(chunks.Materialize(), got); err != nil || !proto.Equal(got, want) {
-			t.Errorf("%s: the decoded message differs: %v", name, err)
+		if err := proto.Unmarshal(chunks.Materialize(), got); err != nil {
+			t.Errorf("%s: Unmarshal: error = %v, want nil", name, err)
+		} else if !proto.Equal(got, want) {
+			t.Errorf("%s: the decoded message differs from the original", name)
 		}
 
 		capacity := 0
 		for _, chunk := range chunks {
 			capacity += cap(chunk.ReadOnlyData())
 		}
-		if chunks.Len() != size || capacity > size+size/8 {
-			t.Errorf("%s: %d bytes are encoded as %d, in buffers of %d", name, size, chunks.Len(), capacity)
+		if chunks.Len() != size {
+			t.Errorf("%s: encoded length = %d, want %d", name, chunks.Len(), size)
+		}
+		if capacity > size+size/8 {
+			t.Errorf("%s: total chunk capacity = %d, want at most %d", name, capacity, size+size/8)
 		}
 		if size > 2*chunkBytes && proto.Size(m) > 100 {
-			t.Errorf("%s: the message still has %d bytes", name, proto.Size(m))
+			t.Errorf("%s: the original message still has %d bytes, want at most 100", name, proto.Size(m))
 		}
 	}
 }
@@ -77,10 +82,13 @@ func TestLargeValuesAreNotCopied(t *testing.T) {
 		m := page(slices.Repeat([]int{size}, 500)...)
 		value := m.Kvs[7].Value
 		chunks, err := encode(m, proto.Size(m))
+		if err != nil {
+			t.Fatal(err)
+		}
 
 		shared := slices.ContainsFunc(chunks, func(b mem.Buffer) bool { return &b.ReadOnlyData()[0] == &value[0] })
-		if err != nil || shared != wantShared {
-			t.Errorf("a value of %d bytes is a chunk: %v, error %v", size, shared, err)
+		if shared != wantShared {
+			t.Errorf("value of %d bytes: sent without a copy = %v, want %v", size, shared, wantShared)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func TestCallsOverHTTPAreCharged(t *testing.T) {
 				charged := (g.cfg.Controller.Used() - admission.ConnectionBytes) / calls
 				t.Logf("each call keeps %d bytes, and is charged %d", kept, charged)
 				if kept > charged {
-					t.Error("the calls keep more memory than they are charged")
+					t.Errorf("each call keeps %d bytes, want at most the %d that are charged", kept, charged)
 				}
 			})
 		})
