@@ -47,7 +47,7 @@ func (m *Member) reserveForBackup(ctx context.Context) (sortBytes int, release f
 	if err != nil {
 		return 0, nil, err
 	}
-	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
+	if err := account.AwaitStreamMemory(ctx, reserved, admission.ResponseTimeout); err != nil {
 		account.Close()
 		return 0, nil, err
 	}

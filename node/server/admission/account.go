@@ -33,7 +33,7 @@ const (
 // still send requests.
 const (
 	// Long-lived state of streams, such as watchers.
-	headroomKept = 8
+	headroomStream = 8
 	// Responses.
 	headroomResponse = 16
 	// Incoming requests.
@@ -55,8 +55,8 @@ type Account struct {
 	login      chan struct{} // semaphore that allows one login at a time; see RunLogin
 
 	// These fields are written under the controller's lock.
-	user  atomic.Pointer[user]
-	place *list.Element // the account's entry in user.accounts; nil after Close
+	user    atomic.Pointer[user]
+	element *list.Element // the account's entry in user.accounts; nil after Close
 }
 
 // Streams holds the callbacks that a connection's server provides so that the controller can reclaim memory.
@@ -65,7 +65,7 @@ type Streams struct {
 	// must stop now, not when the server next reads from the connection and notices the error.
 	Cancel func()
 	// Stalled returns the streams that have been waiting for the client since before the given time. It may be nil.
-	Stalled func(before time.Time) []Stall
+	Stalled func(before time.Time) []StalledStream
 }
 
 // SetStreams registers the callbacks of the connection's server.
@@ -85,7 +85,7 @@ func (a *Account) Identify(owner fair.User) {
 
 	a.controller.mu.Lock()
 	defer a.controller.mu.Unlock()
-	if a.place != nil {
+	if a.element != nil {
 		a.leaveLocked()
 		a.joinLocked(owner)
 		a.memory.Move(owner)
@@ -101,7 +101,7 @@ func (a *Account) joinLocked(owner fair.User) {
 	}
 
 	all.connections++
-	a.place = u.accounts.PushBack(a)
+	a.element = u.accounts.PushBack(a)
 	a.user.Store(u)
 }
 
@@ -110,8 +110,8 @@ func (a *Account) leaveLocked() {
 	u := a.user.Load()
 
 	all.connections--
-	u.accounts.Remove(a.place)
-	a.place = nil
+	u.accounts.Remove(a.element)
+	a.element = nil
 	if u.accounts.Len() == 0 {
 		delete(all.users, u.User)
 	}
@@ -121,15 +121,15 @@ func (a *Account) leaveLocked() {
 // The error matches ErrFull.
 func (a *Account) Reserve(bytes int64) error {
 	r := fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes)}
-	if a.tryGrow(r) || a.displaceFor(r) {
+	if a.tryGrow(r) || a.evictFor(r) {
 		return nil
 	}
 	if a.isClosed() {
 		return ErrFull // the client has gone, so there is no rejection to log
 	}
 
-	a.controller.noteRefusal(a.controller.memory.Missing(a.User(), r))
-	return a.Refuse(a.controller.memory.Reject(bytes))
+	a.controller.noteRejection(a.controller.memory.Missing(a.User(), r))
+	return a.LogRejection(a.controller.memory.Reject(bytes))
 }
 
 // tryGrow reserves memory if it is available now.
@@ -164,7 +164,7 @@ func (a *Account) headroomOfArriving(bytes int64) int64 {
 // error.
 func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
 	if bytes > a.controller.MaxResponseBytes() {
-		return a.Refuse(a.controller.memory.Reject(bytes))
+		return a.LogRejection(a.controller.memory.Reject(bytes))
 	}
 	return a.await(ctx, fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes), Timeout: RequestTimeout})
 }
@@ -188,18 +188,18 @@ func (a *Account) AwaitMessage(ctx context.Context, bytes int64) error {
 func (a *Account) SpareBytes() int64 { return max(0, a.controller.Limit()/4-a.controller.Used()) }
 
 // AwaitStreamMemory is like AwaitMessage, but for memory that a stream holds for a long time while it sends messages.
-func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) error {
+func (a *Account) AwaitStreamMemory(ctx context.Context, bytes int64, timeout time.Duration) error {
 	if err := a.CheckResponse(bytes); err != nil {
 		return err
 	}
-	return a.await(ctx, fair.Request{Cost: bytes, Headroom: headroomKept, Timeout: timeout})
+	return a.await(ctx, fair.Request{Cost: bytes, Headroom: headroomStream, Timeout: timeout})
 }
 
 // AwaitWatcherMemory is like AwaitStreamMemory, but for a watcher or a call that waits for a lock. Clients do not retry
 // these requests, so they get two privileges. They take priority over their user's responses until the user's watchers
 // hold a quarter of the request memory, and they wait long enough for stalled streams to be ended.
-func (a *Account) KeepWatcher(ctx context.Context, bytes int64) (release func(), err error) {
-	r := fair.Request{Cost: bytes, Headroom: headroomKept, Timeout: stalledAfter + RequestTimeout}
+func (a *Account) AwaitWatcherMemory(ctx context.Context, bytes int64) (release func(), err error) {
+	r := fair.Request{Cost: bytes, Headroom: headroomStream, Timeout: stalledAfter + RequestTimeout}
 	watching := &a.user.Load().watching
 	if watching.Add(bytes) <= a.controller.Limit()/4 {
 		r.Headroom = a.headroomOfArriving(bytes)
@@ -230,14 +230,14 @@ func (a *Account) Release(bytes int64) { a.memory.Add(-bytes) }
 
 // LogRejection logs that one of the account's requests was rejected, and returns its argument. The error must describe
 // the limit that was exceeded.
-func (a *Account) Refuse(limit error) error {
-	a.controller.warn(refusedMessage, a.User(), limit)
+func (a *Account) LogRejection(limit error) error {
+	a.controller.warn(rejectedMessage, a.User(), limit)
 	return limit
 }
 
 func (c *Controller) logIfFull(u fair.User, err error) error {
 	if errors.Is(err, ErrFull) {
-		c.warn(refusedMessage, u, err)
+		c.warn(rejectedMessage, u, err)
 	}
 	return err
 }
@@ -252,11 +252,11 @@ func (a *Account) Close() {
 func (a *Account) isClosed() bool {
 	a.controller.mu.Lock()
 	defer a.controller.mu.Unlock()
-	return a.place == nil
+	return a.element == nil
 }
 
 func (a *Account) closeLocked() {
-	if a.place != nil {
+	if a.element != nil {
 		a.leaveLocked()
 		a.memory.Done()
 	}

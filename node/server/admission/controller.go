@@ -78,9 +78,9 @@ func New(cfg Config) *Controller {
 		processors: fair.New("processors", int64(max(runtime.GOMAXPROCS(0), 2)), "slots"),
 		writes:     fair.New("writes", cfg.WriteBytes, "bytes"),
 		logLimits: map[string]*logging.Limit{
-			refusedMessage: logging.NewLimit(),
-			endedMessage:   logging.NewLimit(),
-			droppedMessage: logging.NewLimit(),
+			rejectedMessage: logging.NewLimit(),
+			endedMessage:    logging.NewLimit(),
+			droppedMessage:  logging.NewLimit(),
 		},
 	}
 	c.events = c.memory.Ticket(fair.User{Name: "queued events", Class: fair.Background})
@@ -141,9 +141,9 @@ func (c *Controller) Open(owner fair.User, disconnect func()) (*Account, error) 
 
 // Log messages for the three ways in which the controller enforces a limit.
 const (
-	refusedMessage = "refused a client because of a limit"
-	endedMessage   = "ended a stream whose client does not read or send"
-	droppedMessage = "closed a connection in favor of another client"
+	rejectedMessage = "refused a client because of a limit"
+	endedMessage    = "ended a stream whose client does not read or send"
+	droppedMessage  = "closed a connection in favor of another client"
 )
 
 // warn logs, with rate limiting, that a limit was enforced against the user.

@@ -60,7 +60,7 @@ func fill(a *Account, headroom int64) {
 func TestOneUserLeavesRoom(t *testing.T) {
 	q := newController(limit, 10)
 	busy := open(t, q, alice)
-	for _, headroom := range []int64{headroomKept, headroomResponse, headroomArriving} {
+	for _, headroom := range []int64{headroomStream, headroomResponse, headroomArriving} {
 		before := q.Used()
 		fill(busy, headroom)
 		if got := q.Used() - before; got < limit/50 {
@@ -115,7 +115,7 @@ func TestSharesOfMemory(t *testing.T) {
 
 // TestLargeRequestEvictsNoSmallerShare checks that the requested bytes count towards the requester's share when the
 // controller decides whether to evict another user.
-func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
+func TestLargeRequestEvictsNoSmallerShare(t *testing.T) {
 	q := newController(limit, 10)
 	first := open(t, q, alice)
 	if err := first.Reserve(limit / 10 * 4); err != nil {
@@ -169,14 +169,14 @@ func TestSharesOfConnections(t *testing.T) {
 }
 
 // TestAwaitStreamMemory checks the four ways in which a wait for memory ends.
-func TestAwait(t *testing.T) {
+func TestAwaitStreamMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, newController(limit, 10), alice)
-		fill(a, headroomKept)
+		fill(a, headroomStream)
 
 		// The memory stays full, so the request times out.
 		began := time.Now()
-		if err := a.Keep(t.Context(), 100, time.Second); !errors.Is(err, ErrFull) {
+		if err := a.AwaitStreamMemory(t.Context(), 100, time.Second); !errors.Is(err, ErrFull) {
 			t.Errorf("with full memory: error = %v, want ErrFull", err)
 		}
 		if waited := time.Since(began); waited < time.Second {
@@ -185,13 +185,13 @@ func TestAwait(t *testing.T) {
 
 		// Memory is released during the wait.
 		time.AfterFunc(time.Second/2, func() { a.Release(100) })
-		if err := a.Keep(t.Context(), 100, time.Second); err != nil {
+		if err := a.AwaitStreamMemory(t.Context(), 100, time.Second); err != nil {
 			t.Errorf("after memory was released: error = %v, want nil", err)
 		}
 
 		// A request that can never fit fails immediately.
 		began = time.Now()
-		if err := a.Keep(t.Context(), limit, time.Second); !errors.As(err, new(*TooLargeError)) {
+		if err := a.AwaitStreamMemory(t.Context(), limit, time.Second); !errors.As(err, new(*TooLargeError)) {
 			t.Errorf("oversized request: error = %v, want a *TooLargeError", err)
 		}
 		if waited := time.Since(began); waited != 0 {
@@ -200,7 +200,7 @@ func TestAwait(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := a.Keep(ctx, 100, time.Second); !errors.Is(err, context.Canceled) {
+		if err := a.AwaitStreamMemory(ctx, 100, time.Second); !errors.Is(err, context.Canceled) {
 			t.Errorf("with a canceled context: error = %v, want context.Canceled", err)
 		}
 	})
@@ -208,7 +208,7 @@ func TestAwait(t *testing.T) {
 
 // TestWaitingRequestDelaysEviction checks that a request for a large response gives another user time to read its
 // responses before that user is evicted.
-func TestWaitingDisplacesLate(t *testing.T) {
+func TestWaitingRequestDelaysEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 10)
 		holder := open(t, q, alice)
@@ -223,8 +223,8 @@ func TestWaitingDisplacesLate(t *testing.T) {
 		if !holder.isClosed() {
 			t.Error("the user who holds the memory was not evicted")
 		}
-		if took < displaceAfter/4 || took > displaceAfter/2 {
-			t.Errorf("AwaitMessage took %v, want %v to %v", took, displaceAfter/4, displaceAfter/2)
+		if took < evictAfter/4 || took > evictAfter/2 {
+			t.Errorf("AwaitMessage took %v, want %v to %v", took, evictAfter/4, evictAfter/2)
 		}
 	})
 }
@@ -333,7 +333,7 @@ func TestEventsShareTheMemory(t *testing.T) {
 
 // TestListenerOpensAndClosesAccounts checks that a connection has an account from Accept until Close, and that an
 // evicted connection is closed.
-func TestListener(t *testing.T) {
+func TestListenerOpensAndClosesAccounts(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -363,12 +363,12 @@ func TestListener(t *testing.T) {
 	}
 
 	// The limit is one connection, so the second connection evicts the first.
-	displaced, _ := connect()
+	evicted, _ := connect()
 	_, server := connect()
-	if err := displaced.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := evicted.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := displaced.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+	if _, err := evicted.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("Read on the evicted connection: error = %v, want io.EOF", err)
 	}
 
@@ -382,7 +382,7 @@ func TestListener(t *testing.T) {
 
 // TestEvictionBlocksNoRequest checks that a request which fits does not need the controller's lock. That lock can be
 // held for a long time, because a single call may evict thousands of connections.
-func TestSheddingBlocksNoRequest(t *testing.T) {
+func TestEvictionBlocksNoRequest(t *testing.T) {
 	const connections = 20_000
 	c := newController(connections*ConnectionBytes/15*16, connections+1)
 	for range connections {
@@ -629,7 +629,7 @@ func TestBusyUsersKeepTheirConnections(t *testing.T) {
 
 				synctest.Wait()
 				all.Go(func() error {
-					_, err := a.KeepWatcher(t.Context(), 1000)
+					_, err := a.AwaitWatcherMemory(t.Context(), 1000)
 					return err
 				})
 			}

@@ -45,7 +45,7 @@ type (
 type HTTPCall struct {
 	Account  *Account      // the account of the request's connection
 	received chan struct{} // see NoteReceived
-	refused  atomic.Bool
+	rejected atomic.Bool
 	slot     *Slot // used only by the handler's goroutine
 
 	// messageBytes is the cost of the body bytes that were read since the last AwaitReceived. It is used only by the
@@ -85,7 +85,7 @@ func Handler(h http.Handler) http.Handler {
 
 		httpCall.slot = httpCall.Account.MessageSlot(r.Context())
 		defer httpCall.slot.Release()
-		httpCall.Account.passProcessors() // for example, rendering the metrics page takes milliseconds
+		httpCall.Account.waitForProcessor() // for example, rendering the metrics page takes milliseconds
 
 		r = r.WithContext(context.WithValue(r.Context(), httpCallKey{}, httpCall))
 		r.Body = &body{ReadCloser: r.Body, ctx: r.Context(), httpCall: httpCall}
@@ -163,12 +163,12 @@ func (r *HTTPCall) NoteWritten() {
 }
 
 // Rejected reports whether a part of the request was rejected for lack of memory. It returns false if r is nil.
-func (r *HTTPCall) Refused() bool { return r != nil && r.refused.Load() }
+func (r *HTTPCall) Rejected() bool { return r != nil && r.rejected.Load() }
 
 // charge waits for the given number of bytes, and adds them to *part, which is r.bodyBytes or r.bufferBytes.
 func (r *HTTPCall) charge(ctx context.Context, part *int64, bytes int64) error {
 	if err := r.Account.AwaitRequest(ctx, bytes); err != nil {
-		r.refused.Store(errors.Is(err, ErrFull))
+		r.rejected.Store(errors.Is(err, ErrFull))
 		return err
 	}
 	r.mu.Lock()

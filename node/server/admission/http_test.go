@@ -113,7 +113,7 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 
 // TestEvictionCancelsRequests checks that the requests of an evicted connection are canceled even if the server is not
 // reading from the connection.
-func TestDisplacementCancelsRequests(t *testing.T) {
+func TestEvictionCancelsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 1)
 		account, err := q.Open(fair.User{Class: fair.Background}, func() {})

@@ -22,18 +22,18 @@ const (
 	// evictAfter delays evictions for a waiting request, because the other user's responses are probably being sent and
 	// will free memory soon. A request for a fraction f of the request memory causes an eviction after it has been
 	// first in its flow for f*evictAfter plus one second.
-	displaceAfter = 10 * time.Second
+	evictAfter = 10 * time.Second
 )
 
 // StalledStream is a stream that is waiting for its client to read or send.
-type Stall struct {
+type StalledStream struct {
 	Account *Account
 	Bytes   int64 // memory that the stream holds
 	End     func()
 }
 
 // EndFor ends the stream, and logs the limit that made this necessary.
-func (s Stall) EndFor(limit error) {
+func (s StalledStream) EndFor(limit error) {
 	c := s.Account.controller
 	c.stalled.Add(1)
 	c.warn(endedMessage, s.Account.User(), limit)
@@ -44,7 +44,7 @@ func (s Stall) EndFor(limit error) {
 type reclaimer struct {
 	scheduled atomic.Bool
 	waiting   atomic.Int64 // number of requests that are waiting for memory
-	refused   atomic.Int64 // bytes that the most recently rejected request was short of
+	rejected  atomic.Int64 // bytes that the most recently rejected request was short of
 }
 
 // noteWaiting records a waiting request. Memory is reclaimed periodically until the returned function is called.
@@ -56,8 +56,8 @@ func (c *Controller) noteWaiting() (done func()) {
 
 // noteRejection records that a request which could not wait was short of the given number of bytes. The controller then
 // reclaims that much, so that the client's retry can succeed.
-func (c *Controller) noteRefusal(missing int64) {
-	c.reclaim.refused.Store(missing)
+func (c *Controller) noteRejection(missing int64) {
+	c.reclaim.rejected.Store(missing)
 	c.scheduleReclaim()
 }
 
@@ -78,29 +78,29 @@ func (c *Controller) scheduleReclaim() {
 // reclaimMemory ends stalled streams and evicts connections on behalf of the rejected and the waiting requests.
 func (c *Controller) reclaimMemory() {
 	stalls := c.stalls()
-	stalls, _ = c.endStalls(stalls, c.reclaim.refused.Swap(0))
+	stalls, _ = c.endStalls(stalls, c.reclaim.rejected.Swap(0))
 
-	for _, s := range c.memory.Shortages() {
+	for _, s := range c.memory.FlowHeads() {
 		missing := c.memory.Missing(s.User, s.Request)
 		var covered bool
 		stalls, covered = c.endStalls(stalls, missing)
 
 		// Even if the ended streams held enough memory, other requests may take it. Ending them therefore only
 		// postpones the eviction.
-		delay := RequestTimeout + time.Duration(float64(displaceAfter)*float64(s.Cost)/float64(c.Limit()))
+		delay := RequestTimeout + time.Duration(float64(evictAfter)*float64(s.Cost)/float64(c.Limit()))
 		if covered {
 			delay += RequestTimeout
 		}
 		if missing > 0 && s.Waited >= delay {
 			c.mu.Lock()
-			c.displaceLocked(c.largerUserLocked(s.User, s.Cost, c.memoryOf), missing, nil)
+			c.evictLocked(c.largerUserLocked(s.User, s.Cost, c.memoryOf), missing, nil)
 			c.mu.Unlock()
 		}
 	}
 }
 
 // stalls returns the stalled streams of all connections, largest first.
-func (c *Controller) stalls() (all []Stall) {
+func (c *Controller) stalls() (all []StalledStream) {
 	var accounts []*Account
 	c.mu.Lock()
 	for _, u := range c.mu.users {
@@ -114,14 +114,14 @@ func (c *Controller) stalls() (all []Stall) {
 			all = append(all, s.Stalled(before)...)
 		}
 	}
-	slices.SortFunc(all, func(a, b Stall) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	slices.SortFunc(all, func(a, b StalledStream) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	return all
 }
 
 // endStalls ends streams from the front of stalls until they free the missing bytes. It returns the remaining streams,
 // and whether enough was freed. If all the streams together would free less than half of the missing bytes, it ends
 // none. That test also counts the memory of queued watch events, because any of the streams may be holding them up.
-func (c *Controller) endStalls(stalls []Stall, missing int64) (rest []Stall, covered bool) {
+func (c *Controller) endStalls(stalls []StalledStream, missing int64) (rest []StalledStream, covered bool) {
 	count, half := 0, missing/2
 	for ; count < len(stalls) && missing > 0; count++ {
 		missing -= stalls[count].Bytes
@@ -141,27 +141,27 @@ func (c *Controller) memoryLimit() error {
 }
 
 // evictFor evicts connections until the request fits, and reports whether it reserved the request's memory.
-func (a *Account) displaceFor(r fair.Request) bool {
+func (a *Account) evictFor(r fair.Request) bool {
 	c := a.controller
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if a.place == nil {
+	if a.element == nil {
 		return false
 	}
 
-	loser := c.largerUserLocked(a.User(), r.Cost, c.memoryOf)
-	if loser == nil && a.mayBeAdministrator(r.Cost) {
-		loser = a.user.Load()
+	victim := c.largerUserLocked(a.User(), r.Cost, c.memoryOf)
+	if victim == nil && a.mayBeAdministrator(r.Cost) {
+		victim = a.user.Load()
 	}
-	if loser == nil {
+	if victim == nil {
 		return false
 	}
 
 	// Charge the memory before evicting. Otherwise waiting requests would take it as soon as it became free.
 	missing := c.memory.Missing(a.User(), r)
 	a.memory.Add(r.Cost)
-	if !c.displaceLocked(loser, missing, a) {
+	if !c.evictLocked(victim, missing, a) {
 		a.Release(r.Cost)
 		return false
 	}
@@ -181,13 +181,13 @@ func (c *Controller) memoryOf(u *user) int64 { return c.memory.Held(u.User) }
 // returns a user's current usage. The result is the user with the highest usage, weighted by class, or nil if that
 // usage is at most twice what requester would hold. Users with similar loads must wait for each other instead of
 // disconnecting each other.
-func (c *Controller) largerUserLocked(asks fair.User, more int64, holds func(*user) int64) (largest *user) {
-	own := c.mu.users[asks]
+func (c *Controller) largerUserLocked(requester fair.User, more int64, holds func(*user) int64) (largest *user) {
+	own := c.mu.users[requester]
 	if own == nil { // the user's last connection has closed
 		return nil
 	}
 
-	most := 2 * asks.Class.Weigh(holds(own)+more)
+	most := 2 * requester.Class.Weigh(holds(own)+more)
 	for _, u := range c.mu.users {
 		if held := u.Class.Weigh(holds(u)); u != own && held > most {
 			largest, most = u, held
@@ -198,12 +198,12 @@ func (c *Controller) largerUserLocked(asks fair.User, more int64, holds func(*us
 
 // evictLocked closes the victim's largest connections, other than except, until they free the missing bytes. It reports
 // whether enough was freed. victim may be nil.
-func (c *Controller) displaceLocked(loser *user, missing int64, except *Account) bool {
-	if loser == nil {
+func (c *Controller) evictLocked(victim *user, missing int64, except *Account) bool {
+	if victim == nil {
 		return false
 	}
 
-	accounts := loser.appendAccountsLocked(nil)
+	accounts := victim.appendAccountsLocked(nil)
 	slices.SortFunc(accounts, func(a, b *Account) int {
 		return cmp.Or(cmp.Compare(b.memory.Held(), a.memory.Held()), a.opened.Compare(b.opened))
 	})
@@ -225,17 +225,17 @@ func (c *Controller) limitConnectionsLocked(added *Account) error {
 	}
 
 	limit := fmt.Errorf("%w for more than %d connections", ErrFull, c.cfg.Connections)
-	loser := c.largerUserLocked(added.User(), 0, func(u *user) int64 { return int64(u.accounts.Len()) })
-	if loser == nil && added.mayBeAdministrator(0) {
-		loser = added.user.Load()
+	victim := c.largerUserLocked(added.User(), 0, func(u *user) int64 { return int64(u.accounts.Len()) })
+	if victim == nil && added.mayBeAdministrator(0) {
+		victim = added.user.Load()
 	}
-	if loser == nil {
-		return added.Refuse(limit)
+	if victim == nil {
+		return added.LogRejection(limit)
 	}
 
-	oldest := loser.accounts.Front().Value.(*Account)
+	oldest := victim.accounts.Front().Value.(*Account)
 	if oldest == added || oldest.disconnect == nil {
-		return added.Refuse(limit)
+		return added.LogRejection(limit)
 	}
 	c.dropLocked(oldest, limit)
 	return nil

@@ -36,7 +36,7 @@ func (e *TooLargeError) Error() string {
 // CheckResponse returns a *TooLargeError if bytes exceeds the memory limit for a single response.
 func (a *Account) CheckResponse(bytes int64) error {
 	if limit := a.controller.MaxResponseBytes(); bytes > limit {
-		return a.Refuse(&TooLargeError{Limit: limit})
+		return a.LogRejection(&TooLargeError{Limit: limit})
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (a *Account) CheckResponse(bytes int64) error {
 // for a response, because a write is charged only once although the log and the store make several copies of it.
 func (a *Account) CheckRequest(bytes int64) error {
 	if limit := a.controller.Limit() / 4; bytes > limit {
-		return a.Refuse(&TooLargeError{Request: true, Limit: limit})
+		return a.LogRejection(&TooLargeError{Request: true, Limit: limit})
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func (r *ResponseMemory) Await(ctx context.Context, size int) error {
 	waiting := &a.user.Load().waiting
 	defer waiting.Add(-r.RequestBytes)
 	if waiting.Add(r.RequestBytes) > a.controller.Limit()/5*3 {
-		return a.Refuse(a.controller.memory.Reject(bytes))
+		return a.LogRejection(a.controller.memory.Reject(bytes))
 	}
 
 	began := time.Now()

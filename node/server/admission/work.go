@@ -27,7 +27,7 @@ type Slot struct {
 	ticket     *fair.Ticket
 	since      time.Time // when the current time slice began
 	length     fair.Length
-	loan       loan
+	detector   blockDetector
 }
 
 func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
@@ -38,7 +38,7 @@ func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
 func (c *Controller) readSlot(ctx context.Context, owner fair.User, length fair.Length) *Slot {
 	s := c.slot(ctx, owner)
 	s.length = length
-	s.loan.allowed = true
+	s.detector.enabled = true
 	return s
 }
 
@@ -78,7 +78,7 @@ func (a *Account) RunLogin(ctx context.Context, name string, check func() error)
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(ResponseTimeout):
-		return a.Refuse(a.controller.processors.Reject(1))
+		return a.LogRejection(a.controller.processors.Reject(1))
 	}
 	defer func() { <-a.login }()
 
@@ -98,16 +98,16 @@ func (c *Controller) SetApplying(working bool) {
 // Step must be called before each part of the work. It waits for a processor if the slot holds none or its time slice
 // is over. The error matches ErrFull or is the context's error.
 func (s *Slot) Step() (err error) {
-	if s.loan.started && time.Since(s.since) < timeSlice {
+	if s.detector.started && time.Since(s.since) < timeSlice {
 		return nil // some reads call Step for every key, which is too often to reset a timer
 	}
 
-	s.stopLoanTimer()
-	defer s.startLoanTimer()
+	s.stopBlockTimer()
+	defer s.startBlockTimer()
 
 	r := s.request()
 	switch {
-	case s.loan.active || s.isSliceOver():
+	case s.detector.blocked || s.isSliceOver():
 		s.endSlice()
 		err = s.ticket.Yield(s.ctx, r)
 	case s.ticket.Held() == 0:
@@ -126,7 +126,7 @@ func (s *Slot) Step() (err error) {
 func (s *Slot) isSliceOver() bool { return s.ticket.Held() > 0 && time.Since(s.since) >= timeSlice }
 
 func (s *Slot) request() fair.Request {
-	return fair.Request{Cost: 1, Timeout: ResponseTimeout, MaxLoans: s.maxLoans(), Length: s.length}
+	return fair.Request{Cost: 1, Timeout: ResponseTimeout, MaxBlocked: s.maxBlocked(), Length: s.length}
 }
 
 // errLongRead aborts one attempt in ResponseMemory.Scan.
@@ -139,7 +139,7 @@ func (s *Slot) stepOfScan(length fair.Length) error {
 		return s.Step()
 	}
 
-	s.stopLoanTimer()
+	s.stopBlockTimer()
 	s.length = length
 	if s.controller.processors.HasBacklog(s.owner, s.request()) {
 		return errLongRead
@@ -154,8 +154,8 @@ func (s *Slot) Release() {
 		return
 	}
 
-	s.stopLoanTimer()
-	if s.loan.active || s.ticket.Held() > 0 {
+	s.stopBlockTimer()
+	if s.detector.blocked || s.ticket.Held() > 0 {
 		s.endSlice()
 		s.ticket.Release()
 	}
@@ -182,20 +182,20 @@ func (s *Slot) Run(work func() error) error {
 // ticket next, which also clears the ticket's blocked state.
 func (s *Slot) endSlice() {
 	held := time.Since(s.since)
-	if s.loan.active {
-		held = s.loan.since.Sub(s.since)
-		s.loan.active = false
+	if s.detector.blocked {
+		held = s.detector.since.Sub(s.since)
+		s.detector.blocked = false
 	}
 
 	if slices := int64(held / timeSlice); slices > 1 {
-		s.ticket.Book(s.request(), slices-1)
+		s.ticket.ChargeOverrun(s.request(), slices-1)
 	}
 }
 
 // waitForProcessor throttles library code that may block at any point, and so cannot hold a Slot. It waits for a
 // processor, and starts a goroutine that releases the processor. That goroutine runs immediately on an idle member. On
 // a busy member it runs once the caller has blocked.
-func (a *Account) passProcessors() {
+func (a *Account) waitForProcessor() {
 	slot := a.MessageSlot(context.Background())
 	_ = slot.Step() // after a timeout, the caller continues without a processor
 	go slot.Release()
@@ -209,20 +209,20 @@ const (
 
 // FloodLimiter makes a flood of small frames or messages queue for a processor like other long work, although a single
 // one needs no slot. Each goroutine that reads frames or messages has its own FloodLimiter.
-type Burst struct {
+type FloodLimiter struct {
 	steps int
 	began time.Time
 }
 
 // Step must be called before each frame or message is handled. It blocks during a flood if the processors are busy.
-func (b *Burst) Step(a *Account) {
+func (b *FloodLimiter) Step(a *Account) {
 	b.steps++
 	if b.steps%burstSteps != 0 {
 		return
 	}
 
 	if time.Since(b.began) < burstTime {
-		a.passProcessors()
+		a.waitForProcessor()
 	}
 	b.began = time.Now()
 }

@@ -39,7 +39,7 @@ func streamWithinBudget(
 		slot.Release()
 		account.Release(reserved)
 		reserved = 0
-		if err := account.Keep(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
+		if err := account.AwaitStreamMemory(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
 			return err
 		}
 		reserved = int64(bytes)

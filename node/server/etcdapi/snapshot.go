@@ -53,7 +53,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	ctx := out.Context()
 	account := grpclimit.Account(ctx)
 	reserved, sortBytes := SnapshotMemory(account.Controller())
-	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
+	if err := account.AwaitStreamMemory(ctx, reserved, admission.ResponseTimeout); err != nil {
 		return err
 	}
 	defer account.Release(reserved)

@@ -68,7 +68,7 @@ func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usa
 	ctx := stream.Context()
 	account := grpclimit.Account(ctx)
 	reserved := min(prefixes.MaxBytes, account.Controller().Limit()/4)
-	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
+	if err := account.AwaitStreamMemory(ctx, reserved, admission.ResponseTimeout); err != nil {
 		return usage.Result{}, err
 	}
 	defer account.Release(reserved)

@@ -175,12 +175,12 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 
 // add adds a watcher, and charges it until it ends.
 func (w watchers) add(ctx context.Context, q watch.Request) error {
-	// Watch checks this too. But KeepWatcher may wait for memory, which a refused watcher must not take.
+	// Watch checks this too. But AwaitWatcherMemory may wait for memory, which a refused watcher must not take.
 	if err := q.Check(); err != nil {
 		return err
 	}
 
-	release, err := w.account.KeepWatcher(ctx, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End))))
+	release, err := w.account.AwaitWatcherMemory(ctx, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End))))
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func rejectsOnlyWatcher(err error) bool {
 // last say that more follow.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	if errors.Is(r.Err, watch.ErrTooLarge) {
-		r.Err = grpclimit.Account(stream.Context()).Refuse(r.Err)
+		r.Err = grpclimit.Account(stream.Context()).LogRejection(r.Err)
 	}
 	if r.Large != nil {
 		return s.sendLarge(stream, w, new(*r)) // a copy, so that other responses stay on the stack

@@ -57,7 +57,7 @@ func (s *watchServer) reserveReader(ctx context.Context, r *watch.Request) (rele
 
 	account := grpclimit.Account(ctx)
 	bytes = min(bytes, account.Controller().MaxEventBytes())
-	if err := account.Keep(ctx, bytes, math.MaxInt64); err != nil {
+	if err := account.AwaitStreamMemory(ctx, bytes, math.MaxInt64); err != nil {
 		return nil, err
 	}
 	return func() { account.Release(bytes) }, nil

@@ -179,7 +179,7 @@ func writeError(
 		err = status.Error(codes.ResourceExhausted, "raftsman: the request exceeds --max-request-bytes: "+
 			"send a smaller request")
 	}
-	if admission.HTTPCallOf(ctx).Refused() {
+	if admission.HTTPCallOf(ctx).Rejected() {
 		err = rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)

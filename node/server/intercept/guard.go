@@ -151,7 +151,7 @@ func (g *Guard) finishCall(ctx context.Context, err error) error {
 	}
 
 	if account, exceeded := grpclimit.Account(ctx), exceededLimit(err); account != nil && exceeded != nil {
-		_ = account.Refuse(exceeded) // it returns its argument
+		_ = account.LogRejection(exceeded) // it returns its argument
 	}
 	return g.Finish(err)
 }

@@ -80,7 +80,7 @@ type Request struct {
 	Length Length
 	// MaxBlocked makes the request wait while its flow has this many blocked tickets; see Ticket.MarkBlocked. Zero
 	// means no limit.
-	MaxLoans int64
+	MaxBlocked int64
 }
 
 // Length classifies a job by its number of steps. Jobs of different lengths wait in different flows.
@@ -108,27 +108,27 @@ type Queue struct {
 
 	mu struct {
 		sync.Mutex
-		held  map[User]int64
-		kinds map[User]int64 // number of flows per user
-		lines []*line        // only flows that have waiting requests
-		clock int64          // virtual time; it may overflow, so compare times by their difference
+		held       map[User]int64
+		flowCounts map[User]int64 // number of flows per user
+		flows      []*flow        // only flows that have waiting requests
+		clock      int64          // virtual time; it may overflow, so compare times by their difference
 
-		loans    map[lineKey]int64 // number of blocked tickets per flow
-		allLoans int64
+		blocked      map[flowKey]int64 // number of blocked tickets per flow
+		totalBlocked int64
 	}
 }
 
 // flow holds one user's waiting requests of one kind, in FIFO order.
-type line struct {
-	user    User
-	kind    kind
-	moved   time.Time // when the flow was created, or a request was last admitted from it
-	waiters list.List // of *waiter
-	clock   int64     // virtual finish time of the previous request
+type flow struct {
+	user         User
+	kind         kind
+	lastProgress time.Time // when the flow was created, or a request was last admitted from it
+	waiters      list.List // of *waiter
+	clock        int64     // virtual finish time of the previous request
 }
 
 // flowKey identifies a flow, even while the flow has no waiting requests.
-type lineKey struct {
+type flowKey struct {
 	user User
 	kind kind
 }
@@ -164,11 +164,11 @@ type waiter struct {
 	admitted chan struct{} // closed by dispatchLocked
 }
 
-func (l *line) first() *waiter { return l.waiters.Front().Value.(*waiter) }
+func (f *flow) first() *waiter { return f.waiters.Front().Value.(*waiter) }
 
 // finishTimeLocked returns the virtual finish time of the flow's first request.
-func (q *Queue) dueLocked(l *line) int64 {
-	return l.clock + l.user.Class.Weigh(l.first().Cost)*q.mu.kinds[l.user]
+func (q *Queue) finishTimeLocked(f *flow) int64 {
+	return f.clock + f.user.Class.Weigh(f.first().Cost)*q.mu.flowCounts[f.user]
 }
 
 // WaitedKey is a context key for an *atomic.Int64. Every queue adds the nanoseconds that a request has waited to it.
@@ -183,8 +183,8 @@ func New(name string, capacity int64, unit string) *Queue {
 		waits:    metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16)),
 	}
 	q.mu.held = map[User]int64{}
-	q.mu.kinds = map[User]int64{}
-	q.mu.loans = map[lineKey]int64{}
+	q.mu.flowCounts = map[User]int64{}
+	q.mu.blocked = map[flowKey]int64{}
 	return q
 }
 
@@ -202,19 +202,19 @@ func (q *Queue) Reject(cost int64) error {
 }
 
 // FlowHead describes the first waiting request of a flow.
-type Shortage struct {
+type FlowHead struct {
 	Request
 	User   User
 	Waited time.Duration // time since the flow last made progress
 }
 
 // FlowHeads returns the first waiting request of every flow.
-func (q *Queue) Shortages() (all []Shortage) {
+func (q *Queue) FlowHeads() (all []FlowHead) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	for _, l := range q.mu.lines {
-		all = append(all, Shortage{Request: l.first().Request, User: l.user, Waited: time.Since(l.moved)})
+	for _, f := range q.mu.flows {
+		all = append(all, FlowHead{Request: f.first().Request, User: f.user, Waited: time.Since(f.lastProgress)})
 	}
 	return all
 }
@@ -242,30 +242,30 @@ func (q *Queue) missingLocked(user User, r Request) int64 {
 }
 
 func (q *Queue) fitsLocked(user User, r Request) bool {
-	return q.missingLocked(user, r) <= 0 && !q.atLoanLimitLocked(user, r)
+	return q.missingLocked(user, r) <= 0 && !q.atBlockedLimitLocked(user, r)
 }
 
-func (q *Queue) atLoanLimitLocked(user User, r Request) bool {
-	return r.MaxLoans > 0 && q.mu.loans[lineKey{user, q.kindOf(r)}] >= r.MaxLoans
+func (q *Queue) atBlockedLimitLocked(user User, r Request) bool {
+	return r.MaxBlocked > 0 && q.mu.blocked[flowKey{user, q.kindOf(r)}] >= r.MaxBlocked
 }
 
 // dispatchLocked admits waiting requests, earliest finish time first, until no flow's first request fits.
 func (q *Queue) dispatchLocked() {
 	for q.Used() < q.capacity {
-		var next *line
-		for _, l := range q.mu.lines {
-			earlier := next == nil || q.dueLocked(l)-q.dueLocked(next) < 0
-			if earlier && q.fitsLocked(l.user, l.first().Request) {
-				next = l
+		var next *flow
+		for _, f := range q.mu.flows {
+			earlier := next == nil || q.finishTimeLocked(f)-q.finishTimeLocked(next) < 0
+			if earlier && q.fitsLocked(f.user, f.first().Request) {
+				next = f
 			}
 		}
 		if next == nil {
 			return
 		}
 
-		q.mu.clock += max(0, q.dueLocked(next)-q.mu.clock)
+		q.mu.clock += max(0, q.finishTimeLocked(next)-q.mu.clock)
 		next.clock = q.mu.clock
-		next.moved = time.Now()
+		next.lastProgress = time.Now()
 
 		w := next.first()
 		q.removeLocked(next, next.waiters.Front())
@@ -278,50 +278,50 @@ func (q *Queue) dispatchLocked() {
 func (q *Queue) HasBacklog(user User, r Request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.findLineLocked(user, q.kindOf(r)) != nil || q.atLoanLimitLocked(user, r)
+	return q.findFlowLocked(user, q.kindOf(r)) != nil || q.atBlockedLimitLocked(user, r)
 }
 
-func (q *Queue) findLineLocked(user User, k kind) *line {
-	for _, l := range q.mu.lines {
-		if l.user == user && l.kind == k {
-			return l
+func (q *Queue) findFlowLocked(user User, k kind) *flow {
+	for _, f := range q.mu.flows {
+		if f.user == user && f.kind == k {
+			return f
 		}
 	}
 	return nil
 }
 
 // flowLocked returns the flow for r, and creates it if necessary. The caller must add a request to the flow.
-func (q *Queue) lineLocked(user User, r Request) *line {
+func (q *Queue) flowLocked(user User, r Request) *flow {
 	k := q.kindOf(r)
-	if l := q.findLineLocked(user, k); l != nil {
-		return l
+	if f := q.findFlowLocked(user, k); f != nil {
+		return f
 	}
 
-	l := &line{user: user, kind: k, moved: time.Now(), clock: q.mu.clock}
-	q.mu.kinds[user]++
-	q.mu.lines = append(q.mu.lines, l)
-	return l
+	f := &flow{user: user, kind: k, lastProgress: time.Now(), clock: q.mu.clock}
+	q.mu.flowCounts[user]++
+	q.mu.flows = append(q.mu.flows, f)
+	return f
 }
 
-func (q *Queue) removeLocked(l *line, place *list.Element) {
-	l.waiters.Remove(place)
+func (q *Queue) removeLocked(f *flow, element *list.Element) {
+	f.waiters.Remove(element)
 	q.waiting.Add(-1)
-	if l.waiters.Len() > 0 {
+	if f.waiters.Len() > 0 {
 		return
 	}
 
-	q.mu.lines = slices.DeleteFunc(q.mu.lines, func(other *line) bool { return other == l })
-	q.mu.kinds[l.user]--
-	if q.mu.kinds[l.user] == 0 {
-		delete(q.mu.kinds, l.user)
+	q.mu.flows = slices.DeleteFunc(q.mu.flows, func(other *flow) bool { return other == f })
+	q.mu.flowCounts[f.user]--
+	if q.mu.flowCounts[f.user] == 0 {
+		delete(q.mu.flowCounts, f.user)
 	}
 }
 
 // waitLocked adds r to its flow with push, and waits until r is admitted. It releases the lock while it waits.
 func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(*list.List, any) *list.Element) error {
 	w := &waiter{Request: r, ticket: t, since: time.Now(), admitted: make(chan struct{})}
-	l := q.lineLocked(t.user, r)
-	place := push(&l.waiters, w)
+	f := q.flowLocked(t.user, r)
+	element := push(&f.waiters, w)
 	q.waiting.Add(1)
 	q.dispatchLocked()
 
@@ -344,7 +344,7 @@ func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(
 			return nil
 		}
 	default:
-		q.removeLocked(l, place)
+		q.removeLocked(f, element)
 		q.dispatchLocked() // the next request in the flow may be small enough to fit
 	}
 

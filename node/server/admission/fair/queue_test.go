@@ -20,7 +20,7 @@ type batch struct {
 
 // admissionOrder adds the batches to a full queue, frees the queue, and returns the concatenated user names in the
 // order in which the requests were admitted.
-func order(t *testing.T, batches ...batch) (names string) {
+func admissionOrder(t *testing.T, batches ...batch) (names string) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New("test", 1, "bytes")
 		blocker := q.Ticket(User{})
@@ -47,7 +47,7 @@ func order(t *testing.T, batches ...batch) (names string) {
 }
 
 // TestOrderFollowsCostAndClass checks that users are served in proportion to their class, and inversely to their costs.
-func TestOrder(t *testing.T) {
+func TestOrderFollowsCostAndClass(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
 	for want, batches := range map[string][]batch{
 		"ababaaa":        {{a, 5, 1}, {b, 2, 1}},
@@ -55,7 +55,7 @@ func TestOrder(t *testing.T) {
 		"rrrrrrrarrra":   {{a, 2, 1}, {User{"r", System}, 10, 1}},
 		"aaaaaaaazaaaaz": {{a, 12, 1}, {User{"z", Background}, 2, 1}},
 	} {
-		if got := order(t, batches...); got != want {
+		if got := admissionOrder(t, batches...); got != want {
 			t.Errorf("%+v: admission order = %s, want %s", batches, got, want)
 		}
 	}
@@ -63,9 +63,9 @@ func TestOrder(t *testing.T) {
 
 // TestFlowsDivideTheShare checks that a user cannot get a larger share by sending requests of several kinds. The costs
 // 63 and 64 fall into different size classes.
-func TestLinesDivideTheShare(t *testing.T) {
+func TestFlowsDivideTheShare(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
-	got := order(t, batch{a, 40, 63}, batch{a, 40, 64}, batch{b, 40, 64})
+	got := admissionOrder(t, batch{a, 40, 63}, batch{a, 40, 64}, batch{b, 40, 64})
 	if n := strings.Count(got[:40], "b"); n < 19 {
 		t.Errorf("b got %d of the first 40 admissions, want at least 19 (order: %s)", n, got)
 	}
@@ -79,9 +79,9 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 		holder := q.Ticket(User{})
 		holder.Add(1000)
 
-		refused := make(chan error)
+		rejected := make(chan error)
 		large := Request{Cost: 600, Headroom: 100, Timeout: time.Minute}
-		go func() { refused <- q.Ticket(User{"a", Normal}).Admit(t.Context(), large) }()
+		go func() { rejected <- q.Ticket(User{"a", Normal}).Admit(t.Context(), large) }()
 		synctest.Wait()
 		time.AfterFunc(time.Second, func() { holder.Add(-500) })
 
@@ -89,7 +89,7 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 		if err := q.Ticket(User{"a", Normal}).Admit(t.Context(), smaller); err != nil {
 			t.Errorf("smaller request: error = %v, want nil", err)
 		}
-		if err := <-refused; !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "900 of 1000") {
+		if err := <-rejected; !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "900 of 1000") {
 			t.Errorf("large request: error = %v, want ErrFull with 900 of 1000 bytes in use", err)
 		}
 		if _, waits := q.waits.Buckets(); waits != 2 {
@@ -161,7 +161,7 @@ func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 			t.Fatalf("Held(%v) = %d, want %d (the sum of the user's tickets)", user, got, want)
 		}
 	}
-	for _, s := range q.Shortages() {
+	for _, s := range q.FlowHeads() {
 		if q.Used() < q.capacity && q.Missing(s.User, s.Request) <= 0 {
 			t.Fatalf("request %+v is still waiting although it fits", s)
 		}

@@ -13,9 +13,9 @@ type Ticket struct {
 	held  atomic.Int64 // written under the queue's lock
 
 	// These fields are guarded by the queue's lock.
-	user   User
-	closed bool
-	loan   *lineKey // the flow in which the ticket counts as blocked; nil if it is not blocked
+	user      User
+	closed    bool
+	blockedIn *flowKey // the flow in which the ticket counts as blocked; nil if it is not blocked
 }
 
 // Ticket returns a ticket that holds nothing yet.
@@ -59,12 +59,12 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	defer t.queue.mu.Unlock()
 
 	switch {
-	case t.loan != nil:
-		t.endLoanLocked()
-		if len(t.queue.mu.lines) == 0 && t.tryGrowLocked(r) {
+	case t.blockedIn != nil:
+		t.unblockLocked()
+		if len(t.queue.mu.flows) == 0 && t.tryGrowLocked(r) {
 			return nil
 		}
-	case len(t.queue.mu.lines) == 0:
+	case len(t.queue.mu.flows) == 0:
 		return nil
 	default:
 		t.addLocked(-r.Cost)
@@ -75,36 +75,36 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 // MarkBlocked releases the cost of the admitted request r, whose job continues without using the resource. The ticket
 // counts towards Request.MaxBlocked until the next Yield, Release or Done. If the whole queue already has limit blocked
 // tickets, MarkBlocked does nothing and returns false.
-func (t *Ticket) Lend(r Request, limit int64) bool {
+func (t *Ticket) MarkBlocked(r Request, limit int64) bool {
 	q := t.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	if q.mu.allLoans >= limit {
+	if q.mu.totalBlocked >= limit {
 		return false
 	}
 
-	t.loan = &lineKey{t.user, q.kindOf(r)}
-	q.mu.loans[*t.loan]++
-	q.mu.allLoans++
+	t.blockedIn = &flowKey{t.user, q.kindOf(r)}
+	q.mu.blocked[*t.blockedIn]++
+	q.mu.totalBlocked++
 
 	t.addLocked(-r.Cost)
 	q.dispatchLocked()
 	return true
 }
 
-func (t *Ticket) endLoanLocked() {
-	if t.loan == nil {
+func (t *Ticket) unblockLocked() {
+	if t.blockedIn == nil {
 		return
 	}
 
 	q := t.queue
-	q.mu.allLoans--
-	q.mu.loans[*t.loan]--
-	if q.mu.loans[*t.loan] == 0 {
-		delete(q.mu.loans, *t.loan)
+	q.mu.totalBlocked--
+	q.mu.blocked[*t.blockedIn]--
+	if q.mu.blocked[*t.blockedIn] == 0 {
+		delete(q.mu.blocked, *t.blockedIn)
 	}
-	t.loan = nil
+	t.blockedIn = nil
 }
 
 // Release releases everything that the ticket holds, and clears its blocked state. The ticket can be reused.
@@ -113,20 +113,20 @@ func (t *Ticket) Release() {
 	defer t.queue.mu.Unlock()
 
 	t.addLocked(-t.Held())
-	t.endLoanLocked()
+	t.unblockLocked()
 	t.queue.dispatchLocked()
 }
 
 // ChargeOverrun records that r has used cost more units than it was admitted for. This delays only the requests in r's
 // flow. If it also delayed the user's other flows, a long job that overruns every time slice would keep short jobs
 // waiting until it finished.
-func (t *Ticket) Book(r Request, cost int64) {
+func (t *Ticket) ChargeOverrun(r Request, cost int64) {
 	q := t.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	if l := q.findLineLocked(t.user, q.kindOf(r)); l != nil {
-		l.clock += l.user.Class.Weigh(cost) * q.mu.kinds[l.user]
+	if f := q.findFlowLocked(t.user, q.kindOf(r)); f != nil {
+		f.clock += f.user.Class.Weigh(cost) * q.mu.flowCounts[f.user]
 	}
 }
 
@@ -161,7 +161,7 @@ func (t *Ticket) Done() {
 	defer t.queue.mu.Unlock()
 
 	t.addLocked(-t.Held())
-	t.endLoanLocked()
+	t.unblockLocked()
 	t.closed = true
 	t.queue.dispatchLocked()
 }

@@ -29,8 +29,8 @@ type call struct {
 	httpCall *admission.HTTPCall // nil unless the call came through the HTTP server
 	maxBytes int                 // maximum request size
 
-	reservation  admission.ResponseMemory
-	burst        admission.Burst
+	response     admission.ResponseMemory
+	floodLimiter admission.FloodLimiter
 	arrivedBytes int // size of the last request on the wire, as charged by the stream
 	requestBytes int // size of the last request after decompression
 
@@ -57,13 +57,13 @@ func (s *Server) newCall(ctx context.Context) *call {
 	c.stream, _ = ctx.Value(streamKey{}).(*stream)
 	if c.stream != nil {
 		c.account = c.stream.conn.account
-		c.reservation.Copies = 1
+		c.response.Copies = 1
 	} else {
 		c.httpCall = admission.HTTPCallOf(ctx)
 		c.account = c.httpCall.Account
-		c.reservation.Copies = gatewayCopies
+		c.response.Copies = gatewayCopies
 	}
-	c.reservation.Account = c.account
+	c.response.Account = c.account
 	return c
 }
 
@@ -82,7 +82,7 @@ func Account(ctx context.Context) *admission.Account {
 
 // ResponseMemory returns the response memory of the unary RPC of ctx. The memory stays charged until the response has
 // been written.
-func ResponseMemory(ctx context.Context) *admission.ResponseMemory { return &callOf(ctx).reservation }
+func ResponseMemory(ctx context.Context) *admission.ResponseMemory { return &callOf(ctx).response }
 
 // RequestBytes returns the encoded request size of the unary RPC of ctx.
 func RequestBytes(ctx context.Context) int { return callOf(ctx).requestBytes }
@@ -91,7 +91,7 @@ func RequestBytes(ctx context.Context) int { return callOf(ctx).requestBytes }
 // necessary. If the stream came through the HTTP server, or on the second call, it closes the whole connection.
 func EndStream(ctx context.Context, limit error) {
 	c := callOf(ctx)
-	stall := admission.Stall{Account: c.account, End: c.account.Disconnect}
+	stall := admission.StalledStream{Account: c.account, End: c.account.Disconnect}
 	if c.stream != nil {
 		stall.End = c.stream.reset
 	}
@@ -113,7 +113,7 @@ func (c *call) reserveDecoded(bytes int64) error {
 		return context.Canceled
 	}
 	c.mu.decoded += bytes
-	c.reservation.RequestBytes += bytes
+	c.response.RequestBytes += bytes
 	return nil
 }
 
@@ -138,12 +138,12 @@ func (c *call) end() {
 }
 
 // cost returns the memory to charge for an outgoing message of the given size.
-func (c *call) cost(size int) int64 { return c.reservation.Copies*int64(size) + messageOverhead }
+func (c *call) cost(size int) int64 { return c.response.Copies*int64(size) + messageOverhead }
 
 // respond transfers the call's response memory to the outgoing unary response, and reserves more if necessary. If that
 // fails, it returns admission.ErrResponseDropped.
 func (c *call) respond(response proto.Message) (*outgoing, error) {
-	out := &outgoing{call: c, message: response, size: proto.Size(response), reserved: c.reservation.Bytes}
+	out := &outgoing{call: c, message: response, size: proto.Size(response), reserved: c.response.Bytes}
 
 	// Handlers do not reserve memory for responses that contain no keys, such as a user list.
 	if missing := c.cost(out.size) - admission.IncludedResponseBytes - out.reserved; missing > messageOverhead {
@@ -152,7 +152,7 @@ func (c *call) respond(response proto.Message) (*outgoing, error) {
 		}
 		out.reserved += missing
 	}
-	c.reservation.Bytes = 0
+	c.response.Bytes = 0
 	return out, nil
 }
 

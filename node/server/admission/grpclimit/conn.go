@@ -30,12 +30,12 @@ type conn struct {
 	writing         atomic.Bool
 
 	// These fields are used only by the reading goroutine.
-	in        *bufio.Reader
-	burst     admission.Burst
-	inserted  []byte // injected frames, which gRPC reads before the client's next frame
-	unread    int    // bytes that remain before the client's next frame header
-	opening   frame  // the last HEADERS frame from the client
-	inHeaders bool   // a CONTINUATION frame must follow, so nothing may be injected
+	in           *bufio.Reader
+	floodLimiter admission.FloodLimiter
+	injected     []byte // injected frames, which gRPC reads before the client's next frame
+	unread       int    // bytes that remain before the client's next frame header
+	opening      frame  // the last HEADERS frame from the client
+	inHeaders    bool   // a CONTINUATION frame must follow, so nothing may be injected
 
 	mu struct {
 		sync.Mutex
@@ -68,12 +68,12 @@ func (c *conn) cancelStreams() {
 	}
 }
 
-func (c *conn) stalledStreams(before time.Time) (all []admission.Stall) {
+func (c *conn) stalledStreams(before time.Time) (all []admission.StalledStream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.mu.streams {
 		if (s.incomplete || len(s.unsent) > 0) && s.progress.Before(before) {
-			all = append(all, admission.Stall{Account: c.account, Bytes: s.heldLocked(), End: s.reset})
+			all = append(all, admission.StalledStream{Account: c.account, Bytes: s.heldLocked(), End: s.reset})
 		}
 	}
 	return all
@@ -94,13 +94,13 @@ func (c *conn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
 func (c *conn) Read(b []byte) (n int, err error) {
 	for n == 0 && err == nil && len(b) > 0 {
 		switch {
-		case len(c.inserted) > 0:
-			n = copy(b, c.inserted)
-			c.inserted = c.inserted[n:]
+		case len(c.injected) > 0:
+			n = copy(b, c.injected)
+			c.injected = c.injected[n:]
 		case c.unread > 0:
 			n, err = c.in.Read(b[:min(len(b), c.unread)])
 			c.unread -= n
-		case !c.insertResets():
+		case !c.injectResets():
 			err = c.nextFrame()
 		}
 
@@ -111,16 +111,16 @@ func (c *conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// insertResets moves the pending reset frames to c.inserted, and reports whether there were any.
-func (c *conn) insertResets() bool {
+// injectResets moves the pending reset frames to c.injected, and reports whether there were any.
+func (c *conn) injectResets() bool {
 	if c.inHeaders {
 		return false
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.inserted, c.mu.resets = c.mu.resets, nil
-	return len(c.inserted) > 0
+	c.injected, c.mu.resets = c.mu.resets, nil
+	return len(c.injected) > 0
 }
 
 // wasWoken reports whether a read timeout was caused by stream.reset, and if so clears the read deadline.
@@ -141,7 +141,7 @@ func (c *conn) nextFrame() error {
 		return err
 	}
 
-	c.burst.Step(c.account)
+	c.floodLimiter.Step(c.account)
 	f := parseFrame(header)
 	switch f.kind {
 	case frameHeaders:

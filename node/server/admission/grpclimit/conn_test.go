@@ -112,12 +112,12 @@ func (s *server) checkUsed(t *testing.T, least, most int64) {
 // cannot send responses until grant is called. It ignores write errors; the field closed reports a disconnection.
 type rawClient struct {
 	*http2.Framer
-	conn   net.Conn
-	opened uint32
-	ended  atomic.Uint32 // number of streams whose status has arrived
-	resets atomic.Uint32 // number of streams that were reset without a status
-	deaf   atomic.Bool   // set to make the client stop reading
-	closed atomic.Bool
+	conn        net.Conn
+	opened      uint32
+	ended       atomic.Uint32 // number of streams whose status has arrived
+	resets      atomic.Uint32 // number of streams that were reset without a status
+	stopReading atomic.Bool   // set to make the client stop reading
+	closed      atomic.Bool
 }
 
 func (s *server) dialRaw(t *testing.T) *rawClient {
@@ -132,7 +132,7 @@ func (s *server) dialRaw(t *testing.T) *rawClient {
 
 	go func() {
 		defer c.closed.Store(true)
-		for f, err := c.ReadFrame(); err == nil && !c.deaf.Load(); f, err = c.ReadFrame() {
+		for f, err := c.ReadFrame(); err == nil && !c.stopReading.Load(); f, err = c.ReadFrame() {
 			if h, ok := f.(*http2.HeadersFrame); ok && h.StreamEnded() {
 				c.ended.Add(1)
 			}
@@ -217,7 +217,7 @@ func TestShareOfConnection(t *testing.T) {
 // The connection's other streams continue, unless the client does not read from the connection at all.
 func TestStalledStreams(t *testing.T) {
 	unreadConnection := func(c *rawClient) uint32 {
-		c.deaf.Store(true)
+		c.stopReading.Store(true)
 		id := c.open(pb.Watch_Watch_FullMethodName)
 		c.grant(id, testLimit)
 		return id
@@ -254,7 +254,7 @@ func TestStalledStreams(t *testing.T) {
 				synctest.Wait()
 				err := c.WriteData(renewals, false, prefix(0))
 				onlyStreamReset := err == nil && c.resets.Load() == 1
-				if want := !c.deaf.Load(); onlyStreamReset != want {
+				if want := !c.stopReading.Load(); onlyStreamReset != want {
 					t.Errorf("connection survived with one stream reset = %v, want %v (resets: %d, write error: %v)",
 						onlyStreamReset, want, c.resets.Load(), err)
 				}
@@ -294,7 +294,7 @@ func TestChargeEndsWithResponse(t *testing.T) {
 
 // TestLongStreamLeaksNoMemory checks that charges do not accumulate on a long stream, even if frames are padded and
 // messages explicitly encode default values.
-func TestLongStream(t *testing.T) {
+func TestLongStreamLeaksNoMemory(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		c := s.dialRaw(t)
 		id := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)

@@ -43,13 +43,13 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 func (c *call) receive(read func(any) error, m proto.Message) error {
 	var in incoming
 	if err := read(&in); status.Code(err) == codes.ResourceExhausted {
-		return c.account.Refuse(err)
+		return c.account.LogRejection(err)
 	} else if err != nil {
 		return err
 	}
 
 	c.arrivedBytes = prefixBytes + in.data.Len()
-	c.reservation.RequestBytes = int64(requestOverhead + in.data.Len())
+	c.response.RequestBytes = int64(requestOverhead + in.data.Len())
 
 	slot := c.account.MessageSlot(c)
 	defer slot.Release()

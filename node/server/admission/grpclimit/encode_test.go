@@ -26,7 +26,7 @@ func page(sizes ...int) *pb.RangeResponse {
 
 // TestEncodeInChunks checks that the encoding round-trips, that the chunks waste little capacity, and that the large
 // parts are removed from the original message.
-func TestEncode(t *testing.T) {
+func TestEncodeInChunks(t *testing.T) {
 	inTxn := func(ranges ...*pb.RangeResponse) *pb.TxnResponse {
 		txn := &pb.TxnResponse{Succeeded: true}
 		for _, r := range ranges {

@@ -47,7 +47,7 @@ func (deferringDecompressor) Do(r io.Reader) ([]byte, error) {
 func (c *call) decompress(compressed []byte, reserve func(bytes int64) error) ([]byte, error) {
 	size := int64(binary.LittleEndian.Uint32(compressed[len(compressed)-4:]))
 	if size > int64(c.maxBytes) {
-		return nil, c.account.Refuse(status.Errorf(codes.ResourceExhausted, // the same message that gRPC uses
+		return nil, c.account.LogRejection(status.Errorf(codes.ResourceExhausted, // the same message that gRPC uses
 			"grpc: received message after decompression larger than max %d", c.maxBytes))
 	}
 	if err := c.account.CheckRequest(size); err != nil {

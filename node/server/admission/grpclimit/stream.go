@@ -39,7 +39,7 @@ type stream struct {
 	incomplete bool      // a unary request is still arriving
 	progress   time.Time // when the client last sent or read data, or the server started waiting for it
 	abandoned  bool      // either side has reset the stream
-	refused    error
+	rejection  error
 	ended      chan struct{} // closed when the stream ends; nil unless the reader is waiting for that
 }
 
@@ -88,7 +88,7 @@ func (s *stream) awaitRequest() error {
 
 	select {
 	case <-s.begun:
-		return s.refused
+		return s.rejection
 	case <-s.Done():
 		return s.Err()
 	}
@@ -116,9 +116,9 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 
 	if !s.hasData && s.begun != nil {
 		s.hasData = true
-		s.refused = s.prepayLocked(announced)
+		s.rejection = s.prepayLocked(announced)
 		close(s.begun)
-		if s.refused != nil {
+		if s.rejection != nil {
 			s.ended = make(chan struct{})
 			return s.ended
 		}
@@ -130,7 +130,7 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 	memory := s.memory + int64(f.length+itemOverhead)
 	if more := s.chargeFor(memory) - s.chargeFor(s.memory); more > 0 && c.account.Reserve(more) != nil {
 		s.abandoned = true
-		c.inserted = appendStreamError(nil, s.id)
+		c.injected = appendStreamError(nil, s.id)
 		return nil
 	}
 	s.bytes += int64(bytes)

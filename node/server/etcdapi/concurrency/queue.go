@@ -68,7 +68,7 @@ func openQueue(ctx context.Context, store Store, name []byte) (*queue, error) {
 	}
 
 	var err error
-	q.close, err = grpclimit.Account(ctx).KeepWatcher(ctx, int64(waiterBytes+waiterKeyCopies*len(name)))
+	q.close, err = grpclimit.Account(ctx).AwaitWatcherMemory(ctx, int64(waiterBytes+waiterKeyCopies*len(name)))
 	return q, err
 }
 

@@ -23,27 +23,27 @@ import (
 // blockedAfter is how long a step of a read may take before the read counts as blocked. It is longer than a time slice
 // plus the CPU time of an ordinary step. Therefore the processors are not oversubscribed even if a step was slow for a
 // reason other than the disk.
-const lendAfter = 5 * time.Millisecond
+const blockedAfter = 5 * time.Millisecond
 
 // Limits on the number of blocked reads, per processor.
 const (
 	// maxBlockedPerFlow applies to each flow (see package fair), that is, to one user's reads of one fair.Length.
-	loansPerLine = 1
+	maxBlockedPerFlow = 1
 	// maxBlockedPerShortFlow applies to a user's short reads. It is higher because every list and transaction counts as
 	// short during its first step.
-	loansPerShortLine = 4
+	maxBlockedPerShortFlow = 4
 	// maxBlockedPerMember bounds the number of blocked threads. It exceeds the sum of one user's limits. Once it is
 	// reached, a slow step keeps its processor.
-	loansPerMember = 16
+	maxBlockedPerMember = 16
 )
 
 // blockDetector is the part of a Slot that detects a blocked step. Between startBlockTimer and stopBlockTimer, the
 // timer's goroutine may read the slot and write the fields blocked and since.
-type loan struct {
-	allowed bool // false for pure computation, which really uses its processor during a long step
+type blockDetector struct {
+	enabled bool // false for pure computation, which really uses its processor during a long step
 	// blocked reports whether the slot has lost its processor, and since is when that happened.
-	active bool
-	since  time.Time
+	blocked bool
+	since   time.Time
 
 	timer   *time.Timer
 	started bool
@@ -51,38 +51,38 @@ type loan struct {
 }
 
 // maxBlocked returns how many reads in the slot's flow may be blocked at the same time.
-func (s *Slot) maxLoans() int64 {
+func (s *Slot) maxBlocked() int64 {
 	if s.length == fair.Short {
-		return loansPerShortLine * s.controller.processors.Capacity()
+		return maxBlockedPerShortFlow * s.controller.processors.Capacity()
 	}
-	return loansPerLine * s.controller.processors.Capacity()
+	return maxBlockedPerFlow * s.controller.processors.Capacity()
 }
 
-func (s *Slot) startLoanTimer() {
-	if !s.loan.allowed || s.ticket.Held() == 0 {
+func (s *Slot) startBlockTimer() {
+	if !s.detector.enabled || s.ticket.Held() == 0 {
 		return
 	}
 
-	s.loan.started = true
-	if s.loan.timer == nil {
-		s.loan.fired = make(chan struct{}, 1)
-		s.loan.timer = time.AfterFunc(lendAfter, s.lend)
+	s.detector.started = true
+	if s.detector.timer == nil {
+		s.detector.fired = make(chan struct{}, 1)
+		s.detector.timer = time.AfterFunc(blockedAfter, s.markBlocked)
 	} else {
-		s.loan.timer.Reset(lendAfter)
+		s.detector.timer.Reset(blockedAfter)
 	}
 }
 
 // stopBlockTimer stops the timer. If the timer has already fired, it waits for markBlocked to finish.
-func (s *Slot) stopLoanTimer() {
-	if s.loan.started && !s.loan.timer.Stop() {
-		<-s.loan.fired
+func (s *Slot) stopBlockTimer() {
+	if s.detector.started && !s.detector.timer.Stop() {
+		<-s.detector.fired
 	}
-	s.loan.started = false
+	s.detector.started = false
 }
 
 // markBlocked runs on the timer's goroutine, and hands the slot's processor to other work.
-func (s *Slot) lend() {
-	s.loan.active = s.ticket.Lend(s.request(), loansPerMember*s.controller.processors.Capacity())
-	s.loan.since = time.Now()
-	s.loan.fired <- struct{}{}
+func (s *Slot) markBlocked() {
+	s.detector.blocked = s.ticket.MarkBlocked(s.request(), maxBlockedPerMember*s.controller.processors.Capacity())
+	s.detector.since = time.Now()
+	s.detector.fired <- struct{}{}
 }

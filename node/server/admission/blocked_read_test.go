@@ -56,8 +56,8 @@ func (r *slowReads) read(steps int, step func() error) (err error) {
 }
 
 func (r *slowReads) list(a *Account, steps int) error {
-	reservation := ResponseMemory{Account: a, Copies: 1}
-	return reservation.Scan(r.ctx, func(_ func(int) error, step func() error) error { return r.read(steps, step) })
+	memory := ResponseMemory{Account: a, Copies: 1}
+	return memory.Scan(r.ctx, func(_ func(int) error, step func() error) error { return r.read(steps, step) })
 }
 
 func (r *slowReads) stream(a *Account, chunks int) (err error) {
@@ -84,8 +84,8 @@ func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
 		if err := work(); err != nil {
 			t.Errorf("short %s of %s: error = %v, want nil", name, a.User().Name, err)
 		}
-		if took := time.Since(began); took > 2*lendAfter {
-			t.Errorf("short %s of %s took %v, want at most %v", name, a.User().Name, took, 2*lendAfter)
+		if took := time.Since(began); took > 2*blockedAfter {
+			t.Errorf("short %s of %s took %v, want at most %v", name, a.User().Name, took, 2*blockedAfter)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func TestShortWorkPassesColdShortReads(t *testing.T) {
 }
 
 // TestBlockedReadsAreBounded checks the member-wide limit: on a stalled disk, the reads of many users do not all start.
-func TestLoansAreBounded(t *testing.T) {
+func TestBlockedReadsAreBounded(t *testing.T) {
 	withSlowReads(t, time.Minute, func(t *testing.T, r *slowReads) {
 		for i := range 200 {
 			a := open(t, r.Controller, fair.User{Name: fmt.Sprint(i), Class: fair.Normal})
@@ -151,7 +151,7 @@ func TestLoansAreBounded(t *testing.T) {
 		}
 
 		<-time.After(time.Second)
-		if got, want := r.begun.Load(), (loansPerMember+1)*r.processors.Capacity(); got != want {
+		if got, want := r.begun.Load(), (maxBlockedPerMember+1)*r.processors.Capacity(); got != want {
 			t.Errorf("%d reads have begun, want %d", got, want)
 		}
 	})
