@@ -32,7 +32,8 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 	})
 }
 
-// abandonedClusters returns the IDs that the member's backups record as abandoned.
+// abandonedClusters returns Config.AbandonedClusters as strings. Backups record these IDs, so that a restore prefers
+// this cluster over the clusters that it replaced.
 func (m *Member) abandonedClusters() (ids []string) {
 	for _, id := range m.cfg.AbandonedClusters {
 		ids = append(ids, id.String())
@@ -40,7 +41,8 @@ func (m *Member) abandonedClusters() (ids []string) {
 	return ids
 }
 
-// reserveForBackup charges a backup that the member takes itself to the request memory, like any other snapshot.
+// reserveForBackup reserves request memory for a backup that the archiver takes, as for a snapshot that a client
+// requests. It returns the size of the sort buffer, and a function that releases the memory.
 func (m *Member) reserveForBackup(ctx context.Context) (sortBytes int, release func(), err error) {
 	reserved, sortBytes := etcdapi.SnapshotMemory(m.servers.admission)
 	account, err := m.servers.admission.Open(fair.User{Name: "backup archive", Class: fair.System}, nil)

@@ -13,12 +13,12 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
-// Components are the parts of a member, for code in the same process that needs more than the ports offer. They
-// belong to the member, which starts and stops them. If the member cannot use its data directory, only Config,
-// Identity and Certs are valid.
+// Components exposes a member's internals to code in the same process that needs more than the network APIs offer. The
+// member still owns the components, and starts and stops them. If the member cannot use its data directory, only
+// Config, Identity and Certs are valid.
 type Components struct {
-	Config   Config           // with the defaults and the advertised addresses filled in
-	Identity datadir.Identity // as of the start
+	Config   Config           // with defaults and advertised addresses filled in
+	Identity datadir.Identity // as read when the member started
 	Certs    *certs.Keeper
 
 	Disk       *storage.Disk
@@ -29,11 +29,11 @@ type Components struct {
 	Readiness  *health.Readiness
 	Metrics    *metrics.Registry
 
-	// PeerIdentity returns what the member says about itself in a handshake with a peer.
+	// PeerIdentity returns the identity that the member sends in a peer handshake.
 	PeerIdentity func() transport.Identity
 }
 
-// Components returns the parts of the member.
+// Components returns the member's components.
 func (m *Member) Components() Components {
 	return Components{
 		Config:       m.cfg,
@@ -53,11 +53,11 @@ func (m *Member) Components() Components {
 // PeerAddress returns the address at which the member listens for other members.
 func (m *Member) PeerAddress() string { return m.ports.Peer.Addr().String() }
 
-// MetricsAddress returns the address at which the member serves metrics and probes; "" if it has no such port.
+// MetricsAddress returns the address at which the member serves metrics and probes, or "" if it has no metrics port.
 func (m *Member) MetricsAddress() string { return m.ports.Metrics.Addr().String() }
 
-// Abort stops the member at once, with the effects of SIGKILL on its disk and its peers: it does not transfer
-// leadership, wait for requests or flush the store. It returns the errors of closing files and ports.
+// Abort stops the member immediately. For its disk and its peers, the effect is the same as SIGKILL: the member does
+// not transfer leadership, wait for requests or flush the store. Abort returns any errors from closing files and ports.
 func (m *Member) Abort() error {
 	var err error
 	m.stopOnce.Do(func() {

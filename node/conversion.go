@@ -15,9 +15,14 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// findEtcd reads etcd's files, if the data directory has any that are not converted yet. It changes nothing.
+// A conversion turns an etcd cluster into a Raftsman cluster in place: each member is started on its etcd data
+// directory. The members compare their etcd databases, and the member with the newest database imports it.
+// See package convert.
+
+// findEtcd sets m.etcd if the data directory contains etcd files that have not been converted yet. It does not modify
+// the directory.
 func (m *Member) findEtcd() (err error) {
-	if m.cfg.Managed { // the operator bootstraps the cluster, and knows nothing of etcd's members
+	if m.cfg.Managed { // the operator bootstraps its own cluster, so it cannot convert etcd's members
 		return datadir.CheckNoEtcd(vfs.OS(), m.cfg.DataDir)
 	}
 
@@ -26,7 +31,8 @@ func (m *Member) findEtcd() (err error) {
 		return err
 	}
 
-	// The flag may be a leftover. Acting on it would split this member from a healthy etcd cluster.
+	// --force-new-cluster may be left over from an earlier recovery. Acting on it would split this member off from a
+	// healthy etcd cluster.
 	state := m.etcd.State
 	if m.cfg.ForceNewCluster && len(state.Members) > 1 {
 		return convert.Refusal(m.cfg.DataDir, errors.New("--force-new-cluster is set: remove it; "+
@@ -42,7 +48,7 @@ func (m *Member) findEtcd() (err error) {
 	return nil
 }
 
-// importEtcd imports etcd's database into the data directory of a stopped member.
+// importEtcd imports the etcd database into the data directory of a stopped member.
 func importEtcd(ctx context.Context, stopped *Member, order *membership.ImportOrder) error {
 	cfg := stopped.cfg
 	cfg.Log.Info("importing etcd's database: this member has the newest one", "revision", stopped.etcd.State.Revision)
@@ -54,13 +60,13 @@ func importEtcd(ctx context.Context, stopped *Member, order *membership.ImportOr
 		Cluster:     order.Cluster,
 	}
 	err := stopped.etcd.Import(ctx, target, progress.New(progressLog{cfg.Log}))
-	if err != nil && ctx.Err() == nil { // after a signal, the next start repeats the import
+	if err != nil && ctx.Err() == nil { // if a signal interrupted the import, the next start repeats it
 		return convert.Refusal(cfg.DataDir, err)
 	}
 	return nil
 }
 
-// progressLog writes the lines of a progress.Reporter to the log.
+// progressLog is an io.Writer that logs the output of a progress.Reporter.
 type progressLog struct{ log logr.Logger }
 
 // Write logs one line. It never fails.

@@ -30,15 +30,16 @@ func (m *Member) newRepairService() *repair.Service {
 	})
 }
 
-// lastCopyAdvice says what to do if this member's data is damaged, and no other member has a better copy.
+// lastCopyAdvice returns the instructions for a user whose member has damaged data, when no other member has a better
+// copy.
 func (m *Member) lastCopyAdvice() string {
 	return newcluster.SalvageAdvice(m.cfg.Program, m.cfg.DataDir) + " (docs/guides/damaged-data.md)"
 }
 
-// finalizedAdvice follows a version.UnsupportedError.
+// finalizedAdvice is appended to a version.UnsupportedError.
 const finalizedAdvice = "the data is intact, but a finalized upgrade cannot be rolled back"
 
-// withAdvice adds to an error of the start how the data can be reached without other members.
+// withAdvice extends a startup error with instructions for recovering the data without the help of other members.
 func (m *Member) withAdvice(err error) error {
 	switch {
 	case version.IsUnsupported(err):

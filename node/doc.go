@@ -1,43 +1,45 @@
-// Package node assembles one member, starts it and stops it. The work is done by the packages below it:
+// Package node assembles a Raftsman member from its components, and starts and stops it. The components are in the
+// following subpackages:
 //
-//	config       settings, and the sizes that follow from the memory limit
-//	server       everything that listens: etcd's API, the operator's endpoint, probes and metrics
+//	config       settings, and the sizes that are derived from the memory limit
+//	server       everything that listens: the etcd API, the operator's endpoint, probes and metrics
 //	backup       backups, the archive, restores and the migration from etcd
-//	replication  the replicated log: the replica, its goroutines, the connections to peers, snapshots and membership
+//	replication  the replicated log: the replica, its goroutines, peer connections, snapshots and membership
 //	store        keys, users, watchers, leases and automatic compaction
 //	disk         the write-ahead log and the data directory
 //	raft         the consensus core
-//	outcome      the errors of a request
-//	logging      warnings, and the log lines of a fault that lasts
-//	shell        quoting for the commands that messages suggest
+//	outcome      the errors that a request can end with
+//	logging      warnings, and logging of persistent faults
+//	shell        quoting for commands that are suggested in messages
 //	metrics      histograms, and the registry in which each package declares its metrics
-//	version      the cluster version, by which members of two releases work together
+//	version      the cluster version, which lets members of two releases work together
 //
-// Each of them imports only those that follow it. The packages sim and nodetest run members for tests, and
-// package integration has the tests that start members. Package compatibility tests this build against the recorded
-// data of every release.
+// Each package imports only the packages below it in this list. Packages sim and nodetest run members for tests, and
+// package integration contains the tests that start real members. Package compatibility tests this build against data
+// recorded from every release.
 //
-// # Start and stop
+// # Starting and stopping
 //
-// Start checks flags, certificates, the limit of open files, ports and names before it touches the data directory. Then
-// the store opens, and then the log. A store that cannot be used is replaced while the member votes and keeps the log,
-// unless it is the last copy. After any other damage the member cannot start: under an operator it keeps running with
-// only its admin and metrics ports, and reports the damage there. Package repair handles damage in a running store.
+// Start checks the flags, certificates, open file limit, ports and host names before it touches the data directory. It
+// then opens the store, and then the log. An unusable store is replaced while the member continues to vote and to
+// replicate the log, unless the store is the last copy of the data. Any other damage prevents the member from starting.
+// Under the operator, such a member keeps running with only its admin and metrics ports, and reports the damage there.
+// Package repair handles damage that is found while the member is running.
 //
-// Stop works in the opposite order: the member reports not ready, transfers leadership and drains clients. Then it
-// stops the goroutines and closes connections and disk.
+// Stop works in the opposite order. The member reports that it is not ready, transfers leadership and drains its
+// clients. It then stops its goroutines, and closes its connections and files.
 //
 // # File descriptors
 //
-// The log and the store cannot work without file descriptors, and clients decide how many connections they open. So
-// each port accepts a bounded number of connections, and the store keeps a bounded number of files open (package
-// listen). If the process still runs out of descriptors, the store waits and retries.
+// The log and the store need file descriptors, but clients control how many connections they open. Therefore each port
+// accepts a bounded number of connections, and the store keeps a bounded number of files open (see package listen). If
+// the process still runs out of descriptors, the store waits and retries.
 //
 // # Requests that only the leader can serve
 //
-// Followers forward lease renewals, requests for the remaining time of leases, and membership changes to the
-// leader's peer port (package etcdapi), where only members can connect and clients cannot use up the connections. The
-// follower cancels a forwarded request when the leader changes, since a leader that hangs does not respond. It then
-// sends lease requests to the next leader. It does the same with a membership change, but only if the change certainly
-// has not started.
+// Followers forward lease renewals, lease TTL queries and membership changes to the leader (see package etcdapi). They
+// use the leader's peer port, where only members can connect and clients cannot exhaust the connections. When the
+// leader changes, the follower cancels the forwarded request, because a hung leader would never respond. It then
+// retries a lease request at the new leader. It retries a membership change only if the change has definitely not
+// started.
 package node

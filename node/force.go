@@ -9,9 +9,10 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// forceNewCluster applies Config.ForceNewCluster to the data directory, which must not be open yet. etcd applies the
-// flag at every start, so a forgotten flag splits the cluster again after it has grown. Here it acts only if the
-// previous start did not have it, which open records.
+// forceNewCluster applies Config.ForceNewCluster to the data directory, which must not be open yet.
+//
+// etcd applies --force-new-cluster at every start, so a forgotten flag splits the cluster again after it has grown.
+// Raftsman applies the flag only if the previous start did not have it. Member.open records that in the data directory.
 func (m *Member) forceNewCluster() error {
 	cfg := m.cfg
 	if !cfg.ForceNewCluster {
@@ -28,12 +29,13 @@ func (m *Member) forceNewCluster() error {
 		return nil
 	}
 
-	// The data that a conversion has imported may be outdated. findEtcd decides whether the flag is acceptable.
+	// Do nothing while a conversion from etcd is unfinished, because any imported data may be outdated. findEtcd
+	// decides whether the flag is acceptable in that case.
 	if files, err := datadir.FindEtcd(vfs.OS(), cfg.DataDir); err != nil || files != (datadir.EtcdFiles{}) {
 		return err
 	}
 
-	// A removed member counts too, because its disk may be the only one that is left.
+	// A removed member may be forced too, because its disk may be the only one left.
 	old := datadir.PeekIdentity(vfs.OS(), cfg.DataDir)
 	if old.Cluster == 0 {
 		return nil

@@ -2,7 +2,8 @@ package node
 
 import "raftsman.dev/node/server/health"
 
-// registerMetrics adds the metrics of all components except the client port, which adds its own when it starts.
+// registerMetrics registers the metrics of all components except the client port, which registers its own metrics when
+// it starts.
 func (m *Member) registerMetrics() {
 	m.metrics.RegisterFileDescriptors()
 	m.disk.RegisterMetrics(m.metrics)

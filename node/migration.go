@@ -13,21 +13,23 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
-// migrationOrder is the operator's request that a member without a cluster copy another cluster.
+// migrationOrder is the operator's request to migrate: an empty member copies the data of another cluster, such as an
+// etcd cluster, and becomes the first member of a new cluster with the given ID.
 type migrationOrder struct {
 	cluster raft.ClusterID
 	request admin.MigrateRequest
 }
 
-// beginMigration makes Run stop the member for a migration.
+// beginMigration asks Run to stop the member and run the migration.
 func (m *Member) beginMigration(cluster raft.ClusterID, request admin.MigrateRequest) {
 	select {
 	case m.migration <- migrationOrder{cluster, request}:
-	default: // the operator repeats its request
+	default: // a migration is already pending, and the operator has repeated its request
 	}
 }
 
-// runMigration fills the data directory of a stopped member, and serves only the admin and metrics ports meanwhile.
+// runMigration copies the source cluster into the data directory of a stopped member. Only the admin and metrics ports
+// are served in the meantime.
 func runMigration(ctx context.Context, stopped *Member, order migrationOrder) error {
 	m := newMember(stopped.cfg)
 	m.identity = stopped.identity
@@ -52,7 +54,8 @@ func runMigration(ctx context.Context, stopped *Member, order migrationOrder) er
 	probes := health.MigratingMember(adminport.ErrMigrating, clientport.Versions())
 	m.serveAdminAndMetrics(node, newPages(probes), probes)
 
-	// Clients that are already pointed at this member must fail at once, not wait for an answer.
+	// Close the client port, so that clients which already use this member's address fail immediately instead of
+	// hanging.
 	err := m.ports.Client.Close()
 	service.Run(ctx)
 	return errors.Join(err, m.Stop(context.Background()))

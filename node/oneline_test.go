@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestFailureIsOneLine: the error of a failed member has a single line, and still matches the errors that were joined
-// in it.
+// TestFailureIsOneLine checks that a failed member's error is a single line, and still matches each of the joined
+// errors.
 func TestFailureIsOneLine(t *testing.T) {
 	m := newLifecycle()
 	m.fail(errors.Join(io.ErrUnexpectedEOF, kv.ErrCorrupt))

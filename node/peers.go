@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// peerIdentity is this member's identity in a handshake.
+// peerIdentity returns the identity that this member sends in a peer handshake.
 func (m *Member) peerIdentity() transport.Identity {
 	return transport.Identity{
 		Member:      m.identity.Member,
@@ -32,26 +32,27 @@ func (m *Member) peerIdentity() transport.Identity {
 	}
 }
 
-// peerVersions is transport.Config.Versions.
+// peerVersions returns the range of cluster versions in which this member can work with a peer.
 func (m *Member) peerVersions() version.Range {
 	return version.Range{Lowest: m.disk.Store.Version(), Highest: m.cfg.ClusterVersions.Highest}
 }
 
-// dialPeer is transport.Config.Dial.
+// dialPeer connects to a peer, with TLS if it is configured.
 func (m *Member) dialPeer(ctx context.Context, address string) (net.Conn, error) {
 	return m.servers.certs.DialPeer(ctx, m.connectTCP, address)
 }
 
-// connectTCP gives TCP little time, because the address may be outdated. Once a machine has answered, TLS may take what
-// ctx allows. The limit grows with the election timeout, so that a slow link also connects, up to the 5 s that the
-// transport allows for TCP and TLS together.
+// connectTCP opens a TCP connection with a short timeout, because the address may be stale. Once the peer has answered,
+// the TLS handshake may use the rest of ctx's time. The timeout grows with the election timeout so that slow links can
+// connect, but the transport allows at most 5 s for TCP and TLS together.
 func (m *Member) connectTCP(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*max(time.Second, m.cfg.ElectionTimeout))
 	defer cancel()
 	return m.cfg.Dial(ctx, network, address)
 }
 
-// handler is the transport.Handler. The runner receives messages and snapshots, and Local joins a cluster.
+// handler implements transport.Handler by combining several components. runner.Peers receives messages and snapshots,
+// membership.Local joins a cluster, and membership.Reports handles what peers report about this member.
 type handler struct {
 	runner.Peers
 	*membership.Local
@@ -59,7 +60,7 @@ type handler struct {
 	repair *repair.Service
 }
 
-// Answer answers the question of a peer.
+// Answer routes a peer's question to the component that can answer it.
 func (h handler) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
 	if q.Report == raft.ReportStoreReplaceable {
 		return h.repair.Answer(from, q), nil
@@ -67,7 +68,7 @@ func (h handler) Answer(ctx context.Context, from raft.MemberID, q raft.Question
 	return h.Peers.Answer(ctx, from, q)
 }
 
-// reports returns the handler for the reports of peers about this member.
+// reports returns the handler for what peers report about this member, for example that it has been removed.
 func (m *Member) reports() membership.Reports {
 	return membership.Reports{
 		Service:       m.membership,
@@ -81,8 +82,8 @@ func (m *Member) reports() membership.Reports {
 			m.runner.RejectRequests()
 		},
 		RemovalRecorded: func() {
-			// An etcd member exits when it is removed. The operator must see the member's report instead, and deletes
-			// the Pod itself.
+			// Like etcd, exit after being removed. Under the operator, keep running instead: the operator needs to read
+			// the member's status, and then deletes the Pod itself.
 			if !m.cfg.Managed {
 				close(m.removed)
 			}
@@ -94,24 +95,25 @@ func (m *Member) reports() membership.Reports {
 	}
 }
 
-// environment is the runner.Env.
+// environment implements runner.Env, through which the runner calls the member's other components.
 type environment struct{ *Member }
 
 // StorageFailed stops the member.
 func (env environment) StorageFailed(err error) { env.storageFailed(err) }
 
-// OthersHold asks the other members whether they can do without this member's store.
+// OthersHold asks the other members whether they hold the state up to index, so that this member's store can be
+// discarded.
 func (env environment) OthersHold(ctx context.Context, index raft.Index) bool {
 	return env.repair.OthersHold(ctx, index)
 }
 
-// DiscardStore makes Run start the member again without its store.
+// DiscardStore makes Run restart the member without its store.
 func (env environment) DiscardStore() { env.fail(storage.ErrOutdated) }
 
 // Send sends messages to peers.
 func (env environment) Send(msgs []raft.Message) { env.transport.Send(msgs) }
 
-// SendSnapshot opens a separate connection for a snapshot.
+// SendSnapshot opens a separate connection to a peer, and runs the snapshot protocol on it.
 func (env environment) SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error {
 	err := env.transport.SendSnapshot(ctx, to, protocol)
 	if errors.Is(err, transport.ErrRejected) {
@@ -123,8 +125,8 @@ func (env environment) SendSnapshot(ctx context.Context, to raft.MemberID, proto
 // KeepsHistory implements runner.Env.
 func (env environment) KeepsHistory() bool { return env.watch.KeepsHistory() }
 
-// MembershipChanged connects the transport to the members. A member without a cluster has no peers: the leader connects
-// to it.
+// MembershipChanged updates the transport's list of peers. A member that has not joined a cluster has no peers, and
+// waits for the leader to connect to it.
 func (env environment) MembershipChanged(now raft.Membership) {
 	if env.transport == nil {
 		return // open calls this method again once the transport exists
@@ -140,7 +142,7 @@ func (env environment) MembershipChanged(now raft.Membership) {
 // Removed asks the other members to confirm that this member was removed.
 func (env environment) Removed() { env.reports().Removed() }
 
-// Events logs events of the core, and acts on those that are about the input of a peer.
+// Events logs the Raft core's events, and handles those that were caused by a peer's message.
 func (env environment) Events(events []raft.Event) {
 	for _, e := range events {
 		env.runner.LogEvent(e)
@@ -157,7 +159,8 @@ func (env environment) Events(events []raft.Event) {
 	}
 }
 
-// confirmDivergence asks the other members whether this member has diverged, because one peer's word is not enough.
+// confirmDivergence asks the other members whether this member's state has diverged, because a single peer may be
+// wrong.
 func (env environment) confirmDivergence(d raft.Divergence) {
 	env.membership.PendingReports.Add(membership.PendingReport{
 		Question:  raft.Question{Report: raft.ReportDiverged},
@@ -165,9 +168,9 @@ func (env environment) confirmDivergence(d raft.Divergence) {
 	})
 }
 
-// diverged marks the store as damaged, because its state differs from the majority's, so that the next start replaces
-// it. The member no longer serves clients, but continues to replicate the log, which does not depend on the store.
-// Under an operator it restarts at once.
+// diverged marks the store as damaged because its state differs from the majority's, so that the next start replaces
+// it. The member stops serving clients but continues to replicate the log, which does not depend on the store. Under
+// the operator, the member restarts immediately.
 func (env environment) diverged(d raft.Divergence) {
 	reason, err := storage.RecordDivergence(env.dir, d)
 	if err != nil || env.cfg.Managed {

@@ -9,8 +9,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// expectedName returns the name that the data directory must have. Under an operator names never change, so another
-// name shows that the Pod has the wrong volume. Otherwise rename decides, once the membership has been read.
+// expectedName returns the member name that the data directory must contain. Under the operator, names never change, so
+// a different name means that the Pod has the wrong volume. Without the operator any name is accepted here, and rename
+// checks it once the membership has been read.
 func (m *Member) expectedName() string {
 	if m.cfg.Managed {
 		return m.cfg.Name
@@ -18,10 +19,11 @@ func (m *Member) expectedName() string {
 	return cmp.Or(datadir.PeekIdentity(vfs.OS(), m.cfg.DataDir).Name, m.cfg.Name)
 }
 
-// rename stores the configured name in the data directory, if it has another one. The leader then publishes it.
+// rename stores the configured name in the data directory if the stored name differs. The leader later publishes the
+// new name.
 //
-// A new name may also mean that --data-dir points to the directory of another member on the same machine. That is
-// evident if the name or the address in the settings belongs to another member of the cluster.
+// A different name may also mean that --data-dir points to the directory of another member on the same machine. rename
+// detects this, and returns an error, if the configured name or peer address belongs to another member of the cluster.
 func (m *Member) rename(restored raft.Restored) error {
 	cfg := m.cfg
 	previous := m.identity.Name

@@ -19,14 +19,14 @@ import (
 	"raftsman.dev/node/server/login"
 )
 
-// servers holds the servers of the client, admin and metrics ports, and the limits that they share.
+// servers holds the servers for the client, admin and metrics ports, and the resources that they share.
 type servers struct {
 	descriptors listen.Descriptors
 	admission   *admission.Controller
 	certs       *certs.Keeper
 	logins      *login.Service
 	clients     *clientport.Port
-	http        listen.HTTPServers // of the admin and metrics ports
+	http        listen.HTTPServers // serves the admin and metrics ports
 }
 
 func (s *servers) handshakes(plainClients []string) listen.Handshakes {
@@ -96,7 +96,7 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 	}
 }
 
-// adminNode returns what the admin port of a running member serves.
+// adminNode returns the backend for the admin port of a running member.
 func (m *Member) adminNode() adminport.Member {
 	return adminport.Member{
 		Identity:       m.adminIdentity(),
@@ -114,7 +114,8 @@ func (m *Member) adminNode() adminport.Member {
 	}
 }
 
-// serveAdminAndMetrics starts the two ports that a member serves in every state, and the reloading of certificates.
+// serveAdminAndMetrics starts the admin and metrics servers, which run in every state of a member. It also starts the
+// periodic reloading of certificates.
 func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
 	m.every(certs.ReloadInterval, func() { m.servers.certs.Reload(m.running) })
 
@@ -129,8 +130,8 @@ func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probe
 	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
 }
 
-// withDiagnostics adds the further pages of the metrics port: the status and the activity for the live page and the
-// kubectl plugin, and the profiler.
+// withDiagnostics adds the diagnostic endpoints of the metrics port to pages: the status and activity, which the live
+// dashboard and the kubectl plugin read, and the profiler.
 func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handler {
 	observable := adminport.ReadOnly{Node: node}
 	if m.runner != nil {
@@ -144,7 +145,8 @@ func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handl
 	mux.Handle("/", pages)
 	mux.Handle("/v1/", adminport.ProtectLoopback(status, hosts))
 	if m.cfg.Pprof {
-		// etcd serves profiles on its client port, so a metrics port in plain text does not open them there.
+		// etcd serves profiles on its client port, where they are protected by client certificates. A plain-text
+		// metrics port must not expose them to more clients than etcd would.
 		isRestricted := func() bool {
 			return m.cfg.RestrictsDiagnostics() || (m.cfg.ClientTLS.CA != "" && !m.cfg.Insecure)
 		}
@@ -154,8 +156,8 @@ func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handl
 	return mux
 }
 
-// withStatusForClients adds the read-only status to the pages of the client port. A member without an operator may have
-// no metrics port, and `raftsman status` should still work. Like the list of members, the status is not for anonymous
+// withStatusForClients adds the read-only status endpoint to the client port's pages, so that `raftsman status` works
+// for a member that has no operator and no metrics port. Like the member list, the status is hidden from anonymous
 // callers once authentication is enabled.
 func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 	if m.cfg.Managed {
@@ -189,8 +191,8 @@ func (m *Member) adminIdentity() adminport.Identity {
 	}
 }
 
-// serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the
-// problem.
+// serveUnusable starts the admin and metrics servers for a member that cannot use its data directory. Both servers
+// report the problem.
 func (m *Member) serveUnusable(problem error) {
 	node := adminport.UnusableMember{
 		Identity: m.adminIdentity(),

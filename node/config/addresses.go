@@ -16,11 +16,11 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Clients connect to the URLs of --advertise-client-urls. So URLs are rejected if no client, or no client on another
-// machine, could connect to them. etcd accepts such URLs, and most clients never read them, so under etcd's name they
-// only get a warning: see CheckAdvertised.
+// Clients connect to the URLs in --advertise-client-urls, so a URL is rejected if no client, or no client on another
+// machine, could connect to it. etcd accepts such URLs, and most clients never read them. Therefore they only cause a
+// warning when the program is invoked as etcd; see Config.AsEtcd and CheckAdvertised.
 
-// maxClientURLs bounds the length of all client URLs together, in bytes: the handshake between peers carries them.
+// maxClientURLs limits the total length of the client URLs in bytes, because they are sent in the peer handshake.
 const maxClientURLs = 255
 
 // validateClientURLs checks the client URLs without resolving names.
@@ -58,7 +58,7 @@ func (c *Config) validateClientURL(raw string) error {
 	}
 
 	isServed := u.Scheme == c.clientScheme() || (c.AsEtcd && len(c.PlainClients) > 0)
-	if !isServed && c.TLSDir == "" { // with a TLS directory, MemberList sets the scheme
+	if !isServed && c.TLSDir == "" { // with a TLS directory, MemberList corrects the scheme
 		return fmt.Errorf("--advertise-client-urls is %q, but clients are served over %s: "+
 			"write it as %s://host:port, or correct --cert-file", raw, c.clientScheme(), c.clientScheme())
 	}
@@ -66,7 +66,7 @@ func (c *Config) validateClientURL(raw string) error {
 }
 
 // CheckAdvertised returns an error if clients or other members cannot connect to an advertised address. The URLs must
-// be well-formed. Validate includes this check, except under etcd's name.
+// be well-formed. Validate includes this check unless AsEtcd is set.
 func (c *Config) CheckAdvertised() error {
 	for _, raw := range c.AdvertiseClient {
 		if err := c.checkClientHost(raw); err != nil {
@@ -85,7 +85,7 @@ func (c *Config) checkPeerHost() error {
 }
 
 func (c *Config) checkClientHost(raw string) error {
-	u, _ := url.Parse(raw) // valid, see validateClientURL
+	u, _ := url.Parse(raw) // already checked by validateClientURL
 	switch {
 	case isSocketURL(raw):
 	case u.Port() == "0":
@@ -107,19 +107,19 @@ func isSocketURL(raw string) bool {
 	return err == nil && listen.IsUnix(u.Address)
 }
 
-// peerHost returns the host at which other members reach this one.
+// peerHost returns the host at which other members reach this member.
 func (c *Config) peerHost() string {
 	return hostOf(cmp.Or(c.AdvertisePeer, c.ListenPeer))
 }
 
-// isUnspecified reports whether a host stands for all addresses of a machine. A server can listen there, but no client
-// can connect to it.
+// isUnspecified reports whether host is a wildcard address, such as 0.0.0.0. A server can listen on it, but a client
+// cannot connect to it.
 func isUnspecified(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "" || (err == nil && ip.IsUnspecified())
 }
 
-// isLoopback reports whether a host is the loopback device.
+// isLoopback reports whether host is localhost or a loopback address.
 func isLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || (err == nil && ip.IsLoopback())
@@ -133,9 +133,9 @@ func (c *Config) clientScheme() string {
 	return "http"
 }
 
-// Resolve returns an error if the host of a client URL does not exist. A client URL is accepted while DNS does not
-// respond. Under an operator client URLs are not checked, because the DNS name of a Pod may appear after the Pod has
-// started. The names of peers are not checked either: the name of a container appears only when it starts.
+// Resolve returns an error if DNS reports that the host of a client URL does not exist. Other DNS failures are ignored.
+// Under the operator, Resolve checks nothing, because a Pod's DNS name may appear only after the Pod has started. Peer
+// names are never checked, because a container's name appears only when that container starts.
 func (c *Config) Resolve(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -145,7 +145,7 @@ func (c *Config) Resolve(ctx context.Context) error {
 	}
 
 	for _, raw := range c.AdvertiseClient {
-		u, _ := url.Parse(raw) // valid, see validateClientURL
+		u, _ := url.Parse(raw) // already checked by validateClientURL
 		if _, err := netip.ParseAddr(u.Hostname()); err == nil || isSocketURL(raw) {
 			continue
 		}
@@ -160,8 +160,8 @@ func (c *Config) Resolve(ctx context.Context) error {
 	return nil
 }
 
-// Advertise sets advertised addresses that are missing to those at which the member listens. If the port was given as
-// 0, these have the port that the system has chosen.
+// Advertise defaults the advertised addresses to the addresses that the member is listening on. If a port was
+// configured as 0, the advertised address gets the port that the operating system chose.
 func (c *Config) Advertise(peer, client net.Addr) {
 	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, peer.String())
 	if slices.Equal(c.InitialCluster, Alone(c.Name)) {
@@ -177,22 +177,23 @@ func (c *Config) Advertise(peer, client net.Addr) {
 		TLS:     c.clientScheme() == "https" && !slices.Contains(c.PlainClients, c.ListenClient),
 	}
 	if !listen.IsUnix(u.Address) {
-		// The host stays as it was given: the certificate may be valid for a name, but not for its IP address.
-		_, port, _ := net.SplitHostPort(client.String()) // a TCP address
+		// Keep the configured host, because the certificate may be valid for the name but not for its IP address.
+		_, port, _ := net.SplitHostPort(client.String()) // always a TCP address here
 		u.Address = net.JoinHostPort(hostOf(c.ListenClient), port)
 	}
 	c.AdvertiseClient = []string{u.String()}
 }
 
-// FindPeers returns the addresses at which other members may listen: those in InitialCluster, and those to which
-// Discover resolves now. If Discover does not resolve, it returns the former together with the error.
+// FindPeers returns the addresses at which other members may be listening: the addresses in InitialCluster, and the
+// addresses that Discover currently resolves to. If the DNS lookup fails, it returns the InitialCluster addresses
+// together with the error.
 func (c *Config) FindPeers(ctx context.Context) ([]string, error) {
 	all := c.InitialCluster.Addresses()
 	if c.Discover == "" {
 		return all, nil
 	}
 
-	host, port, _ := net.SplitHostPort(c.Discover) // valid, see validateAddresses
+	host, port, _ := net.SplitHostPort(c.Discover) // already checked by validateAddresses
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 

@@ -24,137 +24,149 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start.
-// The others may change between starts.
+// Config holds a member's settings. Name and DataDir identify the member. The other fields may change between starts.
 type Config struct {
 	// Name is the member's name, unique in its cluster. In Kubernetes it is the name of the Pod.
 	Name    string
 	DataDir string
 
-	// The addresses at which the member listens, as host:port. An empty host stands for all addresses of the machine.
-	// If the last two are still empty after Default, these ports stay closed. The client port may also have Unix
-	// sockets: see listen.UnixPrefix.
+	// These are the addresses that the member listens on, as host:port. An empty host means all of the machine's
+	// addresses. If ListenMetrics or ListenAdmin is still empty after Default, that port is not opened. The client port
+	// may also use Unix sockets; see listen.UnixPrefix.
 	ListenClient, ListenPeer, ListenMetrics, ListenAdmin string
-	// AlsoListen holds further addresses of these ports. They are not advertised.
+	// AlsoListen holds additional listen addresses for each port. They are not advertised.
 	AlsoListen map[certs.Port][]string
-	// PlainClients are the addresses of the client port that serve plain text although it has a certificate.
+	// PlainClients lists the client addresses that serve plain text even though the client port has a certificate.
 	PlainClients []string
-	// HTTPClients are the addresses of the client port that serve only HTTP. If there are any, the other addresses
-	// serve only gRPC.
+	// HTTPClients lists the client addresses that serve only HTTP. If there are any, the other client addresses serve
+	// only gRPC.
 	HTTPClients []string
 	// DisableGateway turns the JSON gateway off.
 	DisableGateway bool
-	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
-	// reach its client port. Defaults: the addresses at which the member listens.
+	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient lists the URLs at which clients
+	// reach it. Both default to the listen addresses.
 	AdvertisePeer   string
 	AdvertiseClient []string
 
-	// TLSDir holds the certificates of all ports and the client mode. Without it, PeerTLS, AdminTLS and ClientTLS name
-	// single files; see certs.Options. The member reloads the files when they change.
+	// TLSDir is a directory with the certificates for all ports, and the client mode. Without it, PeerTLS, AdminTLS and
+	// ClientTLS specify individual files; see certs.Options. The member reloads the files when they change.
 	TLSDir                       string
 	PeerTLS, AdminTLS, ClientTLS certs.Files
-	// PeerNames is certs.Options.PeerNames.
+	// PeerNames restricts which certificates are accepted from peers; see certs.Options.
 	PeerNames certs.Names
-	// AnyPeerAddress is certs.Options.AnyPeerAddress.
+	// AnyPeerAddress accepts a peer whose certificate does not match its address; see certs.Options.
 	AnyPeerAddress bool
-	// ClientCertAuth lets the certificate of a client name its user. TLSDir implies it.
+	// ClientCertAuth makes a client's certificate identify its user. TLSDir implies it.
 	ClientCertAuth bool
-	// CipherSuites is certs.Options.CipherSuites.
+	// CipherSuites lists the cipher suites that TLS 1.2 may use; see certs.Options.
 	CipherSuites []string
-	// TLSMinVersion is certs.Options.MinVersion.
+	// TLSMinVersion is the minimum TLS version on the client and metrics ports; see certs.Options.
 	TLSMinVersion certs.TLSVersion
-	// ClientCRL is certs.Options.ClientCRL.
+	// ClientCRL is a file with revocation lists for client certificates; see certs.Options.
 	ClientCRL string
-	// MetricsOnlyTLS makes a metrics port with a certificate reject plain text also on loopback and with Insecure.
+	// MetricsOnlyTLS makes a metrics port that has a certificate reject plain text, even on loopback or with Insecure.
 	MetricsOnlyTLS bool
-	// Insecure lets ports without a certificate listen beyond loopback.
+	// Insecure allows ports without a certificate to listen on non-loopback addresses.
 	Insecure bool
-	// AsEtcd is set if the program was invoked as etcd, by a tool that knows only etcd's flags. An http:// URL then
-	// needs no Insecure, addresses are checked as leniently as in etcd, and a local cluster starts sooner.
+	// AsEtcd is set if the program was invoked under the name etcd, typically by a tool that knows only etcd's flags.
+	// An http:// URL then works without Insecure, addresses are checked as leniently as in etcd, and a local cluster
+	// starts faster.
 	AsEtcd bool
 
-	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper.
-	// Later it only helps to find peers. If it is empty, an empty member waits until it is added to a cluster.
+	// InitialCluster lists the first members of a new cluster, including this member; see membership.Bootstrapper.
+	// After the bootstrap it is only used to find peers. If it is empty, a member without data waits to be added to a
+	// cluster.
 	InitialCluster membership.InitialCluster
-	// JoinOnly keeps the member out of a bootstrap: InitialCluster then only helps to find peers.
+	// JoinOnly prevents the member from bootstrapping a cluster. InitialCluster is then only used to find peers.
 	JoinOnly bool
-	// BootstrapDelay is membership.BootstrapConfig.Delay.
+	// BootstrapDelay is how long the member waits for an existing cluster to contact it before it takes part in a
+	// bootstrap.
 	BootstrapDelay time.Duration
-	// Discover is a host:port whose name resolves to the addresses of all members (a headless Service). It is resolved
-	// again for every search for a peer.
+	// Discover is a host:port whose host resolves to the addresses of all members, such as a headless Service. It is
+	// resolved again each time the member searches for a peer.
 	Discover string
 
 	Machine
 
-	// Managed says that an operator bootstraps the cluster and changes its membership. It excludes InitialCluster.
+	// Managed means that the operator bootstraps the cluster and changes its membership. It cannot be combined with
+	// InitialCluster.
 	Managed bool
 
-	// Moved confirms that the data directory was moved here from another address and that no copy of it runs there.
-	// Without it, a data directory that may be a copy is rejected.
+	// Moved confirms that the data directory was moved here from another address, and that no copy of it is running
+	// there. Without it, a data directory that may be a copy is rejected.
 	Moved bool
-	// ForceNewCluster makes the member the only voter of a new cluster with its data, as `raftsman new-cluster` does.
-	// After one start it is ignored, until the member has started without it. It excludes Managed.
+	// ForceNewCluster makes the member the only voter of a new cluster that keeps its data, like `raftsman
+	// new-cluster`. It takes effect once, and is then ignored until the member has started without it. It cannot be
+	// combined with Managed.
 	ForceNewCluster bool
 
-	// ElectionTimeout is how long a follower waits for its leader before it campaigns. Each wait is randomized to 1 to
-	// 2 times this value. HeartbeatInterval is the interval between the leader's heartbeats, and the length of a tick.
-	// Defaults 1 s and 100 ms. A follower does not wait for a leader whose process has ended.
+	// ElectionTimeout is how long a follower waits for its leader before it campaigns. Each wait is randomized to
+	// between one and two times this value. A follower does not wait if the leader's process has exited.
+	// HeartbeatInterval is the interval between leader heartbeats, and the length of a Raft tick. The defaults are 1 s
+	// and 100 ms.
 	ElectionTimeout, HeartbeatInterval time.Duration
-	// KeepEntries is the number of applied entries that the log keeps for followers that lag. Default 10,000.
+	// KeepEntries is the number of applied entries that the log keeps for lagging followers. The default is 10,000.
 	KeepEntries uint64
-	// SegmentBytes is the size of the log's segments. It has no flag. Default: a 64th of the volume, 1 to 64 MiB.
+	// SegmentBytes is the size of a log segment. It has no flag. The default is 1/64 of the volume, between 1 and 64
+	// MiB.
 	SegmentBytes int64
-	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots, at least 1 MiB. It leaves more
-	// of disk and network to clients, but the receiver may never catch up if they write faster. Default 0: no limit.
+	// SnapshotBytesPerSecond limits the total rate at which this member sends snapshots, and must be at least 1 MiB. A
+	// limit leaves more disk and network throughput for clients, but the receiver may never catch up if clients write
+	// faster than that. The default of 0 means no limit.
 	SnapshotBytesPerSecond int
-	// LowSpaceBytes and OutOfSpaceBytes are bounds for the free space on the data directory's volume. If the leader
-	// or too many members are below LowSpaceBytes, commands of clients that add data fail with etcd's NOSPACE error.
-	// Below OutOfSpaceBytes only root's commands that add no data are accepted. Both states end by themselves once the
-	// free space exceeds the bound by a quarter: there is no alarm to disarm. Defaults: an eighth of the volume, at
-	// most 1 GiB, and a 16th of it, at most half of LowSpaceBytes.
+	// LowSpaceBytes and OutOfSpaceBytes are thresholds for the free space on the data volume.
+	//
+	// If the leader or too many members are below LowSpaceBytes, client commands that add data fail with etcd's NOSPACE
+	// error. Below OutOfSpaceBytes, only root's commands that add no data are accepted. Both states end automatically
+	// once the free space exceeds the threshold by a quarter, so there is no alarm to disarm.
+	//
+	// LowSpaceBytes defaults to 1/8 of the volume, but at most 1 GiB. OutOfSpaceBytes defaults to 1/16 of the volume,
+	// but at most half of LowSpaceBytes.
 	LowSpaceBytes, OutOfSpaceBytes int64
-	// AutoCompaction is how much history the leader keeps. Default: all of it, as in etcd, because some clients request
-	// compactions themselves, such as kube-apiserver.
+	// AutoCompaction specifies how much history the leader keeps. As in etcd, the default is to keep all history,
+	// because some clients, such as kube-apiserver, request compactions themselves.
 	AutoCompaction compactor.Retention
 	// WatchProgressInterval is the time without events after which a watcher that requested progress notifications
 	// receives one. As in etcd, the default is 10 minutes and the minimum 100 ms.
 	WatchProgressInterval time.Duration
-	// AuditWrites adds every write to the audit log. Otherwise it has only the deletions of several keys.
+	// AuditWrites adds every write to the audit log. Otherwise the only writes in it are deletions of multiple keys.
 	AuditWrites bool
-	// StoreCheckInterval is the pause between two checks of the whole store. Default 6 hours, at least 1 s. Damage
-	// is repaired unless all copies decay within about that time.
+	// StoreCheckInterval is the pause between two integrity checks of the whole store. Damage can be repaired unless
+	// all copies are damaged within about that time. The default is 6 hours, and the minimum 1 s.
 	StoreCheckInterval time.Duration
-	// Archive copies all changes to a backup repository. Its default interval is 5 s, at least 1 s.
+	// Archive configures continuous backup of all changes. Its interval defaults to 5 s, and must be at least 1 s.
 	Archive archive.Config
-	// AbandonedClusters are clusters that a recovery or a restore has replaced. A member of one of them moves its data
-	// aside when it starts. Backups record them, so that a restore prefers this cluster.
+	// AbandonedClusters lists the clusters that a recovery or restore has replaced. If the member's data belongs to one
+	// of them, the member moves that data aside at startup. Backups record the list, so that a restore prefers the
+	// current cluster.
 	AbandonedClusters []raft.ClusterID
-	// Login configures tokens and password hashes. All members need the same kind of tokens and the same keys.
+	// Login configures auth tokens and password hashing. All members must use the same token type and the same keys.
 	Login login.Config
-	// Keepalive configures the pings on the gRPC connections of clients.
+	// Keepalive configures the pings on client gRPC connections.
 	Keepalive clientport.Keepalive
-	// Limits bound client requests.
+	// Limits holds the limits on client requests.
 	Limits etcdapi.Limits
-	// Sizes bound the memory of this member's components. Default: the sizes for 1 GiB of memory.
+	// Sizes holds the memory limits of the member's components. The default is SizesFor(1 GiB).
 	Sizes Sizes
-	// DrainTimeout bounds how long a stopping member waits for running requests and for a new leader. Default 5 s.
+	// DrainTimeout limits how long a stopping member waits for running requests and for a new leader. The default is 5
+	// s.
 	DrainTimeout time.Duration
-	// Pprof serves Go's profiler under /debug/pprof/ on the metrics port. Off by default: a profile costs CPU time and
-	// may reveal data to all clients that can connect to that port.
+	// Pprof serves Go's profiler under /debug/pprof/ on the metrics port. It is off by default, because profiling costs
+	// CPU time and may reveal data to anyone who can connect to that port.
 	Pprof bool
 
-	// Started, if set, is called by node.Run whenever the member has opened its ports, with or without a quorum.
+	// Started, if set, is called by node.Run each time the member has opened its ports, whether or not it has a quorum.
 	Started func()
 
-	// Program is the name of this program in the commands that messages recommend. Default raftsman.
+	// Program is the program name to use in commands that messages recommend. The default is "raftsman".
 	Program string
 	Version string
-	// ClusterVersions is kv.Options.Versions.
+	// ClusterVersions is the range of cluster versions that the member supports. Only mixed-version tests set it.
 	ClusterVersions version.Range
 	Log             logr.Logger
 }
 
-// Default sets the defaults of all fields that are zero.
+// Default fills in the default for every field that has its zero value.
 func (c *Config) Default() {
 	c.ListenClient = cmp.Or(c.ListenClient, "127.0.0.1:2379")
 	c.ListenPeer = cmp.Or(c.ListenPeer, "127.0.0.1:2380")
@@ -170,7 +182,8 @@ func (c *Config) Default() {
 	c.ClusterVersions = cmp.Or(c.ClusterVersions, version.Supported())
 	c.Machine.setDefaults()
 
-	// etcd has no such ports by default, and a second member on this machine may need their addresses.
+	// Open the metrics and admin ports by default only under the operator. etcd has no such ports by default, and a
+	// second member on the same machine may need these addresses.
 	if c.Managed {
 		c.ListenMetrics = cmp.Or(c.ListenMetrics, "127.0.0.1:2381")
 		c.ListenAdmin = cmp.Or(c.ListenAdmin, "127.0.0.1:2382")
@@ -181,7 +194,7 @@ func (c *Config) Default() {
 	c.Keepalive.Default()
 }
 
-// Validate returns an error for invalid settings. It names the flag and says how to correct it.
+// Validate returns an error if a setting is invalid. The error identifies the flag and explains how to correct it.
 func (c *Config) Validate() error {
 	return cmp.Or(
 		c.validateIdentity(),
@@ -297,18 +310,18 @@ func (c *Config) validateAddresses() error {
 	return nil
 }
 
-// RequestTimeout returns how long a request waits for its outcome. It outlasts a fault of five election timeouts, and
-// then an election. Up to an election timeout of 1 s, that is etcd's value.
+// RequestTimeout returns how long a request waits for its outcome. It is long enough to survive a fault of five
+// election timeouts followed by an election. For election timeouts up to 1 s, it equals etcd's request timeout.
 func (c *Config) RequestTimeout() time.Duration {
 	return 5*max(c.ElectionTimeout, time.Second) + 2*c.ElectionTimeout
 }
 
-// Ticks returns the length of a duration in ticks, rounded up and at least one.
+// Ticks converts a duration to Raft ticks. It rounds up, and returns at least 1.
 func (c *Config) Ticks(d time.Duration) int {
 	return int(max(1, (d+c.HeartbeatInterval-1)/c.HeartbeatInterval))
 }
 
-// SplitList splits a comma-separated list, as in a flag. It removes spaces and empty parts.
+// SplitList splits a comma-separated flag value. It trims spaces and drops empty elements.
 func SplitList(s string) []string {
 	var all []string
 	for _, part := range strings.Split(s, ",") {

@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 )
 
-// TestValidate: each invalid setting is rejected with an error that names its flag.
+// TestValidate checks that each invalid setting is rejected with an error that mentions its flag.
 func TestValidate(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)

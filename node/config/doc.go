@@ -1,30 +1,31 @@
-// Package config defines the settings of a member.
+// Package config defines a member's settings, with their defaults and validation.
 //
 //	config.go     Config, its defaults and its validation
-//	addresses.go  the addresses at which a member listens, that it advertises, and at which it finds its peers
-//	urls.go       the URLs in flags, and whether their schemes agree with the certificates
+//	addresses.go  the addresses that a member listens on, advertises, and finds its peers at
+//	urls.go       parsing of URL flags, and checks that their schemes agree with the certificates
 //	tls.go        which ports have certificates, and which may use plain text
-//	memory.go     the sizes that follow from the memory of the process
-//	memorylimit/  how much memory the process may use
+//	memory.go     the component sizes that are derived from the process's memory limit
+//	memorylimit/  detection of the process's memory limit
 //
-// This is the only place that determines how much memory each part of a member may use: the member passes the sizes to
-// its parts, and no part derives a size from the machine itself.
+// This package alone determines how much memory each component may use. The member passes the sizes to its components,
+// and no component inspects the machine itself.
 //
 // # Sizes
 //
-// Clients get two fifths of the memory of the process, and the caches a twelfth of what the program itself leaves.
-// The buffers of the log and the store have a maximum beyond which they do not get faster. With less than MinMemory the
-// sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
+// Clients get two fifths of the process's memory. The caches get a twelfth of the memory that the program itself does
+// not need. The buffers of the log and the store are capped at the size beyond which they bring no speed-up. A process
+// with less than MinMemory uses the sizes for MinMemory. Nothing is allocated in advance: a size is the limit up to
+// which a component may grow.
 //
-// The program and all sizes together stay within Go's memory limit (TestSizesFitTogether). The rest is for memory that
-// depends on the data (leases, table indexes), and for garbage that Go has not collected yet.
+// The program and all the sizes together stay within Go's memory limit (TestSizesFitTogether). The remainder is for
+// memory that depends on the data, such as leases and table indexes, and for uncollected garbage.
 //
 // # Startup
 //
-// A start needs no more memory than normal operation, however long the log is. The log is read through a window of
-// 256 KiB, and at most RecentBytes of its committed entries are kept in memory (package wal, KeepBytes). The other
-// entries are applied in batches of 4 MiB, two at a time (package raft, Restored.OnDisk). The same bounds hold while
-// damaged entries are repaired. Snapshots are sent and received in chunks.
+// Startup needs no more memory than normal operation, however long the log is. The log is read through a 256 KiB
+// window, and at most RecentBytes of committed entries are kept in memory (see KeepBytes in package wal). The other
+// entries are applied in batches of 4 MiB, two at a time (see Restored.OnDisk in package raft). The same bounds hold
+// while damaged entries are repaired. Snapshots are sent and received in chunks.
 //
 // # Add a configuration field
 //
@@ -35,9 +36,10 @@
 //     nodeOptions.register in cmd/raftsman/node.go. If etcd has a flag of the same name, also edit
 //     cmd/raftsman/etcdflags.go. Remove the name from etcdFlags and etcdSwitches, or the program panics with "flag
 //     redefined". Add the name to sharedFlags, so that the flag's ETCD_* variable works.
-//  2. Spec. Add the field to RaftClusterSpec in api/v1beta1/types.go, in the styles of that package's doc. Its comment
-//     is what `kubectl explain` and docs/reference/api.md show, and its markers define the validation. Each validation
-//     message says how to fix the spec. Name it in a group of hack/reference/pages/api.md.tmpl. Run `make generate`.
+//  2. Spec. Add the field to RaftClusterSpec in api/v1beta1/types.go, following that package's conventions. Its
+//     comment appears in `kubectl explain` and docs/reference/api.md, and its markers define the validation. Each
+//     validation message explains how to fix the spec. List the field in a group in hack/reference/pages/api.md.tmpl.
+//     Run `make generate`.
 //  3. Pod. Add the flag to args in controllers/resource/statefulset.go, but only if the field is set. A new flag in
 //     every Pod would restart the members of all clusters when the operator is upgraded, and members of an older image
 //     do not support it. List the flag in controllers/resource/testdata/member-contract.txt.

@@ -14,22 +14,25 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// A cluster may have grown beyond the list. If the listed members then lose their disks, only the calls of the others
-// show that it exists, so a member waits for these calls before it takes part in a bootstrap.
+// A member waits before it takes part in a bootstrap, because the cluster may already exist. Suppose that a cluster has
+// grown beyond --initial-cluster, and the listed members then lose their disks. They only find out that the cluster
+// exists when the other members dial them, so they must allow time for that.
 const (
-	// dialDelay exceeds the longest pause between two attempts of a member to dial a closed port.
+	// dialDelay is longer than the longest pause between a member's attempts to dial a closed port.
 	dialDelay = 1500 * time.Millisecond
-	// remoteDialDelay is for a list of one, where one lost disk is enough. Its machine may have been off, and then the
-	// others still wait on a dead connection: up to 8 s for TCP's next retransmission or for their own timeout.
+	// remoteDialDelay applies if the list has a single member, so that one lost disk is enough to cause the problem.
+	// That member's machine may have been off, in which case the other members are still waiting on a dead connection.
+	// They need up to 8 s for the next TCP retransmission or their own timeout.
 	remoteDialDelay = 12 * time.Second
 )
 
-// Alone returns the InitialCluster of a cluster of one, at the address that the member advertises.
+// Alone returns the InitialCluster for a single-member cluster. Config.Advertise later fills in the address.
 func Alone(name string) membership.InitialCluster {
 	return membership.InitialCluster{{Name: name}}
 }
 
-// BootstrapMembers returns the members with which this member may form a new cluster, or nil if it can only join one.
+// BootstrapMembers returns the members with which this member may form a new cluster, or nil if it may only join an
+// existing cluster.
 func (c *Config) BootstrapMembers() membership.InitialCluster {
 	if c.JoinOnly {
 		return nil
@@ -37,9 +40,9 @@ func (c *Config) BootstrapMembers() membership.InitialCluster {
 	return c.InitialCluster
 }
 
-// SetInitialCluster sets InitialCluster from NAME=URL,NAME=URL, and with it BootstrapDelay and the default of
-// AdvertisePeer. An empty text stands for a cluster of one, unless Managed or Discover is set. All other settings must
-// be complete. The error says how to correct the flag.
+// SetInitialCluster parses text, which has the form NAME=URL,NAME=URL, into InitialCluster. It also sets BootstrapDelay
+// and the default for AdvertisePeer. An empty text means a single-member cluster, unless Managed or Discover is set.
+// Call it after all other fields have been set. The error explains how to correct the flag.
 func (c *Config) SetInitialCluster(text string) error {
 	entries := SplitList(text)
 	if len(entries) == 0 {
@@ -68,8 +71,8 @@ func (c *Config) SetInitialCluster(text string) error {
 	return nil
 }
 
-// bootstrapDelay returns the value of BootstrapDelay. Under etcd's name, a member that no other machine can dial does
-// not wait: test frameworks start such a cluster for each test, and expect it to be as quick as etcd.
+// bootstrapDelay computes BootstrapDelay. When invoked as etcd, a member that no other machine can dial does not wait,
+// because test frameworks start such a cluster for each test and expect it to start as fast as etcd.
 func (c *Config) bootstrapDelay() time.Duration {
 	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
 	isRemote := isBeyondLoopback(address) && !isUnspecified(hostOf(address))
@@ -83,8 +86,9 @@ func (c *Config) bootstrapDelay() time.Duration {
 	return dialDelay
 }
 
-// defaultInitialCluster makes a member a cluster of one only if no other machine can be its peer. Otherwise three
-// members whose flag was forgotten would be three clusters. Under etcd's name, etcd's default applies everywhere.
+// defaultInitialCluster defaults to a single-member cluster only if the peer address is a loopback address. Otherwise,
+// forgetting --initial-cluster on three members would create three separate clusters. When invoked as etcd, the member
+// follows etcd, and defaults to a single-member cluster at any address.
 func (c *Config) defaultInitialCluster() error {
 	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
 	switch {
@@ -101,7 +105,7 @@ func (c *Config) defaultInitialCluster() error {
 	return nil
 }
 
-// hasCluster reports whether the member will start with the data of a cluster, which may be one of etcd.
+// hasCluster reports whether the data directory already belongs to a cluster, either of Raftsman or of etcd.
 func (c *Config) hasCluster() bool {
 	if errors.Is(datadir.CheckNoEtcd(vfs.OS(), c.DataDir), datadir.ErrForeign) {
 		return true
@@ -141,7 +145,7 @@ func (c *Config) validateInitialCluster() error {
 		addresses[x.Address] = true
 	}
 
-	// As in etcd, the list of a member with data may be outdated: the member may have been renamed since.
+	// As in etcd, the list may be outdated if the member already has data, for example because it has been renamed.
 	if !names[c.Name] && !c.hasCluster() {
 		return fmt.Errorf("--initial-cluster does not list this member, %s, and %s holds no data: "+
 			"add it, or correct --name or --data-dir", c.Name, c.DataDir)

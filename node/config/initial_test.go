@@ -11,7 +11,7 @@ func TestSetInitialCluster(t *testing.T) {
 	for _, c := range []struct {
 		cfg  Config
 		text string
-		want string // the list, or a part of the error
+		want string // the resulting InitialCluster, or a substring of the error
 	}{
 		{Config{}, "", "a="},
 		{Config{Managed: true}, "", ""},
@@ -55,6 +55,7 @@ func TestInitialClusterSetsAddressAndDelay(t *testing.T) {
 	}
 }
 
+// TestBootstrapDelayAsEtcd checks that a member invoked as etcd skips the delay if no other machine can reach it.
 func TestBootstrapDelayAsEtcd(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"":                          0,

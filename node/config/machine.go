@@ -11,19 +11,19 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Machine is what a member uses of its surroundings. The defaults are the operating system's. Tests replace them to
-// cause faults, and to run in virtual time.
+// Machine holds a member's access to DNS, the network, the disk and object storage. The defaults use the operating
+// system. Tests replace them to inject faults and to run in virtual time.
 type Machine struct {
 	// LookupHost resolves the host names of peers, of Discover and of client URLs.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
-	// LookupAddr returns the names of a peer's IP address.
+	// LookupAddr does a reverse lookup of a peer's IP address.
 	LookupAddr func(ctx context.Context, address string) ([]string, error)
 	// Bind opens a port, and Dial connects to a peer.
 	Bind listen.Bind
 	Dial certs.Dial
 	// FS holds the log, and reports the free space of the volume.
 	FS vfs.FS
-	// OpenLocation opens the location of the archive.
+	// OpenLocation opens the object store that holds the backup archive.
 	OpenLocation func(location string) (objectstore.Store, error)
 }
 

@@ -2,51 +2,52 @@ package config
 
 import "raftsman.dev/node/config/memorylimit"
 
-// MinMemory is the least memory with which a member works as intended, in bytes. With less it starts nevertheless, with
-// the sizes for MinMemory, and logs this.
+// MinMemory is the minimum memory, in bytes, with which a member works as intended. A member with less memory still
+// starts, but uses the sizes for MinMemory and logs that.
 const MinMemory = 96 << 20
 
-// Sizes are the limits of a member's parts, in bytes unless stated otherwise.
+// Sizes holds the memory limits of a member's components, in bytes unless stated otherwise.
 type Sizes struct {
-	// ClientBytes bounds the memory of clients: connections, requests, responses, watchers and their queued events. See
-	// package admission.
+	// ClientBytes is the size of the request memory, which holds client connections, requests, responses, watchers and
+	// queued watch events. See package admission.
 	ClientBytes int64
-	// MemTableBytes is the size of one memtable of the store. Up to four exist while the disk is slower than the
-	// clients.
+	// MemTableBytes is the size of one of the store's memtables. Up to four exist while clients write faster than the
+	// disk.
 	MemTableBytes uint64
-	// BlockCacheBytes is the largest size of the store's cache of blocks.
+	// BlockCacheBytes is the maximum size of the store's block cache.
 	BlockCacheBytes int64
-	// WarmBytes is how much of the store is read into the page cache after a start. The kernel takes that memory back
-	// when clients need it.
+	// WarmBytes is how much of the store is read into the page cache after startup. The kernel reclaims that memory
+	// when the process needs it for clients.
 	WarmBytes int64
-	// CachedKeys is how many keys' newest versions the store caches at most, at cachedKeyBytes each.
+	// CachedKeys is the maximum number of keys whose latest version the store caches. Each takes cachedKeyBytes.
 	CachedKeys int
-	// RecentBytes is how much of the end of the log is kept in memory for slow followers, and also how much of the
-	// newest events for watchers. Older ones are read from disk.
+	// RecentBytes is the size of two in-memory buffers: the tail of the log for slow followers, and the most recent
+	// events for watchers. Older entries and events are read from disk.
 	RecentBytes int
-	// PendingBytes bounds the entries that this member is processing, separately for each stage: proposed but not
-	// answered, appended but not committed, committed but not applied. Beyond it writes wait. A
-	// single entry may be larger.
+	// PendingBytes limits the entries that this member is processing. It applies separately to each stage: proposed but
+	// not answered, appended but not committed, and committed but not applied. At the limit, new writes wait. A single
+	// entry may exceed it.
 	PendingBytes int
-	// InflightBytes bounds the entries that are sent to one follower and not acknowledged yet. It also bounds the large
-	// frames from all peers that this member is reading or has not handled yet.
+	// InflightBytes limits the unacknowledged entries that are sent to each follower. It also limits the total size of
+	// the large frames from all peers that this member is reading or has not handled yet.
 	InflightBytes int
 }
 
-// cachedKeyBytes is the memory of one of Sizes.CachedKeys.
+// cachedKeyBytes is the memory for one cached key; see Sizes.CachedKeys.
 const cachedKeyBytes = 96
 
-// unlimitedBlockCacheBytes is the size of the block cache without a memory limit. The kernel then keeps the store's
-// files in its page cache, and gives that memory to other processes when they need it. The blocks are the same in both
-// caches, and reading one from the page cache adds about 12 µs to a get.
+// unlimitedBlockCacheBytes is the block cache size for a process without a memory limit. The cache can be small because
+// the kernel keeps the store's files in its page cache, and can give that memory to other processes when they need it.
+// Both caches hold the same blocks, and reading a block from the page cache adds only about 12 µs to a get.
 const unlimitedBlockCacheBytes = 8 << 20
 
-// unlimitedMemTableBytes is the size of a memtable without a memory limit, where no memory is set aside for the member.
-// Once Pebble has filled a few memtables it keeps two for good, however small the store is. They are on Go's heap, so
-// the garbage collector allows as much garbage again: each MiB here costs a quiet member four.
+// unlimitedMemTableBytes is the memtable size for a process without a memory limit, which has no memory set aside for
+// it. Once Pebble has filled a few memtables, it keeps two of them permanently, however small the store is. They are on
+// the Go heap, so the garbage collector allows the same amount of garbage on top. Each MiB of this size therefore costs
+// an idle member 4 MiB.
 const unlimitedMemTableBytes = 4 << 20
 
-// SizesWithin returns the sizes for a process with this limit.
+// SizesWithin returns the sizes for a process with the given limit.
 func SizesWithin(limit memorylimit.Limit) Sizes {
 	s := SizesFor(limit.Memory)
 	if !limit.Limited {
@@ -56,7 +57,7 @@ func SizesWithin(limit memorylimit.Limit) Sizes {
 	return s
 }
 
-// programBytes is the memory of a member without data and clients.
+// programBytes is the memory that a member needs without any data or clients.
 const programBytes = 24 << 20
 
 // SizesFor derives the sizes from the memory that the process may use.

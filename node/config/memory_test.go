@@ -6,12 +6,13 @@ import (
 	"raftsman.dev/node/config/memorylimit"
 )
 
-// TestSizesFitTogether: the program and all parts at their limits stay within Go's memory limit.
+// TestSizesFitTogether checks that the program stays within Go's memory limit even if all components are at their
+// limits.
 func TestSizesFitTogether(t *testing.T) {
 	for memory := int64(MinMemory); memory <= 256<<30; memory += memory / 16 {
 		s := SizesFor(memory)
 		store := 4*int64(s.MemTableBytes) + s.BlockCacheBytes + int64(s.CachedKeys)*cachedKeyBytes
-		// Three stages of entries, and two followers, as in a cluster of three.
+		// PendingBytes applies to each of three stages, and InflightBytes to each of two followers.
 		log := int64(3*s.PendingBytes + 2*s.InflightBytes)
 		total := programBytes + s.ClientBytes + store + log + 2*int64(s.RecentBytes)
 
@@ -22,8 +23,8 @@ func TestSizesFitTogether(t *testing.T) {
 	}
 }
 
-// TestSizesGrowWithMemory: the request memory and the caches grow without a maximum. Below MinMemory the sizes are
-// constant.
+// TestSizesGrowWithMemory checks that the request memory and the block cache have no upper limit, and that the sizes
+// are constant below MinMemory.
 func TestSizesGrowWithMemory(t *testing.T) {
 	if SizesFor(0) != SizesFor(MinMemory) {
 		t.Error("with less than MinMemory the sizes differ from those for MinMemory")

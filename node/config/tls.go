@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// TLS returns where the certificates of the ports are.
+// TLS returns the TLS settings of all ports.
 func (c *Config) TLS() certs.Options {
 	metricsMayBePlain := c.allowsPlainText(certs.Metrics) || !c.listensBeyondLoopback(certs.Metrics)
 	return certs.Options{
@@ -29,7 +29,7 @@ func (c *Config) TLS() certs.Options {
 	}
 }
 
-// ExposedPorts returns the ports that are configured for plain text and listen beyond loopback.
+// ExposedPorts returns the ports that serve plain text on a non-loopback address.
 func (c *Config) ExposedPorts() (exposed []certs.Port) {
 	for _, port := range certs.Ports() {
 		isPlainMetrics := port == certs.Metrics && c.TLSDir == "" && c.TLS().PlainMetrics
@@ -41,14 +41,15 @@ func (c *Config) ExposedPorts() (exposed []certs.Port) {
 	return exposed
 }
 
-// allowsPlainText reports whether a port may serve plain text beyond loopback. No port listens there by default, so the
-// user has written an http:// URL for it. No tool for etcd needs the admin port.
+// allowsPlainText reports whether the port may serve plain text on a non-loopback address. When invoked as etcd, this
+// needs no --insecure: no port listens on such an address by default, so the user has explicitly specified an http://
+// URL. The admin port is excluded, because no etcd tool needs it.
 func (c *Config) allowsPlainText(port certs.Port) bool {
 	return c.Insecure || (c.AsEtcd && port != certs.Admin)
 }
 
-// RestrictsDiagnostics reports whether the metrics port is open to other machines only because etcd's would be. It then
-// must not give them more than etcd does, such as the list of members or profiles.
+// RestrictsDiagnostics reports whether the metrics port is open to other machines only for compatibility with etcd. In
+// that case it must not expose more than etcd's metrics port does, such as the member list or profiles.
 func (c *Config) RestrictsDiagnostics() bool {
 	return c.AsEtcd && !c.Insecure && c.listensBeyondLoopback(certs.Metrics)
 }
@@ -66,29 +67,32 @@ func (c *Config) validatePlainText() error {
 	return nil
 }
 
-// CertificatesNameUsers reports whether a client's certificate names its user. Otherwise it only admits the connection.
+// CertificatesNameUsers reports whether a client certificate identifies a user. Otherwise the certificate only permits
+// the connection.
 func (c *Config) CertificatesNameUsers() bool { return c.ClientCertAuth || c.TLSDir != "" }
 
-// HTTPNeedsCertificate reports whether the addresses in HTTPClients serve data only to clients with a certificate. One
-// that serves plain text is then meant for probes and metrics. etcd serves no data there either, unless its server
-// certificate also happens to be valid for clients, because its gateway is a client of the gRPC port.
+// HTTPNeedsCertificate reports whether the addresses in HTTPClients serve data only to clients with a certificate. A
+// plain-text address among them then serves only probes and metrics. etcd behaves the same way, because its gateway is
+// itself a client of the gRPC port. (The exception is an etcd whose server certificate is also valid as a client
+// certificate.)
 func (c *Config) HTTPNeedsCertificate() bool { return len(c.HTTPClients) > 0 && c.ClientTLS.CA != "" }
 
-// KnownHosts returns the host names under which a port serves the status in plain text.
+// KnownHosts returns the host names that are accepted in plain-text requests for the status on the given port.
 func (c *Config) KnownHosts(port certs.Port) []string {
-	hosts := []string{"localhost", c.peerHost(), c.Name} // the kubectl plugin uses the name, through a forwarded port
+	hosts := []string{"localhost", c.peerHost(), c.Name} // the kubectl plugin sends c.Name through a port-forward
 	for _, address := range c.ListenAddresses(port) {
 		hosts = append(hosts, hostOf(address))
 	}
 	return hosts
 }
 
-// hostOf returns the host of an address. A Unix socket counts as loopback, because only this machine reaches it.
+// hostOf returns the host part of an address. A Unix socket counts as localhost, because only this machine can reach
+// it.
 func hostOf(address string) string {
 	if listen.IsUnix(address) {
 		return "localhost"
 	}
 
-	host, _, _ := net.SplitHostPort(address) // valid, see validateAddresses
+	host, _, _ := net.SplitHostPort(address) // already checked by validateAddresses
 	return host
 }

@@ -13,15 +13,15 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// URL is an address in the form in which flags have it, as in etcd.
+// URL is a parsed URL from a flag such as --listen-client-urls. The syntax is the same as in etcd.
 type URL struct {
-	// Address is host:port, or listen.UnixPrefix and a path.
+	// Address is host:port, or listen.UnixPrefix followed by a path.
 	Address string
 	// TLS is set for the schemes https and unixs.
 	TLS bool
 }
 
-// String returns the text from which the URL was parsed.
+// String returns the URL in the syntax of a flag.
 func (u URL) String() string {
 	path, isUnix := strings.CutPrefix(u.Address, listen.UnixPrefix)
 	switch {
@@ -35,7 +35,7 @@ func (u URL) String() string {
 	return "http://" + u.Address
 }
 
-// ParseURL parses http://host:port or https://host:port. The host may be empty. The error says how to write the URL.
+// ParseURL parses http://host:port or https://host:port. The host may be empty. The error shows the expected form.
 func ParseURL(text string) (URL, error) {
 	invalid := fmt.Errorf("write %q as http://host:port, or as https://host:port with TLS", text)
 
@@ -45,7 +45,7 @@ func ParseURL(text string) (URL, error) {
 	}
 	parsed := URL{Address: u.Host, TLS: u.Scheme == "https"}
 
-	// Another scheme, a path, a query or a user would be lost.
+	// Reject any other scheme, and any path, query or user, because they would be silently dropped.
 	isComplete := text == parsed.String() || text == parsed.String()+"/"
 	_, port, splitErr := net.SplitHostPort(u.Host)
 	_, portErr := strconv.ParseUint(port, 10, 16)
@@ -55,8 +55,9 @@ func ParseURL(text string) (URL, error) {
 	return parsed, nil
 }
 
-// parseSocketURL is ParseURL that also accepts unix:// and unixs://. As in etcd, the host and the path together name
-// the file: unix:///run/etcd.sock is an absolute path, and unix://localhost:2379 is a file in the working directory.
+// parseSocketURL is like ParseURL, but also accepts unix:// and unixs://. As in etcd, the host and the path together
+// form the file name: unix:///run/etcd.sock is an absolute path, and unix://localhost:2379 is a file in the working
+// directory.
 func parseSocketURL(text string) (URL, error) {
 	scheme, _, _ := strings.Cut(text, ":")
 	if scheme != "unix" && scheme != "unixs" {
@@ -70,11 +71,11 @@ func parseSocketURL(text string) (URL, error) {
 	return URL{Address: listen.UnixPrefix + u.Host + u.Path, TLS: scheme == "unixs"}, nil
 }
 
-// ParseURLs parses a comma-separated list of URLs, and omits repetitions. The error comes from ParseURL, or says that
-// the list is empty.
+// ParseURLs parses a comma-separated list of URLs, and drops duplicates. It returns an error if a URL is invalid or the
+// list is empty.
 func ParseURLs(text string) ([]URL, error) { return parseList(text, ParseURL) }
 
-// ParseListenURLs is ParseURLs that also accepts Unix sockets.
+// ParseListenURLs is like ParseURLs, but also accepts Unix sockets.
 func ParseListenURLs(text string) ([]URL, error) { return parseList(text, parseSocketURL) }
 
 func parseList(text string, parse func(string) (URL, error)) (all []URL, _ error) {
@@ -94,8 +95,8 @@ func parseList(text string, parse func(string) (URL, error)) (all []URL, _ error
 	return all, nil
 }
 
-// SetListenURLs sets the addresses of a port. Without URLs the port keeps its default. The settings of TLS and Insecure
-// must be complete: the error says how to resolve a contradiction between them and a scheme.
+// SetListenURLs sets the listen addresses of a port. If urls is empty, the port keeps its default. Set the TLS fields
+// and Insecure first: if a URL's scheme contradicts them, the error explains how to resolve that.
 func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 	if len(urls) == 0 {
 		return nil
@@ -107,12 +108,12 @@ func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 			return fmt.Errorf("%s has %v, but only --listen-client-urls supports Unix sockets: use a host and a port",
 				port.ListenFlag(), u)
 		}
-		if !slices.Contains(addresses, u.Address) { // it may be listed with both schemes
+		if !slices.Contains(addresses, u.Address) { // the address may be listed with both schemes
 			addresses = append(addresses, u.Address)
 		}
 	}
 
-	// The member advertises the first address by default, so it must be one that other machines reach, if there is one.
+	// The member advertises the first address by default, so prefer an address that other machines can reach.
 	first := max(0, slices.IndexFunc(addresses, isBeyondLoopback))
 	*c.listenAddress(port) = addresses[first]
 	if c.AlsoListen == nil {
@@ -132,14 +133,14 @@ func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 	return c.applySchemes(port.ListenFlag(), port, urls)
 }
 
-// SetClientHTTPURLs adds the addresses of HTTPClients to the client port. It must follow SetListenURLs, and returns the
-// same errors, or an error for an address that both have.
+// SetClientHTTPURLs sets HTTPClients, the HTTP-only addresses of the client port. Call it after SetListenURLs. It
+// returns the same errors, and also rejects an address that was already passed to SetListenURLs.
 func (c *Config) SetClientHTTPURLs(urls []URL) error {
 	const flag = "--listen-client-http-urls"
 
 	for _, u := range urls {
 		if slices.Contains(c.HTTPClients, u.Address) {
-			continue // it is listed with both schemes
+			continue // the address is listed with both schemes
 		}
 		if slices.Contains(c.ListenAddresses(certs.Client), u.Address) {
 			return fmt.Errorf("%s and --listen-client-urls both have %s: use different ports, "+
@@ -150,7 +151,8 @@ func (c *Config) SetClientHTTPURLs(urls []URL) error {
 	return c.applySchemes(flag, certs.Client, urls)
 }
 
-// applySchemes records the URLs that serve plain text beside TLS, and checks the schemes of the others.
+// applySchemes adds the plain-text URLs of a client port with TLS to PlainClients, and checks the schemes of all other
+// URLs.
 func (c *Config) applySchemes(flag string, port certs.Port, urls []URL) error {
 	for _, u := range urls {
 		if port == certs.Client && c.isPlainBesideTLS(u) {
@@ -164,16 +166,19 @@ func (c *Config) applySchemes(flag string, port certs.Port, urls []URL) error {
 	return nil
 }
 
-// isPlainBesideTLS reports whether a client URL serves plain text although the port has a certificate. File permissions
-// protect a Unix socket. Under etcd's name the scheme of every URL decides, as it does in etcd.
+// isPlainBesideTLS reports whether a client URL serves plain text even though the port has a certificate. This is
+// allowed for a Unix socket, which file permissions protect. When invoked as etcd, it is allowed for any URL, because
+// in etcd each URL's scheme decides.
 func (c *Config) isPlainBesideTLS(u URL) bool {
 	return !u.TLS && c.ClientTLS.Enabled() && (c.AsEtcd || listen.IsUnix(u.Address))
 }
 
-// CheckScheme returns an error if the scheme of a port's URL in a flag is not what the port serves.
+// CheckScheme returns an error if the scheme of u, which comes from the given flag, does not match what the port
+// serves.
 //
-// The certificates decide about TLS, not the scheme. A contradiction is rejected, because the user would otherwise take
-// plain text for TLS. A port of a TLS directory is always https: its client mode may change while the member runs.
+// The certificates determine whether a port uses TLS, not the scheme. A mismatch is rejected because the user might
+// otherwise believe that a plain-text port uses TLS. With a TLS directory the scheme must always be https, because the
+// client mode can change while the member is running.
 func (c *Config) CheckScheme(flag string, port certs.Port, u URL) error {
 	options := c.TLS()
 	hasCertificate := options.Files(port).Enabled()
@@ -197,7 +202,7 @@ func (c *Config) CheckScheme(flag string, port certs.Port, u URL) error {
 		flag, u, port, other)
 }
 
-// ListenAddresses returns all addresses of a port, as host:port; none if the port stays closed.
+// ListenAddresses returns all listen addresses of a port as host:port, or nil if the port is disabled.
 func (c *Config) ListenAddresses(port certs.Port) []string {
 	if *c.listenAddress(port) == "" {
 		return nil
@@ -222,7 +227,7 @@ func (c *Config) listenAddress(port certs.Port) *string {
 	return &c.ListenAdmin
 }
 
-// listensBeyondLoopback reports whether other machines may reach a port.
+// listensBeyondLoopback reports whether the port has a non-loopback address, which other machines may be able to reach.
 func (c *Config) listensBeyondLoopback(port certs.Port) bool {
 	return slices.ContainsFunc(c.ListenAddresses(port), isBeyondLoopback)
 }

@@ -1,11 +1,11 @@
-// Package invariants switches on checks that are too expensive for production, such as a comparison of a whole data
-// structure with what it summarizes. They run in builds with the tag invariants, and under the race detector.
+// Package invariants enables checks that are too expensive for production, such as comparing a summary with the whole
+// data structure that it describes. The checks run in builds with the invariants tag, and under the race detector.
 //
-// A package lists its invariants in a comment, and has a method CheckInvariants that returns the first one that is
-// violated. The simulator calls these methods in every build.
+// By convention, a package lists its invariants in a comment, and has a CheckInvariants method that returns an error
+// for the first violated invariant. The simulator calls these methods in every build.
 package invariants
 
-// Check panics with the error of check. It does nothing unless Enabled is set.
+// Check calls check, and panics if it returns an error. It does nothing unless Enabled is true.
 func Check(check func() error) {
 	if !Enabled {
 		return

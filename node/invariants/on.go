@@ -2,5 +2,5 @@
 
 package invariants
 
-// Enabled is set in builds that check invariants.
+// Enabled reports whether this build checks invariants.
 const Enabled = true

@@ -6,15 +6,17 @@ import (
 	"runtime/debug"
 )
 
-// ExitOnPanic ends the process as an unrecovered panic does, in every build. Defer it where a library would recover:
-// the member would go on with a half-changed state, or a lock that stays held. A panic with the value except continues.
+// ExitOnPanic terminates the process on a panic, as if the panic had not been recovered. Defer it in code that is
+// called by a library which recovers from panics. Otherwise the member would continue with half-updated state, or with
+// a lock that is never released. A panic with the value except is passed on to the library. ExitOnPanic works in every
+// build.
 func ExitOnPanic(except any) {
 	switch value := recover(); value {
 	case nil:
 	case except:
 		panic(value)
 	default:
-		fmt.Fprintf(os.Stderr, "panic: %v\n\n%s", value, debug.Stack()) // it still has the frames that panicked
+		fmt.Fprintf(os.Stderr, "panic: %v\n\n%s", value, debug.Stack()) // the stack still contains the panicking frames
 		os.Exit(2)
 	}
 }

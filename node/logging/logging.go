@@ -7,23 +7,23 @@ import (
 	"github.com/go-logr/logr"
 )
 
-// Warn logs a message at the level WARN of log/slog.
+// Warn logs a message at log/slog's WARN level.
 func Warn(log logr.Logger, message string, keysAndValues ...any) {
 	slog.New(logr.ToSlogHandler(log)).Warn(message, keysAndValues...)
 }
 
-// reminderInterval is the time between the warnings about one fault.
+// reminderInterval is the interval at which the warning about a persistent fault is repeated.
 const reminderInterval = 30 * time.Second
 
-// Fault logs a condition that is checked periodically: a warning when it begins, a reminder every 30 s, and a line
-// when it ends. The zero value is a fault that is absent. It is not safe for concurrent use.
+// Fault logs a condition that is checked periodically. It logs a warning when the fault begins, a reminder every 30 s,
+// and an info line when the fault ends. The zero value is ready to use. A Fault is not safe for concurrent use.
 type Fault struct {
-	message string // of the last warning; empty while the fault is absent
+	message string // the last warning; empty while there is no fault
 	began   time.Time
 	warned  time.Time
 }
 
-// Report records that the fault is present. A message that differs from the last one is logged at once.
+// Report records that the fault is present. If message differs from the previous message, it is logged immediately.
 func (f *Fault) Report(log logr.Logger, message string, keysAndValues ...any) {
 	switch {
 	case f.message == "":
@@ -39,7 +39,7 @@ func (f *Fault) Report(log logr.Logger, message string, keysAndValues ...any) {
 	Warn(log, message, keysAndValues...)
 }
 
-// Clear records that the fault is absent. It logs the message only if the fault was present.
+// Clear records that the fault has ended. It logs the message only if the fault was present.
 func (f *Fault) Clear(log logr.Logger, message string, keysAndValues ...any) {
 	if f.message != "" {
 		f.message = ""

@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// TestLongAcceptHeaderIsNotParsed checks that an oversized Accept header is ignored, so that the response uses the text
+// format.
 func TestLongAcceptHeaderIsNotParsed(t *testing.T) {
 	const protobuf = "application/vnd.google.protobuf"
 	const wish = protobuf + ";proto=io.prometheus.client.MetricFamily;encoding=delimited"

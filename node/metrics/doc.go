@@ -1,12 +1,12 @@
 // Package metrics lets each package of a member declare its own metrics, and serves them to Prometheus.
 //
-// A package counts in fields of its own: atomic integers, and a Histogram for durations. Its method RegisterMetrics, in
-// the file metrics.go, gives each value a name and a description. The Registry reads the values when it is scraped, so
-// a request pays only for a few atomic additions. This package has no clock and no global state.
+// A package keeps its counts in its own fields: atomic integers, and a Histogram for durations. Its RegisterMetrics
+// method, in the file metrics.go, gives each value a name and a description. The Registry reads the values only when it
+// is scraped, so a request costs just a few atomic additions. This package has no global state.
 //
-// A metric that etcd has too is exported under etcd's name, with etcd's labels and unit, so that dashboards and alerts
-// for etcd work. All other names begin with raftsman_. docs/reference/differences.md lists the metrics of etcd that
-// have no meaning here.
+// A metric that also exists in etcd is exported with etcd's name, labels and unit, so that dashboards and alerts for
+// etcd keep working. All other names begin with raftsman_. docs/reference/differences.md lists the etcd metrics that do
+// not apply to Raftsman.
 //
 // # Add a metric
 //

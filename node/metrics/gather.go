@@ -8,23 +8,23 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// sharedFor is how long further scrapes may join one that is in progress.
+// sharedFor is how long after a scrape has started other scrapes may reuse its values.
 const sharedFor = time.Second
 
-// sharingGatherer lets scrapes that overlap share their values, which take about a megabyte. Anyone who can connect can
-// begin a thousand scrapes, and read none of them.
+// sharingGatherer lets overlapping scrapes share one copy of the gathered values, which take about a megabyte. Without
+// it, anyone who can connect could exhaust the memory by starting a thousand scrapes and reading none of them.
 type sharingGatherer struct {
 	from prometheus.Gatherer
 
 	mu     sync.Mutex
-	newest *gathered // nil while no scrape uses it
+	newest *gathered // nil while no scrape is using it
 }
 
 type gathered struct {
 	families []*dto.MetricFamily
 	err      error
 	at       time.Time
-	scrapes  int // that use it
+	scrapes  int // number of scrapes that are using these values
 }
 
 // Gather implements prometheus.TransactionalGatherer.

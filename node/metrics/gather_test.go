@@ -9,7 +9,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// TestOverlappingScrapesShareValues: a scrape gets new values unless one that began just now is still in progress.
+// TestOverlappingScrapesShareValues checks that a scrape gathers new values unless a recent scrape is still in
+// progress.
 func TestOverlappingScrapesShareValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gathered := 0
@@ -18,6 +19,7 @@ func TestOverlappingScrapesShareValues(t *testing.T) {
 			return nil, nil
 		})}
 
+		// scrape starts a scrape and checks the total number of gathers. Calling the result ends the scrape.
 		scrape := func(when string, want int) (done func()) {
 			t.Helper()
 			_, done, err := s.Gather()

@@ -9,7 +9,7 @@ import (
 // Histogram counts durations in buckets. It is safe for concurrent use.
 type Histogram struct {
 	bounds []time.Duration
-	counts []atomic.Uint64 // one for each bound, and one for longer durations
+	counts []atomic.Uint64 // one count per bound, plus one for durations above the last bound
 	sum    atomic.Int64
 }
 
@@ -18,7 +18,7 @@ func NewHistogram(bounds []time.Duration) *Histogram {
 	return &Histogram{bounds: bounds, counts: make([]atomic.Uint64, len(bounds)+1)}
 }
 
-// Doubling returns n bounds, each of which is twice the previous one.
+// Doubling returns n bucket bounds that start at first and double each time.
 func Doubling(first time.Duration, n int) []time.Duration {
 	bounds := make([]time.Duration, n)
 	for i := range bounds {
@@ -27,7 +27,8 @@ func Doubling(first time.Duration, n int) []time.Duration {
 	return bounds
 }
 
-// DiskBounds returns etcd's bounds for operations of the disk, 1 ms to 8 s, and three finer ones for fast disks.
+// DiskBounds returns the bucket bounds for disk operations: etcd's bounds of 1 ms to 8 s, plus three smaller bounds for
+// fast disks.
 func DiskBounds() []time.Duration { return Doubling(time.Millisecond/8, 17) }
 
 // Observe counts one duration.
@@ -40,13 +41,13 @@ func (h *Histogram) Observe(d time.Duration) {
 // Sum returns the sum of all durations.
 func (h *Histogram) Sum() time.Duration { return time.Duration(h.sum.Load()) }
 
-// Bucket is the number of durations up to and including a bound.
+// Bucket is the number of observed durations that are less than or equal to Bound.
 type Bucket struct {
 	Bound time.Duration
 	Count uint64
 }
 
-// Buckets returns the cumulative buckets, and the number of all durations, including those above the last bound.
+// Buckets returns the cumulative buckets, and the total number of observations, including those above the last bound.
 func (h *Histogram) Buckets() (buckets []Bucket, total uint64) {
 	buckets = make([]Bucket, len(h.bounds))
 	for i, bound := range h.bounds {
@@ -56,7 +57,8 @@ func (h *Histogram) Buckets() (buckets []Bucket, total uint64) {
 	return buckets, total + h.counts[len(h.bounds)].Load()
 }
 
-// Outcomes is a pair of histograms for a metric with etcd's label success. It is safe for concurrent use.
+// Outcomes is a pair of histograms, for successful and for failed operations. It backs etcd's metrics that have the
+// label "success". It is safe for concurrent use.
 type Outcomes struct {
 	succeeded *Histogram
 	failed    *Histogram
@@ -76,7 +78,7 @@ func (o Outcomes) Observe(d time.Duration, success bool) {
 	}
 }
 
-// Clock returns the current time. A nil Clock stands still, so that all durations are 0.
+// Clock returns the current time. A nil Clock always returns the zero time, so all durations are 0.
 type Clock func() time.Time
 
 // Now returns the current time.

@@ -2,7 +2,8 @@ package metrics
 
 import "github.com/prometheus/procfs"
 
-// RegisterFileDescriptors adds etcd's names for process_open_fds and process_max_fds. They are absent without /proc.
+// RegisterFileDescriptors registers etcd's aliases for process_open_fds and process_max_fds. They have no value on
+// systems without /proc.
 func (r *Registry) RegisterFileDescriptors() {
 	gauge := func(name, help string, read func(procfs.Proc) (float64, error)) {
 		r.Register(Metric{Name: name, Type: TypeGauge, Help: help}, func(s Series) {

@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/invariants"
 )
 
-// Type is the type of a metric, as Prometheus names it.
+// Type is a Prometheus metric type.
 type Type string
 
 // The types of metrics.
@@ -23,7 +23,7 @@ const (
 	TypeHistogram Type = "histogram"
 )
 
-// Metric describes a metric. A histogram is exported in seconds, or in milliseconds if its name ends with that word.
+// Metric describes a metric. A histogram is exported in seconds, or in milliseconds if its name ends in _milliseconds.
 type Metric struct {
 	Name   string
 	Type   Type
@@ -31,14 +31,14 @@ type Metric struct {
 	Help   string
 }
 
-// Registry holds the metrics of one member. All metrics must be registered before it is scraped. The methods panic if a
-// name is invalid or registered twice.
+// Registry holds one member's metrics. All metrics must be registered before the first scrape. The methods panic if a
+// name is invalid or is registered twice.
 type Registry struct {
 	prometheus *prometheus.Registry
 	declared   []Metric
 }
 
-// NewRegistry returns a registry with the metrics of the Go runtime and of the process.
+// NewRegistry returns a registry that contains the standard Go runtime and process metrics.
 func NewRegistry() *Registry {
 	r := &Registry{prometheus: prometheus.NewRegistry()}
 	r.RegisterCollector(collectors.NewGoCollector())
@@ -46,9 +46,9 @@ func NewRegistry() *Registry {
 	return r
 }
 
-// Handler serves the metrics in the formats of Prometheus, and counts the scrapes in the promhttp_ metrics.
+// Handler returns a handler that serves the metrics to Prometheus, and counts the scrapes in the promhttp_ metrics.
 func (r *Registry) Handler() http.Handler {
-	// A compressor takes about 1 MiB for each request, far more than the page.
+	// A compressor would take about 1 MiB per request, which is far more than the page itself.
 	options := promhttp.HandlerOpts{DisableCompression: true}
 	page := promhttp.HandlerForTransactional(&sharingGatherer{from: r.prometheus}, options)
 	page = promhttp.InstrumentMetricHandler(r.prometheus, page)
@@ -56,32 +56,33 @@ func (r *Registry) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if len(request.Header.Get("Accept")) > maxAcceptBytes {
 			request = request.Clone(request.Context())
-			request.Header.Del("Accept") // the response is in the text format
+			request.Header.Del("Accept") // fall back to the text format
 		}
 		page.ServeHTTP(w, request)
 	})
 }
 
-// maxAcceptBytes bounds the list of formats that is parsed. Each entry becomes a map, so a list can take a hundred
-// times its size. Prometheus sends less than 500 bytes.
+// maxAcceptBytes is the size of the longest Accept header that is parsed. The parser creates a map for each entry, so a
+// header can take a hundred times its size in memory. Prometheus sends less than 500 bytes.
 const maxAcceptBytes = 1 << 10
 
-// Declared returns the registered metrics, including those that have no series at present.
+// Declared returns the registered metrics, including those that currently have no series.
 func (r *Registry) Declared() []Metric { return slices.Clone(r.declared) }
 
-// Register adds a metric that has labels, or that may be absent. Each scrape calls collect, on any goroutine.
+// Register adds a metric that has labels or may be absent. Each scrape calls collect, on an arbitrary goroutine.
 func (r *Registry) Register(m Metric, collect func(Series)) {
 	r.RegisterCollector(collector{m, prometheus.NewDesc(m.Name, m.Help, m.Labels, nil), collect}, m)
 }
 
-// RegisterCollector adds the collector of a library. declared describes its metrics for Declared.
+// RegisterCollector adds a collector from a library. declared lists the collector's metrics, which Declared will
+// return.
 func (r *Registry) RegisterCollector(c prometheus.Collector, declared ...Metric) {
 	r.declared = append(r.declared, declared...)
 	r.prometheus.MustRegister(exitOnPanic{c})
 }
 
-// Merged is a collector with further series of its metrics, which must have other label values. A registry would
-// reject a second collector for the same metrics.
+// Merged extends a collector with more series for the same metrics, which must have different label values. It is
+// needed because a Prometheus registry rejects a second collector for the same metrics.
 type Merged struct {
 	prometheus.Collector
 	More prometheus.Collector
@@ -103,7 +104,7 @@ func (r *Registry) Gauge(name, help string, read func() float64) {
 	r.Register(Metric{Name: name, Type: TypeGauge, Help: help}, func(s Series) { s.Value(read()) })
 }
 
-// Flag adds a gauge without labels that is 1 or 0.
+// Flag adds a gauge without labels whose value is 1 or 0.
 func (r *Registry) Flag(name, help string, read func() bool) {
 	r.Gauge(name, help, func() float64 { return BoolToFloat(read()) })
 }
@@ -121,7 +122,8 @@ func BoolToFloat(b bool) float64 {
 	return 0
 }
 
-// exitOnPanic makes a panic of a collector end the process. Prometheus' registry would only fail the scrape.
+// exitOnPanic terminates the process if a collector panics. The Prometheus registry would recover and only fail the
+// scrape.
 type exitOnPanic struct{ prometheus.Collector }
 
 func (c exitOnPanic) Collect(out chan<- prometheus.Metric) {
@@ -129,7 +131,7 @@ func (c exitOnPanic) Collect(out chan<- prometheus.Metric) {
 	c.Collector.Collect(out)
 }
 
-// collector is the prometheus.Collector of one metric.
+// collector implements prometheus.Collector for a single metric.
 type collector struct {
 	metric  Metric
 	desc    *prometheus.Desc
@@ -140,14 +142,15 @@ func (c collector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
 
 func (c collector) Collect(out chan<- prometheus.Metric) { c.collect(Series{c.metric, c.desc, out}) }
 
-// Series receives the series of one metric during a scrape. Its methods take one value for each of the metric's labels.
+// Series collects the series of one metric during a scrape. Its methods take one label value for each of the metric's
+// labels.
 type Series struct {
 	metric Metric
 	desc   *prometheus.Desc
 	out    chan<- prometheus.Metric
 }
 
-// Value adds a series of a counter or a gauge.
+// Value adds a counter or gauge series.
 func (s Series) Value(value float64, labels ...string) {
 	kind := prometheus.GaugeValue
 	if s.metric.Type == TypeCounter {
@@ -156,7 +159,7 @@ func (s Series) Value(value float64, labels ...string) {
 	s.out <- prometheus.MustNewConstMetric(s.desc, kind, value, labels...)
 }
 
-// Histogram adds a series of a histogram.
+// Histogram adds a histogram series.
 func (s Series) Histogram(h *Histogram, labels ...string) {
 	unit := float64(time.Second)
 	if strings.HasSuffix(s.metric.Name, "_milliseconds") {
@@ -171,8 +174,9 @@ func (s Series) Histogram(h *Histogram, labels ...string) {
 	s.out <- prometheus.MustNewConstHistogram(s.desc, total, float64(h.Sum())/unit, byBound, labels...)
 }
 
-// Outcomes adds the series of a histogram whose last label is success. labels are the values of the other labels. As in
-// etcd, a series appears with its first duration, because dozens of empty histograms would double the size of a scrape.
+// Outcomes adds the two series of a histogram whose last label is "success". labels holds the values of the other
+// labels. As in etcd, a series appears only after its first observation, because dozens of empty histograms would
+// double the size of a scrape.
 func (s Series) Outcomes(o Outcomes, labels ...string) {
 	for success, h := range map[string]*Histogram{"true": o.succeeded, "false": o.failed} {
 		if _, total := h.Buckets(); total > 0 {

@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/metrics/metricstest"
 )
 
-// TestHistogram: bounds are inclusive, buckets are cumulative, and the unit follows from the name.
+// TestHistogram checks that bounds are inclusive, buckets are cumulative, and the metric's name determines the unit.
 func TestHistogram(t *testing.T) {
 	h := metrics.NewHistogram(metrics.Doubling(250*time.Millisecond, 2))
 	for _, d := range []time.Duration{250 * time.Millisecond, 375 * time.Millisecond, 2 * time.Second} {

@@ -9,7 +9,7 @@ func (e oneLine) Error() string { return strings.ReplaceAll(e.error.Error(), "\n
 
 func (e oneLine) Unwrap() error { return e.error }
 
-// OneLine returns err with its text on a single line, for logs and the terminal. It returns nil for nil.
+// OneLine wraps err so that its message is a single line, for logs and the terminal. It returns nil if err is nil.
 func OneLine(err error) error {
 	if err == nil {
 		return nil

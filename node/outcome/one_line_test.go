@@ -19,14 +19,14 @@ func TestOneLineJoinsLines(t *testing.T) {
 	}
 }
 
-// TestOneLineKeepsNil: callers pass the result of errors.Join, which is nil if nothing has failed.
+// TestOneLineKeepsNil matters because callers pass the result of errors.Join, which is nil if nothing failed.
 func TestOneLineKeepsNil(t *testing.T) {
 	if err := OneLine(errors.Join(nil, nil)); err != nil {
 		t.Errorf("got %#v, want nil", err)
 	}
 }
 
-// TestOneLineKeepsCauses: callers still decide by the causes of the error.
+// TestOneLineKeepsCauses checks that errors.Is and errors.AsType still see the wrapped errors.
 func TestOneLineKeepsCauses(t *testing.T) {
 	managed := &ManagedError{Instead: "scale the RaftCluster"}
 	err := OneLine(errors.Join(ErrNoSpace, fmt.Errorf("add a member: %w", managed)))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestErrorsSayWhatToDo: clients receive the text of these errors, so it must contain the remedy.
+// TestErrorsSayWhatToDo checks that the error messages, which are sent to clients, contain the remedy.
 func TestErrorsSayWhatToDo(t *testing.T) {
 	const remedy = "start the new member first"
 	for _, err := range []error{&ManagedError{Instead: remedy}, &JoinError{Problem: remedy}} {

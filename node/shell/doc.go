@@ -1,2 +1,3 @@
-// Package shell quotes the arguments of the commands that messages suggest, so that users can paste them into a shell.
+// Package shell quotes arguments for commands that are suggested in messages, so that users can paste them into a
+// shell.
 package shell

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Quote returns a text as one word of a POSIX shell, with quotes only if they are necessary. The result has no control
+// Quote returns text as a single POSIX shell word, and adds quotes only if necessary. The result contains no control
 // characters, so it is safe to print even if the text comes from a client or a peer.
 func Quote(text string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.,:/@"
@@ -22,8 +22,8 @@ func Quote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// escape quotes a text that cannot be copied from a terminal as $'...', which bash, zsh and POSIX.1-2024 support.
-// It uses octal escapes because they end after three digits, whereas shells disagree about where \xffa ends.
+// escape quotes unprintable text as $'...', which bash, zsh and POSIX.1-2024 support. It uses octal escapes because
+// they always end after three digits, whereas shells disagree about where a hex escape such as \xffa ends.
 func escape(text string) string {
 	var escaped strings.Builder
 	for _, b := range []byte(text) {

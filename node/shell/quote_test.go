@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestQuote checks that a quoted text is printable, and that a shell turns it into the original bytes.
+// TestQuote checks that quoted text is printable, and that a shell parses it back to the original bytes.
 func TestQuote(t *testing.T) {
 	for text, want := range map[string]string{
 		"/shop/":       `/shop/`,

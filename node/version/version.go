@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// Version is a cluster version: the major number of a release in the high byte, and its minor number in the low byte.
-// So a program can name the release to run also for a version that it does not know. 0 means none.
+// Version is a cluster version. The high byte is a release's major number, and the low byte its minor number. This lets
+// a program tell the user which release to run even for a version that it does not know. Zero means no version.
 type Version uint16
 
 const (
@@ -16,10 +16,10 @@ const (
 	Highest Version = 0x00_02
 )
 
-// String returns a text such as "0.2".
+// String formats the version, for example as "0.2".
 func (v Version) String() string { return fmt.Sprintf("%d.%d", v>>8, v&0xff) }
 
-// Parse returns the version for a result of String, and an error for any other text.
+// Parse is the inverse of String. It returns an error for any other text.
 func Parse(text string) (Version, error) {
 	var major, minor uint8
 	_, err := fmt.Sscanf(text, "%d.%d", &major, &minor)
@@ -33,16 +33,16 @@ func Parse(text string) (Version, error) {
 	return v, nil
 }
 
-// MarshalText returns the result of String.
+// MarshalText implements encoding.TextMarshaler with String.
 func (v Version) MarshalText() ([]byte, error) { return []byte(v.String()), nil }
 
-// UnmarshalText is Parse.
+// UnmarshalText implements encoding.TextUnmarshaler with Parse.
 func (v *Version) UnmarshalText(text []byte) (err error) {
 	*v, err = Parse(string(text))
 	return err
 }
 
-// Range is the versions from Lowest to Highest. The zero Range means unknown.
+// Range is an inclusive range of versions. The zero Range means that the versions are unknown.
 type Range struct {
 	Lowest  Version
 	Highest Version
@@ -67,7 +67,7 @@ func (r Range) Check(v Version) error {
 	return UnsupportedError{Found: v, Supported: r}
 }
 
-// String returns a text such as "0.2" or "0.2 to 0.3".
+// String formats the range, for example as "0.2" or "0.2 to 0.3".
 func (r Range) String() string {
 	if r.Lowest == r.Highest {
 		return r.Lowest.String()
@@ -75,13 +75,13 @@ func (r Range) String() string {
 	return fmt.Sprintf("%v to %v", r.Lowest, r.Highest)
 }
 
-// UnsupportedError says that this program has met data or a cluster of a version that it does not support.
+// UnsupportedError reports that some data or a cluster has a version that this program does not support.
 type UnsupportedError struct {
 	Found     Version
 	Supported Range
 }
 
-// Error names the release to run.
+// Error tells the user which release to run.
 func (e UnsupportedError) Error() string {
 	return fmt.Sprintf("cluster version %v is needed, but this program supports only %v: run Raftsman %[1]v",
 		e.Found, e.Supported)

@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+// TestParse checks valid and invalid versions. An expected version of 0 means that Parse must fail.
 func TestParse(t *testing.T) {
 	for text, want := range map[string]Version{
 		"0.2":   First,

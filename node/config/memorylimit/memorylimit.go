@@ -1,14 +1,14 @@
-// Package memorylimit finds out how much memory this process may use. The operator needs that as well as a member, so
-// this package imports nothing else of a member.
+// Package memorylimit detects how much memory this process may use. Both the operator and the members need it, so it
+// imports no other package of the member.
 //
-// The limit is the first of these that is set:
+// The limit comes from the first of these sources that is set:
 //
-//  1. GOMEMLIMIT. Go's runtime already enforces it, and the sizes are derived from it.
-//  2. The memory limit of the process's control group (v1 or v2), which Kubernetes sets from resources.limits.memory.
-//     Go's memory limit becomes 82 % of it. The rest is for memory that Go does not count (the kernel's socket
-//     buffers, the pages of the executable), and for garbage: Go exceeds its limit while it is short of CPU time.
-//  3. The machine's memory. Other programs, and other members, run there as well, so the sizes are derived from a
-//     quarter of it. Go's memory limit becomes 90 % of the whole.
+//  1. GOMEMLIMIT. The Go runtime already enforces it, and the component sizes are derived from it.
+//  2. The memory limit of the process's cgroup (v1 or v2), which Kubernetes sets from resources.limits.memory. Go's
+//     memory limit is set to 82 % of it. The rest is for memory that Go does not count, such as kernel socket buffers
+//     and the executable's pages, and for garbage, because Go exceeds its limit when it is short of CPU time.
+//  3. The machine's memory. Other programs and other members may run on the same machine, so the sizes are derived from
+//     a quarter of it. Go's memory limit is set to 90 % of the total.
 package memorylimit
 
 import (
@@ -20,22 +20,23 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// Limit is the memory that the operating system grants this process.
+// Limit describes how much memory this process may use.
 type Limit struct {
-	// Memory is the memory from which the sizes are derived, in bytes.
+	// Memory is the number of bytes from which the component sizes are derived.
 	Memory int64
 	// GoLimit is Go's memory limit in bytes, see debug.SetMemoryLimit.
 	GoLimit int64
-	// Limited is set if Memory is a limit of this process, and not a share of the machine.
+	// Limited is true if Memory is a real limit on this process, and false if it is a share of the machine's memory.
 	Limited bool
-	// Source says where Memory comes from.
+	// Source describes where Memory comes from.
 	Source string
-	// CgroupErr says why the control group's limit is unknown. For example, `ip netns exec` hides its files.
+	// CgroupErr is the reason why the cgroup's limit could not be read. For example, `ip netns exec` hides the cgroup
+	// files.
 	CgroupErr error
 }
 
-// Measure reads the limits of the runtime, the control group and the machine. It changes nothing. A later change
-// of the control group's limit takes effect at the next start. It fails if the machine's memory cannot be read.
+// Measure detects the limit without applying it. A later change to the cgroup's limit takes effect only when the
+// process restarts. Measure fails if the machine's memory size cannot be read.
 func Measure() (Limit, error) { return measure(memlimit.FromCgroup) }
 
 func measure(fromCgroup memlimit.Provider) (Limit, error) {
@@ -65,8 +66,7 @@ func measure(fromCgroup memlimit.Provider) (Limit, error) {
 // Apply sets Go's memory limit.
 func (l Limit) Apply() { debug.SetMemoryLimit(l.GoLimit) }
 
-// selectLimit selects the limit from which the sizes are derived: the control group's, 0 for none, or the machine's
-// memory.
+// selectLimit chooses between the cgroup's limit, which is 0 if there is none, and the machine's memory.
 func selectLimit(cgroup, machine uint64) Limit {
 	if cgroup > 0 && cgroup < machine {
 		return InControlGroup(int64(cgroup))
@@ -78,7 +78,7 @@ func selectLimit(cgroup, machine uint64) Limit {
 	}
 }
 
-// InControlGroup returns the memory of a process whose control group has a limit of the given bytes.
+// InControlGroup returns the Limit for a process whose cgroup is limited to the given number of bytes.
 func InControlGroup(limit int64) Limit {
 	return Limit{Memory: limit, GoLimit: limit / 100 * 82, Limited: true, Source: "control group"}
 }

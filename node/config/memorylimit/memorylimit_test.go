@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestSelectLimit: the control group's limit takes precedence over the machine's memory.
+// TestSelectLimit checks that the cgroup's limit takes precedence unless it exceeds the machine's memory.
 func TestSelectLimit(t *testing.T) {
 	const machine = 8000 << 20
 	for name, test := range map[string]struct {
@@ -31,7 +31,7 @@ func TestSelectLimit(t *testing.T) {
 	}
 }
 
-// TestMeasure: the limits of this machine can be read, whatever they are.
+// TestMeasure checks that the limits can be read on the machine that runs the test.
 func TestMeasure(t *testing.T) {
 	p, err := Measure()
 	if err != nil {
@@ -42,7 +42,7 @@ func TestMeasure(t *testing.T) {
 	}
 }
 
-// TestGOMEMLIMITComesFirst: with GOMEMLIMIT, no other limit is read.
+// TestGOMEMLIMITComesFirst checks that GOMEMLIMIT takes precedence over all other limits.
 func TestGOMEMLIMITComesFirst(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(100 << 20))
 	p, err := Measure()
@@ -51,6 +51,7 @@ func TestGOMEMLIMITComesFirst(t *testing.T) {
 	}
 }
 
+// TestHiddenControlGroup checks that an unreadable cgroup is reported, and that the machine's memory is used instead.
 func TestHiddenControlGroup(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 

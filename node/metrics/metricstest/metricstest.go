@@ -1,4 +1,4 @@
-// Package metricstest reads metrics for tests, as Prometheus does.
+// Package metricstest lets tests scrape a metrics registry the way Prometheus does.
 package metricstest
 
 import (
@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// Scrape returns the values of the series of a registry's declared metrics. The keys are spelled as in the text format:
-// name{label="value"}.
+// Scrape returns the value of every series in the registry, except the standard Go, process and promhttp metrics. The
+// keys have the syntax of the text format: name{label="value"}.
 func Scrape(t testing.TB, r *metrics.Registry) map[string]float64 {
 	t.Helper()
 	response := httptest.NewRecorder()
