@@ -17,12 +17,14 @@ func TestFailureIsOneLine(t *testing.T) {
 	m.fail(errors.Join(io.ErrUnexpectedEOF, kv.ErrCorrupt))
 	err := <-m.Failed()
 	if strings.Contains(err.Error(), "\n") {
-		t.Errorf("more than one line: %q", err)
+		t.Errorf("error = %q, want a single line", err)
 	}
-	if !errors.Is(err, io.ErrUnexpectedEOF) || !errors.Is(err, kv.ErrCorrupt) {
-		t.Errorf("%v does not match the joined errors", err)
+	for _, want := range []error{io.ErrUnexpectedEOF, kv.ErrCorrupt} {
+		if !errors.Is(err, want) {
+			t.Errorf("error = %v, want it to match %v", err, want)
+		}
 	}
-	if outcome.OneLine(nil) != nil {
-		t.Error("nil became an error")
+	if got := outcome.OneLine(nil); got != nil {
+		t.Errorf("OneLine(nil) = %v, want nil", got)
 	}
 }

@@ -68,8 +68,11 @@ func TestValidate(t *testing.T) {
 		cfg.Default()
 		c.change(&cfg)
 		err := cfg.Validate()
-		if (c.flag == "" && err != nil) || (c.flag != "" && (err == nil || !strings.Contains(err.Error(), c.flag))) {
-			t.Errorf("%s: Validate returns %v, want an error for the flag %q, if any", name, err, c.flag)
+		switch {
+		case c.flag == "" && err != nil:
+			t.Errorf("%s: Validate = %v, want nil", name, err)
+		case c.flag != "" && (err == nil || !strings.Contains(err.Error(), c.flag)):
+			t.Errorf("%s: Validate = %v, want an error that contains %q", name, err, c.flag)
 		}
 	}
 }

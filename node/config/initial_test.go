@@ -32,10 +32,10 @@ func TestSetInitialCluster(t *testing.T) {
 
 		if err := cmp.Or(cfg.SetInitialCluster(c.text), cfg.validateInitialCluster()); err != nil {
 			if c.want == "" || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%q: %v; want %q", c.text, err, c.want)
+				t.Errorf("SetInitialCluster(%q): error = %v, want %q", c.text, err, c.want)
 			}
 		} else if got := cfg.InitialCluster.String(); got != c.want {
-			t.Errorf("%q: the list is %q, want %q", c.text, got, c.want)
+			t.Errorf("SetInitialCluster(%q): InitialCluster = %q, want %q", c.text, got, c.want)
 		}
 	}
 }
@@ -48,9 +48,14 @@ func TestInitialClusterSetsAddressAndDelay(t *testing.T) {
 		"":                          {BootstrapDelay: dialDelay},
 	} {
 		cfg := Config{Name: "a", ListenPeer: "127.0.0.1:1"}
-		err := cfg.SetInitialCluster(text)
-		if err != nil || cfg.AdvertisePeer != want.AdvertisePeer || cfg.BootstrapDelay != want.BootstrapDelay {
-			t.Errorf("%q: advertises %q, waits %v: %v", text, cfg.AdvertisePeer, cfg.BootstrapDelay, err)
+		if err := cfg.SetInitialCluster(text); err != nil {
+			t.Errorf("SetInitialCluster(%q) = %v, want nil", text, err)
+		}
+		if cfg.AdvertisePeer != want.AdvertisePeer {
+			t.Errorf("%q: AdvertisePeer = %q, want %q", text, cfg.AdvertisePeer, want.AdvertisePeer)
+		}
+		if cfg.BootstrapDelay != want.BootstrapDelay {
+			t.Errorf("%q: BootstrapDelay = %v, want %v", text, cfg.BootstrapDelay, want.BootstrapDelay)
 		}
 	}
 }
@@ -65,8 +70,11 @@ func TestBootstrapDelayAsEtcd(t *testing.T) {
 		"a=http://a:1,b=http://b:1": dialDelay,
 	} {
 		cfg := Config{Name: "a", AsEtcd: true}
-		if err := cfg.SetInitialCluster(text); err != nil || cfg.BootstrapDelay != want {
-			t.Errorf("%q: waits %v, want %v: %v", text, cfg.BootstrapDelay, want, err)
+		if err := cfg.SetInitialCluster(text); err != nil {
+			t.Errorf("SetInitialCluster(%q) = %v, want nil", text, err)
+		}
+		if cfg.BootstrapDelay != want {
+			t.Errorf("%q: BootstrapDelay = %v, want %v", text, cfg.BootstrapDelay, want)
 		}
 	}
 }

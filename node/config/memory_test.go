@@ -17,7 +17,7 @@ func TestSizesFitTogether(t *testing.T) {
 		total := programBytes + s.ClientBytes + store + log + 2*int64(s.RecentBytes)
 
 		if limit := memorylimit.InControlGroup(memory).GoLimit; total > limit {
-			t.Errorf("with %d MiB all parts together may take %d MiB, Go's limit is %d",
+			t.Errorf("with %d MiB of memory, the sizes add up to %d MiB, want at most Go's limit of %d MiB",
 				memory>>20, total>>20, limit>>20)
 		}
 	}
@@ -26,14 +26,17 @@ func TestSizesFitTogether(t *testing.T) {
 // TestSizesGrowWithMemory checks that the request memory and the block cache have no upper limit, and that the sizes
 // are constant below MinMemory.
 func TestSizesGrowWithMemory(t *testing.T) {
-	if SizesFor(0) != SizesFor(MinMemory) {
-		t.Error("with less than MinMemory the sizes differ from those for MinMemory")
+	if got, want := SizesFor(0), SizesFor(MinMemory); got != want {
+		t.Errorf("SizesFor(0) = %+v, want %+v as for MinMemory", got, want)
 	}
 
 	for memory := int64(MinMemory); memory <= 64<<30; memory *= 2 {
 		s, twice := SizesFor(memory), SizesFor(2*memory)
-		if twice.ClientBytes < 2*s.ClientBytes || twice.BlockCacheBytes < 2*s.BlockCacheBytes {
-			t.Errorf("with %d MiB the sizes are %+v, with twice as much %+v", memory>>20, s, twice)
+		if got, want := twice.ClientBytes, 2*s.ClientBytes; got < want {
+			t.Errorf("ClientBytes for twice %d MiB = %d, want at least %d", memory>>20, got, want)
+		}
+		if got, want := twice.BlockCacheBytes, 2*s.BlockCacheBytes; got < want {
+			t.Errorf("BlockCacheBytes for twice %d MiB = %d, want at least %d", memory>>20, got, want)
 		}
 	}
 }

@@ -39,7 +39,7 @@ level=WARN msg=down name=a duration=40s
 level=INFO msg=well name=a duration=40s
 `
 		if lines.String() != want {
-			t.Errorf("got\n%swant\n%s", lines.String(), want)
+			t.Errorf("log output:\n%swant:\n%s", lines.String(), want)
 		}
 	})
 }

@@ -11,16 +11,16 @@ import (
 // format.
 func TestLongAcceptHeaderIsNotParsed(t *testing.T) {
 	const protobuf = "application/vnd.google.protobuf"
-	const wish = protobuf + ";proto=io.prometheus.client.MetricFamily;encoding=delimited"
+	const preferred = protobuf + ";proto=io.prometheus.client.MetricFamily;encoding=delimited"
 
 	for others, want := range map[int]string{10: protobuf, 1000: "text/plain"} {
 		request := httptest.NewRequest(http.MethodGet, "/metrics", nil)
-		request.Header.Set("Accept", wish+strings.Repeat(",a/b;c=d", others))
+		request.Header.Set("Accept", preferred+strings.Repeat(",a/b;c=d", others))
 		response := httptest.NewRecorder()
 		NewRegistry().Handler().ServeHTTP(response, request)
 
 		if got := response.Header().Get("Content-Type"); !strings.HasPrefix(got, want) {
-			t.Errorf("with %d other formats: %s, want %s", others, got, want)
+			t.Errorf("with %d other formats: Content-Type = %s, want %s", others, got, want)
 		}
 	}
 }

@@ -23,8 +23,11 @@ func TestOverlappingScrapesShareValues(t *testing.T) {
 		scrape := func(when string, want int) (done func()) {
 			t.Helper()
 			_, done, err := s.Gather()
-			if err != nil || gathered != want {
-				t.Errorf("%s: gathered %d times, want %d: %v", when, gathered, want, err)
+			if err != nil {
+				t.Errorf("%s: Gather: error = %v, want nil", when, err)
+			}
+			if gathered != want {
+				t.Errorf("%s: gathered %d times, want %d", when, gathered, want)
 			}
 			return done
 		}

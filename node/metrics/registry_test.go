@@ -33,7 +33,7 @@ func TestHistogram(t *testing.T) {
 		`b_milliseconds_count`:             3,
 	}
 	if got := metricstest.Scrape(t, r); !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("scraped series = %v, want %v", got, want)
 	}
 }
 
@@ -42,9 +42,9 @@ func TestAbsentMetricIsDeclared(t *testing.T) {
 	r.Register(metrics.Metric{Name: "a", Type: metrics.TypeGauge, Help: "A."}, func(metrics.Series) {})
 
 	if got := metricstest.Scrape(t, r); len(got) != 0 {
-		t.Errorf("series: %v, want none", got)
+		t.Errorf("scraped series = %v, want none", got)
 	}
 	if got := r.Declared(); len(got) != 1 || got[0].Name != "a" {
-		t.Errorf("declared: %v, want a", got)
+		t.Errorf("Declared = %v, want only metric a", got)
 	}
 }

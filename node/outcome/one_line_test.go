@@ -14,7 +14,7 @@ func TestOneLineJoinsLines(t *testing.T) {
 		"stop: first; second; first": fmt.Errorf("stop: %w", errors.Join(first, errors.Join(second, first))),
 	} {
 		if got := OneLine(err).Error(); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("OneLine(%q) = %q, want %q", err, got, want)
 		}
 	}
 }
@@ -22,7 +22,7 @@ func TestOneLineJoinsLines(t *testing.T) {
 // TestOneLineKeepsNil matters because callers pass the result of errors.Join, which is nil if nothing failed.
 func TestOneLineKeepsNil(t *testing.T) {
 	if err := OneLine(errors.Join(nil, nil)); err != nil {
-		t.Errorf("got %#v, want nil", err)
+		t.Errorf("OneLine(nil) = %#v, want nil", err)
 	}
 }
 
@@ -32,12 +32,12 @@ func TestOneLineKeepsCauses(t *testing.T) {
 	err := OneLine(errors.Join(ErrNoSpace, fmt.Errorf("add a member: %w", managed)))
 
 	if !errors.Is(err, ErrNoSpace) {
-		t.Errorf("%v does not match ErrNoSpace", err)
+		t.Errorf("errors.Is(%v, ErrNoSpace) = false, want true", err)
 	}
 	if errors.Is(err, ErrUnknown) {
-		t.Errorf("%v matches ErrUnknown", err)
+		t.Errorf("errors.Is(%v, ErrUnknown) = true, want false", err)
 	}
 	if found, _ := errors.AsType[*ManagedError](err); found != managed {
-		t.Errorf("%v has the ManagedError %v, want %v", err, found, managed)
+		t.Errorf("errors.AsType(%v) = %v, want %v", err, found, managed)
 	}
 }

@@ -10,7 +10,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 	const remedy = "start the new member first"
 	for _, err := range []error{&ManagedError{Instead: remedy}, &JoinError{Problem: remedy}} {
 		if !strings.Contains(err.Error(), remedy) {
-			t.Errorf("%T has the text %q, without %q", err, err, remedy)
+			t.Errorf("%T: Error = %q, want it to contain %q", err, err, remedy)
 		}
 	}
 }

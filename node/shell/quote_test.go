@@ -16,12 +16,14 @@ func TestQuote(t *testing.T) {
 	} {
 		word := Quote(text)
 		if word != want {
-			t.Errorf("%q is quoted as %q, want %q", text, word, want)
+			t.Errorf("Quote(%q) = %q, want %q", text, word, want)
 		}
 
 		got, err := exec.CommandContext(t.Context(), "bash", "-c", "printf %s "+word).Output()
-		if err != nil || string(got) != text {
-			t.Errorf("bash reads %q as %q, want %q: %v", word, got, text, err)
+		if err != nil {
+			t.Errorf("run bash with %q: %v", word, err)
+		} else if string(got) != text {
+			t.Errorf("bash parses %q as %q, want %q", word, got, text)
 		}
 	}
 }

@@ -27,11 +27,14 @@ func TestParse(t *testing.T) {
 func TestCheckNamesTheRelease(t *testing.T) {
 	r := Range{Lowest: First, Highest: 0x00_09}
 	if err := r.Check(0x00_09); err != nil {
-		t.Error(err)
+		t.Errorf("Check of the highest supported version = %v, want nil", err)
 	}
 
 	err := fmt.Errorf("open: %w", r.Check(0x01_00))
-	if !IsUnsupported(err) || !strings.HasSuffix(err.Error(), "only 0.2 to 0.9: run Raftsman 1.0") {
-		t.Error(err)
+	if !IsUnsupported(err) {
+		t.Errorf("IsUnsupported(%v) = false, want true", err)
+	}
+	if want := "only 0.2 to 0.9: run Raftsman 1.0"; !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("error = %q, want the suffix %q", err, want)
 	}
 }

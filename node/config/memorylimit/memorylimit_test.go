@@ -26,7 +26,7 @@ func TestSelectLimit(t *testing.T) {
 		},
 	} {
 		if got := selectLimit(test.group, machine); got != test.want {
-			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+			t.Errorf("%s: selectLimit = %+v, want %+v", name, got, test.want)
 		}
 	}
 }
@@ -38,16 +38,19 @@ func TestMeasure(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p.Memory <= 0 || p.GoLimit <= 0 {
-		t.Errorf("measured %+v: everything must be positive", p)
+		t.Errorf("Measure = %+v, want positive values for Memory and GoLimit", p)
 	}
 }
 
 // TestGOMEMLIMITComesFirst checks that GOMEMLIMIT takes precedence over all other limits.
 func TestGOMEMLIMITComesFirst(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(100 << 20))
-	p, err := Measure()
-	if err != nil || p != (Limit{Memory: 100 << 20, GoLimit: 100 << 20, Limited: true, Source: "GOMEMLIMIT"}) {
-		t.Errorf("measured %+v, %v", p, err)
+	got, err := Measure()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := (Limit{Memory: 100 << 20, GoLimit: 100 << 20, Limited: true, Source: "GOMEMLIMIT"}); got != want {
+		t.Errorf("Measure = %+v, want %+v", got, want)
 	}
 }
 
@@ -56,7 +59,13 @@ func TestHiddenControlGroup(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 
 	limit, err := measure(func() (uint64, error) { return 0, fs.ErrNotExist })
-	if err != nil || limit.Memory <= 0 || !errors.Is(limit.CgroupErr, fs.ErrNotExist) {
-		t.Errorf("measured %+v, %v; want a share of the machine, and the reason for a warning", limit, err)
+	if err != nil {
+		t.Fatalf("measure: error = %v, want nil", err)
+	}
+	if limit.Memory <= 0 {
+		t.Errorf("Memory = %d, want a share of the machine's memory", limit.Memory)
+	}
+	if !errors.Is(limit.CgroupErr, fs.ErrNotExist) {
+		t.Errorf("CgroupErr = %v, want fs.ErrNotExist", limit.CgroupErr)
 	}
 }

@@ -18,7 +18,7 @@ func Scrape(t testing.TB, r *metrics.Registry) map[string]float64 {
 	response := httptest.NewRecorder()
 	r.Handler().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if response.Code != http.StatusOK {
-		t.Fatalf("scrape: %d %s", response.Code, response.Body)
+		t.Fatalf("GET /metrics: status = %d, want 200; body: %s", response.Code, response.Body)
 	}
 
 	values := map[string]float64{}
@@ -32,7 +32,7 @@ func Scrape(t testing.TB, r *metrics.Registry) map[string]float64 {
 		space := strings.LastIndexByte(line, ' ')
 		value, err := strconv.ParseFloat(strings.TrimSpace(line[space:]), 64)
 		if err != nil {
-			t.Fatalf("line %q: %v", line, err)
+			t.Fatalf("parse the metrics line %q: %v", line, err)
 		}
 		values[line[:space]] = value
 	}
