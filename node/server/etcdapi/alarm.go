@@ -12,10 +12,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Alarm lists, activates or deactivates alarms, linearizably.
+// Alarm lists, activates or deactivates alarms. All three actions are linearizable.
 //
-// There are two kinds. A client's alarm is replicated, and lasts until a client deactivates it. The alarm NOSPACE for
-// low disk space follows measurements: it is listed under this member's ID, and a deactivation has no effect on it.
+// There are two kinds of alarm. An alarm that a client activates is replicated, and lasts until a client deactivates
+// it. The NOSPACE alarm for low disk space is derived from the measured free space instead. It is listed under this
+// member's ID, and deactivating it has no effect.
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if err := s.services.CatchUp(ctx); err != nil {
 		return nil, err
@@ -37,7 +38,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	return out, err
 }
 
-// listAlarms returns the alarms of a type; for NONE, all.
+// listAlarms returns the alarms of the given type, or all alarms if the type is NONE.
 func (s *maintenanceServer) listAlarms(of pb.AlarmType) []command.Alarm {
 	st := s.services.Status()
 	all := slices.Clone(st.Alarms)
@@ -50,8 +51,9 @@ func (s *maintenanceServer) listAlarms(of pb.AlarmType) []command.Alarm {
 	return slices.DeleteFunc(all, isOther)
 }
 
-// changeAlarm returns the alarm that is active now, or that it has deactivated. A request that would change nothing
-// is not proposed, so `etcdctl alarm disarm` needs no disk space unless a client has activated an alarm.
+// changeAlarm activates or deactivates an alarm. It returns the alarm if it is now active or has just been deactivated.
+// A request that would change nothing is not proposed, so `etcdctl alarm disarm` needs no disk space unless a client
+// has activated an alarm.
 func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest) ([]command.Alarm, error) {
 	if r.GetAlarm() == pb.AlarmType_NONE {
 		return nil, nil
@@ -61,7 +63,7 @@ func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest)
 	}
 
 	change := &command.AlarmChange{
-		// The store numbers them like etcd.
+		// command.AlarmType uses the same numbers as etcd.
 		Alarm:  command.Alarm{Member: r.GetMemberID(), Type: command.AlarmType(r.GetAlarm())},
 		Active: r.GetAction() == pb.AlarmRequest_ACTIVATE,
 	}

@@ -20,22 +20,23 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
+// authServer implements etcd's Auth service, which manages users, roles and logins.
 type authServer struct {
 	pb.UnimplementedAuthServer
 	services Services
 }
 
-// permissionTypes are etcd's types in the order of auth.Access, which begins at 1.
+// permissionTypes lists etcd's permission types in the order of the auth.Access values, which start at 1.
 var permissionTypes = []authpb.Permission_Type{
 	authpb.Permission_READ, authpb.Permission_WRITE, authpb.Permission_READWRITE,
 }
 
-// header returns the header of a response about authentication. As in etcd, it has the store's newest revision.
+// header returns the response header for the Auth service. As in etcd, it contains the store's current revision.
 func (s *authServer) header() *pb.ResponseHeader {
 	return header(s.services, s.services.Header().Revision)
 }
 
-// read returns the users and roles, linearizably, if they permit the request.
+// read returns a linearizable view of the users and roles, after checking the caller's rights in it with permits.
 func (s *authServer) read(ctx context.Context, permits func(auth.Rights) error) (*auth.State, error) {
 	if err := s.services.awaitReadable(ctx, false); err != nil {
 		return nil, err
@@ -52,7 +53,8 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	return header(s.services, res.Revision), err
 }
 
-// hashIf hashes a password before it enters the log. user is "" for a new user.
+// hashIf hashes the password if needed is true, so that the plain password never enters the log. user is "" for a new
+// user.
 func (s *authServer) hashIf(ctx context.Context, needed bool, user, password string) (string, error) {
 	if !needed {
 		return "", nil
@@ -66,8 +68,9 @@ func (s *authServer) hashIf(ctx context.Context, needed bool, user, password str
 	return s.services.Logins.Hash(s.services.AuthState().User(user), password)
 }
 
-// Authenticate returns a token. Clients with a configured user call it first, and continue without a token if
-// authentication is disabled. Learners serve it, so that such clients can ask for their status.
+// Authenticate checks a password and returns a token. A client with a configured user name calls it before anything
+// else, and continues without a token if authentication is disabled. Learners serve it too, so that such a client can
+// request a learner's status.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if err := s.services.Serving(); err != nil && !errors.Is(err, outcome.ErrLearner) {
 		return nil, err
@@ -75,7 +78,8 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 
 	err := s.services.CatchUp(ctx)
 	if errors.Is(err, outcome.ErrNoLeader) || errors.Is(err, outcome.ErrUnknown) {
-		// etcd's client logs in before it opens a stream. After one of etcd's own errors it ends its watches for good.
+		// etcd's client logs in before it opens a stream. If the login fails with one of etcd's own errors, the client
+		// gives up its watches permanently, so return a different error.
 		return nil, fmt.Errorf("no leader has confirmed the login in time: %w", outcome.ErrUseOtherMember)
 	}
 	if err != nil {
@@ -90,7 +94,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }
 
-// AuthStatus reports whether authentication is enabled. As in etcd, it refuses only an invalid token.
+// AuthStatus reports whether authentication is enabled. As in etcd, it rejects only callers with an invalid token.
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
 	if err := s.services.awaitReadable(ctx, false); err != nil {
 		return nil, err
@@ -129,8 +133,8 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	return &pb.AuthUserAddResponse{Header: h}, err
 }
 
-// changedHash returns the hash of a request's password, or without a password its hashedPassword: a bcrypt hash in
-// base64.
+// changedHash returns the new password hash for the request. It hashes the password if there is one, and otherwise
+// decodes hashedPassword, which is a base64-encoded bcrypt hash.
 func (s *authServer) changedHash(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (string, error) {
 	if r.GetPassword() != "" || r.GetHashedPassword() == "" {
 		return s.hashIf(ctx, r.GetPassword() != "", r.GetName(), r.GetPassword())
@@ -146,7 +150,8 @@ func (s *authServer) changedHash(ctx context.Context, r *pb.AuthUserChangePasswo
 	return string(hash), nil
 }
 
-// UserChangePassword sets a password or its hash. As in etcd, the user cannot log in if both are empty.
+// UserChangePassword sets a user's password or password hash. As in etcd, if both are empty, the user can no longer log
+// in.
 func (s *authServer) UserChangePassword(
 	ctx context.Context,
 	r *pb.AuthUserChangePasswordRequest,
@@ -195,7 +200,7 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 	return &pb.AuthRoleDeleteResponse{Header: h}, err
 }
 
-// RoleGrantPermission adds a permission to a role, or replaces the one with the same key and range end.
+// RoleGrantPermission adds a permission to a role, replacing any permission with the same key and range end.
 func (s *authServer) RoleGrantPermission(
 	ctx context.Context,
 	r *pb.AuthRoleGrantPermissionRequest,
@@ -212,7 +217,7 @@ func (s *authServer) RoleGrantPermission(
 	return &pb.AuthRoleGrantPermissionResponse{Header: h}, err
 }
 
-// RoleRevokePermission removes the permission with exactly this key and range end.
+// RoleRevokePermission removes the permission with exactly the given key and range end.
 func (s *authServer) RoleRevokePermission(
 	ctx context.Context,
 	r *pb.AuthRoleRevokePermissionRequest,
@@ -222,7 +227,7 @@ func (s *authServer) RoleRevokePermission(
 	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
 }
 
-// UserGet returns the roles of a user, to root and to that user.
+// UserGet returns a user's roles. Only root and that user may call it.
 func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
 	state, err := s.read(ctx, func(rights auth.Rights) error {
 		if rights.User.Name == r.GetName() {
@@ -241,7 +246,7 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 	return &pb.AuthUserGetResponse{Header: s.header(), Roles: u.Roles}, nil
 }
 
-// RoleGet returns the permissions of a role, to root and to the users with that role.
+// RoleGet returns a role's permissions. Only root and users with that role may call it.
 func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
 	state, err := s.read(ctx, func(rights auth.Rights) error {
 		if rights.User.HasRole(r.GetRole()) {

@@ -10,17 +10,18 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// authorize checks the caller's rights in this member's current state.
+// authorize checks the caller's rights against this member's current auth state.
 func (s *Services) authorize(ctx context.Context, permits func(auth.Rights) error) error {
 	return intercept.Authorize(ctx, s.Auth, permits)
 }
 
-// propose replicates a client's command and returns its result or its error. The store checks the permissions when it
-// applies the command. Only that check is exact, because an entry that revokes a permission may precede the command in
-// the log. The check here keeps most refused commands out of the log.
+// propose replicates a client's command, and returns its result or error.
 //
-// While authentication is disabled, a command has no caller, which keeps the log smaller. If authentication is enabled
-// before the command is applied, it does nothing, and is proposed again with its caller.
+// The authoritative permission check happens when the store applies the command, because an entry that revokes a
+// permission may precede the command in the log. The check here only keeps most unauthorized commands out of the log.
+//
+// While authentication is disabled, commands carry no caller, which keeps the log smaller. If authentication is enabled
+// before such a command is applied, the command fails without effect, and is proposed again with its caller.
 func (s *Services) propose(ctx context.Context, c command.Command) (kv.Result, error) {
 	for {
 		err := s.authorize(ctx, func(r auth.Rights) error {
@@ -42,8 +43,8 @@ func (s *Services) propose(ctx context.Context, c command.Command) (kv.Result, e
 	}
 }
 
-// read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again (see
-// kv.Store.Auth). Otherwise a user could read a value that was written after it lost access:
+// read executes a client's read-only transaction. If the permissions changed during the read, it checks them again (see
+// kv.Store.Auth). Otherwise a user could read a value that was written after the user lost access:
 //
 //	this request    check passes                                     read returns the secret
 //	the applier                     revoke the role, put a secret
@@ -64,8 +65,9 @@ func (s *Services) read(ctx context.Context, c command.Command) (kv.Result, erro
 	return res, err
 }
 
-// extendToken counts a step of a running call as a use of its token. etcd checks the token at each renewal, each new
-// watcher and each step of a lock or an election, and each check extends a simple token.
+// extendToken extends the lifetime of the token that a long-running call uses. This matches etcd, which checks the
+// token for each lease renewal, each new watcher and each step of a lock or election, and extends a simple token at
+// each check.
 func (s *Services) extendToken(ctx context.Context) {
 	if token, ok := intercept.TokenOf(ctx); ok {
 		s.Logins.Extend(token)

@@ -14,12 +14,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// laggingMember has applied state, and applies committed at its next barrier, read or write. Its users may do
-// everything.
+// laggingMember is a fake member whose auth state lags behind the log. It has applied state, and advances to committed
+// at its next barrier, read or write. Every user who exists in the state may do everything.
 type laggingMember struct {
 	Services
 	state, committed *auth.State
-	accesses         []string // the callers of the proposals, and "read" for each read
+	accesses         []string // the caller of each proposal, and "read" for each read
 }
 
 func (m *laggingMember) services() *Services                          { return &Services{Member: m, KV: m, Auth: m} }
@@ -43,7 +43,8 @@ func (m *laggingMember) Propose(_ context.Context, c command.Command) (kv.Result
 
 func authDisabled() Auth { return &laggingMember{state: auth.New(), committed: auth.New()} }
 
-// TestRequestsDuringAuthChanges also covers etcd issue 22065: the store is not accessed for a refused caller.
+// TestRequestsDuringAuthChanges checks requests that race with a change to the auth state. It also covers etcd issue
+// 22065: the store must not be accessed for an unauthorized caller.
 func TestRequestsDuringAuthChanges(t *testing.T) {
 	enabled := func(roles ...auth.Role) *auth.State {
 		s, err := auth.New().Apply(&auth.Change{
@@ -56,6 +57,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		return s
 	}
 
+	// The three auth states: disabled, enabled without the caller "u", and enabled with that caller.
 	off := auth.New()
 	without := enabled()
 	with := enabled(auth.Role{Name: "u"})

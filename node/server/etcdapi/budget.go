@@ -11,16 +11,22 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// The lowest limits of a write, which are enough for nearly all. Each further attempt gets up to limitGrowth times as
-// much, so the rejected attempts together cost little more than the last one.
+// This file connects request handlers to admission control. A read reserves memory and a processor slot as it goes. A
+// write cannot do that, because all members must apply it identically. Instead, it is proposed with a budget
+// (command.Limits) for the keys that it may visit and the size of its response, and is retried with a larger budget if
+// it exceeds that.
+
+// The initial limits for a write, which are enough for nearly all writes. Each retry multiplies the exceeded limit by
+// up to limitGrowth, so all rejected attempts together cost little compared with the final attempt.
 const (
-	firstWork          = 2000 // keys
-	operationWork      = 10   // more for each operation
+	firstWork          = 2000 // keys that the write may visit
+	operationWork      = 10   // additional keys per operation
 	firstResponseBytes = 16 << 10
 	limitGrowth        = 8
 )
 
-// streamWithinBudget is kv.View.Stream with memory for one chunk, and with a slot while a chunk is read.
+// streamWithinBudget calls kv.View.Stream under admission control. It reserves memory for one chunk at a time, and
+// holds a processor slot only while a chunk is being read, not while f runs.
 func streamWithinBudget(
 	ctx context.Context,
 	v *kv.View,
@@ -55,12 +61,13 @@ func streamWithinBudget(
 	})
 }
 
-// writeWithinBudget proposes a transaction with the limits for which it has room. The queues charge a write for its
-// limits, so only one write at a time gets generous limits. A command that exceeds its limits changes nothing, and is
-// proposed again with larger limits:
+// writeWithinBudget proposes a transaction with limits that the admission queues have capacity for. The queues charge a
+// write for its limits rather than for its actual cost, so only one write at a time gets generous limits. A command
+// that exceeds its limits changes nothing, and is proposed again with larger limits. For example, deleting 500 KB with
+// prev_kv takes these attempts:
 //
-//	delete 500 KB with prev_kv     1.5 MiB: applied
-//	beside other such writes       16 KiB: rejected    128 KiB: rejected    1 MiB: applied
+//	as the only such write     1.5 MiB: applied
+//	among other such writes    16 KiB: rejected    128 KiB: rejected    1 MiB: applied
 func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Result, error) {
 	c := command.Command{Txn: t}
 	if !t.IsSmall() {
@@ -68,7 +75,7 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 	}
 
 	memory := grpclimit.ResponseMemory(ctx)
-	if t.ReturnsKeys() { // an old value is usually about as large as the new one
+	if t.ReturnsKeys() { // a previous value is usually about as large as the new value
 		c.Limits.ResponseBytes = min(firstResponseBytes+grpclimit.RequestBytes(ctx), memory.MaxSize())
 	}
 
@@ -97,7 +104,7 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 	}
 }
 
-// raiseLimits gives a command as much as it may need, but leaves half of each queue to other requests.
+// raiseLimits gives a command generous limits, but leaves half of each queue for other requests.
 func (s *kvServer) raiseLimits(c *command.Command, memory *admission.ResponseMemory) {
 	bytes := memory.MaxSize() / 2
 	if c.Txn.IsSmall() { // each operation returns at most one value
@@ -111,7 +118,8 @@ func (s *kvServer) raiseLimits(c *command.Command, memory *admission.ResponseMem
 	}
 }
 
-// nextResponseBytes returns a limit above an exceeded one. It is generous only if there is room for that now.
+// nextResponseBytes returns the response limit for the next attempt. It grows by limitGrowth only if that much memory
+// is available immediately.
 func nextResponseBytes(memory *admission.ResponseMemory, exceeded int) int {
 	if generous := min(limitGrowth*exceeded, memory.MaxSize()); generous > exceeded && memory.Try(generous) {
 		return generous
@@ -119,13 +127,13 @@ func nextResponseBytes(memory *admission.ResponseMemory, exceeded int) int {
 	return memory.NextSize(exceeded + 1)
 }
 
-// slotOf returns a slot for the work of a request.
+// slotOf returns a processor slot for the request of ctx.
 func slotOf(ctx context.Context) *admission.Slot { return grpclimit.Account(ctx).Slot(ctx) }
 
-// longSlotOf is slotOf for work that is known to be long.
+// longSlotOf is like slotOf, but for work that is known to be long.
 func longSlotOf(ctx context.Context) *admission.Slot { return grpclimit.Account(ctx).LongSlot(ctx) }
 
-// backgroundSlotOf is slotOf for work that may wait.
+// backgroundSlotOf is like slotOf, but for low-priority computation.
 func backgroundSlotOf(ctx context.Context) *admission.Slot {
 	account := grpclimit.Account(ctx)
 	return account.BackgroundSlot(ctx, account.User().Name)

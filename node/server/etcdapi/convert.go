@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The functions below validate requests and convert them to the store's types. Their errors are etcd's.
+// The from functions in this file validate etcd requests and convert them to the store's types. They return the same
+// errors as etcd. The to functions convert the store's results to etcd responses.
 
 func fromRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	_, orderExists := pb.RangeRequest_SortOrder_name[int32(r.GetSortOrder())]
@@ -23,7 +24,7 @@ func fromRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 		return nil, rpctypes.ErrGRPCInvalidSortOption
 	}
 
-	q := &command.RangeRequest{ // the store numbers sort orders and targets like etcd
+	q := &command.RangeRequest{ // the store uses etcd's numbers for sort orders and targets
 		Key:       r.GetKey(),
 		End:       r.GetRangeEnd(),
 		Limit:     r.GetLimit(),
@@ -38,7 +39,7 @@ func fromRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 		MaxCreate: kv.Revision(r.GetMaxCreateRevision()),
 	}
 	if q.Target == command.SortByKey && q.Order == command.SortAscend {
-		// Keys are read in this order anyway, and without a sort the read can stop at the limit.
+		// Keys are read in this order anyway. Without a sort, the read can stop as soon as it reaches the limit.
 		q.Order = command.SortNone
 	}
 
@@ -71,8 +72,8 @@ func fromDelete(r *pb.DeleteRangeRequest) (*command.DeleteRequest, error) {
 	return &command.DeleteRequest{Key: r.GetKey(), End: r.GetRangeEnd(), PrevKV: r.GetPrevKv()}, nil
 }
 
-// fromTxn converts a transaction and the transactions nested in it. remaining is how many operations it may have. As in
-// etcd, a nested transaction may have as many as its parent leaves.
+// fromTxn converts a transaction, including nested transactions. remaining is the maximum number of operations. As in
+// etcd, a nested transaction may use whatever part of that limit its parent has not used.
 func fromTxn(r *pb.TxnRequest, remaining int) (t command.Txn, err error) {
 	ops := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
 	if ops > remaining {
@@ -110,7 +111,7 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []command.Op, err error) {
 			to.Txn = new(command.Txn)
 			*to.Txn, err = fromTxn(x.RequestTxn, remaining)
 		default:
-			err = rpctypes.ErrGRPCKeyNotFound // an empty operation: the same error as in etcd
+			err = rpctypes.ErrGRPCKeyNotFound // etcd returns this error for an empty operation
 		}
 
 		if err != nil {
@@ -122,11 +123,12 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []command.Op, err error) {
 	return all, nil
 }
 
-// fromCompare converts a compare. ok is false if the compare always succeeds. As in etcd, an unknown target equals the
-// value that it is compared with. A compare with an unknown result succeeds, except for the value of a key that does
-// not exist.
+// fromCompare converts a compare. ok is false if the compare always succeeds and can be dropped.
+//
+// Invalid enum values behave as in etcd. An unknown target is treated as equal to whatever it is compared with. A
+// compare with an unknown result operator succeeds, unless it compares the value of a key that does not exist.
 func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
-	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // no key has version 0
+	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // version != 0 means the key exists
 		exists := command.Compare{
 			Key:    c.GetKey(),
 			End:    c.GetRangeEnd(),
@@ -136,7 +138,7 @@ func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
 		return exists, c.GetTarget() == pb.Compare_VALUE
 	}
 
-	// The store numbers targets and results like etcd.
+	// The store uses etcd's numbers for targets and results.
 	q = command.Compare{
 		Key:    c.GetKey(),
 		End:    c.GetRangeEnd(),
@@ -155,7 +157,7 @@ func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
 		q.Value = c.GetValue()
 	case pb.Compare_LEASE:
 		q.Number = c.GetLease()
-	default: // no key has version -1
+	default: // version == -1 always fails
 		return command.Compare{
 			Key:    q.Key,
 			End:    q.End,
@@ -217,7 +219,7 @@ func toTxn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
 	return t.txn(r, h)
 }
 
-// wrote reports whether an operation, or one that is nested in it, changed the store.
+// wrote reports whether an operation, or any operation nested in it, changed the store.
 func wrote(r kv.OpResult) bool {
 	switch {
 	case r.Put != nil:
@@ -230,10 +232,10 @@ func wrote(r kv.OpResult) bool {
 	return false
 }
 
-// txnConverter converts the results of a transaction's operations, in order. As in etcd, the header of an operation has
-// only a revision: the store's revision after this operation. The header of a nested transaction is empty.
+// txnConverter converts the results of a transaction's operations, in order. As in etcd, each operation's header
+// contains only the store's revision after that operation, and a nested transaction's header is empty.
 type txnConverter struct {
-	now, end kv.Revision // the store's revision after the operations so far, and after the transaction
+	now, end kv.Revision // the revision after the operations converted so far, and after the whole transaction
 }
 
 func (t *txnConverter) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: int64(t.now)} }

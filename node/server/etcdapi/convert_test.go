@@ -9,14 +9,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestUnknownCompares: compares with an unknown target or result have the same outcome as in etcd.
+// TestUnknownCompares checks that compares with an unknown target or result have the same outcome as in etcd.
 func TestUnknownCompares(t *testing.T) {
 	key := []byte("k")
 	never := command.Compare{Key: key, Target: command.CompareVersion, Result: command.CompareEqual, Number: -1}
 	for _, c := range []struct {
 		target pb.Compare_CompareTarget
 		result pb.Compare_CompareResult
-		want   *command.Compare // nil: the compare always succeeds
+		want   *command.Compare // nil if the compare always succeeds
 	}{
 		{5, pb.Compare_EQUAL, nil},
 		{5, pb.Compare_NOT_EQUAL, &never},
@@ -45,7 +45,7 @@ func TestUnknownCompares(t *testing.T) {
 	}
 }
 
-// TestKeysOnlyReturnsMetadata: a range with keys_only returns all metadata of the keys, as etcd documents it.
+// TestKeysOnlyReturnsMetadata checks that a keys_only range returns all metadata of its keys, as etcd documents.
 func TestKeysOnlyReturnsMetadata(t *testing.T) {
 	found := &kv.RangeResult{KVs: []kv.KeyValue{{
 		Key:            []byte("k"),

@@ -19,15 +19,19 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// A client renews all its leases on one stream, and each renewal needs a round trip to a quorum. So the requests that
-// arrive during one round share the next round. With 60 ms between the members, a stream on a follower then renews
-// thousands of leases in a round instead of one.
+// This file serves lease renewals. A client renews all its leases on one stream, and each renewal needs a round trip to
+// a quorum, in which the leader confirms its leadership. The requests that arrive during one round are therefore
+// batched into the next round. With 60 ms of latency between the members, a stream on a follower can then renew
+// thousands of leases per round instead of one.
+//
+// A follower forwards each batch to the leader. If this member loses contact with the leader, it ends the stream early
+// enough for the client to renew its leases through another member; see renewInTime.
 
 const (
-	// maxKeepAliveBatch bounds the requests of one stream that wait for the next round. Their IDs take 64 KiB.
+	// maxKeepAliveBatch limits how many requests of one stream may wait for the next round. Their IDs take 64 KiB.
 	maxKeepAliveBatch = 8192
-	// maxReadAhead bounds them for all streams of a member, to 2 MiB. Beyond it, each stream may still have one waiting
-	// request, so that other streams cannot stop its renewals.
+	// maxReadAhead limits the waiting requests of all streams together, to 2 MiB. At this limit, each stream may still
+	// have one waiting request, so that other streams cannot block its renewals.
 	maxReadAhead = 32 * maxKeepAliveBatch
 )
 
@@ -66,8 +70,8 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	}
 }
 
-// receiveKeepAlives passes on the leases of a stream's requests: in each batch those that have arrived since the last
-// batch was taken. After the last batch it returns the error with which the stream has ended.
+// receiveKeepAlives reads requests from the stream and sends their lease IDs to batches. Each batch contains the IDs
+// that arrived since the previous batch was taken. After the last batch, it returns the error that ended the stream.
 func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, batches chan<- []int64) error {
 	ctx := stream.Context()
 	requests := make(chan int64)
@@ -116,8 +120,9 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 	return cmp.Or(ended, context.Cause(ctx))
 }
 
-// keepAlive renews a batch of leases and responds. The header is created before the renewal. In the other order, a
-// lease could be renewed at revision 7 and revoked at 8, and the response would report it as alive at 8.
+// keepAlive renews a batch of leases and sends the responses. It creates the header before the renewal. In the other
+// order, a lease could be renewed at revision 7 and revoked at revision 8, and the response would report it as alive at
+// revision 8.
 func (s *leaseServer) keepAlive(
 	stream pb.Lease_LeaseKeepAliveServer,
 	toLeader *leaderStream,
@@ -129,7 +134,8 @@ func (s *leaseServer) keepAlive(
 	before := header(s.services, s.services.Header().Revision)
 	ttls, failure := s.renewInTime(stream.Context(), toLeader, ids, earlier)
 
-	// A follower needs only the TTL. The rest would multiply the bytes, and with them the round trips of a batch.
+	// A forwarding follower needs only the TTL. The other fields would multiply the size of a batch, and so the number
+	// of TCP round trips that it takes.
 	forwarded := intercept.FromMember(stream.Context())
 	for i, ttl := range ttls {
 		response := &pb.LeaseKeepAliveResponse{TTL: ttl}
@@ -145,36 +151,40 @@ func (s *leaseServer) keepAlive(
 }
 
 const (
-	// minRenewalTime is the time that every renewal gets. It has its own connection to the leader, which may work while
-	// the member's other connections wait for a lost packet. TCP sends a packet again after 200 ms.
+	// minRenewalTime is how long every renewal may take before the client is told to fail over. Renewals use their own
+	// connection to the leader, which may work while the member's other connections are waiting for a lost packet. TCP
+	// retransmits after 200 ms.
 	minRenewalTime = 250 * time.Millisecond
-	// lateRenewalTime is the wait after which a resumable stream may end. An unhealthy member keeps the streams whose
-	// renewals are faster, because a client with a single endpoint could not open another stream. The member needs at
-	// least as long to notice a fault, so this wait does not raise the TTL that is needed to outlast one.
+	// lateRenewalTime is how long a renewal must have waited before the stream is ended, if the client is known to
+	// reopen streams. Even an unhealthy member keeps streams whose renewals are faster than this, because a client with
+	// a single endpoint could not open another stream. The member needs at least this long to detect a fault, so the
+	// wait does not increase the TTL that a lease needs to survive a fault.
 	lateRenewalTime = 2 * time.Second
 )
 
-// failedRenewal is the longest renewal that has failed during a fault. A client often reopens its stream at the same
-// member, and its leases would not survive the same wait again.
+// failedRenewal records the longest wait of any renewal that failed during the current fault. A client often reopens
+// its stream on the same member, and its leases would not survive the same wait a second time. The first renewal on a
+// new stream therefore skips the waits that have already proved futile.
 type failedRenewal struct {
-	fault  context.Context // the result of Services.LeaderLost, which is different for each fault
+	fault  context.Context // identifies the fault; Services.LeaderLost returns a new context for each fault
 	waited time.Duration
 }
 
-// exceeds reports whether a renewal has failed during this fault after at least this wait. f may be nil.
+// exceeds reports whether a renewal failed during the given fault after waiting at least that long. f may be nil.
 func (f *failedRenewal) exceeds(fault context.Context, wait time.Duration) bool {
 	return f != nil && f.fault == fault && f.waited >= wait
 }
 
-// renewInTime is renewOrForward, but fails early where waiting would lose a lease that another member can renew. For
-// the first renewal of a stream, earlier is the failure that was known when the stream was opened. Otherwise it is nil.
+// renewInTime is like renewOrForward, but fails early if waiting longer would lose a lease that the client could renew
+// through another member. For a stream's first renewal, earlier is the failure that was recorded when the stream was
+// opened. For later renewals it is nil.
 func (s *leaseServer) renewInTime(
 	ctx context.Context,
 	toLeader *leaderStream,
 	ids []int64,
 	earlier *failedRenewal,
 ) ([]int64, error) {
-	if intercept.FromMember(ctx) { // that member decides for its client
+	if intercept.FromMember(ctx) { // the forwarding member decides when its client should fail over
 		return s.renewOrForward(ctx, toLeader, ids)
 	}
 
@@ -199,9 +209,11 @@ func (s *leaseServer) renewInTime(
 	return ttls, cmp.Or(context.Cause(ctx), err)
 }
 
-// awaitReasonToMove is called when a renewal has taken minRenewalTime. It waits until the client should try another
-// member, and returns the error for it. It returns nil when ctx ends.
+// awaitFailover is called when a renewal has already taken minRenewalTime. It waits until the client should try another
+// member, and returns the error that ends the stream. It returns nil if ctx ends first.
 func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlier *failedRenewal) error {
+	// after returns a channel that fires once the renewal has waited for the given total time. It fires immediately if
+	// an earlier renewal has already waited that long in vain.
 	after := func(wait time.Duration) <-chan time.Time {
 		if earlier.exceeds(s.services.LeaderLost(), wait) {
 			return time.After(0)
@@ -209,9 +221,9 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 		return time.After(wait - minRenewalTime)
 	}
 
-	// A client that does not reopen its stream would lose its leases with it. So unless the client is known to resume,
-	// the renewal gets the whole request timeout, as on etcd. The exception is a stream that was opened after another
-	// renewal had timed out, when the gate is about to reject new streams anyway.
+	// A client that does not reopen its stream loses its leases when the stream ends. Unless the client is known to
+	// reopen streams, the renewal therefore gets the whole request timeout, as in etcd. The exception is a stream that
+	// was opened after another renewal had timed out, because the gate is then about to reject new streams anyway.
 	timeout := s.services.RequestTimeout()
 	overdue := after(timeout)
 	var late <-chan time.Time
@@ -220,14 +232,16 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 	}
 
 	elsewhere := fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
+	// These channels stay nil, which disables their cases, until the renewal is late or overdue.
 	var leaderLost, rejected <-chan struct{}
 	for {
 		select {
 		case <-late:
 			rejected = s.services.RejectsRenewals().Done()
 
-			// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s,
-			// a lease of 10 s has expired by then. A lease of twice the timeout leaves its client 2 s to move.
+			// Clients renew after a third of the TTL, and the gate makes them fail over after one request timeout. With
+			// a timeout of 7 s, a 10 s lease would have expired by then, so short leases fail over as soon as the
+			// leader is lost. A TTL of twice the timeout leaves the client 2 s to reach another member.
 			if s.services.HasShorterTTL(ids, 2*timeout) {
 				leaderLost = s.services.LeaderLost().Done()
 			}
@@ -237,7 +251,7 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 			return elsewhere
 		case <-rejected:
 			return elsewhere
-		case <-s.stopping(ctx): // the answer may not arrive before the member exits
+		case <-s.stopping(ctx): // the leader's response may not arrive before this member exits
 			return outcome.ErrStopped
 		case <-ctx.Done():
 			return nil
@@ -245,8 +259,9 @@ func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlie
 	}
 }
 
-// stopping returns a channel that is closed when a stream must end because the member stops. Over HTTP, a stream
-// usually is one request, which a member that stops still answers. Its server ends the others.
+// stopping returns a channel that is closed when the stream must end because the member is stopping. It returns nil for
+// a stream over HTTP. Such a stream usually carries a single request, which a stopping member should still answer, and
+// the HTTP server ends any longer streams.
 func (s *leaseServer) stopping(ctx context.Context) <-chan struct{} {
 	if admission.HTTPCallOf(ctx) != nil {
 		return nil
@@ -254,8 +269,8 @@ func (s *leaseServer) stopping(ctx context.Context) <-chan struct{} {
 	return s.services.Stopping()
 }
 
-// renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next
-// attempt continues after them.
+// renewOrForward renews leases on this member if it is the leader, and otherwise on the leader. A failed attempt may
+// have renewed a prefix of the leases, in which case the next attempt continues with the rest.
 func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
 	var ttls []int64
 	collect := func(more []int64, err error) ([]int64, error) {
@@ -270,7 +285,7 @@ func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream
 	return serveOrForward(ctx, s.leader, repeatable, local, remote)
 }
 
-// renew is Leases.Renew for the leases before the first lease that the caller may not renew.
+// renew renews leases on this member. It stops at the first lease that the caller is not permitted to renew.
 func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 	var refusal error
 	for i, id := range ids {
@@ -283,7 +298,8 @@ func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 		return nil, refusal
 	}
 
-	// After a leader change, the read round would wait for the next leader, and then show that this member follows.
+	// Cancel the renewal if the leader changes. Otherwise its ReadIndex round would wait for the next leader, only to
+	// find that this member is now a follower.
 	leaderCtx, _ := s.services.Leader()
 	roundCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -296,23 +312,25 @@ func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 	return ttls, cmp.Or(err, refusal)
 }
 
-// maxKeptStreams is how many streams to the leader stay open between renewals. Others are opened for each renewal. All
-// forwarded requests share one connection, on which the leader allows as few as 1,500 streams.
+// maxKeptStreams is how many streams to the leader stay open between renewals. Beyond that, a stream is opened for each
+// batch and closed afterwards. The limit is needed because all forwarded requests share one connection, on which the
+// leader may allow as few as 1,500 streams.
 const maxKeptStreams = 512
 
-// leaderStream is a stream of keep-alives to the leader, opened for a client of a member that does not lead.
+// leaderStream is the keep-alive stream over which a follower forwards one client's renewals to the leader.
 type leaderStream struct {
-	open   *atomic.Int64    // how many this member has
+	open   *atomic.Int64    // number of open leaderStreams on this member
 	conn   *grpc.ClientConn // nil before the first renewal, and after an error
-	ctx    context.Context  // of the stream, which outlives the individual requests
+	ctx    context.Context  // the stream's context, which outlives individual batches
 	cancel context.CancelFunc
 	stream pb.Lease_LeaseKeepAliveClient
 }
 
-// renew is Leases.Renew on the leader. If ctx ends first, the stream is canceled.
+// renew renews leases on the leader, and returns their TTLs. If ctx ends first, the stream is canceled.
 func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, ids []int64) (ttls []int64, err error) {
-	// Another connection means another leader. The new stream keeps the values of ctx, which name the caller, but ends
-	// with ctx only during this call: the next batch uses the stream again.
+	// A different connection means a different leader, so start a new stream. Its context keeps the values of ctx,
+	// which identify the caller. It is canceled together with ctx only during this call, because the next batch reuses
+	// the stream.
 	if l.conn != conn {
 		l.close()
 		l.open.Add(1)
@@ -332,8 +350,8 @@ func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, ids []i
 		}
 	}
 
-	// The leader stops reading while its responses are not read, so both happen at the same time. A Send that fails
-	// ends the stream, and Recv returns the reason.
+	// Send and receive concurrently, because the leader stops reading requests while its responses are unread. A failed
+	// Send ends the stream, and Recv then returns the reason.
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		for _, id := range ids {

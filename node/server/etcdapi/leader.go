@@ -25,24 +25,26 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
-// leaderRetryInterval is the time between two attempts while the leader stays the same.
+// leaderRetryInterval is the pause between two attempts if the leader has not changed.
 const leaderRetryInterval = 50 * time.Millisecond
 
-// A repeatable request may be executed twice, so that it can be retried when its outcome is unknown.
+// Values for the mayRepeat argument of serveOrForward. A repeatable request is safe to execute twice, so it can be
+// retried when its outcome is unknown.
 const (
 	repeatable    = true
 	notRepeatable = false
 )
 
-// serveOrForward serves a request that only the leader can serve. local serves it on this member, and returns
-// ErrNotLeader if this member does not lead. remote then sends it to the leader's peer port. A forwarded request is
-// canceled when this member learns of a leader change, because a hung process would never respond. serveOrForward
-// retries the request at the next leader if it was certainly not executed or is repeatable. A request is forwarded only
-// once. Errors are gRPC statuses.
+// serveOrForward serves a request that only the leader can serve. It first calls local, which serves the request on
+// this member, or returns ErrNotLeader if this member is not the leader. In that case it calls remote to forward the
+// request to the leader's peer port. A request is forwarded over at most one hop. All errors are gRPC statuses.
 //
-// A follower forgets its leader when heartbeats are late, which happens every few seconds on a link that loses packets.
-// That leader usually still leads, and lets leases expire. So a repeatable request stays with the last known leader
-// until another one is known. This is safe because the receiver confirms its leadership before it responds.
+// A forwarded request is canceled when this member learns of a leader change, because a hung leader would never
+// respond. The request is retried at the next leader if it was definitely not executed, or if mayRepeat is set.
+//
+// A follower forgets its leader when heartbeats are late, which happens every few seconds on a lossy link. That leader
+// is usually still in office, and still expires leases. A repeatable request therefore stays with the last known leader
+// until a different leader is known. This is safe because the receiver confirms its leadership before it responds.
 func serveOrForward[R any](
 	ctx context.Context,
 	l *leaderConn,
@@ -52,14 +54,15 @@ func serveOrForward[R any](
 ) (R, error) {
 	deadline := time.Now().Add(l.member.RequestTimeout())
 	for first := true; ; first = false {
-		// Each attempt begins here, because this member may have won the election meanwhile. A request from another
-		// member is never passed on: two members that each take the other for the leader would send it in a circle.
+		// Try locally on every attempt, because this member may have won an election in the meantime. Never forward a
+		// request that came from another member: two members that each believe the other is the leader would pass it
+		// back and forth.
 		r, err := local()
 		if !errors.Is(err, outcome.ErrNotLeader) || intercept.FromMember(ctx) {
 			return r, etcderr.ToStatus(err)
 		}
 
-		// The last known leader gets one attempt. During a real election, further attempts would only add work.
+		// The last known leader gets only one attempt. During a real election, more attempts would only add load.
 		to, err := l.get(mayRepeat && first)
 		if err == nil {
 			r, err = forward(ctx, to, remote, func(ctx context.Context) error {
@@ -71,8 +74,8 @@ func serveOrForward[R any](
 		}
 
 		err = etcderr.ToStatus(err)
-		// After "not leader" nothing was executed. After a broken connection that is unknown, which is harmless for a
-		// renewal: a second renewal only extends the lease again.
+		// "Not leader" means that nothing was executed. After a broken connection the outcome is unknown. That is
+		// harmless for a repeatable request: for example, a second renewal only extends the lease again.
 		notServed := errors.Is(err, rpctypes.ErrGRPCNotLeader) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
 		mayRetry := notServed || (mayRepeat && status.Code(err) == codes.Unavailable)
 		if !mayRetry {
@@ -83,11 +86,11 @@ func serveOrForward[R any](
 		case <-to.leaderCtx.Done():
 		case <-time.After(leaderRetryInterval):
 		case <-time.After(time.Until(deadline)):
-			if errors.Is(err, rpctypes.ErrGRPCNotLeader) { // clients take that for their own mistake, and do not retry
+			if errors.Is(err, rpctypes.ErrGRPCNotLeader) { // clients would not retry after "not leader"
 				err = rpctypes.ErrGRPCTimeout
 			}
 			return r, err
-		case <-l.member.Stopping(): // a removed member never learns of the next leader
+		case <-l.member.Stopping(): // a removed member would never learn of the next leader
 			return r, etcderr.ToStatus(outcome.ErrStopped)
 		case <-ctx.Done():
 			return r, etcderr.ToStatus(ctx.Err())
@@ -95,8 +98,8 @@ func serveOrForward[R any](
 	}
 }
 
-// forward sends a request to the leader. If this member loses that leader, forward calls giveUp, which may block, and
-// then cancels the request with the returned error.
+// forward sends a request to the leader. If this member loses that leader in the meantime, forward calls giveUp, which
+// may block, and then cancels the request with the error that giveUp returns.
 func forward[R any](
 	ctx context.Context,
 	to route,
@@ -108,15 +111,16 @@ func forward[R any](
 	defer context.AfterFunc(to.leaderCtx, func() { cancel(giveUp(forwardCtx)) })()
 
 	r, err := remote(forwardCtx, to.conn)
-	// Canceled above, or because the connection was closed after a leader change.
+	// The request was canceled either by giveUp, or because its connection was closed after a leader change.
 	if status.Code(err) == codes.Canceled && ctx.Err() == nil {
 		err = cmp.Or(context.Cause(forwardCtx), outcome.ErrLeaderChanged)
 	}
 	return r, err
 }
 
-// awaitSuccessor returns ErrLeaderChanged once a member other than last is known to lead. While no leader is known, it
-// returns ErrNoLeader at the deadline, and ErrStopped if this member stops. It returns nil when ctx ends.
+// awaitSuccessor waits until a member other than last is known to be the leader, and returns ErrLeaderChanged. While no
+// leader is known, it returns ErrNoLeader at the deadline, or ErrStopped if this member stops. It returns nil if ctx
+// ends.
 func (l *leaderConn) awaitSuccessor(ctx context.Context, last raft.MemberID, deadline time.Time) error {
 	for {
 		leaderCtx, leader := l.member.Leader()
@@ -143,7 +147,7 @@ func (l *leaderConn) awaitSuccessor(ctx context.Context, last raft.MemberID, dea
 	}
 }
 
-// remoteCall returns a function for serveOrForward that sends q with the given client method.
+// remoteCall builds the remote argument for serveOrForward, which sends the request q with the given client method.
 func remoteCall[Q, R, C any](
 	q Q,
 	client func(grpc.ClientConnInterface) C,
@@ -152,34 +156,35 @@ func remoteCall[Q, R, C any](
 	return func(ctx context.Context, conn *grpc.ClientConn) (R, error) { return call(client(conn), ctx, q) }
 }
 
-// route is a leader and the connection to it.
+// route identifies a leader and the connection to it.
 type route struct {
 	leader    raft.MemberID
 	leaderCtx context.Context // see Member.Leader
 	conn      *grpc.ClientConn
 }
 
-// leaderConn holds the connections over which this member forwards requests to the leader. They outlast leader changes,
-// because a new connection takes seconds on the bad links that cause such changes.
+// leaderConn holds the connections over which this member forwards requests to the leader. It keeps them across leader
+// changes, because establishing a connection takes seconds on the bad links that cause such changes.
 type leaderConn struct {
 	member Member
-	// renewing counts the open streams of keep-alives, see leaderStream.
+	// renewing counts the open keep-alive streams; see leaderStream.
 	renewing atomic.Int64
 
 	mu      sync.Mutex
 	conns   map[raft.MemberID]*grpc.ClientConn
-	last    route     // to the last known leader; its connection is in conns
+	last    route     // route to the last known leader; its connection is also in conns
 	checked time.Time // when connectToSuccessors last ran
 	closed  bool
 }
 
-// standbyInterval is the least time between two runs of connectToSuccessors.
+// preconnectInterval is the minimum time between two runs of connectToSuccessors.
 const standbyInterval = time.Second
 
-// connectToSuccessors keeps a connection to each peer that may lead next. A member calls it while it serves renewals.
+// connectToSuccessors connects in advance to each peer that may become the next leader. A member calls it whenever it
+// serves lease renewals.
 //
-// A new connection takes five round trips. With 0.6 s each, these and an election outlast the 6.7 s that a lease of
-// 10 s has left when it is renewed.
+// A new connection takes five round trips. At 0.6 s per round trip, that plus an election takes longer than the 6.7 s
+// that a 10 s lease has left when its client renews it.
 func (l *leaderConn) connectToSuccessors() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -191,14 +196,15 @@ func (l *leaderConn) connectToSuccessors() {
 
 	l.pruneLocked()
 	for _, id := range l.member.ConnectedPeers() {
-		if conn, err := l.connLocked(id); err == nil { // get reports the error, if it ever matters
+		if conn, err := l.connLocked(id); err == nil { // get reports the error if the connection is ever needed
 			conn.Connect()
 		}
 	}
 }
 
-// pruneLocked closes the connections to peers that are unreachable or removed, except to the last known leader. A
-// connection that still works stays: on a lossy link, Raft's connections break first, and a new one is hard to get.
+// pruneLocked closes the connections to unreachable or removed peers, except for the last known leader. It also keeps
+// any connection that still works, because on a lossy link the Raft connections break first, and new connections are
+// hard to establish.
 func (l *leaderConn) pruneLocked() {
 	connected := l.member.ConnectedPeers()
 	for id, conn := range l.conns {
@@ -209,8 +215,8 @@ func (l *leaderConn) pruneLocked() {
 	}
 }
 
-// connLocked returns the connection to a member. It replaces a connection that has failed, which would pause before its
-// next attempt.
+// connLocked returns the connection to a member, and creates it if necessary. It replaces a failed connection, because
+// gRPC would back off before reconnecting.
 func (l *leaderConn) connLocked(id raft.MemberID) (*grpc.ClientConn, error) {
 	old := l.conns[id]
 	if old != nil && old.GetState() != connectivity.TransientFailure {
@@ -233,7 +239,7 @@ func (l *leaderConn) connLocked(id raft.MemberID) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// discard closes a connection, which may be nil. It does not wait, because the other member may not respond.
+// discard closes conn, which may be nil. It does so in the background, because the other member may be unresponsive.
 func discard(conn *grpc.ClientConn) {
 	if conn != nil {
 		go func() { _ = conn.Close() }()
@@ -241,13 +247,14 @@ func discard(conn *grpc.ClientConn) {
 }
 
 // get returns the route to the leader. If no leader is known and orLast is set, it returns the route to the last known
-// leader, whose context has ended. gRPC connects when the connection is used. The connection is shared: the caller must
-// not close it. Errors: ErrNoLeader, ErrStopped. The route has a context even then.
+// leader, whose context has already been canceled. The connection is established lazily and is shared, so the caller
+// must not close it. get may fail with ErrNoLeader or ErrStopped, but the route's context is valid even then.
 func (l *leaderConn) get(orLast bool) (route, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// Called under the lock: a goroutine with an outdated result would restore the route to the previous leader.
+	// Read the leader under the lock. Otherwise a goroutine with a stale result could restore the route to the previous
+	// leader.
 	leaderCtx, leader := l.member.Leader()
 	to := route{leader: leader, leaderCtx: leaderCtx}
 	switch {
@@ -269,7 +276,7 @@ func (l *leaderConn) get(orLast bool) (route, error) {
 	return to, nil
 }
 
-// close closes the connections permanently, which cancels their requests. It may be called twice.
+// close permanently closes all connections, which cancels their requests. It is idempotent.
 func (l *leaderConn) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -281,9 +288,9 @@ func (l *leaderConn) close() {
 	l.conns = nil
 }
 
-// Timing of the connection to the leader: a leader that returns is connected again soon, and an unreachable leader is
-// detected while requests wait for it. gRPC servers accept one ping every 5 s at most, gRPC clients send one every 10 s
-// at most.
+// Timing of the connections to other members. The short retry delays reconnect quickly to a leader that comes back, and
+// the pings detect an unreachable leader while requests are waiting for it. The gRPC server accepts at most one ping
+// every 5 s, and a gRPC client sends at most one every 10 s.
 const (
 	minRetryDelay = 100 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
@@ -291,12 +298,13 @@ const (
 	pingTimeout   = 5 * time.Second
 )
 
-// connectTimeout must not end a dial that the transport would complete. TCP, TLS, the two steps of the peers' handshake
-// and HTTP/2 take a round trip each. Behind a slow link, a member with a shorter timeout would serve reads and writes,
-// and so keep its clients, but never renew their leases. The transport has its own timeout for each step.
+// connectTimeout is long enough never to abort a dial that the transport would complete; the transport has its own
+// timeout for each step. TCP, TLS, the two steps of the peer handshake and HTTP/2 each take a round trip. With a
+// shorter timeout, a member behind a slow link would keep its clients, because it serves their reads and writes, but
+// could never renew their leases.
 const connectTimeout = 20 * time.Second
 
-// dialMember creates a connection to another member's server for forwarded requests.
+// dialMember creates a connection to the server that handles forwarded requests on another member.
 func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 	backoffConfig := backoff.DefaultConfig
 	backoffConfig.BaseDelay = minRetryDelay
@@ -304,14 +312,14 @@ func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 	dial := func(ctx context.Context, _ string) (net.Conn, error) { return self.DialMember(ctx, id) }
 
 	return grpc.NewClient("passthrough:///"+id.String(),
-		// TLS belongs to the connection that DialMember returns.
+		// The connection that DialMember returns already uses TLS, if that is configured.
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoffConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:                pingInterval,
 			Timeout:             pingTimeout,
-			PermitWithoutStream: true, // a standby connection must not die unnoticed
+			PermitWithoutStream: true, // detect when an idle connection to a possible next leader dies
 		}),
 	)
 }

@@ -24,11 +24,11 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
-// fakeFollower implements the services of a member that knows only the leader's address.
+// fakeFollower is a fake member that knows only the leader's address.
 type fakeFollower struct {
 	Services
 	now      atomic.Pointer[leadership]
-	dialed   atomic.Pointer[net.Conn] // the newest connection
+	dialed   atomic.Pointer[net.Conn] // the most recently dialed connection
 	leads    atomic.Bool
 	stopping chan struct{}
 }
@@ -87,13 +87,14 @@ func (f *fakeFollower) TimeLeft(context.Context, int64) (int64, int64, error) {
 	return 0, 0, outcome.ErrNotLeader
 }
 
-// fakeLeader is a leader that responds to a promotion with its name. Each response waits for let.
+// fakeLeader is a gRPC server that responds to MemberPromote with its own name. It signals each request on arrived, and
+// then waits for release before it responds.
 type fakeLeader struct {
 	pb.UnimplementedClusterServer
 	name     string
 	arrived  chan struct{}
 	release  chan struct{}
-	accepts  atomic.Int64 // connections
+	accepts  atomic.Int64 // number of accepted connections
 	requests atomic.Int64
 }
 
@@ -138,6 +139,7 @@ func newFakeLeader(t *testing.T, name string) (*fakeLeader, string) {
 	return lead, l.Addr().String()
 }
 
+// promote forwards a MemberPromote request, and returns the name of the leader that responded.
 func promote(ctx context.Context, l *leaderConn) (string, error) {
 	local := func() (*pb.MemberPromoteResponse, error) { return nil, outcome.ErrNotLeader }
 	r, err := serveOrForward(ctx, l, notRepeatable, local,
@@ -148,8 +150,8 @@ func promote(ctx context.Context, l *leaderConn) (string, error) {
 	return r.Members[0].Name, nil
 }
 
-// Requests to one leader share a connection. When another member becomes the leader, a change that was forwarded to the
-// previous one fails with "leader changed": its outcome is unknown. While no leader is known, requests wait for one.
+// TestForwardingFollowsLeader checks that requests to one leader share a connection, that a pending change fails with
+// "leader changed" when the leader changes, and that requests wait while no leader is known.
 func TestLeaderConn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -164,6 +166,7 @@ func TestLeaderConn(t *testing.T) {
 		name string
 		err  error
 	}
+	// Send ten requests to leader a, and let it answer nine.
 	responses := make(chan answer, 10)
 	for range 10 {
 		go func() {
@@ -183,6 +186,7 @@ func TestLeaderConn(t *testing.T) {
 	if n, m := a.accepts.Load(), a.requests.Load(); n != 1 || m != 10 {
 		t.Fatalf("%d connections, %d requests", n, m)
 	}
+	// The leader changes, so the outcome of the tenth request is unknown.
 	f.setLeader(addressB)
 	if got := <-responses; !errors.Is(got.err, rpctypes.ErrGRPCLeaderChanged) {
 		t.Fatalf("a request to the previous leader ended with %q, %v", got.name, got.err)
@@ -190,6 +194,7 @@ func TestLeaderConn(t *testing.T) {
 	if name, err := promote(ctx, l); name != "b" || err != nil {
 		t.Fatalf("the response comes from %q (error %v), want the new leader b", name, err)
 	}
+	// Without a leader, a request waits until a leader is known.
 	f.setLeader("")
 	go func() {
 		name, err := promote(ctx, l)
@@ -206,8 +211,8 @@ func TestLeaderConn(t *testing.T) {
 	}
 }
 
-// TestWorkingConnectionIsNotPruned: Raft has no connection to a member, but the connection for requests still works. It
-// is used when that member leads again.
+// TestWorkingConnectionIsNotPruned checks that a working connection to a former leader is kept even though Raft has no
+// connection to that member, and is reused when the member becomes the leader again.
 func TestWorkingConnectionIsNotPruned(t *testing.T) {
 	a, addressA := newFakeLeader(t, "a")
 	b, addressB := newFakeLeader(t, "b")
@@ -229,8 +234,7 @@ func TestWorkingConnectionIsNotPruned(t *testing.T) {
 	}
 }
 
-// A request is forwarded only once. A forwarded request ends when its client cancels it. After close nothing is
-// forwarded.
+// TestForwardingEnds checks the three cases in which a request is not forwarded or stops waiting for the leader.
 func TestLeaderConnRejects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -244,6 +248,7 @@ func TestLeaderConnRejects(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// A forwarded request ends when its client cancels it.
 	canceled, cancelRequest := context.WithCancel(ctx)
 	response := make(chan error, 1)
 	go func() {
@@ -256,6 +261,7 @@ func TestLeaderConnRejects(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// close ends pending requests and rejects new requests. Calling it twice is harmless.
 	go func() {
 		_, err := promote(ctx, l)
 		response <- err
@@ -272,7 +278,8 @@ func TestLeaderConnRejects(t *testing.T) {
 	}
 }
 
-// A leader that was unreachable and returns at the same address is connected again soon.
+// TestLeaderConnReconnects checks that a follower soon reconnects to an unreachable leader that comes back at the same
+// address.
 func TestLeaderConnReconnects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -317,7 +324,7 @@ func TestLeaderConnReconnects(t *testing.T) {
 	}
 }
 
-// fakeLeaseLeader is a leader that renews each lease for 7 s. Each lease has 5 MiB of keys.
+// fakeLeaseLeader is a leader that reports a TTL of 7 s for every lease.
 type fakeLeaseLeader struct{ pb.UnimplementedLeaseServer }
 
 func (fakeLeaseLeader) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
@@ -339,10 +346,10 @@ func (fakeLeaseLeader) LeaseTimeToLive(
 	return &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: 7}, nil
 }
 
-// A leader whose process hangs accepts connections but never responds. A lease request that was forwarded to it goes to
-// the next leader as soon as that one is known, even over a keep-alive stream that was already in use. The same happens
-// if no process listens at the leader's known address. A request is also repeated if its connection is closed, as at a
-// change of the TLS mode.
+// TestLeaseRequestsLeaveHungLeader checks that a forwarded lease request moves to the next leader as soon as that
+// leader is known, even on a keep-alive stream that is already in use. The previous leader either hangs (it accepts
+// connections but never responds) or is not listening. A request must also be retried if its connection is closed, as
+// happens when the TLS mode changes.
 func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	t.Parallel()
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
@@ -405,7 +412,8 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	}
 }
 
-// TestRequestAtFormerLeaderTimesOut: "not leader" is meant for the member that forwards a request, not for its client.
+// TestRequestAtFormerLeaderTimesOut checks that the client gets a timeout instead of "not leader", which is meant only
+// for the forwarding member.
 func TestRequestAtFormerLeaderTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &leaderConn{member: newFakeFollower("127.0.0.1:1")}
@@ -420,8 +428,8 @@ func TestRequestAtFormerLeaderTimesOut(t *testing.T) {
 	})
 }
 
-// TestStoppingMemberAwaitsNoLeader: a removed or isolated member never learns of another leader. A keep-alive that
-// waited there for one could cost its client the lease.
+// TestStoppingMemberAwaitsNoLeader checks that a request does not wait for a leader on a stopping member. A removed or
+// isolated member never learns of another leader, so a keep-alive that waited there could cost the client its lease.
 func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
 	f := newFakeFollower("")
 	f.stopping = make(chan struct{})
@@ -435,8 +443,8 @@ func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
 	}
 }
 
-// TestLateHeartbeatsKeepTheConnection: a follower forgets its leader, and then hears from the same leader again. It
-// forwards renewals all the time, and needs no new connection.
+// TestLateHeartbeatsKeepTheConnection lets a follower forget its leader and then hear from the same leader again. The
+// follower must forward renewals throughout, over the same connection.
 func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFollower("")
@@ -462,8 +470,8 @@ func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
 	})
 }
 
-// TestRenewalWaitsAtLastLeader: a follower forgets its leader while a renewal is waiting there. What happens a second
-// later decides for how long the renewal keeps waiting.
+// TestRenewalWaitsAtLastLeader lets a follower forget its leader while a forwarded renewal is pending there. The event
+// that happens one second later determines how long the renewal keeps waiting.
 func TestRenewalWaitsAtLastLeader(t *testing.T) {
 	const clientTimeout = time.Minute
 	win := func(f *fakeFollower) {
@@ -506,7 +514,7 @@ func TestRenewalWaitsAtLastLeader(t *testing.T) {
 	}
 }
 
-// deposedLeader is a leader that is replaced during a read round, which never completes.
+// deposedLeader is a leader that is deposed during a ReadIndex round, which then never completes.
 type deposedLeader struct{ *fakeFollower }
 
 func (d deposedLeader) Renew(ctx context.Context, _ []int64) ([]int64, error) {
@@ -515,7 +523,8 @@ func (d deposedLeader) Renew(ctx context.Context, _ []int64) ([]int64, error) {
 	return nil, ctx.Err()
 }
 
-// TestDeposedLeaderAbandonsItsRound: the renewal can be forwarded at once, even if Raft's connections are stalled.
+// TestDeposedLeaderAbandonsItsRound checks that a deposed leader fails a renewal immediately, so that the renewal can
+// be forwarded even if the Raft connections are stalled.
 func TestDeposedLeaderAbandonsItsRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := deposedLeader{newFakeFollower("")}

@@ -18,28 +18,29 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// maxTTL is etcd's maximum TTL of a lease, in seconds.
+// maxTTL is the maximum lease TTL in seconds, as in etcd.
 const maxTTL = 9_000_000_000
 
+// leaseServer implements etcd's Lease service. Renewals are in keepalive.go.
 type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	services Services
 	limits   Limits
 	leader   *leaderConn
-	// readAhead counts the keep-alives of all streams that wait for their next round.
+	// readAhead counts the keep-alive requests, across all streams, that are waiting for their next batch.
 	readAhead atomic.Int64
 	failed    atomic.Pointer[failedRenewal]
 }
 
-// newLeaseID returns a positive ID for a lease whose client chooses none. It is random, so that a client cannot guess
-// the leases of others, or take the ID that the next one will get.
+// newLeaseID returns a positive ID for a lease whose client did not specify one. The ID is random, so that a client can
+// neither guess other clients' leases nor take the next lease's ID in advance.
 func newLeaseID() int64 {
 	var random [8]byte
-	_, _ = rand.Read(random[:]) // it never fails
+	_, _ = rand.Read(random[:]) // rand.Read never fails
 	return max(1, int64(binary.BigEndian.Uint64(random[:])>>1))
 }
 
-// LeaseGrant creates a lease. If the ID is 0, this member chooses one.
+// LeaseGrant creates a lease. If the requested ID is 0, this member generates an ID.
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if err := s.services.Serving(); err != nil {
 		return nil, err
@@ -52,7 +53,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	return &pb.LeaseGrantResponse{Header: header(s.services, res.Revision), ID: l.ID, TTL: l.TTL}, err
 }
 
-// grant tries further IDs while the one that it has chosen is already used, by a client or another member.
+// grant proposes the lease. If l.ID is 0, it generates an ID, and retries with a new ID if that one is already in use.
 func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error) {
 	choose := l.ID == 0
 	for {
@@ -76,13 +77,13 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	return &pb.LeaseRevokeResponse{Header: header(s.services, res.Revision)}, err
 }
 
-// The memory of one element of a response, in addition to the bytes of a key.
+// The response memory for each listed lease, and for each listed key in addition to the key's own bytes.
 const (
 	listedLeaseBytes = 128
 	listedKeyBytes   = 48
 )
 
-// LeaseLeases lists the leases in this member's state.
+// LeaseLeases lists the leases in this member's local state.
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
 	if err := s.services.awaitReadable(ctx, true); err != nil {
 		return nil, err
@@ -108,6 +109,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		})
 	}
 
+	// Count the leases first, so that the memory for the response can be reserved before it is built.
 	leases := 0
 	if err := eachLease(func(int64) { leases++ }); err != nil {
 		return nil, err
@@ -129,12 +131,13 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	return out, nil
 }
 
-// authorize checks the caller's access to all keys that are attached to a lease.
+// authorize checks that the caller has the given access to all keys that are attached to the lease.
 func (s *leaseServer) authorize(ctx context.Context, access auth.Access, id int64) error {
 	return s.services.authorize(ctx, func(r auth.Rights) error { return s.services.AuthorizeLease(r, access, id) })
 }
 
-// LeaseTimeToLive returns the remaining TTL of a lease, -1 if it does not exist. Only the leader knows the TTL.
+// LeaseTimeToLive returns a lease's remaining TTL, or -1 if the lease does not exist. Only the leader knows the TTL, so
+// followers forward the request.
 func (s *leaseServer) LeaseTimeToLive(
 	ctx context.Context,
 	r *pb.LeaseTimeToLiveRequest,
@@ -143,7 +146,8 @@ func (s *leaseServer) LeaseTimeToLive(
 		return nil, err
 	}
 
-	// The keys are read from this member's store: it could not reserve memory for the leader's response.
+	// Ask the leader only for the TTL, and read the keys from the local store. This member could not reserve memory for
+	// a leader's response of unknown size.
 	withoutKeys := &pb.LeaseTimeToLiveRequest{ID: r.GetID()}
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, withoutKeys) }
 	remote := remoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
@@ -161,7 +165,7 @@ func (s *leaseServer) LeaseTimeToLive(
 	return out, err
 }
 
-// attachedKeys returns the keys of a lease, if the caller may read all of them.
+// attachedKeys returns the keys that are attached to the lease, if the caller may read all of them.
 func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, error) {
 	slot := slotOf(ctx)
 	v := s.services.View().Within(ctx, kv.Budget{Step: slot.Step})
@@ -192,7 +196,7 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 		return nil, err
 	}
 
-	// Only messages are removed from a response while it is encoded, so these keys exist twice.
+	// The encoder frees only nested messages as it goes, not byte fields, so these keys are briefly in memory twice.
 	if err := grpclimit.ResponseMemory(ctx).Await(ctx, 2*size+count*listedKeyBytes); err != nil {
 		return nil, err
 	}

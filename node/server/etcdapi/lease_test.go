@@ -10,12 +10,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// fakeLeases only grants leases.
+// fakeLeases is a fake member that can only grant leases.
 type fakeLeases struct {
 	Services
 	taken      map[int64]bool
 	calls      int
-	collisions int // number of the first calls that find their ID taken
+	collisions int // the first this many calls fail as if their ID were taken
 }
 
 func (g *fakeLeases) Serving() error { return nil }
@@ -32,8 +32,8 @@ func (g *fakeLeases) Propose(_ context.Context, c command.Command) (kv.Result, e
 	return kv.Result{}, nil
 }
 
-// TestChosenLeaseIDs: IDs that the member chooses are positive and far apart, and skip used ones. An ID that a client
-// chooses is not changed.
+// TestChosenLeaseIDs checks that generated lease IDs are positive, far apart and retried on collision, and that an ID
+// that the client specifies is never replaced.
 func TestChosenLeaseIDs(t *testing.T) {
 	g := &fakeLeases{taken: map[int64]bool{}, collisions: 2}
 	s := &leaseServer{services: Services{Member: g, Leases: g, KV: g, Auth: authDisabled()}}

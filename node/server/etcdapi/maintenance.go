@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// maintenanceServer implements etcd's Maintenance service. Alarms and snapshots are in files of their own.
 type maintenanceServer struct {
 	pb.UnimplementedMaintenanceServer
 	services Services
@@ -48,8 +49,8 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 	return out, nil
 }
 
-// nonZero replaces the size or checksum of an empty store by 1. etcd never reports 0 for them, and the JSON gateway
-// would omit the field, on which scripts rely.
+// nonZero replaces a size or checksum of 0, which an empty store has, with 1. etcd never reports 0 for these fields,
+// and the JSON gateway would omit a zero field that scripts rely on.
 func nonZero[T int64 | uint32](value T) T { return max(value, 1) }
 
 // MoveLeader transfers leadership to another voter. Only the leader can serve it.
@@ -60,8 +61,8 @@ func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 	return &pb.MoveLeaderResponse{Header: header(s.services, s.services.Header().Revision)}, nil
 }
 
-// HashKV returns a checksum of all readable versions up to a revision. It is equal on members with equal state. As in
-// etcd, a negative revision has no versions.
+// HashKV returns a checksum of all readable key versions up to the given revision. Members with the same state return
+// the same checksum. As in etcd, a negative revision covers no versions.
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	at := kv.Revision(r.GetRevision())
 	h, err := s.hashKeys(ctx, max(at, 0))
@@ -80,8 +81,8 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	}, nil
 }
 
-// Hash returns the checksum of HashKV at the newest revision. etcd's is of its whole database file, which has no
-// counterpart here.
+// Hash returns the same checksum as HashKV at the current revision. etcd hashes its whole database file instead, but
+// Raftsman has no such file.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	h, err := s.hashKeys(ctx, 0)
 	if err != nil {
@@ -99,7 +100,7 @@ func (s *maintenanceServer) hashKeys(ctx context.Context, at kv.Revision) (h kv.
 	return h, err
 }
 
-// Defragment does nothing: the store reclaims space automatically.
+// Defragment does nothing, because the store reclaims space automatically.
 func (s *maintenanceServer) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	return &pb.DefragmentResponse{}, nil
 }

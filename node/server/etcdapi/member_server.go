@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// forwardedMethods are the methods that call serveOrForward.
+// forwardedMethods lists the methods that followers forward to the leader with serveOrForward.
 var forwardedMethods = []string{
 	pb.Lease_LeaseKeepAlive_FullMethodName,
 	pb.Lease_LeaseTimeToLive_FullMethodName,
@@ -17,9 +17,10 @@ var forwardedMethods = []string{
 	pb.Cluster_MemberRemove_FullMethodName,
 }
 
-// Servers registers services with a member's two gRPC servers.
+// Servers registers services with both of a member's gRPC servers: one for clients, and one for requests that other
+// members forward.
 type Servers struct {
-	// Clients gets all methods, Members only those that followers forward.
+	// All methods are registered with Clients, but only forwardedMethods with Members.
 	Clients, Members grpc.ServiceRegistrar
 }
 

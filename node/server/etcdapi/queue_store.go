@@ -14,10 +14,12 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// smallValueBytes is reserved to read the first key of a queue. A larger value is measured first.
+// smallValueBytes is the memory that is initially reserved for reading the first key of a lock or election. A larger
+// value is measured before it is read.
 const smallValueBytes = 4 << 10
 
-// queueStore implements concurrency.Store.
+// queueStore implements concurrency.Store, through which the Lock and Election services access keys, leases and
+// watches. That interface documents the methods.
 type queueStore struct {
 	*kvServer
 	intercept.Users
@@ -60,7 +62,7 @@ func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func
 
 	for _, r := range requests {
 		r.Authorize = s.services.watchAuthorizer(intercept.CallerOf(ctx))
-		r.Fragment = true // no revision is too large then
+		r.Fragment = true // with fragments, no revision is too large to deliver
 		if err := w.add(ctx, r); err != nil {
 			return err
 		}

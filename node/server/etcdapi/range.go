@@ -17,12 +17,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// streamChunk is the size of RangeStream's chunks, in bytes; only a larger value exceeds it. Each stream holds one
-// chunk in memory.
+// streamChunk is the size of a RangeStream chunk in bytes. A chunk is larger only if a single value is. Each stream
+// holds one chunk in memory.
 const streamChunk = 256 << 10
 
-// RangeStream returns a range in chunks, all from the same snapshot: a compaction interrupts it only on a member
-// that is low on disk space.
+// RangeStream returns a range in chunks, which all come from the same snapshot. A compaction interrupts the stream only
+// if the member is low on disk space.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) error {
 	q, err := fromStreamedRange(r)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	v := s.services.View()
 	defer v.Close()
 	return streamWithinBudget(ctx, v, q, min(s.limits.RequestBytes, streamChunk), func(c kv.Chunk) error {
-		// The view may be newer than the first check.
+		// Check the permissions again, because the view may be newer than the first check.
 		if err := intercept.Check(ctx, s.services.AuthState(), permits); err != nil {
 			return err
 		}
@@ -59,12 +59,12 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	})
 }
 
-// viewGrace is how long a client may keep disk space from being freed although the member needs it.
+// viewGrace is how long a client's open view may prevent the member from freeing disk space that it needs.
 const viewGrace = 5 * time.Second
 
-// limitView precedes the opening of a view that stays open while the client reads. The view keeps compacted versions on
-// disk, so a client that reads a byte now and then could keep a full disk full. Its stream is then ended.
-// The caller calls stop when the view is closed.
+// limitView must be called before opening a view that stays open while the client reads a stream. Such a view keeps
+// compacted versions on disk, so a very slow client could keep a full disk full. limitView therefore ends the stream if
+// the disk is low on space and versions have been purged since the call. Call stop after closing the view.
 func (s *Services) limitView(ctx context.Context) (stop func()) {
 	before, _ := s.Purges()
 	ctx, stop = context.WithCancel(ctx)
@@ -79,7 +79,8 @@ func (s *Services) limitView(ctx context.Context) (stop func()) {
 	return stop
 }
 
-// fromStreamedRange is fromRange, but rejects what a stream cannot do. The messages are etcd's.
+// fromStreamedRange is like fromRange, but rejects the options that RangeStream does not support, with the same
+// messages as etcd.
 func fromStreamedRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	q, err := fromRange(r)
 	if err != nil {
@@ -95,8 +96,8 @@ func fromStreamedRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	return q, nil
 }
 
-// Compact removes the history before a revision. If physical, it waits until this member has deleted the compacted
-// versions.
+// Compact removes the history before a revision. If the request has physical set, Compact also waits until this member
+// has deleted the compacted versions.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	if err := s.services.Serving(); err != nil {
 		return nil, err

@@ -19,21 +19,22 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// Limits bound the size of requests and responses.
+// Limits holds the configurable limits on client requests.
 type Limits struct {
-	// RequestBytes is the maximum size of an encoded write; a larger write is rejected with "request is too large".
-	// Default 1.5 MiB, as in etcd.
+	// RequestBytes is the maximum encoded size of a write. A larger write is rejected with "request is too large". The
+	// default is 1.5 MiB, as in etcd.
 	RequestBytes int
-	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
+	// TxnOps is the maximum number of operations in a transaction. The default is 128, as in etcd.
 	TxnOps int
-	// TxnWork is command.Limits.Work for the last attempt of a write, which also has FreePass. Default 1,000,000.
+	// TxnWork is the maximum number of keys that a write may visit. It is the command.Limits.Work of the write's final
+	// attempt, which also sets FreePass. The default is 1,000,000.
 	TxnWork int
-	// Leases is command.Limits.Leases for all grants. Default 200,000.
+	// Leases is the maximum number of leases. Every grant carries it in command.Limits.Leases. The default is 200,000.
 	Leases int
 }
 
-// MaxRequestBytes is the largest valid Limits.RequestBytes. A write becomes one log entry, and the remaining 1 MiB of
-// its payload is for what the command adds to the request.
+// MaxRequestBytes is the largest valid value of Limits.RequestBytes. A write becomes a single log entry, and 1 MiB of
+// the entry's payload is left for the fields that the command adds to the request.
 const MaxRequestBytes = raft.MaxPayload - 1<<20
 
 // Default sets the limits to their defaults if they are 0.
@@ -49,15 +50,15 @@ func (l Limits) grant(lease *kv.Lease) command.Command {
 	return command.Command{Grant: lease, Limits: command.Limits{Leases: l.Leases}}
 }
 
-// frameOverhead is how many bytes a message may be larger than RequestBytes before gRPC itself rejects it, as in etcd.
+// frameOverhead is how many bytes a message may exceed RequestBytes by before gRPC itself rejects it, as in etcd.
 const frameOverhead = 512 << 10
 
 // MaxMessageBytes is the maximum message size to configure in gRPC.
 func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 
-// Register adds the services to a grpclimit.Server. Services that this version
-// does not implement return Unimplemented. The returned function closes the connection to the leader; call it when the
-// server has stopped.
+// Register registers the etcd services with a grpclimit.Server. Methods that Raftsman does not implement return
+// Unimplemented. The returned function closes the connections to the leader, and must be called after the server has
+// stopped.
 func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() {
 	leader := &leaderConn{member: services}
 	keys := &kvServer{services: services, limits: limits}
@@ -74,12 +75,13 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() 
 	return leader.close
 }
 
+// kvServer implements etcd's KV service.
 type kvServer struct {
 	pb.UnimplementedKVServer
 	services Services
 	limits   Limits
 
-	limitedWrites atomic.Int64 // in progress; see writeWithinBudget
+	limitedWrites atomic.Int64 // number of writes with limits that are in progress; see writeWithinBudget
 }
 
 // header returns this member's response header with the given revision.
@@ -88,7 +90,7 @@ func header(services Services, revision kv.Revision) *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: h.ClusterID, MemberId: h.MemberID, RaftTerm: h.Term, Revision: int64(revision)}
 }
 
-// Range reads at the newest revision. A serializable range reads this member's current state.
+// Range reads a key or a range. A serializable request reads this member's local state, which may be stale.
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	q, err := fromRange(r)
 	if err != nil {
@@ -130,7 +132,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	return toDelete(res.Responses[0].Delete, header(s.services, res.Revision)), nil
 }
 
-// Txn executes a transaction. A transaction that cannot write does not go through the log.
+// Txn executes a transaction. A read-only transaction does not go through the log.
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	t, err := fromTxn(r, s.limits.TxnOps)
 	if err != nil {
@@ -153,7 +155,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	return toTxn(&res, header(s.services, res.Revision)), nil
 }
 
-// serializable reports whether all reads of a read-only transaction are serializable.
+// serializable reports whether all reads in a read-only transaction are serializable.
 func serializable(r *pb.TxnRequest) bool {
 	linearizable := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
 	return !slices.ContainsFunc(r.GetSuccess(), linearizable) && !slices.ContainsFunc(r.GetFailure(), linearizable)
@@ -176,9 +178,9 @@ func (s *kvServer) write(ctx context.Context, r proto.Message, t command.Txn) (k
 	return s.writeWithinBudget(ctx, t)
 }
 
-// etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in
-// etcd's log, with a tag, a length and the longest ID.
+// etcdLogBytes returns the size that etcd compares with its request size limit. That is the size of the request as etcd
+// encodes it in its log: with a tag, a length and the longest possible request ID.
 func etcdLogBytes(r proto.Message) int {
-	const id = 2 + 1 + 1 + 10 // a header's tag and length, the ID's tag and bytes
+	const id = 2 + 1 + 1 + 10 // the header's tag and length, and the ID's tag and value
 	return id + 1 + protowire.SizeBytes(proto.Size(r))
 }

@@ -25,30 +25,32 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// maxSortBytes is the most memory that one snapshot uses to sort keys. Further keys are sorted on disk.
+// maxSortBytes is the maximum memory that one snapshot uses to sort keys. Beyond that, it sorts on disk.
 const maxSortBytes = 64 << 20
 
-// The blobs of a snapshot take a sixteenth of its reserved memory, up to maxBlobBytes. Compared with etcd's blobs of
-// 32 KiB, that saves the member and the client a tenth of their CPU time. With its header the largest message stays
-// below 1 MiB, which is the largest buffer that a Go client reuses.
+// A snapshot is sent in blobs of a sixteenth of its reserved memory, but at most maxBlobBytes. Compared with etcd's 32
+// KiB blobs, this saves the member and the client a tenth of their CPU time. Including its header, the largest message
+// stays below 1 MiB, which is the largest buffer that a Go client reuses.
 const (
 	blobsPerReservation = 16
 	maxBlobBytes        = 1023 << 10
 )
 
-// snapshotQuorumTimeout is how long a snapshot waits for a quorum before it uses this member's own state. It outlasts
-// an election with the default timeouts, and is well below the 5 s that clients commonly allow for a command.
+// snapshotQuorumTimeout is how long a snapshot waits for a quorum before it falls back to this member's local state. It
+// is longer than an election with the default timeouts, and well below the 5 s that clients commonly allow for a
+// command.
 const snapshotQuorumTimeout = 2 * time.Second
 
-// SnapshotMemory returns how many bytes a snapshot reserves, and how many of them it uses for
-// sorting. The others are for the copies of the value that is being written, and for the buffers between the stages.
+// SnapshotMemory returns how many bytes of request memory a snapshot reserves, and how many of those it uses for
+// sorting. The rest is for copies of the value that is being written, and for the buffers between the export's stages.
 func SnapshotMemory(c *admission.Controller) (reserved int64, sortBytes int) {
 	reserved = min(2*maxSortBytes, c.Limit()/8)
 	return reserved, int(reserved / 2)
 }
 
-// Snapshot streams the state in etcd's file format (package etcdfile). Unlike in etcd, every message has a header with
-// its revision. The last message is the checksum; a stream without it ends with an error.
+// Snapshot streams the store in etcd's snapshot file format (see package etcdfile). Unlike in etcd, every message has a
+// header with the snapshot's revision. The last message is the checksum. If the checksum cannot be sent, the stream
+// ends with an error.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
 	account := grpclimit.Account(ctx)
@@ -93,10 +95,11 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	return stream.send(sum)
 }
 
-// awaitSnapshotState returns once this member's state may be sent as a snapshot.
+// awaitSnapshotState waits until this member's state may be sent as a snapshot.
 //
-// Backups and migrations require a linearizable state. All other clients get one if possible. However, etcd's recovery
-// procedures save a snapshot from whichever member has survived, so these clients are also served without a quorum.
+// Backups and migrations require a linearizable snapshot, and request that in the metadata. Other clients get a
+// linearizable snapshot if possible. However, etcd's recovery procedures save a snapshot from whichever member has
+// survived, so these clients are also served without a quorum.
 func (s *maintenanceServer) awaitSnapshotState(ctx context.Context) error {
 	if len(metadata.ValueFromIncomingContext(ctx, etcdclient.MetadataLinearizable)) > 0 {
 		return s.services.awaitReadable(ctx, false)
@@ -120,20 +123,20 @@ func (s *maintenanceServer) awaitSnapshotState(ctx context.Context) error {
 	return nil
 }
 
-// snapshotStream sends a file in messages of at most blobBytes.
+// snapshotStream is an io.Writer that sends a snapshot file in messages of at most blobBytes.
 type snapshotStream struct {
 	out       pb.Maintenance_SnapshotServer
 	header    *pb.ResponseHeader
 	blobBytes int
-	remaining int64 // bytes of the database; as in etcd, the checksum does not count
+	remaining int64 // unsent bytes of the database; as in etcd, this excludes the checksum
 }
 
-// describe puts the description of the snapshot into the stream's header, if a backup has requested it.
+// describe adds a backup description to the stream's header metadata, if the client is a backup that has requested one.
 func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export, abandoned []string) error {
 	ctx := s.out.Context()
 	var revisions []int64
 	for _, text := range metadata.ValueFromIncomingContext(ctx, backup.MetadataRevisions) {
-		revision, _ := strconv.ParseInt(text, 10, 64) // the history has no revision 0
+		revision, _ := strconv.ParseInt(text, 10, 64) // invalid text yields 0, which is never in the history
 		revisions = append(revisions, revision)
 	}
 	if len(revisions) == 0 {
@@ -153,7 +156,7 @@ func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export, abandoned
 	return s.out.SetHeader(metadata.Pairs(backup.MetadataDescription, string(text)))
 }
 
-// Write implements io.Writer. Send has encoded a message when it returns, so p is not kept.
+// Write implements io.Writer. It does not retain p, because Send encodes the message before it returns.
 func (s *snapshotStream) Write(p []byte) (int, error) {
 	for blob := range slices.Chunk(p, s.blobBytes) {
 		s.remaining -= int64(len(blob))

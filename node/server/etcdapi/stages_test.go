@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// slowDisk is a member whose proposals each wait for one sync of the log.
+// slowDisk is a fake member on which each proposal waits for one log sync.
 type slowDisk struct {
 	KV
 	sync time.Duration
@@ -31,6 +31,8 @@ func (d *slowDisk) Propose(context.Context, command.Command) (kv.Result, error) 
 	return kv.Result{}, nil
 }
 
+// TestSlowRequestIsLoggedWithItsStages sends one request that takes 299 ms and one that takes 450 ms. Only the second
+// is slow enough to be logged, with the time that it spent in each stage and without its key.
 func TestSlowRequestIsLoggedWithItsStages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string

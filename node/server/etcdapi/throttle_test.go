@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/backup"
 )
 
-// TestThrottle: the time follows from the bytes alone, also if each read waits for the disk.
+// TestThrottleKeepsRate checks that the duration of a throttled snapshot depends only on its size, even if each read
+// also waits for the disk. A tiny rate is raised to the minimum, and a zero or invalid rate means no limit.
 func TestThrottle(t *testing.T) {
 	for rate, want := range map[string]time.Duration{
 		"1048576": 8 * time.Second,

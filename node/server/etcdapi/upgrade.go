@@ -10,7 +10,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// registerUpgrade registers admin.FinalizeFullMethod. On the wire, a unary call is a stream of one message each way.
+// registerUpgrade registers the RPC that finalizes an upgrade (admin.FinalizeFullMethod). Clients call it as a unary
+// RPC, but it is registered as a stream. That works because on the wire a unary call is a stream with one message in
+// each direction.
 func registerUpgrade(registrar grpc.ServiceRegistrar, services Services) {
 	method := grpc.StreamDesc{
 		StreamName:    admin.FinalizeMethod,
@@ -25,6 +27,7 @@ func registerUpgrade(registrar grpc.ServiceRegistrar, services Services) {
 	registrar.RegisterService(service, services)
 }
 
+// finalize raises the cluster version, and responds with the old and the new version as JSON.
 func finalize(services Services, stream grpc.ServerStream) error {
 	if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
 		return err

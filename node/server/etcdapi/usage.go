@@ -20,7 +20,8 @@ import (
 // scanProgressInterval is how often a scan reports its progress.
 const scanProgressInterval = time.Second
 
-// usageServer serves the method of package usage.
+// usageServer implements the usage RPC (see package usage), which reports how much space the keys and their history
+// take under each prefix. A member runs only one scan at a time.
 type usageServer struct {
 	services Services
 	scanning atomic.Bool
@@ -40,7 +41,7 @@ func registerUsage(registrar grpc.ServiceRegistrar, s *usageServer) {
 	registrar.RegisterService(service, s)
 }
 
-// serve scans this member's own state, so it needs no quorum.
+// serve handles a usage request. It scans this member's local state, so it needs no quorum.
 func (s *usageServer) serve(stream grpc.ServerStream) error {
 	ctx := stream.Context()
 	request, err := receiveUsageRequest(stream)
@@ -102,7 +103,8 @@ func sizeOf(version kv.KeyValue, newest bool) usage.Size {
 	return usage.Size{Versions: 1, HistoryBytes: bytes}
 }
 
-// scanStep returns the function that a scan calls at every step. It returns the error of the slot or of progress.
+// scanStep returns the function that a scan calls before each step. The function reports progress periodically and
+// waits for a processor. Its error comes from progress or from the slot.
 func scanStep(slot *admission.Slot, progress func(steps int64) error) func() error {
 	var steps int64
 	reported := time.Now()

@@ -20,30 +20,31 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
+// watchServer implements etcd's Watch service.
 type watchServer struct {
 	pb.UnimplementedWatchServer
 	services Services
 	limits   Limits
 }
 
-// Memory that is charged for a watcher.
+// The request memory that is charged for each watcher.
 const (
-	watcherOverhead = 512 // about 400 bytes were measured
-	keyCopies       = 2   // of its key and range end
+	watcherOverhead = 512 // measured: about 400 bytes
+	keyCopies       = 2   // copies of the watcher's key and range end
 )
 
-// watchers are the watchers of one client stream. They are used by one goroutine.
+// watchers manages the watchers on one client stream. It is not safe for concurrent use.
 type watchers struct {
 	*watch.Stream
 	services  *Services
-	authorize func(keys auth.Range) error // for all watchers of the stream
+	authorize func(keys auth.Range) error // shared by all watchers on the stream
 	account   *admission.Account
 }
 
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, a second goroutine
 // sends the responses.
 func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
-	const serializable = true // a watch promises the order of its events, not that they are recent
+	const serializable = true // a watch guarantees the order of events, but not that they are recent
 	if err := s.services.awaitReadable(stream.Context(), serializable); err != nil {
 		return err
 	}
@@ -84,11 +85,11 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 			err = s.send(stream, w, &r)
 		}
 		if ctx.Err() != nil {
-			err = context.Cause(ctx) // the reason why receive has ended the stream
+			err = context.Cause(ctx) // the error with which receive ended the stream
 		}
 
 		if _, tooLarge := errors.AsType[*admission.TooLargeError](err); tooLarge {
-			return watch.ErrTooLarge // it names the remedy for a watcher
+			return watch.ErrTooLarge // its message explains the remedy for a watcher
 		}
 		if errors.Is(err, context.Canceled) {
 			return rpctypes.ErrGRPCWatchCanceled
@@ -99,20 +100,23 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
-// needsLogin reports whether a response cancels a watcher that a new token may let continue.
+// needsLogin reports whether r cancels a watcher that could continue if the client logged in again.
 //
-// A user that has lost a permission gains nothing by a login, and its other watchers must not be interrupted. But a
-// client cannot get a token while authentication is disabled. Its stream then has no user, or the user of its
-// certificate, so a denial says nothing about the user whose password it has.
+// Normally that is not the case for a user who has lost a permission, and that user's other watchers must not be
+// interrupted. However, a client cannot get a token while authentication is disabled. A stream that was opened then has
+// no user, or only the certificate's user. A denial on that stream says nothing about the user that the client has a
+// password for.
 func needsLogin(r *watch.Response, openedWithAuth bool) bool {
 	lostPermission := openedWithAuth && errors.Is(r.Err, auth.ErrDenied)
 	return !r.Created && auth.IsRefusal(r.Err) && !lostPermission
 }
 
-// watchAuthorizer returns the watch.Request.Authorize of a caller. Setting a password invalidates the user's tokens.
-// But configuration tools set the same password at every run, so a stream continues while the hash stays the same.
+// watchAuthorizer returns the function that checks the caller's permission for a watcher; see watch.Request.Authorize.
+//
+// Setting a password normally invalidates the user's tokens. However, configuration tools set the same password on
+// every run, so a watch stream stays authorized as long as the password hash is unchanged.
 func (s *Services) watchAuthorizer(caller auth.Caller) func(keys auth.Range) error {
-	opened, _ := s.AuthState().RightsOf(caller) // after an error it has no hash
+	opened, _ := s.AuthState().RightsOf(caller) // on error, opened has no password hash
 
 	return func(keys auth.Range) error {
 		state := s.AuthState()
@@ -130,7 +134,7 @@ func (s *Services) watchAuthorizer(caller auth.Caller) func(keys auth.Range) err
 }
 
 // receive processes the client's requests until the stream ends. It returns nil if the client has only closed its
-// sending side: as in etcd, its watchers continue.
+// sending side, because, as in etcd, the watchers then continue.
 func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_WatchServer) error {
 	for {
 		r, err := stream.Recv()
@@ -155,7 +159,7 @@ func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_W
 	}
 }
 
-// create adds a watcher, or sends the client the reason why it cannot.
+// create adds a watcher, or sends the client the reason why the watcher was rejected.
 func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	w.services.extendToken(ctx)
 
@@ -173,9 +177,9 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	return err
 }
 
-// add adds a watcher, and charges it until it ends.
+// add adds a watcher, and charges its memory until the watcher ends.
 func (w watchers) add(ctx context.Context, q watch.Request) error {
-	// Watch checks this too. But AwaitWatcherMemory may wait for memory, which a refused watcher must not take.
+	// Watch checks the request too, but an invalid or unauthorized watcher must not wait for memory or take any.
 	if err := q.Check(); err != nil {
 		return err
 	}
@@ -215,14 +219,14 @@ func rejectsOnlyWatcher(err error) bool {
 		errors.Is(err, watch.ErrEmptyRange)
 }
 
-// send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
-// last say that more follow.
+// send sends one response. If the watcher accepts fragments, a large response is split, and all parts but the last have
+// the fragment flag set.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	if errors.Is(r.Err, watch.ErrTooLarge) {
 		r.Err = grpclimit.Account(stream.Context()).LogRejection(r.Err)
 	}
 	if r.Large != nil {
-		return s.sendLarge(stream, w, new(*r)) // a copy, so that other responses stay on the stack
+		return s.sendLarge(stream, w, new(*r)) // copy r, so that it does not escape to the heap in the common case
 	}
 
 	maximum := math.MaxInt
@@ -248,8 +252,8 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 	}
 }
 
-// nextFragment returns how many of the events fit in a response of the given size, at least one, and how many bytes
-// they take at most.
+// nextFragment returns how many of the events fit in a response of maximum bytes, and an upper bound for their encoded
+// size. It always includes the first event.
 func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, bytes int) {
 	for _, e := range events {
 		var size int
@@ -271,7 +275,8 @@ func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, 
 	return count, bytes
 }
 
-// appendEvents appends events to a response. It reads the previous versions that were deferred.
+// appendEvents appends events to an encoded response. It reads any previous values that have not been loaded yet from
+// the store.
 func appendEvents(b []byte, w *watch.Stream, events []*watch.Event, r *watch.Request) (_ []byte, err error) {
 	for _, e := range events {
 		var prev *kv.KeyValue

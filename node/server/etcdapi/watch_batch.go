@@ -8,22 +8,22 @@ const (
 	maxWatchBatch = 3 << 20
 	// maxHTTPWatchBatch stays below 1 MiB as JSON, which is the default limit of some WebSocket clients.
 	maxHTTPWatchBatch = 512 << 10
-	// promptBatchTime is the time within which a batch must follow the previous batch to be larger.
+	// promptBatchTime is how soon a batch must follow the previous batch for the batch size to grow.
 	promptBatchTime = 500 * time.Millisecond
-	// spareMemoryParts is how many batches fit in the member's spare memory.
+	// spareMemoryParts limits one batch to this fraction of the member's spare memory.
 	spareMemoryParts = 16
 )
 
-// watchBatcher chooses the size of the messages for a stream that has a backlog. Large messages let it catch up. But
-// streams share only their queued events and not their messages, and a slow client would hold a large message for a
-// long time. So the size doubles only while the client keeps up and memory is spare.
+// watchBatcher chooses the message size for a watch stream that has a backlog. Large messages help the stream to catch
+// up. However, unlike queued events, messages are not shared between streams, and a slow client would hold a large
+// message for a long time. The size therefore doubles only while the client keeps up and there is spare memory.
 type watchBatcher struct {
 	maxBytes int
 	limit    int
 	last     time.Time
 }
 
-// nextLimit returns the size up to which the next response may be extended.
+// nextLimit returns the size, in bytes, up to which more events may be added to the next response.
 func (b *watchBatcher) nextLimit(spareBytes int64) int {
 	wanted := 0
 	if time.Since(b.last) <= promptBatchTime {

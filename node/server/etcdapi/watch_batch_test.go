@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+// TestWatchBatchSize checks that batches grow only for a fast client, and only as far as the spare memory allows.
 func TestWatchBatchSize(t *testing.T) {
 	for name, c := range map[string]struct {
 		sendTime time.Duration

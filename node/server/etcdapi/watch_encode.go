@@ -11,16 +11,17 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// One put may have thousands of watchers, and one revision millions of events. Generated messages would take five
-// allocations for each response, and about 250 bytes for each event. So a WatchResponse is written directly from the
-// events that the watchers share into the buffer that is sent, which costs little more than a copy of keys and values:
+// This file encodes WatchResponse messages by hand. One put may have thousands of watchers, and one revision may have
+// millions of events. The generated protobuf types would need five allocations per response, and about 250 bytes per
+// event. Instead, a response is written directly from the shared events into the send buffer, which costs little more
+// than copying the keys and values. Three functions write the parts of a response:
 //
 //	header { cluster member revision term }  watch_id ...   events { kv {...} prev_kv {...} }  events ...  fragment
 //	appendHead                                              appendEvent                                    appendMore
 //
-// TestWatchEncoding compares the result with the generated messages.
+// TestWatchEncoding checks the result against the generated types.
 
-// The numbers of the fields in etcd's rpc.proto and kv.proto.
+// The field numbers from etcd's rpc.proto and kv.proto. The prefix "version" stands for the message KeyValue.
 const (
 	responseHeader          = 1
 	responseWatchID         = 2
@@ -50,18 +51,18 @@ const (
 
 // Encoded sizes.
 const (
-	tagBytes        = 1 // of a field with a number below 16
+	tagBytes        = 1 // for field numbers below 16
 	flagBytes       = tagBytes + 1
-	headBytes       = 80 // at most, without the reason for a cancellation
-	versionOverhead = 80 // at most, with its part of the event, but without its key and its value
+	headBytes       = 80 // upper bound for appendHead, excluding the cancel reason
+	versionOverhead = 80 // upper bound for a KeyValue and its event framing, excluding key and value
 )
 
-// appendHead appends a response without its events.
+// appendHead appends all fields of a response that precede its events.
 func appendHead(b []byte, h Header, r *watch.Response) []byte {
 	header := make([]byte, 0, headBytes)
 	header = appendNumber(header, headerClusterID, h.ClusterID)
 	header = appendNumber(header, headerMemberID, h.MemberID)
-	if r.CompactRevision == 0 { // as in etcd, a watcher that is canceled because of a compaction gets no revision
+	if r.CompactRevision == 0 { // as in etcd, a cancellation due to compaction has no revision
 		header = appendNumber(header, headerRevision, uint64(r.Revision))
 	}
 	header = appendNumber(header, headerRaftTerm, h.Term)
@@ -79,12 +80,12 @@ func appendHead(b []byte, h Header, r *watch.Response) []byte {
 
 func cancelReason(err error) string {
 	if auth.IsRefusal(err) {
-		return etcderr.ToStatus(err).Error() // with the code, as in etcd: its clients compare the text
+		return etcderr.ToStatus(err).Error() // includes the code, because etcd clients compare the whole text
 	}
 	return status.Convert(etcderr.ToStatus(err)).Message()
 }
 
-// appendMore appends whether more fragments follow, in at most flagBytes.
+// appendMore appends the flag that reports whether more fragments follow. It appends at most flagBytes.
 func appendMore(b []byte, more bool) []byte {
 	return appendNumber(b, responseFragment, protowire.EncodeBool(more))
 }
@@ -116,7 +117,7 @@ func eventLength(e *kv.Event, prev *kv.KeyValue) int {
 	return length
 }
 
-// appendVersion appends a version. It is never empty, because it has a revision.
+// appendVersion appends a KeyValue message. The message is never empty, because it always has a revision.
 func appendVersion(b []byte, field protowire.Number, v *kv.KeyValue) []byte {
 	b = appendLength(b, field, versionLength(v))
 	b = appendBytes(b, versionKey, v.Key)
@@ -137,7 +138,7 @@ func versionLength(v *kv.KeyValue) int {
 	return length
 }
 
-// appendNumber appends a field, unless it is 0.
+// appendNumber appends a varint field, unless n is 0.
 func appendNumber(b []byte, field protowire.Number, n uint64) []byte {
 	if n == 0 {
 		return b
@@ -145,7 +146,7 @@ func appendNumber(b []byte, field protowire.Number, n uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
 }
 
-// appendBytes appends a field, unless it is empty.
+// appendBytes appends a bytes field, unless content is empty.
 func appendBytes(b []byte, field protowire.Number, content []byte) []byte {
 	if len(content) == 0 {
 		return b
@@ -153,12 +154,12 @@ func appendBytes(b []byte, field protowire.Number, content []byte) []byte {
 	return append(appendLength(b, field, len(content)), content...)
 }
 
-// appendLength begins a field whose content follows.
+// appendLength appends the tag and length of a field. The caller appends the content.
 func appendLength(b []byte, field protowire.Number, length int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(length))
 }
 
-// fieldBytes returns the size of a field whose content has the given length.
+// fieldBytes returns the encoded size of a field whose content has the given length, or 0 for an empty field.
 func fieldBytes(length int) int {
 	if length == 0 {
 		return 0

@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// TestWatchEncoding: random responses decode to the generated messages, have their size, and fit into the bytes that
-// are reserved for them.
+// TestWatchEncoding checks the hand-written encoder with random responses. Each must decode to the equivalent generated
+// message, have the same encoded size, and fit exactly in the bytes that were reserved for it.
 func TestWatchEncoding(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	flag := func() bool { return rng.IntN(2) == 0 }
@@ -75,7 +75,7 @@ func TestWatchEncoding(t *testing.T) {
 	}
 }
 
-// generatedResponse converts a response to a generated message.
+// generatedResponse converts a response to the generated protobuf type, as the reference for the hand-written encoder.
 func generatedResponse(h Header, r *watch.Response) *pb.WatchResponse {
 	out := &pb.WatchResponse{
 		Header:          &pb.ResponseHeader{ClusterId: h.ClusterID, MemberId: h.MemberID, RaftTerm: h.Term},

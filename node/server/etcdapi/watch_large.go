@@ -13,10 +13,14 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// largeFragmentBytes is the size from which a fragment of a large revision is sent.
+// This file sends large revisions to watchers. A revision with too many events to queue in memory, such as the deletion
+// of a big range, is delivered as a placeholder (watch.Response.Large). Each stream then reads the events from the
+// store under admission control, and sends them either in fragments or as one message.
+
+// largeFragmentBytes is the size at which a fragment of a large revision is full and is sent.
 const largeFragmentBytes = 256 << 10
 
-// sendLarge sends a response with watch.Response.Large, or the cancellation of its watcher.
+// sendLarge sends a large revision. If the watcher is canceled in the meantime, it sends the cancellation instead.
 func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	send := s.sendWhole
 	if r.Request.Fragment {
@@ -31,7 +35,7 @@ func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	return err
 }
 
-// readLarge is Stream.ReadLarge in a slot, which f must release before it waits.
+// readLarge calls Stream.ReadLarge while holding a processor slot. f must release the slot before it blocks.
 func readLarge(slot *admission.Slot, w *watch.Stream, r *watch.Response, f func(*kv.Event, *kv.KeyValue) error) error {
 	return slot.Run(func() error {
 		return w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
@@ -43,9 +47,11 @@ func readLarge(slot *admission.Slot, w *watch.Stream, r *watch.Response, f func(
 	})
 }
 
-// reserveReader reserves what readLarge and its caller hold while they wait for the client or for a slot: an event of
-// the largest size, and a fragment with another one. It waits for any time, because thousands of watchers may have the
-// same revision to read, and streams that are not read end. The error is the context's.
+// reserveReader reserves the memory that readLarge and its caller hold while they wait for the client or for a slot.
+// That is one event of the maximum size, plus a fragment that contains another such event.
+//
+// It waits without a timeout, because thousands of watchers may need to read the same revision. The wait is still
+// finite, because streams that are not being read are ended. The error is the context's.
 func (s *watchServer) reserveReader(ctx context.Context, r *watch.Request) (release func(), err error) {
 	bytes := int64(max(s.limits.RequestBytes, largeFragmentBytes))
 	if r.PrevKV {
@@ -63,7 +69,7 @@ func (s *watchServer) reserveReader(ctx context.Context, r *watch.Request) (rele
 	return func() { account.Release(bytes) }, nil
 }
 
-// sendFragments sends a large revision in fragments. All but the last say that more follow.
+// sendFragments sends a large revision in fragments. All but the last have the fragment flag set.
 func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	release, err := s.reserveReader(stream.Context(), r.Request)
 	if err != nil {
@@ -104,7 +110,8 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	return send(false)
 }
 
-// sendWhole sends a large revision in one message. It measures the message first, and creates it when there is room.
+// sendWhole sends a large revision as one message. It reads the revision twice: first to measure the message, and again
+// to encode it once the memory has been reserved.
 func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	release, err := s.reserveReader(stream.Context(), r.Request)
 	if err != nil {
@@ -123,7 +130,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	head := appendHead(nil, s.services.Header(), r)
 	return grpclimit.SendEncoded(stream, len(head)+size, func(b []byte, short *admission.Slot) ([]byte, error) {
-		short.Release() // this is long work
+		short.Release() // this is long work, so it needs a different slot
 		b = append(b, head...)
 		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 			b = appendEvent(b, e, prev)

@@ -19,8 +19,9 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// translations is the only place where our errors are mapped to etcd's codes and messages, which clients match word for
-// word. The first match wins. A request that may have been executed gets Unavailable, unless its context has ended.
+// translations is the only place where Raftsman's errors are mapped to etcd's codes and messages, which clients compare
+// verbatim. The first match wins. A request that may have been executed gets the code Unavailable, unless its context
+// has ended.
 var translations = []translation{
 	{auth.ErrNoUser, rpctypes.ErrGRPCUserEmpty},
 	{auth.ErrInvalidToken, rpctypes.ErrGRPCInvalidAuthToken},
@@ -68,7 +69,7 @@ var translations = []translation{
 	{watch.ErrTooLarge, status.Error(codes.ResourceExhausted, watch.ErrTooLarge.Error())},
 	{outcome.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 	{outcome.ErrLeaderChanged, rpctypes.ErrGRPCLeaderChanged},
-	{outcome.ErrNoSpace, rpctypes.ErrGRPCNoSpace}, // first: it may match ErrUnknown, too
+	{outcome.ErrNoSpace, rpctypes.ErrGRPCNoSpace}, // must precede ErrUnknown, which may match too
 	{outcome.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{outcome.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{admission.ErrFull, rpctypes.ErrGRPCRequestTooManyRequests},
@@ -80,8 +81,8 @@ var translations = []translation{
 	{outcome.ErrDiverged, unavailable("this member's state differs from the majority's: use another member")},
 	{outcome.ErrNotCaughtUp, unavailable("this member is still joining or catching up after its start: " +
 		"retry later or use another member")},
-	// etcd's Go client repeats a write at its next endpoint only after this very text (isSafeRetryMutableRPC).
-	// TestCutOffMemberFailsNoWrite shows why it is needed.
+	// etcd's Go client retries a write at its next endpoint only after exactly this message (see its
+	// isSafeRetryMutableRPC). TestCutOffMemberFailsNoWrite shows why that is needed.
 	{outcome.ErrWriteElsewhere, status.Error(codes.Unavailable, "there is no connection available")},
 	{outcome.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
 	{outcome.ErrLearner, rpctypes.ErrGRPCNotSupportedForLearner},
@@ -102,14 +103,14 @@ var translations = []translation{
 
 type translation struct{ internal, etcd error }
 
-// withCode translates an error that etcd does not have. It keeps its message.
+// withCode returns the translation for an error that has no equivalent in etcd. The error keeps its message.
 func withCode(err error, code codes.Code) translation {
 	return translation{err, status.Error(code, "raftsman: "+err.Error())}
 }
 
 func unavailable(message string) error { return status.Error(codes.Unavailable, "raftsman: "+message) }
 
-// ToStatus converts an error to a gRPC status. A gRPC status and nil are returned unchanged.
+// ToStatus converts an error to a gRPC status. It returns nil and existing gRPC statuses unchanged.
 func ToStatus(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err
@@ -123,14 +124,14 @@ func ToStatus(err error) error {
 		if !errors.Is(err, t.internal) {
 			continue
 		}
-		if exceeded, ok := errors.AsType[limit.Error](err); ok { // it has the value of the setting
+		if exceeded, ok := errors.AsType[limit.Error](err); ok { // its message contains the configured limit
 			return withCode(exceeded, status.Code(t.etcd)).etcd
 		}
 		return t.etcd
 	}
 
-	// An error of the store or the disk, or *AppliedError: a write may have been applied. With another code than
-	// Unavailable, clients may conclude that nothing was done.
+	// The remaining errors include store and disk errors and *AppliedError, after which a write may have been applied.
+	// With any code other than Unavailable, clients may conclude that nothing was executed.
 	code := codes.Unavailable
 	switch {
 	case errors.As(err, new(*admission.TooLargeError)):
@@ -144,13 +145,13 @@ func ToStatus(err error) error {
 	return status.Error(code, "raftsman: "+err.Error())
 }
 
-// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: a value
-// that it reads is damaged on this member.
+// AppliedError reports that a transaction was committed and applied, but that its response cannot be returned, because
+// a value that it reads is damaged on this member.
 type AppliedError struct {
 	Revision kv.Revision // the store's revision after the transaction
 }
 
-// Error says that the transaction was applied, and what to do next.
+// Error explains that the transaction was applied, and what to do next.
 func (e *AppliedError) Error() string {
 	return fmt.Sprintf("the transaction was applied at revision %d, but its response is unreadable: "+
 		"do not retry it; read the keys from another member", e.Revision)

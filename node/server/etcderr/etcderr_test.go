@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// TestAppliedErrorIsUnavailable: a transaction that was applied but has no response gets the code of an unknown
-// outcome, never one that means that nothing was done. The message says what happened.
+// TestAppliedErrorIsUnavailable checks that a transaction that was applied but has no response gets the code for an
+// unknown outcome, and not a code that implies that nothing was executed. The message must explain what happened.
 func TestAppliedErrorIsUnavailable(t *testing.T) {
 	got := status.Convert(ToStatus(fmt.Errorf("propose: %w", &AppliedError{Revision: 17})))
 	if got.Code() != codes.Unavailable || !strings.Contains(got.Message(), "was applied at revision 17") {
@@ -23,15 +23,16 @@ func TestAppliedErrorIsUnavailable(t *testing.T) {
 	}
 }
 
-// TestNoSpaceOnTheLeader: a write that the leader has rejected for lack of space gets etcd's error for that, although
-// a copy of it may still be applied.
+// TestNoSpaceOnTheLeader checks that a write which the leader rejected for lack of space gets etcd's NOSPACE error,
+// even though a duplicate of the write may still be applied.
 func TestNoSpaceOnTheLeader(t *testing.T) {
 	if got := ToStatus(errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)); !errors.Is(got, rpctypes.ErrGRPCNoSpace) {
 		t.Errorf("got %v, want ErrGRPCNoSpace", got)
 	}
 }
 
-// TestLimitsAreFinal: the error of a fixed limit keeps its message, and has a code that clients do not retry.
+// TestLimitsAreFinal checks that errors for exceeded limits keep their messages, and have codes that clients do not
+// retry.
 func TestLimitsAreFinal(t *testing.T) {
 	for _, err := range []error{
 		limit.ErrKeyBytes, limit.ErrOperations, limit.ErrWork, limit.ErrKeptBytes,

@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// TestReferenceListsEveryError: users search for the exact text of an error, so the reference must have every message
-// of the translation table, with its code.
+// TestReferenceListsEveryError checks that the error reference lists every message in the translation table with its
+// code, because users search for the exact text of an error.
 func TestReferenceListsEveryError(t *testing.T) {
 	const page = "docs/reference/errors.md"
 	text, err := os.ReadFile("../../../" + page)
@@ -33,7 +33,7 @@ func TestReferenceListsEveryError(t *testing.T) {
 	for _, known := range translations {
 		want := status.Convert(known.etcd)
 		message := want.Message()
-		if errors.As(known.internal, new(limit.Error)) { // the value may depend on a setting
+		if errors.As(known.internal, new(limit.Error)) { // the number may depend on a setting
 			message = number.ReplaceAllString(message, "N")
 		}
 

@@ -14,12 +14,15 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
+// electionServer implements etcd's Election service. An election is a queue of keys (see the package doc), and the
+// candidate with the oldest key is the leader.
 type electionServer struct {
 	v3electionpb.UnimplementedElectionServer
 	store Store
 }
 
-// Campaign returns when the lease leads. As in etcd, the header describes the moment at which it became a candidate.
+// Campaign blocks until the candidate is elected. As in etcd, the response header has the revision at which the
+// candidate joined the election.
 func (s *electionServer) Campaign(
 	ctx context.Context,
 	r *v3electionpb.CampaignRequest,
@@ -50,8 +53,9 @@ func (s *electionServer) campaign(
 	if own.existed && !bytes.Equal(own.value, r.GetValue()) {
 		_, err := s.proclaim(ctx, own.ticket, lease, r.GetValue())
 		if errors.Is(err, kv.ErrLeaseNotFound) {
-			// The key has outlived its lease, because a Proclaim or a Put has detached it. The candidate learns that
-			// its session has ended, so the key would block the election. As in etcd, the candidate resigns.
+			// The key has outlived its lease, because a Proclaim or Put detached it from the lease. The candidate is
+			// about to be told that its session has ended, so its key would block the election forever. As in etcd,
+			// resign on the candidate's behalf.
 			if _, err := leave(ctx, q.store, own.ticket); err != nil {
 				return nil, err
 			}
@@ -77,7 +81,7 @@ func ticketOf(leader *v3electionpb.LeaderKey) ticket {
 	return ticket{leader.GetKey(), kv.Revision(leader.GetRev())}
 }
 
-// Proclaim changes the value of a leader's key.
+// Proclaim changes the value of the leader's key.
 func (s *electionServer) Proclaim(
 	ctx context.Context,
 	r *v3electionpb.ProclaimRequest,
@@ -109,7 +113,7 @@ func (s *electionServer) proclaim(
 	return r.GetHeader(), err
 }
 
-// Resign deletes a leader's key. It also succeeds if that leadership has ended already.
+// Resign deletes the leader's key. It also succeeds if that leadership has already ended.
 func (s *electionServer) Resign(
 	ctx context.Context,
 	r *v3electionpb.ResignRequest,
@@ -122,7 +126,7 @@ func (s *electionServer) Resign(
 	return &v3electionpb.ResignResponse{Header: left.GetHeader()}, toQueueError(err)
 }
 
-// Leader returns the key and the value of the leader, linearizably.
+// Leader returns the current leader's key and value. The read is linearizable.
 func (s *electionServer) Leader(
 	ctx context.Context,
 	r *v3electionpb.LeaderRequest,
@@ -151,8 +155,9 @@ func (s *electionServer) leaderResponse(leader *mvccpb.KeyValue, revision kv.Rev
 	return &v3electionpb.LeaderResponse{Header: s.store.Header(revision), Kv: leader}
 }
 
-// Observe sends the current leader, and then each new leader and each new value. Like etcd's, it sends nothing while
-// there is no leader, and skips leaders that have resigned before it learns of their predecessor's end.
+// Observe sends the current leader, and then each new leader and each new value. As in etcd, it sends nothing while
+// there is no leader, and it skips a leader that has already resigned by the time Observe notices that the previous
+// leader is gone.
 func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electionpb.Election_ObserveServer) error {
 	ctx := stream.Context()
 	q, err := openQueue(ctx, s.store, r.GetName())
@@ -175,7 +180,8 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electio
 	}
 }
 
-// observeLeader waits for a leader, and sends its values until its key is deleted or the queue must be read again.
+// observeLeader waits until there is a leader, and sends each of that leader's values. It returns when the leader's key
+// is deleted, or when events were missed and the queue must be read again.
 func observeLeader(ctx context.Context, q *queue, send func(*mvccpb.KeyValue, kv.Revision) error) error {
 	key, revision, err := q.first(ctx, send)
 	if err != nil {

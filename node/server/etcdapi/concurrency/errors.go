@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/server/etcderr"
 )
 
-// The errors of the Lock and Election services, with etcd's messages.
+// The errors of the Lock and Election services, with the same messages as in etcd.
 var (
 	errSessionExpired  = unknownError{errors.New("mutex: session is expired")}
 	errNotElected      = unknownError{errors.New("election: not leader")}
@@ -19,8 +19,9 @@ var (
 	errNoLeaderKey     = unknownError{errors.New(`"leader" field must be provided`)}
 )
 
-// codeless lists the errors of a transaction that lose their code in the Lock and Election services. In etcd all do.
-// Here refusals and temporary errors keep theirs, because clients decide by it whether to log in or to retry.
+// codeless lists the transaction errors that the Lock and Election services report with the code Unknown instead of
+// their usual code. etcd does this for all errors. Raftsman keeps the codes of auth errors and transient errors,
+// because clients use them to decide whether to log in or retry.
 var codeless = []error{
 	rpctypes.ErrGRPCEmptyKey,
 	rpctypes.ErrGRPCLeaseNotFound,
@@ -48,7 +49,8 @@ func (e unknownError) GRPCStatus() *status.Status {
 	return status.New(codes.Unknown, e.cause.Error())
 }
 
-// toQueueError converts an error of a transaction to the error of the Lock and Election services. It keeps nil.
+// toQueueError converts a transaction's error to the form that the Lock and Election services return. It returns nil if
+// err is nil.
 func toQueueError(err error) error {
 	if isCodeless(etcderr.ToStatus(err)) {
 		return unknownError{err}

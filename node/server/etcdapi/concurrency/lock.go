@@ -9,12 +9,14 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
+// lockServer implements etcd's Lock service. A lock is a queue of keys (see the package doc), and the lease with the
+// oldest key holds the lock.
 type lockServer struct {
 	v3lockpb.UnimplementedLockServer
 	store Store
 }
 
-// Lock returns when the lease holds the lock. It returns at once if the lease holds it already.
+// Lock blocks until the request's lease holds the lock. It returns immediately if the lease already holds it.
 func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
 	out, err := s.lock(ctx, r)
 	return out, toQueueError(err)
@@ -46,7 +48,7 @@ func (s *lockServer) lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 	return &v3lockpb.LockResponse{Header: s.store.Header(revision), Key: own.key}, nil
 }
 
-// Unlock deletes the key of a lock. As in etcd, it deletes any key that the caller may write.
+// Unlock releases a lock by deleting its key. As in etcd, it deletes any key that the caller may write.
 func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
 	deleted, err := s.store.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.GetKey()})
 	return &v3lockpb.UnlockResponse{Header: deleted.GetHeader()}, toQueueError(err)

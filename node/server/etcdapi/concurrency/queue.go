@@ -21,38 +21,40 @@ import (
 )
 
 const (
-	// sessionTTL is the TTL of the lease for a request that names none, in seconds, as in etcd.
+	// sessionTTL is the TTL, in seconds, of the lease that is granted if a request specifies no lease, as in etcd.
 	sessionTTL = 60
-	// waiterBytes is the memory of a call that waits in a queue or observes it: its deeper stack and its watch stream.
+	// waiterBytes is the memory for a call that waits in a queue or observes it. It covers the call's stack and its
+	// watch stream.
 	waiterBytes = 32 << 10
-	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, in its own key,
-	// and in the keys of its predecessor and the holder.
+	// waiterKeyCopies is how many copies of the queue's name such a call holds: both ends of the key range, its own
+	// key, its predecessor's key and the holder's key.
 	waiterKeyCopies = 5
-	// withdrawTimeout bounds the deletion of the key of a call that has failed. It is etcd's default request timeout.
+	// withdrawTimeout limits the time for deleting a failed call's key. It equals etcd's default request timeout.
 	withdrawTimeout = 7 * time.Second
 )
 
-// errTicketGone: the key of a waiting call was deleted, usually because its lease has ended.
+// errTicketGone means that a waiting call's key was deleted, usually because its lease ended.
 var errTicketGone = errors.New("the key was deleted during the wait")
 
-// queue is a lock or an election: the keys NAME/LEASE, with the lease's ID in hexadecimal, in the order of their
-// creation. The first key holds the lock or leads. etcd's client libraries use the same keys, so their users and the
-// users of the services exclude each other.
+// queue represents a lock or an election. It consists of the keys NAME/LEASE, where LEASE is a lease ID in hexadecimal,
+// ordered by create revision. The first key, called the holder, holds the lock or is the leader. etcd's client
+// libraries use the same keys, so client-side locks and these services exclude each other.
 //
-// A queue belongs to one call, whose memory it charges until close.
+// Each call has its own queue value, which keeps the call's memory charged until close is called.
 type queue struct {
 	store       Store
 	prefix, end []byte
 	close       func()
 }
 
-// ticket is a key in a queue.
+// ticket identifies an entry in a queue. It includes the create revision, because a key that is deleted and created
+// again is a different entry.
 type ticket struct {
 	key     []byte
 	created kv.Revision
 }
 
-// openQueue returns the queue of a name, if the caller may read it. The caller must close it.
+// openQueue returns the queue with the given name, if the caller may read it. The caller must close the queue.
 func openQueue(ctx context.Context, store Store, name []byte) (*queue, error) {
 	if len(name) >= limit.KeyBytes {
 		return nil, limit.ErrKeyBytes
@@ -78,7 +80,7 @@ func (q *queue) permitsReading(r auth.Rights) error {
 
 func (q *queue) keyOf(lease int64) []byte { return fmt.Appendf(slices.Clip(q.prefix), "%x", lease) }
 
-// leaseOrGrant returns the lease of a request. For 0 it grants one, as Store.Grant does.
+// leaseOrGrant returns lease, or grants a new lease with Store.Grant if lease is 0.
 func leaseOrGrant(ctx context.Context, store Store, lease int64, keyOf func(lease int64) []byte) (int64, error) {
 	if lease != 0 {
 		return lease, nil
@@ -90,11 +92,11 @@ func leaseOrGrant(ctx context.Context, store Store, lease int64, keyOf func(leas
 type joined struct {
 	ticket
 	header  *pb.ResponseHeader
-	existed bool   // the lease had a key already
-	value   []byte // of that key
+	existed bool   // the lease already had a key in the queue
+	value   []byte // the value of that existing key
 }
 
-// join appends the key of a lease to the queue. A key that exists already keeps its place and its value.
+// join appends the lease's key to the queue. If the key already exists, it keeps its position and its value.
 func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, error) {
 	key := q.keyOf(lease)
 	r, err := q.store.Txn(ctx, &pb.TxnRequest{
@@ -108,7 +110,7 @@ func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, er
 
 	own := joined{ticket: ticket{key, kv.Revision(r.GetHeader().GetRevision())}, header: r.GetHeader()}
 	if r.GetSucceeded() {
-		grpclimit.ResponseMemory(ctx).Release() // the call may now wait for long
+		grpclimit.ResponseMemory(ctx).Release() // the call may now wait for a long time
 	} else {
 		existing := r.GetResponses()[0].GetResponseRange().GetKvs()[0]
 		own.created = kv.Revision(existing.GetCreateRevision())
@@ -118,7 +120,8 @@ func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, er
 	return own, nil
 }
 
-// isCurrent returns the condition that the key has the ticket's create revision; for 0, that it does not exist.
+// isCurrent returns a compare that succeeds if the key still has the ticket's create revision. If that revision is 0,
+// the compare succeeds if the key does not exist.
 func (t ticket) isCurrent() []*pb.Compare {
 	return []*pb.Compare{{
 		Key:         t.key,
@@ -132,7 +135,7 @@ func putOps(key, value []byte, lease int64) []*pb.RequestOp {
 	return []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}
 }
 
-// leave deletes the key of a ticket, unless it was created again or one of the conditions fails.
+// leave deletes the ticket's key, unless the key has been recreated or one of the additional conditions fails.
 func leave(ctx context.Context, store Store, t ticket, conditions ...*pb.Compare) (*pb.TxnResponse, error) {
 	remove := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: t.key}}
 	return store.Txn(ctx, &pb.TxnRequest{
@@ -141,12 +144,13 @@ func leave(ctx context.Context, store Store, t ticket, conditions ...*pb.Compare
 	})
 }
 
-// withdraw deletes the key of a call that has failed, also after the client has left. Otherwise the key would become
-// the first one, and block the queue for as long as the client renews its lease.
+// withdraw deletes the key of a failed call, even if the client has gone. Otherwise the key would eventually reach the
+// front, and block the queue for as long as the client renews its lease.
 //
-// A key that is the first one already stays: another call with the same lease may have got the lock with it, such as a
-// retry on another member. holder is the first key as far as it is known. Errors are dropped, because the client gets
-// the error of its call, and the key ends with its lease at the latest.
+// A key that is already at the front is not deleted, because another call with the same lease, such as a retry on
+// another member, may have acquired the lock with it. The deletion is therefore conditional on holder, the last known
+// first key, still existing. Errors are ignored, because the client gets the error of its own call, and the key is
+// deleted with its lease at the latest.
 func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
@@ -166,8 +170,8 @@ func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	}
 }
 
-// awaitFirst waits until a key is the first of the queue, and returns the revision at which it has seen that. After an
-// error it withdraws the key, unless that is gone (errTicketGone).
+// awaitFirst waits until own is the first key in the queue, and returns the revision at which it observed that. On
+// error it withdraws the key, unless the key is already gone (errTicketGone).
 func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error) {
 	for {
 		p, err := q.placeOf(ctx, own.ticket)
@@ -175,10 +179,10 @@ func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error)
 			return p.revision, err
 		}
 
-		if err == nil { // each call waits only for its predecessor, so a release wakes one of them
+		if err == nil { // wait only for the predecessor, so that a release wakes a single call
 			err = q.awaitDeletion(ctx, p.revision, p.previous.key, own.key)
 		}
-		if err == nil { // a member that lags may not know yet that the caller's lease has ended
+		if err == nil { // a lagging member may not know yet that the caller's lease has ended
 			err = q.awaitCurrent(ctx)
 		}
 		if err != nil {
@@ -188,8 +192,8 @@ func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error)
 	}
 }
 
-// awaitCurrent is Store.AwaitReadable without the request timeout. If the call failed here, its key could not be
-// withdrawn either, and would hold the lock without the client knowing.
+// awaitCurrent is like Store.AwaitReadable, but retries after a timeout. If the call failed for lack of a leader, its
+// key could not be withdrawn either, and would later hold the lock without the client knowing.
 func (q *queue) awaitCurrent(ctx context.Context) error {
 	for {
 		err := q.store.AwaitReadable(ctx)
@@ -200,16 +204,17 @@ func (q *queue) awaitCurrent(ctx context.Context) error {
 	}
 }
 
-// place is where a ticket is in the queue at a revision.
+// position describes where a ticket is in the queue at some revision.
 type place struct {
-	// holder is the first of the keys before the ticket, and previous the last. Both are zero if there is none.
+	// holder is the first key in the queue, and previous is the key immediately before the ticket. Both are zero if the
+	// ticket itself is first.
 	holder, previous ticket
 	revision         kv.Revision
 }
 
 func (p place) isFirst() bool { return p.holder.key == nil }
 
-// placeOf returns the place of a ticket in the newest state. The error is errTicketGone if it has none.
+// positionOf returns the ticket's position in the current state, or errTicketGone if the ticket is not in the queue.
 func (q *queue) placeOf(ctx context.Context, own ticket) (place, error) {
 	v := q.store.View()
 	defer v.Close()
@@ -235,8 +240,8 @@ func (q *queue) placeOf(ctx context.Context, own ticket) (place, error) {
 	return p, err
 }
 
-// first passes the first key of the queue to f, with its value, unless the queue is empty. It returns the key, or nil,
-// and the revision of that state. The value is charged until f returns.
+// first calls f with the queue's first key and its value, unless the queue is empty. It returns that key, or nil, and
+// the revision at which it read the queue. The value's memory is charged until f returns.
 func (q *queue) first(ctx context.Context, f func(*mvccpb.KeyValue, kv.Revision) error) ([]byte, kv.Revision, error) {
 	v := q.store.View()
 	defer v.Close()
@@ -255,10 +260,10 @@ func (q *queue) first(ctx context.Context, f func(*mvccpb.KeyValue, kv.Revision)
 	return oldest.key, v.Revision(), err
 }
 
-// eachTicket calls f for the keys of the queue, as kv.View.EachKey does. A sorted read would hold the whole queue in
-// memory, in each of its calls.
+// eachTicket calls f for each key in the queue, using kv.View.EachKey. It does not sort by create revision, because
+// every waiting call would then hold the whole queue in memory.
 func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, created kv.Revision)) error {
-	// The view may be newer than the first check.
+	// Check the permissions again, because the view may be newer than the check in openQueue.
 	if err := intercept.Check(ctx, q.store.AuthState(), q.permitsReading); err != nil {
 		return err
 	}
@@ -267,7 +272,7 @@ func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, c
 	return slot.Run(func() error { return v.EachKey(ctx, q.prefix, q.end, kv.Budget{Step: slot.Step}, f) })
 }
 
-// awaitDeletion waits until one of the keys may have been deleted after a revision.
+// awaitDeletion waits until one of the keys is deleted after the given revision. It may also return spuriously.
 func (q *queue) awaitDeletion(ctx context.Context, after kv.Revision, keys ...[]byte) error {
 	defer intercept.EndStage(ctx, intercept.StageQueue)
 

@@ -14,31 +14,33 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// Store is what locks and elections need of a member. It acts for the caller of ctx, and charges that caller's memory.
+// Store is the interface through which locks and elections access the member. Its methods act on behalf of the caller
+// in ctx, and charge that caller's memory.
 type Store interface {
 	intercept.Users
 
-	// Txn and DeleteRange are the handlers of the KV service.
+	// Txn and DeleteRange are the KV service's handlers.
 	Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error)
 	DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error)
-	// Grant grants a lease for ttl seconds, if the caller may write the key that keyOf returns for the lease.
+	// Grant grants a lease of ttl seconds and returns its ID, if the caller may write the key that keyOf returns for
+	// that ID.
 	Grant(ctx context.Context, ttl int64, keyOf func(lease int64) []byte) (int64, error)
 
-	// AwaitReadable returns once a read of the next View is linearizable.
+	// AwaitReadable waits for a read barrier, so that reading the next View is linearizable.
 	AwaitReadable(ctx context.Context) error
-	// View opens a snapshot of this member's current state. It checks no permission, and must be closed.
+	// View opens a snapshot of this member's current state, without checking permissions. The caller must close it.
 	View() *kv.View
-	// ReadKey passes a key that exists in the view to f. Its value is charged until f returns.
+	// ReadKey calls f with the given key, which must exist in the view. The value's memory is charged until f returns.
 	ReadKey(ctx context.Context, v *kv.View, key []byte, f func(*mvccpb.KeyValue) error) error
-	// Follow passes the events of new watchers to f, until f returns false or an error. It also returns nil if events
-	// are compacted, or too large for the hub: the queue must then be read again.
+	// Follow creates watchers and passes their events to f, until f returns false or an error. It also returns nil if
+	// events have been compacted or are too large to queue. The caller must then read the queue again.
 	Follow(ctx context.Context, requests []watch.Request, f func(*mvccpb.Event) (more bool, _ error)) error
 
 	// Header returns this member's response header with the given revision.
 	Header(revision kv.Revision) *pb.ResponseHeader
 }
 
-// Register adds the Lock and Election services to a grpclimit.Server.
+// Register registers the Lock and Election services with a grpclimit.Server.
 func Register(s grpc.ServiceRegistrar, store Store) {
 	v3lockpb.RegisterLockServer(s, &lockServer{store: store})
 	v3electionpb.RegisterElectionServer(s, &electionServer{store: store})

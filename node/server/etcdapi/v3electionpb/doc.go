@@ -1,3 +1,3 @@
-// Package v3electionpb has the messages, the gRPC service and the JSON gateway of etcd's Election service.
-// etcd publishes them only in the module of its server, so hack/tools/protogen generates them from v3election.proto.
+// Package v3electionpb contains the messages, gRPC service and JSON gateway for etcd's Election service. etcd publishes
+// them only in its server module, so hack/tools/protogen generates them here from v3election.proto.
 package v3electionpb

@@ -1,3 +1,3 @@
-// Package v3lockpb has the messages, the gRPC service and the JSON gateway of etcd's Lock service.
-// etcd publishes them only in the module of its server, so hack/tools/protogen generates them from v3lock.proto.
+// Package v3lockpb contains the messages, gRPC service and JSON gateway for etcd's Lock service. etcd publishes them
+// only in its server module, so hack/tools/protogen generates them here from v3lock.proto.
 package v3lockpb
