@@ -31,12 +31,14 @@ func (m *laggingMember) Barrier(ctx context.Context) error            { return m
 func (m *laggingMember) Authorize(auth.Rights, command.Command) error { return nil }
 
 func (m *laggingMember) Read(context.Context, command.Txn) (kv.Result, error) {
-	m.state, m.accesses = m.committed, append(m.accesses, "read")
+	m.state = m.committed
+	m.accesses = append(m.accesses, "read")
 	return kv.Result{}, nil
 }
 
 func (m *laggingMember) Propose(_ context.Context, c command.Command) (kv.Result, error) {
-	m.state, m.accesses = m.committed, append(m.accesses, c.Caller.Name)
+	m.state = m.committed
+	m.accesses = append(m.accesses, c.Caller.Name)
 	_, err := m.state.RightsOf(c.Caller)
 	return kv.Result{Err: err}, nil
 }
@@ -92,8 +94,11 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 	} {
 		m := &laggingMember{state: c.state, committed: c.committed}
 		_, err := c.request(m.services(), intercept.WithCaller(t.Context(), auth.Caller{Name: "u"}), command.Command{})
-		if !errors.Is(err, c.err) || !slices.Equal(m.accesses, c.accesses) {
-			t.Errorf("%s: %v after %q, want %v after %q", name, err, m.accesses, c.err, c.accesses)
+		if !errors.Is(err, c.err) {
+			t.Errorf("%s: error = %v, want %v", name, err, c.err)
+		}
+		if !slices.Equal(m.accesses, c.accesses) {
+			t.Errorf("%s: store accesses = %q, want %q", name, m.accesses, c.accesses)
 		}
 	}
 }

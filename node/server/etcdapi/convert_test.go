@@ -33,14 +33,14 @@ func TestUnknownCompares(t *testing.T) {
 	} {
 		got, ok := fromCompare(&pb.Compare{Key: key, Target: c.target, Result: c.result})
 		if ok != (c.want != nil) {
-			t.Errorf("target %d, result %d: compared is %v", c.target, c.result, ok)
+			t.Errorf("fromCompare(target %d, result %d): ok = %v, want %v", c.target, c.result, ok, c.want != nil)
 		}
 		if c.want == nil || !ok {
 			continue
 		}
 		if got.Target != c.want.Target || got.Result != c.want.Result || got.Number != c.want.Number ||
 			string(got.Key) != "k" {
-			t.Errorf("target %d, result %d: %+v, want %+v", c.target, c.result, got, *c.want)
+			t.Errorf("fromCompare(target %d, result %d) = %+v, want %+v", c.target, c.result, got, *c.want)
 		}
 	}
 }
@@ -59,6 +59,6 @@ func TestKeysOnlyReturnsMetadata(t *testing.T) {
 	got := toTxn(&kv.Result{Responses: []kv.OpResult{{Txn: nested}}}, &pb.ResponseHeader{})
 	x := got.GetResponses()[0].GetResponseTxn().GetResponses()[0].GetResponseRange().GetKvs()[0]
 	if x.GetLease() != 7 || x.GetVersion() != 2 || x.GetModRevision() != 5 || x.GetCreateRevision() != 4 {
-		t.Errorf("the key is %v, want lease 7, version 2, created at 4 and modified at 5", x)
+		t.Errorf("KeyValue = %v, want lease 7, version 2, create revision 4 and mod revision 5", x)
 	}
 }

@@ -184,12 +184,12 @@ func TestLeaderConn(t *testing.T) {
 		}
 	}
 	if n, m := a.accepts.Load(), a.requests.Load(); n != 1 || m != 10 {
-		t.Fatalf("%d connections, %d requests", n, m)
+		t.Fatalf("the leader got %d connections and %d requests, want 1 and 10", n, m)
 	}
 	// The leader changes, so the outcome of the tenth request is unknown.
 	f.setLeader(addressB)
 	if got := <-responses; !errors.Is(got.err, rpctypes.ErrGRPCLeaderChanged) {
-		t.Fatalf("a request to the previous leader ended with %q, %v", got.name, got.err)
+		t.Fatalf("pending request at the old leader = %q, %v; want ErrGRPCLeaderChanged", got.name, got.err)
 	}
 	if name, err := promote(ctx, l); name != "b" || err != nil {
 		t.Fatalf("the response comes from %q (error %v), want the new leader b", name, err)
@@ -202,7 +202,7 @@ func TestLeaderConn(t *testing.T) {
 	}()
 	select {
 	case got := <-responses:
-		t.Fatal("answered without a leader:", got)
+		t.Fatalf("request without a leader returned %v, want it to wait", got)
 	case <-time.After(2 * leaderRetryInterval):
 	}
 	f.setLeader(addressB)
@@ -242,10 +242,12 @@ func TestLeaderConnRejects(t *testing.T) {
 	a, address := newFakeLeader(t, "a")
 	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
-	_, ofMember, _ := intercept.MemberCredentials().ServerHandshake(nil)
-	marked := peer.NewContext(ctx, &peer.Peer{AuthInfo: ofMember})
-	if _, err := promote(marked, l); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
-		t.Fatal(err)
+
+	// A request that came from another member is not forwarded again.
+	_, memberInfo, _ := intercept.MemberCredentials().ServerHandshake(nil)
+	forwarded := peer.NewContext(ctx, &peer.Peer{AuthInfo: memberInfo})
+	if _, err := promote(forwarded, l); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
+		t.Fatalf("already forwarded request: error = %v, want ErrGRPCNotLeader", err)
 	}
 
 	// A forwarded request ends when its client cancels it.
@@ -258,7 +260,7 @@ func TestLeaderConnRejects(t *testing.T) {
 	<-a.arrived
 	cancelRequest()
 	if err := <-response; status.Code(err) != codes.Canceled {
-		t.Fatal(err)
+		t.Fatalf("canceled request: error = %v, want code Canceled", err)
 	}
 
 	// close ends pending requests and rejects new requests. Calling it twice is harmless.
@@ -270,11 +272,11 @@ func TestLeaderConnRejects(t *testing.T) {
 	l.close()
 	l.close()
 	if err := <-response; status.Code(err) != codes.Unavailable {
-		t.Fatal(err)
+		t.Fatalf("request pending during close: error = %v, want code Unavailable", err)
 	}
 
 	if _, err := promote(ctx, l); !errors.Is(err, rpctypes.ErrGRPCStopped) {
-		t.Fatal(err)
+		t.Fatalf("request after close: error = %v, want ErrGRPCStopped", err)
 	}
 }
 
@@ -295,7 +297,7 @@ func TestLeaderConnReconnects(t *testing.T) {
 	defer l.close()
 
 	if _, err := promote(ctx, l); status.Code(err) != codes.Unavailable {
-		t.Fatal(err)
+		t.Fatalf("request to an unreachable leader: error = %v, want code Unavailable", err)
 	}
 	if listener, err = net.Listen("tcp", address); err != nil {
 		t.Skip("another process has taken the port: ", err)
@@ -319,7 +321,7 @@ func TestLeaderConnReconnects(t *testing.T) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatal(err)
+			t.Fatalf("request after the leader came back: error = %v, want nil", err)
 		}
 	}
 }
@@ -389,8 +391,8 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 		},
 	} {
 		for what, before := range map[string]string{
-			"it hangs":              hung.Addr().String(),
-			"nothing listens there": "127.0.0.1:1",
+			"old leader hangs":         hung.Addr().String(),
+			"old leader not listening": "127.0.0.1:1",
 		} {
 			f.setLeader(address)
 			if ttl, err := request(); ttl != 7 || err != nil {
@@ -399,14 +401,17 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 
 			(*f.dialed.Load()).Close()
 			if ttl, err := request(); ttl != 7 || err != nil {
-				t.Fatalf("%s after the connection was closed: %d, %v", name, ttl, err)
+				t.Fatalf("%s after the connection was closed = %d, %v; want TTL 7", name, ttl, err)
 			}
 
 			f.setLeader(before)
 			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(address) })
 			began := time.Now()
-			if ttl, err := request(); ttl != 7 || err != nil || time.Since(began) > requestTimeout/2 {
-				t.Errorf("%s, previous leader: %s: %d, %v after %v", name, what, ttl, err, time.Since(began))
+			if ttl, err := request(); ttl != 7 || err != nil {
+				t.Errorf("%s after a leader change (%s) = %d, %v; want TTL 7", name, what, ttl, err)
+			}
+			if took := time.Since(began); took > requestTimeout/2 {
+				t.Errorf("%s after a leader change (%s) took %v, want at most %v", name, what, took, requestTimeout/2)
 			}
 		}
 	}
@@ -423,7 +428,7 @@ func TestRequestAtFormerLeaderTimesOut(t *testing.T) {
 		remote := func(context.Context, *grpc.ClientConn) (any, error) { return nil, rpctypes.ErrGRPCNotLeader }
 		_, err := serveOrForward(t.Context(), l, repeatable, local, remote)
 		if !errors.Is(err, rpctypes.ErrGRPCTimeout) {
-			t.Errorf("the request ends with %v", err)
+			t.Errorf("serveOrForward: error = %v, want ErrGRPCTimeout", err)
 		}
 	})
 }
@@ -439,7 +444,7 @@ func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
 	remote := remoteCall(&pb.LeaseTimeToLiveRequest{}, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
 	_, err := serveOrForward(t.Context(), &leaderConn{member: f}, repeatable, local, remote)
 	if !errors.Is(err, rpctypes.ErrGRPCStopped) {
-		t.Errorf("the request ends with %v", err)
+		t.Errorf("serveOrForward: error = %v, want ErrGRPCStopped", err)
 	}
 }
 
@@ -461,7 +466,7 @@ func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
 		for _, leader := range []string{"127.0.0.1:1", "", "127.0.0.1:1"} {
 			f.setLeader(leader)
 			if _, err := serveOrForward(t.Context(), l, repeatable, local, remote); err != nil {
-				t.Errorf("with the leader %q, the request fails: %v", leader, err)
+				t.Errorf("with leader %q: error = %v, want nil", leader, err)
 			}
 		}
 		if len(used) != 1 {
@@ -508,7 +513,7 @@ func TestRenewalWaitsAtLastLeader(t *testing.T) {
 			}
 
 			if waited, err := serveOrForward(ctx, l, repeatable, local, remote); waited != c.want || err != nil {
-				t.Errorf("%s: the renewal waits for %v (error %v), want %v", name, waited, err, c.want)
+				t.Errorf("%s: the renewal waited %v (error %v), want %v", name, waited, err, c.want)
 			}
 		})
 	}
@@ -533,7 +538,7 @@ func TestDeposedLeaderAbandonsItsRound(t *testing.T) {
 		defer cancel()
 
 		if _, err := s.renew(ctx, []int64{1}); !errors.Is(err, outcome.ErrNotLeader) {
-			t.Errorf("the renewal ends with %v, want %v", err, outcome.ErrNotLeader)
+			t.Errorf("renew: error = %v, want %v", err, outcome.ErrNotLeader)
 		}
 	})
 }

@@ -42,15 +42,23 @@ func TestChosenLeaseIDs(t *testing.T) {
 	last := int64(0)
 	for range grants {
 		r, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 5})
-		distance := max(r.GetID()-last, last-r.GetID())
-		if err != nil || r.GetID() <= 0 || distance < 1<<20 {
-			t.Fatalf("%x after %x: %v", r.GetID(), last, err)
+		if err != nil {
+			t.Fatalf("LeaseGrant: error = %v, want nil", err)
+		}
+		if r.GetID() <= 0 {
+			t.Fatalf("lease ID = %d, want a positive ID", r.GetID())
+		}
+		if distance := max(r.GetID()-last, last-r.GetID()); distance < 1<<20 {
+			t.Fatalf("lease ID %x follows %x, want a distance of at least 1<<20", r.GetID(), last)
 		}
 		last = r.GetID()
 	}
 
 	_, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 5, ID: last})
-	if err == nil || g.calls != grants+3 {
-		t.Fatalf("an ID that a client chose and that is taken: %v, after %d tries", err, g.calls)
+	if err == nil {
+		t.Error("LeaseGrant with an ID that is taken succeeded, want an error")
+	}
+	if want := grants + g.collisions + 1; g.calls != want {
+		t.Errorf("made %d proposals, want %d", g.calls, want)
 	}
 }

@@ -31,7 +31,7 @@ func TestThrottle(t *testing.T) {
 			}
 
 			if took := time.Since(began); (took - want).Abs() > minPause+maxBurst {
-				t.Errorf("8 MiB at the rate %s take %v, want %v", rate, took, want)
+				t.Errorf("8 MiB at rate %q took %v, want %v", rate, took, want)
 			}
 		})
 	}

@@ -62,15 +62,23 @@ func TestWatchEncoding(t *testing.T) {
 		head := appendHead(nil, h, r)
 		encoded, err := appendEvents(head, nil, r.Events, r.Request)
 		_, reserved := nextFragment(r.Events, r.Request, 1<<30)
-		if err != nil || len(encoded) != len(head)+reserved {
-			t.Fatalf("response %d: the events take %d bytes of %d: %v", i, len(encoded)-len(head), reserved, err)
+		if err != nil {
+			t.Fatalf("response %d: appendEvents: %v", i, err)
+		}
+		if got := len(encoded) - len(head); got != reserved {
+			t.Fatalf("response %d: the events take %d bytes, want the reserved %d", i, got, reserved)
 		}
 		encoded = appendMore(encoded, want.Fragment)
 
 		got := &pb.WatchResponse{}
-		err = proto.Unmarshal(encoded, got)
-		if err != nil || !proto.Equal(got, want) || len(encoded) != proto.Size(want) {
-			t.Fatalf("response %d: %v\n have %.500v\n want %.500v", i, err, got, want)
+		if err := proto.Unmarshal(encoded, got); err != nil {
+			t.Fatalf("response %d: Unmarshal: %v", i, err)
+		}
+		if !proto.Equal(got, want) {
+			t.Fatalf("response %d:\n got %.500v\nwant %.500v", i, got, want)
+		}
+		if len(encoded) != proto.Size(want) {
+			t.Fatalf("response %d: encoded size = %d, want %d", i, len(encoded), proto.Size(want))
 		}
 	}
 }

@@ -18,8 +18,11 @@ import (
 // unknown outcome, and not a code that implies that nothing was executed. The message must explain what happened.
 func TestAppliedErrorIsUnavailable(t *testing.T) {
 	got := status.Convert(ToStatus(fmt.Errorf("propose: %w", &AppliedError{Revision: 17})))
-	if got.Code() != codes.Unavailable || !strings.Contains(got.Message(), "was applied at revision 17") {
-		t.Errorf("got %v: %s, want Unavailable with the revision", got.Code(), got.Message())
+	if got.Code() != codes.Unavailable {
+		t.Errorf("code = %v, want Unavailable", got.Code())
+	}
+	if want := "was applied at revision 17"; !strings.Contains(got.Message(), want) {
+		t.Errorf("message = %q, want it to contain %q", got.Message(), want)
 	}
 }
 
@@ -27,7 +30,7 @@ func TestAppliedErrorIsUnavailable(t *testing.T) {
 // even though a duplicate of the write may still be applied.
 func TestNoSpaceOnTheLeader(t *testing.T) {
 	if got := ToStatus(errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)); !errors.Is(got, rpctypes.ErrGRPCNoSpace) {
-		t.Errorf("got %v, want ErrGRPCNoSpace", got)
+		t.Errorf("ToStatus = %v, want ErrGRPCNoSpace", got)
 	}
 }
 
@@ -40,9 +43,11 @@ func TestLimitsAreFinal(t *testing.T) {
 		limit.ErrAuthBytes, limit.ErrNameBytes, limit.ErrUserRoles,
 	} {
 		got := status.Convert(ToStatus(fmt.Errorf("apply: %w", err)))
-		final := got.Code() == codes.InvalidArgument || got.Code() == codes.FailedPrecondition
-		if !final || got.Message() != "raftsman: "+err.Error() {
-			t.Errorf("got %v: %s, want a final code with the message %q", got.Code(), got.Message(), err)
+		if got.Code() != codes.InvalidArgument && got.Code() != codes.FailedPrecondition {
+			t.Errorf("%v: code = %v, want InvalidArgument or FailedPrecondition", err, got.Code())
+		}
+		if want := "raftsman: " + err.Error(); got.Message() != want {
+			t.Errorf("message = %q, want %q", got.Message(), want)
 		}
 	}
 }

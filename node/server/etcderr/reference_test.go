@@ -38,7 +38,7 @@ func TestReferenceListsEveryError(t *testing.T) {
 		}
 
 		if documented[message] != want.Code().String() {
-			t.Errorf("%s must list %q with the code %v", page, message, want.Code())
+			t.Errorf("%s: code for %q = %q, want %v", page, message, documented[message], want.Code())
 		}
 	}
 }
