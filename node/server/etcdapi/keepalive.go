@@ -193,7 +193,7 @@ func (s *leaseServer) renewInTime(
 	began := time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	slow := time.AfterFunc(minRenewalTime, func() { cancel(s.awaitReasonToMove(ctx, ids, earlier)) })
+	slow := time.AfterFunc(minRenewalTime, func() { cancel(s.awaitFailover(ctx, ids, earlier)) })
 	defer slow.Stop()
 
 	ttls, err := s.renewOrForward(ctx, toLeader, ids)
@@ -211,7 +211,7 @@ func (s *leaseServer) renewInTime(
 
 // awaitFailover is called when a renewal has already taken minRenewalTime. It waits until the client should try another
 // member, and returns the error that ends the stream. It returns nil if ctx ends first.
-func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64, earlier *failedRenewal) error {
+func (s *leaseServer) awaitFailover(ctx context.Context, ids []int64, earlier *failedRenewal) error {
 	// after returns a channel that fires once the renewal has waited for the given total time. It fires immediately if
 	// an earlier renewal has already waited that long in vain.
 	after := func(wait time.Duration) <-chan time.Time {
@@ -287,15 +287,15 @@ func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream
 
 // renew renews leases on this member. It stops at the first lease that the caller is not permitted to renew.
 func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
-	var refusal error
+	var denied error
 	for i, id := range ids {
-		if refusal = s.authorize(ctx, auth.Write, id); refusal != nil {
+		if denied = s.authorize(ctx, auth.Write, id); denied != nil {
 			ids = ids[:i]
 			break
 		}
 	}
 	if len(ids) == 0 {
-		return nil, refusal
+		return nil, denied
 	}
 
 	// Cancel the renewal if the leader changes. Otherwise its ReadIndex round would wait for the next leader, only to
@@ -309,7 +309,7 @@ func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		err = outcome.ErrNotLeader
 	}
-	return ttls, cmp.Or(err, refusal)
+	return ttls, cmp.Or(err, denied)
 }
 
 // maxKeptStreams is how many streams to the leader stay open between renewals. Beyond that, a stream is opened for each

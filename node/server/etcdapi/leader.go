@@ -178,7 +178,7 @@ type leaderConn struct {
 }
 
 // preconnectInterval is the minimum time between two runs of connectToSuccessors.
-const standbyInterval = time.Second
+const preconnectInterval = time.Second
 
 // connectToSuccessors connects in advance to each peer that may become the next leader. A member calls it whenever it
 // serves lease renewals.
@@ -189,7 +189,7 @@ func (l *leaderConn) connectToSuccessors() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.closed || time.Since(l.checked) < standbyInterval {
+	if l.closed || time.Since(l.checked) < preconnectInterval {
 		return
 	}
 	l.checked = time.Now()

@@ -152,7 +152,7 @@ func promote(ctx context.Context, l *leaderConn) (string, error) {
 
 // TestForwardingFollowsLeader checks that requests to one leader share a connection, that a pending change fails with
 // "leader changed" when the leader changes, and that requests wait while no leader is known.
-func TestLeaderConn(t *testing.T) {
+func TestForwardingFollowsLeader(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	a, addressA := newFakeLeader(t, "a")
@@ -235,7 +235,7 @@ func TestWorkingConnectionIsNotPruned(t *testing.T) {
 }
 
 // TestForwardingEnds checks the three cases in which a request is not forwarded or stops waiting for the leader.
-func TestLeaderConnRejects(t *testing.T) {
+func TestForwardingEnds(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 

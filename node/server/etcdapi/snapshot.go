@@ -32,8 +32,8 @@ const maxSortBytes = 64 << 20
 // KiB blobs, this saves the member and the client a tenth of their CPU time. Including its header, the largest message
 // stays below 1 MiB, which is the largest buffer that a Go client reuses.
 const (
-	blobsPerReservation = 16
-	maxBlobBytes        = 1023 << 10
+	blobMemoryDivisor = 16
+	maxBlobBytes      = 1023 << 10
 )
 
 // snapshotQuorumTimeout is how long a snapshot waits for a quorum before it falls back to this member's local state. It
@@ -76,7 +76,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	stream := &snapshotStream{
 		out:       out,
 		header:    header(s.services, v.Revision()),
-		blobBytes: int(min(reserved/blobsPerReservation, maxBlobBytes)),
+		blobBytes: int(min(reserved/blobMemoryDivisor, maxBlobBytes)),
 		remaining: export.Bytes(),
 	}
 	if err := stream.describe(v, export, s.services.Abandoned); err != nil {

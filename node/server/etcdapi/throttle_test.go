@@ -12,7 +12,7 @@ import (
 
 // TestThrottleKeepsRate checks that the duration of a throttled snapshot depends only on its size, even if each read
 // also waits for the disk. A tiny rate is raised to the minimum, and a zero or invalid rate means no limit.
-func TestThrottle(t *testing.T) {
+func TestThrottleKeepsRate(t *testing.T) {
 	for rate, want := range map[string]time.Duration{
 		"1048576": 8 * time.Second,
 		"1":       32 * time.Second,

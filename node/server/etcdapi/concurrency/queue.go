@@ -162,7 +162,7 @@ func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 			}
 		}
 
-		p, err := q.placeOf(ctx, own)
+		p, err := q.positionOf(ctx, own)
 		if err != nil || p.isFirst() {
 			return
 		}
@@ -174,7 +174,7 @@ func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 // error it withdraws the key, unless the key is already gone (errTicketGone).
 func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error) {
 	for {
-		p, err := q.placeOf(ctx, own.ticket)
+		p, err := q.positionOf(ctx, own.ticket)
 		if errors.Is(err, errTicketGone) || (err == nil && p.isFirst()) {
 			return p.revision, err
 		}
@@ -205,21 +205,21 @@ func (q *queue) awaitCurrent(ctx context.Context) error {
 }
 
 // position describes where a ticket is in the queue at some revision.
-type place struct {
+type position struct {
 	// holder is the first key in the queue, and previous is the key immediately before the ticket. Both are zero if the
 	// ticket itself is first.
 	holder, previous ticket
 	revision         kv.Revision
 }
 
-func (p place) isFirst() bool { return p.holder.key == nil }
+func (p position) isFirst() bool { return p.holder.key == nil }
 
 // positionOf returns the ticket's position in the current state, or errTicketGone if the ticket is not in the queue.
-func (q *queue) placeOf(ctx context.Context, own ticket) (place, error) {
+func (q *queue) positionOf(ctx context.Context, own ticket) (position, error) {
 	v := q.store.View()
 	defer v.Close()
 
-	p := place{revision: v.Revision()}
+	p := position{revision: v.Revision()}
 	exists := false
 	err := q.eachTicket(ctx, v, func(key []byte, created kv.Revision) {
 		exists = exists || (created == own.created && bytes.Equal(key, own.key))
