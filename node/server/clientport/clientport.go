@@ -1,6 +1,6 @@
-// Package clientport serves the client port: gRPC, and on the same port HTTP with etcd's JSON gateway, probes and
-// metrics. It also serves the client requests that other members forward over the peer port, with the same checks and
-// limits.
+// Package clientport serves the client port. The port carries gRPC, and also HTTP for etcd's JSON gateway, probes and
+// metrics. The package also serves the client requests that other members forward over the peer port, with the same
+// checks and limits.
 package clientport
 
 import (
@@ -34,45 +34,46 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// The settings of the gRPC server. Stream workers are reused, so that requests need not grow a new stack. If no
-// worker is free, a request gets its own goroutine. Fixed flow-control windows disable gRPC's bandwidth estimation,
-// which sends a ping for every few requests. They are large enough for any request.
+// Settings of the gRPC server. Stream workers are reused goroutines, which spare requests the cost of growing a new
+// stack. If no worker is free, a request gets its own goroutine. The flow-control windows are large enough for any
+// request. Fixing their size disables gRPC's bandwidth estimation, which would send a ping every few requests.
 const (
 	streamWorkers = 128
 	streamWindow  = 1 << 20
 	connWindow    = 4 << 20
-	// maxHeaderBytes bounds the headers of a gRPC request; gRPC's default is 16 MiB.
+	// maxHeaderBytes limits the headers of a gRPC request. gRPC's default is 16 MiB.
 	maxHeaderBytes = 64 << 10
-	// minPingInterval is how often other members may ping, and by default clients too.
+	// minPingInterval is the minimum interval between pings from other members, and the default minimum for clients.
 	minPingInterval = 5 * time.Second
-	// handshakeTimeout is how long a client may take for the handshake of HTTP/2 before it is disconnected,
-	// as in etcd.
+	// handshakeTimeout is how long a client may take for the HTTP/2 handshake before it is disconnected, as in etcd.
 	handshakeTimeout = 10 * time.Second
 )
 
-// The limits for HTTP requests on the client port.
+// Limits for HTTP requests on the client port.
 const (
 	// unreadTimeout is how long a client may leave a response unread.
 	unreadTimeout = 20 * time.Second
 	// bodyTimeout is how long a client may take to send a request.
 	bodyTimeout = 20 * time.Second
-	// httpDrainTimeout is how long HTTP requests may continue when the member stops, before the gRPC server interrupts
-	// them.
+	// httpDrainTimeout is how long HTTP requests may continue after the member has begun to stop. The gRPC server then
+	// interrupts them.
 	httpDrainTimeout = time.Second
-	// jsonGrowth is how many times larger a request may be in JSON than in protobuf: base64 takes 4 bytes for 3.
+	// jsonGrowth is how many times larger a request may be in JSON than in protobuf, because base64 encodes 3 bytes as
+	// 4.
 	jsonGrowth = 2
-	// The limits of an HTTP/2 connection. Its frame and its window are not charged, and default to 1 MiB each.
+	// Limits for each HTTP/2 connection. Its frame buffer and receive window are not charged to the request memory, so
+	// they are set far below their defaults of 1 MiB each.
 	httpStreams    = 250
 	httpFrameBytes = 16 << 10
 	httpWindow     = 64 << 10
 )
 
-// Keepalive configures the pings of gRPC connections, as etcd's flags --grpc-keepalive-* do.
+// Keepalive configures pings on gRPC connections, like etcd's --grpc-keepalive-* flags.
 type Keepalive struct {
-	// MinTime is the least time between two pings of a client. A client that pings more often is disconnected.
+	// MinTime is the minimum interval between a client's pings. A client that pings more often is disconnected.
 	MinTime time.Duration
-	// Interval is how long a connection may be silent before the member pings it, and Timeout how long the member then
-	// waits for the answer.
+	// Interval is how long a connection may be idle before the member pings the client. Timeout is how long the member
+	// then waits for the reply.
 	Interval, Timeout time.Duration
 }
 
@@ -95,57 +96,61 @@ type Config struct {
 	Limits      etcdapi.Limits
 	Admission   *admission.Controller
 	Keepalive   Keepalive
-	// CertificatesNameUsers is intercept.Authorizer.CertificatesNameUsers.
+	// CertificatesNameUsers makes a client's certificate identify its user; see intercept.Authorizer.
 	CertificatesNameUsers bool
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
-	// HTTPAddresses are the addresses of Listener that serve only HTTP. If there are any, the others serve only gRPC.
+	// HTTPAddresses lists the addresses of Listener that serve only HTTP. If there are any, the other addresses serve
+	// only gRPC.
 	HTTPAddresses []string
-	// DisableGateway and HTTPAPINeedsTLS are the fields DisableJSON and APINeedsTLS of gateway.Options.
+	// DisableGateway turns the JSON gateway off, and HTTPAPINeedsTLS restricts it to TLS connections. See DisableJSON
+	// and APINeedsTLS in gateway.Options.
 	DisableGateway, HTTPAPINeedsTLS bool
-	// Log receives the audit log, and the lines about slow requests.
+	// Log receives the audit log and the warnings about slow requests.
 	Log logr.Logger
-	// AuditWrites is intercept.Audit.AllWrites.
+	// AuditWrites adds every write to the audit log; see intercept.Audit.
 	AuditWrites bool
-	// Metrics receives the metrics of the port, before the port serves.
+	// Metrics is the registry for the port's metrics. They are registered before the port starts serving.
 	Metrics *metrics.Registry
-	// DrainTimeout is how long running requests may continue after Backend.Readiness was disabled.
+	// DrainTimeout is how long running requests may continue after Backend.Readiness has been disabled.
 	DrainTimeout time.Duration
-	// OnFailure is called when a server ends with an error although the port was not stopped.
+	// OnFailure is called if a server exits with an error while the port is not being stopped.
 	OnFailure func(error)
 }
 
-// Port is the running client port.
+// Port is the running client port. It has one HTTP server and several gRPC servers: one for calls through the JSON
+// gateway, one for forwarded requests, and a new one for clients each time the gate starts accepting connections (see
+// connections.go).
 type Port struct {
 	cfg         Config
 	gate        *gate.Gate
-	template    serverTemplate    // of the gRPC servers for clients
+	template    serverTemplate    // for creating the clients' gRPC servers
 	gateway     *grpclimit.Server // serves the calls that arrive through the HTTP server
 	members     *grpclimit.Server // serves forwarded requests
 	http        *http.Server
 	authorizer  *intercept.Authorizer
 	observer    *intercept.Observer
-	closeLeader func() // closes the connection for requests that are forwarded to the leader
+	closeLeader func() // closes the connections for forwarding requests to the leader
 
 	httpKeepAlives chan bool // holds the latest value for switchHTTPKeepAlives
-	announce       sync.Once // logs that the member is ready
+	announce       sync.Once // for logging once that the member is ready
 
-	accepting     context.Context // ends when the port begins to drain
+	accepting     context.Context // canceled when the port starts to drain
 	stopAccepting context.CancelFunc
-	running       context.Context // ends when running calls are interrupted
+	running       context.Context // canceled to interrupt running calls
 	interrupt     context.CancelFunc
 	serving       sync.WaitGroup
-	connected     sync.WaitGroup // the servers that may have gRPC connections of clients
-	clientServers atomic.Int32   // how many of them there are
+	connected     sync.WaitGroup // the gRPC servers that may still have client connections
+	clientServers atomic.Int32   // the number of those servers
 
 	mu struct {
 		sync.Mutex
-		listener *handover.Listener // takes new gRPC connections; nil in Starting and Away
+		listener *handover.Listener // receives new gRPC connections; nil in Starting and Away
 	}
 }
 
-// Serve starts the servers of the client port. It fails only if the JSON gateway cannot register etcd's services. Later
-// errors go to Config.OnFailure.
+// Serve starts the client port's servers. It fails only if the JSON gateway cannot register etcd's services. Later
+// errors are passed to Config.OnFailure.
 func Serve(cfg Config) (*Port, error) {
 	p := &Port{cfg: cfg, httpKeepAlives: make(chan bool, 1)}
 	p.running, p.interrupt = context.WithCancel(context.Background())
@@ -177,11 +182,11 @@ func Serve(cfg Config) (*Port, error) {
 	return p, nil
 }
 
-// HealthChecked makes the port follow the member's latest verdict. It does not block.
+// HealthChecked applies the member's latest health verdict to the port. It does not block.
 func (p *Port) HealthChecked() { p.gate.Update() }
 
-// serveMembers serves forwarded requests. It begins once the store has the users that their callers are checked
-// against.
+// serveMembers serves forwarded requests. It starts only once the member has caught up, because the callers are checked
+// against the users in the store.
 func (p *Port) serveMembers() {
 	select {
 	case <-p.cfg.Backend.Readiness.CaughtUp():
@@ -194,7 +199,7 @@ func (p *Port) serveMembers() {
 }
 
 // createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// is decoded, and then passes the observer, the gate, the guard and the authorizer, in this order.
+// is decoded, and then passes through the observer, the gate, the guard and the authorizer, in that order.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
@@ -228,7 +233,7 @@ func (p *Port) createGRPCServers() {
 		Traffic:         traffic,
 		Status:          cfg.Guard.Finish,
 	}
-	// Forwarded requests have passed the observer and the gate of the member that forwards them.
+	// Forwarded requests skip the observer and the gate, because they have passed both on the forwarding member.
 	forClients := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(p.observer.Unary, p.gate.Unary),
 		grpc.ChainStreamInterceptor(p.observer.Stream, p.gate.Stream),
@@ -275,7 +280,8 @@ func (p *Port) createHTTPServer() error {
 		return fmt.Errorf("serve the JSON gateway: %w", err)
 	}
 
-	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
+	// ReadTimeout is not set, because a watch keeps reading from its client until it ends. The gateway has its own
+	// timeout for other requests.
 	p.http = &http.Server{
 		Handler:           listen.ExitOnPanic(admission.Handler(handler)),
 		ConnContext:       admission.ConnContext,
@@ -292,8 +298,8 @@ func (p *Port) createHTTPServer() error {
 	return nil
 }
 
-// drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to
-// another member: it retries on the same connection as long as that is open.
+// drainWhenDisabled drains the port once the member permanently rejects clients. Errors alone would not make a client
+// switch to another member, because it keeps retrying on the same connection as long as that is open.
 func (p *Port) drainWhenDisabled() {
 	select {
 	case <-p.running.Done():
@@ -304,7 +310,7 @@ func (p *Port) drainWhenDisabled() {
 	}
 }
 
-// reportFailure calls OnFailure if a server has ended although the port was not stopped.
+// reportFailure calls OnFailure with the error of a server that has exited, unless the server was stopped on purpose.
 func (p *Port) reportFailure(err error) {
 	stopped := errors.Is(err, grpc.ErrServerStopped) ||
 		errors.Is(err, http.ErrServerClosed) ||
@@ -314,15 +320,16 @@ func (p *Port) reportFailure(err error) {
 	}
 }
 
-// Drain rejects new requests and waits for the running ones. It interrupts them when ctx ends. Calls may overlap.
+// Drain rejects new requests and waits for the running requests to finish. It interrupts them when ctx ends. It may be
+// called concurrently.
 func (p *Port) Drain(ctx context.Context) {
 	defer context.AfterFunc(ctx, p.interrupt)()
 	p.sendGoAway()
 
-	// gRPC cannot end the requests of the JSON gateway gracefully.
+	// Drain the HTTP server first, because gRPC cannot end the JSON gateway's requests gracefully.
 	httpCtx, cancel := context.WithTimeout(ctx, httpDrainTimeout)
 	defer cancel()
-	_ = p.http.Shutdown(httpCtx) // the rest ends with the gateway's server
+	_ = p.http.Shutdown(httpCtx) // stopping the gateway's server ends any remaining requests
 	p.gateway.GracefulStop()
 	p.connected.Wait()
 
@@ -330,15 +337,15 @@ func (p *Port) Drain(ctx context.Context) {
 	p.members.GracefulStop()
 }
 
-// sendGoAway closes the listener of the present gRPC server for good. The lock ensures that enter starts no server
-// while the caller waits for Port.connected.
+// sendGoAway permanently closes the current gRPC server's listener, which makes that server send GOAWAY. The lock
+// ensures that enter cannot start another server while the caller waits for Port.connected.
 func (p *Port) sendGoAway() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stopAccepting()
 }
 
-// Close interrupts the requests that still run, and waits until the servers have ended.
+// Close interrupts any running requests, and waits until all servers have exited.
 func (p *Port) Close() {
 	p.sendGoAway()
 	p.interrupt()

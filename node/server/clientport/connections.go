@@ -17,27 +17,32 @@ import (
 	"raftsman.dev/node/server/gate"
 )
 
-// This file applies the states of package gate to connections. grpc-go sends GOAWAY only when a server stops, or when a
-// connection reaches its maximum age. So each stay in Serving or CutOff has a gRPC server of its own.
+// This file applies the states of package gate to client connections. The member must send GOAWAY when it leaves a
+// state, but grpc-go sends GOAWAY only when a server stops or a connection reaches its maximum age. The port therefore
+// creates a new gRPC server each time it enters Serving or CutOff, and stops that server gracefully when the state
+// ends.
 
 const (
-	// cutOffConnectionAge is how long a client stays connected to a member that is cut off. A load balancer may send it
-	// back until its next check of the member, and the client then loses this much more time.
+	// cutOffConnectionAge is how long a client may stay connected to a member that is cut off. It is short because a
+	// load balancer may route the client back to this member until its next health check, which costs the client this
+	// much time again.
 	cutOffConnectionAge = 4 * time.Second
-	// maxServersWithWorkers bounds the memory of idle stream workers. One open watch keeps the server of an earlier
-	// state alive, so a member that is often unhealthy can have many servers.
+	// maxServersWithWorkers bounds the memory of idle stream workers. A single open watch keeps the server from an
+	// earlier state alive, so a member that is often unhealthy can accumulate many servers.
 	maxServersWithWorkers = 4
-	// acceptPause follows a temporary failure to accept a connection, such as a lack of file descriptors.
+	// acceptPause is the pause after a temporary failure to accept a connection, such as running out of file
+	// descriptors.
 	acceptPause = 100 * time.Millisecond
 )
 
-// enter is gate.Config.Enter.
+// enter is called by the gate before each new state. It stops the current gRPC server gracefully, and starts a new
+// server if the state accepts connections.
 func (p *Port) enter(state gate.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	select {
-	case <-p.httpKeepAlives: // the value of the previous state is outdated
+	case <-p.httpKeepAlives: // drop the previous state's value
 	default:
 	}
 	p.httpKeepAlives <- state == gate.Serving
@@ -58,7 +63,7 @@ func (p *Port) enter(state gate.State) {
 	p.connected.Go(func() {
 		defer p.clientServers.Add(-1)
 		defer context.AfterFunc(p.running, server.Stop)()
-		_ = server.Serve(listener) // it ends with the listener, and leaves its connections open
+		_ = server.Serve(listener) // returns when the listener is closed, and leaves the connections open
 		server.GracefulStop()
 	})
 
@@ -68,8 +73,9 @@ func (p *Port) enter(state gate.State) {
 	}
 }
 
-// switchHTTPKeepAlives is HTTP's form of GOAWAY. New connections are always accepted, because probes use them. It has
-// its own goroutine, because closing an idle TLS connection can block for seconds.
+// switchHTTPKeepAlives turns HTTP keep-alives off while the member is not serving, which is HTTP's equivalent of
+// GOAWAY. New HTTP connections are always accepted, because probes need them. It runs on its own goroutine, because
+// closing an idle TLS connection can block for seconds.
 func (p *Port) switchHTTPKeepAlives() {
 	for {
 		select {
@@ -81,11 +87,11 @@ func (p *Port) switchHTTPKeepAlives() {
 	}
 }
 
-// newClientServer returns a server for the gRPC connections that are accepted in a state.
+// newClientServer returns a server for the gRPC connections that are accepted in the given state.
 func (p *Port) newClientServer(state gate.State) *grpclimit.Server {
 	parameters := keepalive.ServerParameters{Time: p.cfg.Keepalive.Interval, Timeout: p.cfg.Keepalive.Timeout}
 	if state == gate.CutOff {
-		parameters.MaxConnectionAge = cutOffConnectionAge // running calls may still take any time
+		parameters.MaxConnectionAge = cutOffConnectionAge // running calls may still continue indefinitely
 	}
 
 	var workers uint32
@@ -100,7 +106,7 @@ func (p *Port) newClientServer(state gate.State) *grpclimit.Server {
 	)
 }
 
-// acceptClients passes on the gRPC connections of a listener, until it is closed or fails.
+// acceptClients accepts gRPC connections from l and hands them to the current server, until l is closed or fails.
 func (p *Port) acceptClients(l net.Listener) error {
 	for {
 		conn, err := l.Accept()
@@ -114,13 +120,13 @@ func (p *Port) acceptClients(l net.Listener) error {
 
 		p.serving.Go(func() {
 			if held, ok := p.hold(conn); !ok || !p.handOver(held) {
-				_ = conn.Close() // it was never served
+				_ = conn.Close() // nothing was served on it, so the error does not matter
 			}
 		})
 	}
 }
 
-// handOver gives a connection to the server of the present state. It returns false if there is none.
+// handOver passes a connection to the current state's server. It returns false if there is no such server.
 func (p *Port) handOver(conn net.Conn) bool {
 	p.mu.Lock()
 	listener := p.mu.listener
@@ -129,7 +135,7 @@ func (p *Port) handOver(conn net.Conn) bool {
 	return listener != nil && listener.Deliver(conn)
 }
 
-// serverTemplate creates gRPC servers that share their options and their services.
+// serverTemplate creates gRPC servers that all have the same options and services.
 type serverTemplate struct {
 	limits   grpclimit.Config
 	options  []grpc.ServerOption

@@ -10,7 +10,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// TestOnlyUnexpectedEndIsFailure: a failure stops the member, so the ways in which a stopped server ends are none.
+// TestOnlyUnexpectedEndIsFailure checks that the errors with which a stopped server exits are not reported as failures,
+// because a failure stops the member.
 func TestOnlyUnexpectedEndIsFailure(t *testing.T) {
 	var failures []error
 	p := &Port{cfg: Config{OnFailure: func(err error) { failures = append(failures, err) }}}

@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Handshake returns the handshake of the client port, which also prepares a connection for its account. plain
+// Handshake returns the function that performs the TLS handshake on the client port, under admission control. plain
 // lists the addresses that serve plain text even if the port has a certificate.
 func Handshake(k *certs.Keeper, controller *admission.Controller, plain ...string) listen.Handshake {
 	return func(raw net.Conn) (net.Conn, bool, error) {
@@ -27,12 +27,13 @@ func Handshake(k *certs.Keeper, controller *admission.Controller, plain ...strin
 	}
 }
 
-// acceptedTLS are the credentials of connections whose handshake is complete. The embedded ones are for plain text.
+// acceptedTLS implements gRPC credentials for connections whose TLS handshake the listener has already completed. The
+// embedded credentials are used for plain-text connections.
 type acceptedTLS struct {
 	credentials.TransportCredentials
 }
 
-// ServerHandshake returns the state of the TLS handshake, if there was one.
+// ServerHandshake performs no handshake. It only reports the connection's TLS state, if there is one, to gRPC.
 func (a acceptedTLS) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	accepted := c
 	if held, ok := c.(heldConn); ok {

@@ -16,7 +16,8 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// newKeeper returns the certificates of a member that requires TLS, and the settings of its client root.
+// newKeeper returns the certificates for a member that requires TLS, and the TLS config for a client that authenticates
+// as root.
 func newKeeper(t *testing.T) (*certs.Keeper, *tls.Config) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "certs")
@@ -37,13 +38,13 @@ func newKeeper(t *testing.T) (*certs.Keeper, *tls.Config) {
 	return keeper, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}
 }
 
-// connect returns the server's side of a connection whose client performs a TLS handshake, or sends a request in
-// plain text if config is nil.
+// connect returns the server side of a new connection. The client performs a TLS handshake, or sends a plain-text
+// request if config is nil.
 func connect(t *testing.T, config *tls.Config) net.Conn {
 	server, client := net.Pipe()
 	t.Cleanup(func() { _ = server.Close() })
 
-	// The server's result counts, so the client ignores errors.
+	// The tests check only the server side, so the client ignores errors.
 	go func() {
 		if config != nil {
 			client = tls.Client(client, config) // its first read performs the handshake
@@ -55,7 +56,7 @@ func connect(t *testing.T, config *tls.Config) net.Conn {
 	return server
 }
 
-// TestHandshakeKeepsTLSConn: the servers receive the *tls.Conn itself.
+// TestHandshakeKeepsTLSConn checks that the servers receive the *tls.Conn itself, not a wrapper.
 func TestHandshakeKeepsTLSConn(t *testing.T) {
 	keeper, client := newKeeper(t)
 	conn, trusted, err := Handshake(keeper, admission.New(admission.Config{}))(connect(t, client))
@@ -64,7 +65,8 @@ func TestHandshakeKeepsTLSConn(t *testing.T) {
 	}
 }
 
-// TestAcceptedTLSReportsCertificate: gRPC performs no second handshake, but its handlers see the client's certificate.
+// TestAcceptedTLSReportsCertificate checks that gRPC performs no second handshake, but that its handlers still see the
+// client's certificate.
 func TestAcceptedTLSReportsCertificate(t *testing.T) {
 	keeper, client := newKeeper(t)
 	creds := acceptedTLS{insecure.NewCredentials()}

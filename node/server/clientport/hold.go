@@ -14,17 +14,20 @@ import (
 	"raftsman.dev/node/server/gate"
 )
 
-// maxHeldBytes is how much the member reads before it answers. Most clients send only their settings. The charge
-// for a connection covers it, because gRPC has not allocated its buffers yet.
+// maxHeldBytes is the most that the member reads from a connection while holding it. Most clients send only their
+// HTTP/2 settings. The memory that is charged for each connection covers this, because gRPC has not allocated its
+// buffers yet.
 const maxHeldBytes = 16 << 10
 
 // lingerTime is how long the member waits for a client to close its connection after GOAWAY.
 const lingerTime = time.Second
 
-// hold leaves a connection unanswered until the gate accepts it. It returns false if the connection must be closed.
+// hold leaves a new connection unanswered until the gate accepts connections, for example while the member is starting.
+// It returns false if the connection must be closed instead.
 //
-// It reads meanwhile, to notice a client that gives up. Otherwise dead connections would fill the port, and a write
-// that a client has sent ahead would run many seconds after that client has repeated it at another member.
+// While it waits, hold reads from the connection so that it notices a client that gives up. Otherwise dead connections
+// would fill the port. Worse, a write that the client had already sent could be executed many seconds after the client
+// had retried it on another member.
 func (p *Port) hold(conn net.Conn) (_ net.Conn, ok bool) {
 	if p.gate.State().AcceptsConnections() {
 		return conn, true
@@ -36,10 +39,10 @@ func (p *Port) hold(conn net.Conn) (_ net.Conn, ok bool) {
 	decided := make(chan error)
 	go func() {
 		err := p.gate.AwaitAccept(waiting)
-		decided <- errors.Join(err, conn.SetReadDeadline(time.Now())) // ends the read
+		decided <- errors.Join(err, conn.SetReadDeadline(time.Now())) // interrupts the read below
 	}()
 
-	// A client that has sent more than the limit waits unread.
+	// If the client sends more than the limit, the connection keeps waiting without being read.
 	early, err := io.ReadAll(io.LimitReader(conn, maxHeldBytes))
 	stillWaits := errors.Is(err, os.ErrDeadlineExceeded) || len(early) == maxHeldBytes
 	if !stillWaits {
@@ -56,9 +59,11 @@ func (p *Port) hold(conn net.Conn) (_ net.Conn, ok bool) {
 	return heldConn{conn, io.MultiReader(bytes.NewReader(early), conn)}, conn.SetReadDeadline(time.Time{}) == nil
 }
 
-// askToReconnect completes the handshake of HTTP/2, which resets the client's backoff (gRPC's connection-backoff.md).
-// The same write says with GOAWAY that no call is processed, so the client sends its calls again on another connection.
-// A gRPC server cannot do this, because it accepts calls for a round trip after its first GOAWAY.
+// askToReconnect makes the client reconnect without counting this attempt as a failure. It completes the HTTP/2
+// handshake, which resets the client's backoff (see connection-backoff.md in the gRPC repository). In the same write,
+// it sends a GOAWAY frame which states that no call was processed, so the client resends its calls on another
+// connection. A regular gRPC server cannot do this, because it keeps accepting calls for a round trip after its first
+// GOAWAY.
 //
 // Errors are ignored, because the connection is closed in any case.
 func askToReconnect(conn net.Conn) {
@@ -70,11 +75,13 @@ func askToReconnect(conn net.Conn) {
 	_ = conn.SetDeadline(time.Now().Add(lingerTime))
 	_, _ = answer.WriteTo(conn)
 
-	// Closing a socket with unread data resets the connection, and the client might then never read the answer.
+	// Drain the socket. Closing it with unread data would reset the connection, and the client might never see the
+	// GOAWAY.
 	_, _ = io.CopyN(io.Discard, conn, connWindow)
 }
 
-// heldConn is a connection whose first bytes hold has read. reader returns them again.
+// heldConn is a connection whose first bytes hold has already read. reader replays them, and then continues with the
+// connection.
 type heldConn struct {
 	net.Conn
 	reader io.Reader

@@ -1,7 +1,8 @@
 package clientport
 
-// WriteLatencies returns how many puts, deletes and transactions have ended since the start, by their duration: one
-// count for each upper bound (seconds), and one for slower calls.
+// WriteLatencies returns a non-cumulative histogram of the durations of all puts, deletes and transactions since
+// startup. bounds holds the buckets' upper bounds in seconds. counts has one element per bound, plus one for slower
+// calls.
 func (p *Port) WriteLatencies() (counts []uint64, bounds []float64) {
 	buckets, total := p.observer.WriteDurations().Buckets()
 

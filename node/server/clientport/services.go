@@ -25,12 +25,12 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// Versions returns the versions that a member reports.
+// Versions returns the etcd versions that a member reports at /version.
 func Versions() health.Versions {
 	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
 }
 
-// registerVersion adds the metrics by which dashboards for etcd find their clusters and members.
+// registerVersion registers the version metrics, which etcd dashboards use to discover clusters and members.
 func registerVersion(r *metrics.Registry) {
 	r.Register(metrics.Metric{
 		Name:   "etcd_server_version",
@@ -54,8 +54,8 @@ func registerVersion(r *metrics.Registry) {
 	}, func(s metrics.Series) { s.Value(1, strings.TrimSuffix(etcdapi.StorageVersion, ".0")) })
 }
 
-// Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV, Auth and
-// Maintenance.
+// Backend adapts the member's components to the interfaces that the etcd services need. It implements Member, KV, Auth
+// and Maintenance from package etcdapi.
 type Backend struct {
 	Disk       *storage.Disk
 	Runner     *runner.Runner
@@ -65,11 +65,11 @@ type Backend struct {
 	Logins     *login.Service
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
-	Timeout    time.Duration // of a request
-	Abandoned  []string      // see etcdapi.Services
+	Timeout    time.Duration // the request timeout
+	Abandoned  []string      // IDs of replaced clusters; see etcdapi.Services
 }
 
-// services returns the component that implements each of etcd's services.
+// services assembles the components that the etcd services use.
 func (b Backend) services() etcdapi.Services {
 	return etcdapi.Services{
 		Member:       b,
@@ -86,7 +86,7 @@ func (b Backend) services() etcdapi.Services {
 	}
 }
 
-// work returns the time that the member has spent on its log and its store.
+// work returns the total time that the member has spent syncing its log and applying entries.
 func (b Backend) work() intercept.Work {
 	return intercept.Work{LogSyncs: b.Disk.Log.SyncTime(), Applies: b.Disk.Store.ApplyTime()}
 }
@@ -98,8 +98,8 @@ func (b Backend) Propose(ctx context.Context, c command.Command) (kv.Result, err
 		return kv.Result{}, err
 	}
 
-	// The ticket ends with the command, not with this call. With a deferred Done, a client could cancel each write at
-	// once and send the next, while all of them are still on their way through the log.
+	// Release the ticket when the command has finished, not when this call returns. Otherwise a client could bypass the
+	// write queue by canceling each write immediately and sending the next, while all of them are still in the log.
 	res, err := b.Runner.ProposeThen(ctx, c, ticket.Done)
 	if err == nil && res.ResponseDamaged {
 		err = &etcderr.AppliedError{Revision: res.Revision}
@@ -117,7 +117,7 @@ func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err er
 		return err
 	}
 
-	if t.IsSmall() { // too short to queue for a processor slot
+	if t.IsSmall() { // a small read needs no processor slot
 		err = grpclimit.ResponseMemory(ctx).Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
 	} else {
 		err = grpclimit.ResponseMemory(ctx).Scan(ctx, read)

@@ -38,7 +38,8 @@ func (g *Gate) Stream(server any, stream grpc.ServerStream, info *grpc.StreamSer
 	})
 }
 
-// serve refuses a call, or runs it until the gate ends calls of its kind. request is nil for a stream.
+// serve either rejects a call, or runs handle with a context that is canceled when the member can no longer serve calls
+// of that kind. request is nil for a stream.
 func (g *Gate) serve(ctx context.Context, method string, request any, handle func(context.Context) error) error {
 	n := needsOf(ctx, method, request)
 	if err := g.admit(ctx, n); err != nil {
@@ -64,12 +65,12 @@ func (g *Gate) serve(ctx context.Context, method string, request any, handle fun
 
 	err := handle(ctx)
 	if err != nil && unmet.Err() != nil {
-		return g.cfg.Finish(g.unhealthy()) // clients would take the handler's "canceled" for their own doing
+		return g.cfg.Finish(g.unhealthy()) // a client would assume that it caused "canceled" itself
 	}
 	return err
 }
 
-// admit returns the error with which a new call is refused, or nil.
+// admit returns the error with which a new call must be rejected, or nil if the call may proceed.
 func (g *Gate) admit(ctx context.Context, n needs) error {
 	if err := g.AwaitStart(ctx); err != nil {
 		return err
@@ -80,14 +81,15 @@ func (g *Gate) admit(ctx context.Context, n needs) error {
 	case !state.refusesCalls() || n.metBy(g.cfg.Member.Verdict()):
 		return nil
 	case state == CutOff && n == needsWrite && admission.HTTPCallOf(ctx) == nil:
-		return outcome.ErrWriteElsewhere // a client with all endpoints keeps sending a third of its writes here
+		// The client keeps sending a third of its writes here. This error makes it retry them at another member.
+		return outcome.ErrWriteElsewhere
 	case state == CutOff && intercept.RequiresLeader(ctx):
-		return rpctypes.ErrGRPCNoLeader // there may be none, and this client has asked to know
+		return rpctypes.ErrGRPCNoLeader // there may be no leader, and the client has asked to be told
 	}
 	return g.unhealthy()
 }
 
-// unhealthy returns the error that names this member and its fault.
+// unhealthy returns an error that identifies this member and its fault, and tells the client to use another member.
 func (g *Gate) unhealthy() error {
 	if u := g.cfg.Member.Verdict().Unhealthy; u != nil {
 		return fmt.Errorf("%s is unhealthy: %s: %w", g.cfg.Name, u.Message, outcome.ErrUseOtherMember)
@@ -95,7 +97,8 @@ func (g *Gate) unhealthy() error {
 	return fmt.Errorf("%s does not serve clients: %w", g.cfg.Name, outcome.ErrUseOtherMember)
 }
 
-// rangeStream admits a streamed read once its request shows whether it is serializable.
+// rangeStream postpones the admission of a RangeStream call until the request has arrived, because only the request
+// shows whether the read is serializable.
 type rangeStream struct {
 	grpc.ServerStream
 	gate *Gate

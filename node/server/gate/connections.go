@@ -8,20 +8,24 @@ import (
 	"raftsman.dev/node/outcome"
 )
 
-// The length of a round of Away. The first rounds are short, because a load balancer may not have noticed the fault
-// yet. Later rounds are longer, because each round costs two TLS handshakes for each client. They must stay below
-// startTimeout.
+// In the state Away, the member handles new connections in repeating rounds. For the first closingTime of a round it
+// closes them, so that clients with other endpoints move on. For the rest of the round it holds them unanswered, and at
+// the end it asks their clients to reconnect, which resets gRPC's backoff. The package doc explains why.
+
+// The minimum and maximum length of a round. The first rounds are short, because a load balancer may not have noticed
+// the fault yet. Later rounds are longer, because each round costs two TLS handshakes per client. A round must be
+// shorter than startTimeout.
 const (
 	minRound = 2 * time.Second
 	maxRound = 8 * time.Second
 )
 
-// ErrReconnect means that a connection has waited for a whole round, and that its client should connect again without
-// counting this attempt as a failure.
+// ErrReconnect means that a connection was held until the end of a round. Its client should be asked to reconnect
+// without counting this attempt as a failure.
 var ErrReconnect = errors.New("connect again")
 
-// AwaitAccept waits until the member accepts a new gRPC connection. After an error, the caller must close the
-// connection. Errors: ErrReconnect, outcome.ErrUseOtherMember, and those of AwaitStart.
+// AwaitAccept waits until the member accepts a new gRPC connection. On error, the caller must close the connection. The
+// error is ErrReconnect, outcome.ErrUseOtherMember, or an error from AwaitStart.
 func (g *Gate) AwaitAccept(ctx context.Context) error {
 	if err := g.AwaitStart(ctx); err != nil {
 		return err
@@ -49,8 +53,8 @@ func (g *Gate) AwaitAccept(ctx context.Context) error {
 	}
 }
 
-// roundAt returns how much of the current round has elapsed and how much is left, once Away has lasted for the given
-// time. The rounds begin after 0, 2, 4, 8, 16, 24, ... seconds.
+// roundAt returns how much of the current round has elapsed and how much is left, given how long the member has been in
+// Away. Rounds begin after 0, 2, 4, 8, 16, 24, ... seconds.
 func roundAt(lasted time.Duration) (elapsed, left time.Duration) {
 	length := minRound
 	for length < maxRound && 2*length <= lasted {

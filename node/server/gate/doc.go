@@ -1,8 +1,10 @@
-// Package gate decides whether a member takes clients, and ends the calls that another member can serve better.
+// Package gate implements client failover. It decides whether a member accepts clients, and ends the calls that another
+// member can serve better.
 //
-// etcd's protocol has no redirect, and an error does not move a client: a third of its calls would keep failing, or
-// behind a load balancer all of them. But every gRPC library and proxy understands a connection that is not accepted,
-// and GOAWAY. So a member speaks through its connections, in four states:
+// The etcd protocol has no redirect, and an error does not make a client switch members. With three members, a third of
+// the client's calls would keep failing, or all of them behind a load balancer. However, every gRPC library and proxy
+// reacts to a connection that is not accepted, and to an HTTP/2 GOAWAY frame. An unhealthy member therefore "sends its
+// clients away" through its connections. The gate has four states:
 //
 //	           has caught up             sends its clients away           knows of no member that serves
 //	Starting -----------------> Serving ------------------------> Away ---------------------------------> CutOff
@@ -12,29 +14,31 @@
 //
 //	state      new gRPC connections    open gRPC connections     new calls that need the cluster
 //	Starting   wait, unanswered        there are none            wait, like all calls over HTTP
-//	Serving    are accepted            stay                      are served
-//	Away       wait, in rounds         get GOAWAY                are refused
-//	CutOff     are accepted            get GOAWAY every 4 s      are refused
+//	Serving    are accepted            stay open                 are served
+//	Away       wait, in rounds         get GOAWAY                are rejected
+//	CutOff     are accepted            get GOAWAY every 4 s      are rejected
 //
-// Package health decides when a member sends its clients away: not during a short fault, nor during a fault of all
-// members. Package clientport applies the two middle columns. Probes and the status use HTTP, and always answer.
+// Package health decides when a member sends its clients away. It does not do so during a short fault, or during a
+// fault that affects all members. Package clientport implements the two middle columns. Probes and the status use HTTP,
+// and are answered in every state.
 //
 // # Why these states
 //
-// Starting is what etcd does. A client with all endpoints does not use a connection before the server has answered, and
-// a client with one endpoint is served without a pause as soon as the member is ready.
+// Starting matches etcd's behavior. A client that knows all endpoints does not use a connection until the server has
+// answered, and a client with a single endpoint is served as soon as the member is ready.
 //
-// A member without contact cannot tell a partition from a lost quorum. It may be the only member that an administrator
-// can still ask, so it accepts connections. GOAWAY fails no call, and lets a load balancer choose again.
+// CutOff exists because a member without contact to its peers cannot distinguish a partition from quorum loss. It may
+// be the only member that an administrator can still reach, so it accepts connections. The periodic GOAWAY does not
+// fail any call, and lets a load balancer choose a member again.
 //
 // # New connections in Away
 //
-// The member cannot see whether a client has other endpoints, and different clients need opposite things. A client that
-// tries its addresses in order, or that a load balancer has sent here, needs a connection that fails quickly. A client
-// with a single endpoint must not see many failures in a row, because gRPC's backoff grows with each of them, up to two
-// minutes. A connection that is never answered also counts as a failure, after 20 s.
+// The member cannot see whether a client has other endpoints, and different clients have opposite needs. A client that
+// tries its addresses in order, or that comes through a load balancer, needs the connection to fail quickly. A client
+// with a single endpoint must not see many consecutive failures, because gRPC's reconnect backoff grows with each
+// failure, up to two minutes. A connection that is not answered within 20 s also counts as a failure.
 //
-// Away therefore repeats a round that has something for each of them. For example:
+// Away therefore repeats a round whose phases serve both kinds of client. For example:
 //
 //	time     the member                          a client with a single endpoint
 //	8.0 s    closes new connections              fails to connect, and pauses for 1 s; other clients move on
@@ -43,13 +47,16 @@
 //
 // # Running calls
 //
-// GOAWAY does not affect the calls that are already running. In Away and CutOff, the gate ends those that would only
-// time out, and the streams that their client is known to resume (intercept.ResumesStreams). All other streams, and
-// waiting Lock and Campaign calls, stay open as they do on etcd. Many libraries never repeat them, so their
-// applications would lose events and leases, or leave a key behind that blocks a lock. The gate ends them only if the
-// member was removed or its state has diverged. For the same reason, it does not refuse a new watch of such a client.
+// GOAWAY does not affect calls that are already running. In Away and CutOff, the gate ends the calls that would only
+// time out, and the streams whose clients are known to reopen them (intercept.ResumesStreams).
 //
-// A renewal needs only the leader, and often still works at a member with a frozen disk or a bad link. A client with a
-// single endpoint could not reopen its stream in Away. So even a resumable stream stays until one of its renewals is
-// late. Its handler then ends it: see LeaderLost and RejectsRenewals.
+// All other streams, and waiting Lock and Campaign calls, stay open as they do in etcd. Many client libraries never
+// retry them, so their applications would lose events and leases, or leave behind a key that blocks a lock. The gate
+// ends these calls only if the member has been removed or its state has diverged. For the same reason, it accepts new
+// watches from such clients.
+//
+// A lease renewal needs only the leader, so it often still works on a member with a frozen disk or a bad link.
+// Moreover, a client with a single endpoint could not reopen its stream in Away. Even a resumable keep-alive stream
+// therefore stays open until one of its renewals is late. The stream's handler then ends it; see LeaderLost and
+// RejectsRenewals.
 package gate

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// startTimeout is how long a client waits for the end of Starting. gRPC gives up a connection after the same time.
+	// startTimeout is how long a client may wait for the state Starting to end. gRPC gives up on a connection after the
+	// same time.
 	startTimeout = 20 * time.Second
-	// startInterval is how often a member that has caught up checks whether Starting has ended.
+	// startInterval is how often a member that has caught up checks whether it can leave Starting.
 	startInterval = 20 * time.Millisecond
 )
 
-// Member is the part of health.Readiness that a Gate follows.
+// Member is the part of health.Readiness from which a Gate derives its state.
 type Member interface {
 	Verdict() *health.Verdict
 	Period() time.Duration
@@ -29,35 +30,37 @@ type Member interface {
 
 // Config configures a Gate.
 type Config struct {
-	// Name is the member's name, for errors.
+	// Name is the member's name, for use in errors.
 	Name   string
 	Member Member
-	// Enter is called before each new state takes effect, never twice at the same time. It must not block.
+	// Enter is called before each new state takes effect. Calls never overlap. It must not block.
 	Enter func(State)
-	// Finish counts the error of a call, and converts it to a gRPC status.
+	// Finish counts a call's error in the metrics, and converts it to a gRPC status.
 	Finish func(error) error
 }
 
-// Gate holds the state of a member. It is safe for concurrent use.
+// Gate tracks whether a member serves its clients or makes them fail over to other members, and ends running calls
+// accordingly. The package doc describes the states. A Gate is safe for concurrent use.
 type Gate struct {
 	cfg     Config
 	state   atomic.Int32  // a State
-	started chan struct{} // closed at the end of Starting
-	accepts signal        // holds while the state accepts connections
+	started chan struct{} // closed when the state Starting ends
+	accepts signal        // raised while the state accepts connections
 
-	// Each signal ends the running calls of one kind.
+	// Raising one of these signals ends the running calls of one kind.
+	// clusterCalls need an up-to-date store, leaderCalls need only the leader, and slowRenewals backs LeaderLost.
 	clusterCalls signal
 	leaderCalls  signal
-	lastingCalls signal // see mustStayOpen
+	lastingCalls signal // calls that clients may never retry; see mustStayOpen
 	slowRenewals signal
 
 	mu struct {
 		sync.Mutex
-		since time.Time // see facts.lasted; zero until the member has caught up
+		since time.Time // when the state began (see stateInputs.lasted); zero until the member has caught up
 	}
 }
 
-// New returns a gate in the state Starting. The caller runs Start, and calls Update after each verdict.
+// New returns a gate in the state Starting. The caller must run Start, and call Update after each health check.
 func New(cfg Config) *Gate {
 	g := &Gate{cfg: cfg, started: make(chan struct{})}
 	g.accepts.set(false)
@@ -68,11 +71,11 @@ func New(cfg Config) *Gate {
 	return g
 }
 
-// State returns the present state.
+// State returns the current state.
 func (g *Gate) State() State { return State(g.state.Load()) }
 
-// Start ends Starting as soon as the member can serve, which is sooner than the next verdict. It returns then, or when
-// ctx ends.
+// Start leaves the state Starting as soon as the member can serve, without waiting for the next health check. It
+// returns when that has happened, or when ctx ends.
 func (g *Gate) Start(ctx context.Context) {
 	select {
 	case <-g.cfg.Member.CaughtUp():
@@ -90,7 +93,8 @@ func (g *Gate) Start(ctx context.Context) {
 	}
 }
 
-// Update makes the transition that is due, and ends the calls that the member cannot serve.
+// Update applies the member's latest health verdict. It changes the state if necessary, and ends the calls that the
+// member cannot serve.
 func (g *Gate) Update() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -116,7 +120,7 @@ func (g *Gate) Update() {
 	g.lastingCalls.set(drained && now.refusesAll())
 	g.slowRenewals.set(verdict.RenewElsewhere)
 
-	// The state comes last: a call that finds Serving must not find the signals of the state before.
+	// Publish the state last, so that a call that sees Serving cannot see the signals of the previous state.
 	g.state.Store(int32(state))
 	g.accepts.set(state.AcceptsConnections())
 	if previous == Starting && state != Starting {
@@ -124,7 +128,8 @@ func (g *Gate) Update() {
 	}
 }
 
-// AwaitStart waits for the end of Starting, for 20 s at most. Errors: outcome.ErrNotCaughtUp, or the context's.
+// AwaitStart waits for up to 20 s for the state Starting to end. The error is outcome.ErrNotCaughtUp or the context's
+// error.
 func (g *Gate) AwaitStart(ctx context.Context) error {
 	if g.State() != Starting {
 		return nil
@@ -141,16 +146,18 @@ func (g *Gate) AwaitStart(ctx context.Context) error {
 	return outcome.ErrNotCaughtUp
 }
 
-// LeaderLost returns a context that ends once the leader has not answered this member for two election timeouts, while
-// other members may reach a leader. A resumable stream whose renewal of a short lease is late ends then, so that a
-// client with all endpoints tries another member. That costs little, because a renewal can be repeated.
+// LeaderLost returns a context that is canceled once the leader has not answered this member for two election timeouts,
+// while other members may still be able to reach a leader. The keep-alive handler then ends a resumable stream if the
+// renewal of a short lease is late, so that the client tries another member. That costs little, because a renewal can
+// be repeated.
 func (g *Gate) LeaderLost() context.Context { return g.slowRenewals.context() }
 
-// RejectsRenewals returns a context that ends once this member has sent GOAWAY, and rejects new renewal streams. A
-// resumable stream whose renewal is late ends then, whatever the TTL of its leases.
+// RejectsRenewals returns a context that is canceled once this member has sent GOAWAY and rejects new keep-alive
+// streams. The keep-alive handler then ends a resumable stream if a renewal is late, regardless of the lease's TTL.
 func (g *Gate) RejectsRenewals() context.Context { return g.leaderCalls.context() }
 
-// signal is a condition that comes and goes. Its context has ended while the condition holds.
+// signal is a condition that can be raised and cleared repeatedly. Raising it cancels its current context, and clearing
+// it installs a fresh context.
 type signal struct {
 	current atomic.Pointer[context.Context]
 	cancel  context.CancelFunc
@@ -158,7 +165,7 @@ type signal struct {
 
 func (s *signal) context() context.Context { return *s.current.Load() }
 
-// set is not safe for concurrent use. The first call must pass false.
+// set raises or clears the signal. It is not safe for concurrent use. The first call must pass false.
 func (s *signal) set(holds bool) {
 	switch {
 	case holds:

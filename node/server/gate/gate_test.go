@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
+// The health verdicts that the tests use.
 var (
 	healthy     = &health.Verdict{ReachesLeader: true}
 	allAreSlow  = &health.Verdict{Unhealthy: &admin.Unhealthy{}}
@@ -52,7 +53,7 @@ func TestTransitions(t *testing.T) {
 	}
 }
 
-// voter is a member that has caught up.
+// voter is a fake Member that has caught up.
 type voter struct {
 	verdict *health.Verdict
 	serving error
@@ -69,7 +70,7 @@ func (*voter) CaughtUp() <-chan struct{} {
 	return done
 }
 
-// startGate returns a gate in the state Serving, and its member.
+// startGate returns a gate in the state Serving, and its fake member.
 func startGate(t *testing.T) (*Gate, *voter) {
 	member := &voter{verdict: healthy}
 	g := New(Config{Member: member, Enter: func(State) {}, Finish: func(err error) error { return err }})
@@ -77,8 +78,8 @@ func startGate(t *testing.T) (*Gate, *voter) {
 	return g, member
 }
 
-// TestWhichCallsEnd lets a member go through faults of growing severity, and checks at which of them a running call
-// ends. A write that has begun must not get the error after which a client repeats it.
+// TestWhichCallsEnd takes a member through faults of increasing severity, and checks which fault ends each kind of
+// running call. A write that has started must not get the error that makes clients retry it.
 func TestWhichCallsEnd(t *testing.T) {
 	const (
 		slowDisk = "a slow disk"
@@ -95,7 +96,8 @@ func TestWhichCallsEnd(t *testing.T) {
 		{slowDisk, voter{verdict: othersServe}},
 		{cutOff, voter{verdict: noContact}},
 		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}},
-		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}}, // once GOAWAY has arrived
+		// Again, now that GOAWAY has had time to arrive.
+		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}},
 	}
 
 	goClient := metadata.Pairs(rpctypes.MetadataClientAPIVersionKey, "3.7")
@@ -111,7 +113,7 @@ func TestWhichCallsEnd(t *testing.T) {
 		{pb.Watch_Watch_FullMethodName, requiresLeader, slowDisk},
 		{pb.Watch_Watch_FullMethodName, nil, diverged},
 		{pb.Lease_LeaseTimeToLive_FullMethodName, nil, cutOff},
-		{pb.Lease_LeaseKeepAlive_FullMethodName, goClient, diverged}, // its handler can end it sooner
+		{pb.Lease_LeaseKeepAlive_FullMethodName, goClient, diverged}, // its handler may end it sooner
 		{pb.Lease_LeaseKeepAlive_FullMethodName, nil, diverged},
 		{v3lockpb.Lock_Lock_FullMethodName, goClient, diverged},
 		{v3electionpb.Election_Campaign_FullMethodName, requiresLeader, diverged},
@@ -138,6 +140,7 @@ func TestWhichCallsEnd(t *testing.T) {
 				t.Errorf("%s with %v is ended by %s, want %s", c.method, c.client, got, c.want)
 			}
 
+			// During a partition, new calls are rejected unless they do not need the cluster.
 			*member = voter{verdict: noContact}
 			g.Update()
 			isPlainWatch := c.method == pb.Watch_Watch_FullMethodName && c.client == nil
@@ -155,7 +158,7 @@ func TestWhichCallsEnd(t *testing.T) {
 	}
 }
 
-// beginCall starts a call that waits until it is canceled. The channel receives its error.
+// beginCall starts a call that runs until it is canceled. The returned channel receives the call's error.
 func beginCall(ctx context.Context, g *Gate, method string) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
@@ -169,7 +172,8 @@ func beginCall(ctx context.Context, g *Gate, method string) <-chan error {
 	return ended
 }
 
-// TestRoundsOfAway follows a client with a single endpoint through a fault of 30 s.
+// TestRoundsOfAway follows a client with a single endpoint through a 30 s fault. In each round, its first connection is
+// closed and its second is held until the round ends.
 func TestRoundsOfAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, member := startGate(t)
@@ -197,7 +201,7 @@ func TestRoundsOfAway(t *testing.T) {
 				t.Fatalf("the round that ends after %v begins with %v", round.end, err)
 			}
 
-			<-time.After(time.Second) // gRPC's first pause
+			<-time.After(time.Second) // gRPC's first reconnect backoff
 			err := g.AwaitAccept(t.Context())
 			if !errors.Is(err, round.want) || time.Since(began) != round.end {
 				t.Fatalf("got %v after %v, want %v after %v", err, time.Since(began), round.want, round.end)

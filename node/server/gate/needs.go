@@ -13,23 +13,24 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
-// needs says what a member must achieve to serve a call.
+// needs classifies a call by what the member must be able to do in order to serve it. The gate uses it to decide which
+// calls an unhealthy member rejects.
 type needs uint8
 
 const (
-	needsNothing    needs = iota // the call reads this member's own state, or is an administrator's
-	needsSoundStore              // it follows this member's store, however far that lags
-	needsLeader                  // the leader answers it, however far this member's store lags
-	needsRead                    // it needs an up-to-date store
-	needsWrite                   // it needs that too, and a client repeats it only if it certainly had no effect
+	needsNothing    needs = iota // reads only local state, or is an administrative call
+	needsSoundStore              // follows the local store, however far that lags
+	needsLeader                  // is answered by the leader, however far the local store lags
+	needsRead                    // needs an up-to-date store
+	needsWrite                   // like needsRead, but clients retry it only if it definitely had no effect
 )
 
-// metBy reports whether a member that sends its clients away still serves such a call.
+// metBy reports whether a member that is sending its clients away can still serve a call with these needs.
 func (n needs) metBy(v *health.Verdict) bool {
 	return n == needsNothing || n == needsSoundStore || (n == needsLeader && v.ReachesLeader)
 }
 
-// needsOf returns the needs of a call. request is nil for a stream.
+// needsOf classifies a call. request is nil for a stream.
 func needsOf(ctx context.Context, method string, request any) needs {
 	switch method {
 	case pb.KV_Range_FullMethodName:
@@ -55,7 +56,8 @@ func needsOf(ctx context.Context, method string, request any) needs {
 		return needsLeader
 
 	case pb.Watch_Watch_FullMethodName:
-		// To some libraries, a refused watch looks like a watch without events. etcd accepts it.
+		// Some client libraries cannot tell a rejected watch from a watch without events. Accept the watch, as etcd
+		// does.
 		if !intercept.ResumesStreams(ctx) {
 			return needsSoundStore
 		}
@@ -78,26 +80,27 @@ func needsOf(ctx context.Context, method string, request any) needs {
 		return needsWrite
 	}
 
-	// Some of these only read, but etcd's client retries even a login like a write.
+	// Some Auth methods only read, but etcd's client applies its retry policy for writes even to logins.
 	if strings.HasPrefix(method, "/"+pb.Auth_ServiceDesc.ServiceName+"/") {
 		return needsWrite
 	}
 	return needsNothing
 }
 
-// mustStayOpen reports whether a call outlasts a fault on etcd, and its client may never repeat it.
+// mustStayOpen reports whether a running call must survive a fault, because it does in etcd and its client may never
+// retry it.
 func mustStayOpen(ctx context.Context, method string) bool {
 	switch method {
 	case pb.Watch_Watch_FullMethodName:
 		return !intercept.ResumesStreams(ctx)
 
 	case pb.Lease_LeaseKeepAlive_FullMethodName:
-		return true // only the handler knows whether a renewal is late: see RejectsRenewals
+		return true // only the handler knows whether a renewal is late; see RejectsRenewals
 
 	case v3lockpb.Lock_Lock_FullMethodName,
 		v3electionpb.Election_Campaign_FullMethodName,
 		v3electionpb.Election_Observe_FullMethodName:
-		return true // not even etcd's Go client repeats these
+		return true // not even etcd's Go client retries these
 	}
 	return false
 }

@@ -8,44 +8,50 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
-// State says what a member does with its clients. The package documentation has the table.
+// State determines how a member treats its clients. The package doc has the details.
 type State int32
 
-// The states of a member.
+// The states of a Gate.
 const (
+	// Starting holds new clients until the member has caught up.
 	Starting State = iota
+	// Serving is the normal state.
 	Serving
+	// Away makes clients fail over to other members, because this member is unhealthy.
 	Away
+	// CutOff is like Away, but accepts connections, because no other member is known to be serving.
 	CutOff
 )
 
 const (
-	// promotionPeriods is for how long a learner that has caught up stays in Starting. A learner refuses most calls,
-	// and usually becomes a voter at once. A learner that stays must answer for its status, as in etcd.
+	// promotionPeriods is how many health periods a learner stays in Starting after it has caught up. A learner rejects
+	// most calls, and is usually promoted immediately, so its clients are better off waiting. A learner that is not
+	// promoted must eventually answer status requests, as in etcd.
 	promotionPeriods = 3
-	// drainTime lets GOAWAY arrive before the calls of a connection end. In the other order, a client would reopen its
-	// streams on the same connection.
+	// drainTime is the delay between sending GOAWAY and ending a connection's calls. If the calls ended first, the
+	// client would reopen its streams on the same connection.
 	drainTime = 100 * time.Millisecond
-	// closingTime is for how long new connections are closed in each round of Away. It is shorter than gRPC's first
-	// pause between two attempts. CutOff begins no sooner, or a client with several addresses would reopen its streams
-	// at the same member.
+	// closingTime is how long new connections are closed at the start of each round of Away. It is shorter than gRPC's
+	// first reconnect backoff. It is also the minimum time in Away before CutOff. Otherwise a client with several
+	// addresses would reopen its streams on the same member.
 	closingTime = 700 * time.Millisecond
 )
 
-// facts are what a transition depends on.
+// stateInputs holds everything that a state transition depends on.
 type facts struct {
 	verdict  *health.Verdict
 	serving  error         // the result of Member.Serving
-	caughtUp bool          // since the start
-	lasted   time.Duration // the time in this state; in Starting, since the member has caught up
+	caughtUp bool          // whether the member has caught up since it started
+	lasted   time.Duration // time in the current state; in Starting, time since the member caught up
 }
 
-// refusesAll reports whether the member's cluster is not open yet, or the member was removed or has diverged.
+// rejectsAll reports whether the member rejects all clients: its cluster is not open yet, it was removed, or its state
+// has diverged.
 func (f facts) refusesAll() bool {
 	return f.serving != nil && !errors.Is(f.serving, outcome.ErrLearner)
 }
 
-// next returns the state that follows, which may be the same state. period is Member.Period.
+// next returns the next state, which may be s itself. period is the result of Member.Period.
 func (s State) next(f facts, period time.Duration) State {
 	isLearner := errors.Is(f.serving, outcome.ErrLearner)
 

@@ -8,7 +8,8 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// TestSlowApplier: a member that cannot apply is restarted only if that may help.
+// TestSlowApplierFailsLivenessOnlyIfStuck checks that a member with a slow applier is restarted only if a restart may
+// help.
 func TestSlowApplier(t *testing.T) {
 	const long = 6 * time.Minute
 	for name, c := range map[string]struct {

@@ -15,57 +15,65 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// Times in periods. A period is the election timeout, and at least a second.
+// This file turns periodic measurements into a health verdict. The central measurement is the member's "wait": the age
+// of its oldest unfinished probe read or log write. A member whose wait is too long is unhealthy. If other voters
+// report much shorter waits, it first becomes unready, and later sends its clients away, which makes them fail over to
+// those voters. The package doc has examples.
+
+// These durations are in periods. A period is the election timeout, but at least one second.
 const (
 	checksPerPeriod = 4
-	// unhealthyPeriods is the wait at which a member becomes unhealthy. An election takes up to two periods.
+	// unhealthyPeriods is the wait at which a member becomes unhealthy. It exceeds an election, which takes up to two
+	// periods.
 	unhealthyPeriods = 3
-	// recentPeriods is for how long a wait counts after it has ended.
+	// recentPeriods is how long the wait must stay short before an unhealthy member is healthy again. It is also how
+	// long the leader may take to answer before it counts as unreachable.
 	recentPeriods = 2
-	// unreadyPeriods is for how long an unhealthy member is only unready before it sends its clients away. A fault of
-	// five periods ends in that time, with two to spare for new connections or an election. It is also enough for a
-	// Service to drop the member, so that the clients do not come back.
+	// unreadyPeriods is how long an unhealthy member is merely unready before it sends its clients away. This rides out
+	// a fault of five periods, with two periods to spare for reconnecting or an election. It also gives a Service time
+	// to drop the member, so that the clients are not routed back to it.
 	unreadyPeriods = 4
 )
 
-// closerFactor separates a fast link from a slow link. With round trips to a quorum of 1.1 s here and 0.9 s at a peer,
-// both links are slow, and clients would gain nothing there. So the peer must be an order of magnitude below a period.
+// closerFactor distinguishes a fast link from a slow link: a peer's link counts as fast if its round trip to a quorum
+// is below a period divided by closerFactor. A large margin is needed. For example, with round trips of 1.1 s here and
+// 0.9 s at a peer, both links are slow, and clients would gain nothing by moving.
 const closerFactor = 10
 
-// Verdict is the result of one check of a member's health. It is immutable.
+// Verdict is the result of one health check. It is immutable.
 type Verdict struct {
 	// Unhealthy is nil if the member is healthy.
 	Unhealthy *admin.Unhealthy
-	// OthersServe says that the member sends its clients away, and that other voters report much shorter waits.
+	// OthersServe is true if the member is sending its clients away, and other voters report much shorter waits.
 	OthersServe bool
-	// ReachesLeader says that a leader answers in time, also across a transfer. Renewals of leases need no more.
-	// It is false on a leader whose clients other members serve.
+	// ReachesLeader is true if a leader answers this member in time, which is all that lease renewals need. It stays
+	// true during a leadership transfer. It is false on a leader for which OthersServe is true.
 	ReachesLeader bool
-	// RenewElsewhere says that no leader answers in time, and that other members do better or may do so.
+	// RenewElsewhere is true if no leader answers in time, and other members do better or might do better.
 	RenewElsewhere bool
 
-	unready  string        // why the member should get no new clients, or ""
-	expected time.Duration // how long a new request would probably wait; peers receive this
+	unready  string        // why the member should get no new clients; "" if it is ready
+	expected time.Duration // the expected wait for a new request, which is reported to the peers
 }
 
-// SendsClientsAway reports whether the member's clients should use another member.
+// SendsClientsAway reports whether the member's clients should fail over to another member.
 func (v *Verdict) SendsClientsAway() bool { return v.Unhealthy != nil && v.Unhealthy.SendsClientsAway }
 
-// observation is the input of one check.
+// observation holds the measurements for one health check.
 type observation struct {
 	status   *runner.Status
 	peers    map[raft.MemberID]transport.PeerStatus
 	alarms   []command.Alarm
-	caughtUp bool // a read has completed since the start
-	diskFull bool // this member's own; status.Space is the cluster's
+	caughtUp bool // whether a read has completed since the member started
+	diskFull bool // this member's disk only; status.Space covers the whole cluster
 
-	// The ages of unfinished work; 0 if there is none.
-	confirmation time.Duration // the part of a read that only needs the leader
+	// The ages of the unfinished probes and log write, or 0 if there is none.
+	confirmation time.Duration // a probe that needs only an answer from the leader
 	read         time.Duration
 	logWrite     time.Duration
 
-	lastRead time.Duration // how long the last completed read took
-	elapsed  time.Duration // since the last check
+	lastRead time.Duration // duration of the last completed read
+	elapsed  time.Duration // time since the previous check
 }
 
 func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
@@ -73,7 +81,8 @@ func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
 	return v
 }
 
-// incompatibility returns the transport.VersionError of a peer, or "".
+// incompatibility returns the text of a transport.VersionError for a peer with an incompatible version, or "" if there
+// is none.
 func (o observation) incompatibility() string {
 	for _, x := range o.status.Membership.Members {
 		if p := o.peers[x.ID]; p.Incompatible {
@@ -83,8 +92,8 @@ func (o observation) incompatibility() string {
 	return ""
 }
 
-// obstacles returns the end of a message that says to which voters this member cannot connect, and why, such as
-// ", and it cannot connect to b, c (DNS lookups fail)". It returns "" if no dial has failed.
+// obstacles returns a message suffix that lists the voters to which this member cannot connect, with the reasons. An
+// example is ", and it cannot connect to b, c (DNS lookups fail)". It returns "" if no dial has failed.
 func (o observation) obstacles() string {
 	names := map[transport.Obstacle][]string{}
 	for _, x := range o.status.Membership.Members {
@@ -103,25 +112,26 @@ func (o observation) obstacles() string {
 	return ", and it cannot connect to " + strings.Join(groups, " or to ")
 }
 
-// assessor turns a series of observations into verdicts.
+// assessor turns a series of observations into verdicts. It keeps state between checks, so that the verdict does not
+// flap.
 type assessor struct {
 	period time.Duration
 
-	promptFor   time.Duration // for how long the wait has been below a period
-	caughtUp    bool          // in the last observation
-	commit      raft.Index    // in the last observation
-	uncommitted time.Duration // for how long the entry after commit has been waiting
-	behind      time.Duration // for how long others have been better off, up to unreadyPeriods
+	promptFor   time.Duration // how long the wait has been below one period
+	caughtUp    bool          // from the previous observation
+	commit      raft.Index    // from the previous observation
+	uncommitted time.Duration // how long the entry after commit has been waiting to be committed
+	behind      time.Duration // how long other members have been serving better, capped at unreadyPeriods
 	last        Verdict
 }
 
 // limit returns the wait at which a member becomes unhealthy.
 func (a *assessor) limit() time.Duration { return unhealthyPeriods * a.period }
 
-// timeout returns the wait at which the request of a client has failed: config.Config.RequestTimeout is no longer.
+// timeout returns the wait by which a client's request has timed out. config.Config.RequestTimeout never exceeds it.
 func (a *assessor) timeout() time.Duration { return (unhealthyPeriods + unreadyPeriods) * a.period }
 
-// recordWait returns the present wait of the member's requests.
+// recordWait updates the assessor's timers, and returns the member's current wait.
 func (a *assessor) recordWait(o observation) time.Duration {
 	s := o.status
 	a.uncommitted += a.period / checksPerPeriod
@@ -130,8 +140,9 @@ func (a *assessor) recordWait(o observation) time.Duration {
 		a.uncommitted = 0
 	}
 
-	// A slow commit alone may be due to a large entry. If reads stop too, it shows when the fault began: behind a link
-	// that drops only large packets, a leader's writes fail seconds before its reads.
+	// A slow commit alone may just be a large entry, so it counts only if reads have stalled too. It then shows when
+	// the fault really began. For example, behind a link that drops only large packets, a leader's writes fail seconds
+	// before its reads do.
 	wait := max(o.read, o.logWrite)
 	if o.confirmation >= a.period {
 		wait = max(wait, a.uncommitted)
@@ -144,7 +155,7 @@ func (a *assessor) recordWait(o observation) time.Duration {
 	return wait
 }
 
-// assess returns the verdict for the next observation. There are checksPerPeriod of them in a period.
+// assess returns the verdict for the next observation. It must be called checksPerPeriod times per period.
 func (a *assessor) assess(o observation) Verdict {
 	wait := a.recordWait(o)
 	v := Verdict{
@@ -152,15 +163,16 @@ func (a *assessor) assess(o observation) Verdict {
 		expected:      max(wait, o.lastRead),
 	}
 
-	// If all links are slow, no follower is prompt. But one that reaches the leader in time can still save a lease.
+	// If all links are slow, no follower has a wait below one period. Use a looser threshold for renewals, because a
+	// follower that reaches the leader in time can still save a lease.
 	muchShorter := min(o.confirmation/2, a.period*recentPeriods)
 	v.RenewElsewhere = !v.ReachesLeader && (a.othersAreBetter(o, muchShorter) || a.silentPeersAreQuorum(o))
 
 	if !o.caughtUp {
-		v.expected = transport.MaxWait // its wait may be short only because it has just begun
+		v.expected = transport.MaxWait // the wait may be short only because the member has just started
 	}
 
-	// The wait for the first read says nothing about the next ones, so a member that has started need not recover.
+	// The wait for the first read after startup says nothing about later reads, so it needs no recovery time.
 	recovering := a.caughtUp && a.last.Unhealthy != nil && a.promptFor < recentPeriods*a.period
 	switch {
 	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
@@ -177,7 +189,8 @@ func (a *assessor) assess(o observation) Verdict {
 		a.decideOnClients(&v, o, wait)
 	}
 
-	// A leader's confirmations say little about its clients: with 5 % of a core they succeed, while renewals fail.
+	// A leader's own confirmations say little about how it serves clients. For example, with 5 % of a CPU core they
+	// succeed while renewals fail.
 	if v.OthersServe && o.status.Leads() {
 		v.ReachesLeader = false
 	}
@@ -187,21 +200,23 @@ func (a *assessor) assess(o observation) Verdict {
 	return v
 }
 
-// decideOnClients decides whether an unhealthy member with this present wait is ready, and whether it sends its clients
-// away.
+// decideOnClients decides whether an unhealthy member with the given wait is ready, and whether it sends its clients
+// away. It advances a.behind while other members serve better. The member is unready while a.behind is positive, and
+// starts to send its clients away once a.behind has reached unreadyPeriods.
 func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
 	isVoter := o.voters().Has(o.status.Self)
 	othersServe := a.othersAreBetter(o, a.period)
 	othersMayServe := o.caughtUp && wait >= a.limit() && a.silentPeersAreQuorum(o)
 
-	// One prompt read ends a fault, so that short faults do not add up. But clients that other members have taken over
-	// are not called back before this member is healthy.
+	// One fast read ends a fault, so that short faults do not add up. However, once other members have taken over the
+	// clients, this member does not take them back until it is healthy.
 	stillSlow := v.expected >= a.period || a.last.OthersServe
 
-	// A member that is still recovering from its last stall gets the same time for the next stall.
+	// Start counting only when the wait reaches the limit. A member that is still recovering from one stall then gets
+	// the full grace time for the next stall.
 	hasBegun := wait >= a.limit() || a.behind > 0
 
-	// A pause counts as one period: a process that was suspended can serve again.
+	// A long gap between checks counts as only one period, because a process that was suspended can serve again.
 	step := min(o.elapsed, a.period)
 	due := a.behind == unreadyPeriods*a.period
 	switch {
@@ -210,9 +225,10 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 	case othersServe || othersMayServe:
 		a.behind = min(a.behind+step, unreadyPeriods*a.period)
 	case o.status.Leader == 0:
-		a.behind = 0 // the peers answer, and wait for the same election
+		a.behind = 0 // the peers are reachable, and are waiting for the same election
 	case wait < a.limit():
-		// While this member is stuck, the count only pauses: over a bad link the reports of peers are outdated.
+		// Count down only if this member is making progress. While it is stuck, the count just pauses, because the
+		// peers' reports may be stale on a bad link.
 		a.behind = max(a.behind-step, 0)
 	}
 
@@ -224,11 +240,13 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 	}
 }
 
-// othersAreBetter reports whether most voters in contact have a wait below prompt. One is not enough, because it would
-// get all clients: on slow links a leader waits less than its followers, and some member ends a large deletion first.
+// othersAreBetter reports whether most of the other voters that are in contact have a wait below threshold, or a much
+// faster link. A single better voter is not enough, because it would get all the clients. For example, on slow links
+// the leader always waits less than its followers, and some member is always the first to finish a large deletion.
 func (a *assessor) othersAreBetter(o observation, prompt time.Duration) bool {
-	// While the leader's own link is slow, all members wait alike. The round trips show whose link it is. A closed
-	// link shows nothing: each end would compare its own loss with the other's last report from before it.
+	// While the leader's own link is slow, all members have the same wait, so use the round-trip times to find out
+	// whose link is slow. Ignore disconnected peers: each end of a broken link would compare its own bad state with the
+	// other end's last report from before the break.
 	distance := a.quorumRoundTrip(o)
 	muchCloser := func(p transport.PeerStatus) bool {
 		return p.Connected && distance >= a.period && p.Contact.QuorumRoundTrip < a.period/closerFactor
@@ -247,13 +265,15 @@ func (a *assessor) othersAreBetter(o observation, prompt time.Duration) bool {
 	return better > others
 }
 
-// inContact reports whether the last report of a peer counts. After a pause of this process, newer ones may be unread.
+// inContact reports whether the peer's last report is recent enough to use. After this process was paused, an old
+// report from a connected peer counts too, because newer reports may simply not have been read yet.
 func (a *assessor) inContact(o observation, p transport.PeerStatus) bool {
 	missedCheck := o.elapsed >= 2*a.period/checksPerPeriod
 	return p.Contact.Recent || (missedCheck && p.Connected)
 }
 
-// silentPeersAreQuorum reports whether the members of which nothing is known could serve clients by themselves.
+// silentPeersAreQuorum reports whether the peers whose state is unknown form a quorum, and so might be serving clients
+// without this member.
 func (a *assessor) silentPeersAreQuorum(o observation) bool {
 	silent := map[raft.MemberID]bool{}
 	for id, p := range o.peers {
@@ -262,15 +282,17 @@ func (a *assessor) silentPeersAreQuorum(o observation) bool {
 	return quorum.Vote(o.voters(), silent) == quorum.Won
 }
 
-// delay returns the value for raft.Core.ReportDelay: the round trip to the nearest quorum or, if this member is so
-// slow that others serve its clients, the limit. Its wait would be wrong there: a follower may wait because the
-// leader's disk is frozen, and must still look better than that leader.
+// delay returns the value for raft.Core.ReportDelay, which Raft uses to choose the best leader. It is the round-trip
+// time to the nearest quorum, or the limit if this member is so slow that others serve its clients. The member's wait
+// would be the wrong measure: a follower may be waiting because the leader's disk is frozen, and must still look better
+// than that leader.
 func (a *assessor) delay(o observation) time.Duration {
 	if a.last.OthersServe {
 		return a.limit()
 	}
 
-	// A follower that has just started would look closer to its peers than the leader, and get its leadership.
+	// A follower that has just started has not measured its round trips yet. It would look closer to its peers than the
+	// leader, and be given the leadership.
 	for _, p := range o.peers {
 		if p.Connected && p.Contact.AwaitsPong && !o.status.Leads() {
 			return a.limit()
@@ -279,13 +301,15 @@ func (a *assessor) delay(o observation) time.Duration {
 	return a.quorumRoundTrip(o)
 }
 
-// quorumRoundTrip returns the round trip from a voter to the nearest quorum, or the limit if it is connected to none.
+// quorumRoundTrip returns this member's round-trip time to the nearest quorum, or the limit if it is not connected to a
+// quorum. It returns 0 if this member is not a voter.
 func (a *assessor) quorumRoundTrip(o observation) time.Duration {
 	if !o.voters().Has(o.status.Self) {
 		return 0
 	}
 
-	// Reached returns the greatest value that a quorum has, so the times are negated.
+	// quorum.Reached returns the largest value that a quorum has reached. We need the smallest time, so negate the
+	// times.
 	return -quorum.Reached(o.voters(), func(id raft.MemberID) time.Duration {
 		if id != o.status.Self && !o.peers[id].Connected {
 			return -a.limit()
@@ -298,7 +322,7 @@ func starting() admin.Unhealthy {
 	return because(admin.CauseStarting, "it has not applied all entries that were committed before it started")
 }
 
-// diagnose names the first step at which the requests of an unhealthy member wait.
+// diagnose returns the cause of a member's bad health, which is the earliest stage at which its requests are stuck.
 func diagnose(o observation) admin.Unhealthy {
 	s := o.status
 	awaitsAnswer := o.confirmation > o.read/2
@@ -307,7 +331,7 @@ func diagnose(o observation) admin.Unhealthy {
 		return because(admin.CauseStore, "its state differs from the majority's")
 	case s.Rebuilding:
 		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
-	case o.logWrite > o.read/2 && o.diskFull: // not CauseDiskFull: this member acknowledges nothing
+	case o.logWrite > o.read/2 && o.diskFull: // not CauseDiskFull, because this member acknowledges nothing
 		return because(admin.CauseDisk, "its disk is full, and does not complete the writes to the log in time")
 	case o.logWrite > o.read/2:
 		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")

@@ -11,9 +11,11 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
+// reportsWait returns a recent report from a peer whose requests wait for d.
 func waits(d time.Duration) transport.Contact { return transport.Contact{Recent: true, Wait: d} }
 
-// follower returns the observation of member 1, which follows member 2, and has these contacts to 2, 3 and so on.
+// follower returns an observation for member 1, whose probe read has been waiting for the given time. Member 2 is the
+// leader. contacts holds the reports from members 2, 3 and so on.
 func follower(read time.Duration, contacts ...transport.Contact) observation {
 	o := observation{
 		status:   &runner.Status{Self: 1, BasicStatus: raft.BasicStatus{Leader: 2}},
@@ -33,7 +35,7 @@ func follower(read time.Duration, contacts ...transport.Contact) observation {
 	return o
 }
 
-// settle returns the verdict once an observation has lasted for more than unreadyPeriods.
+// settle repeats an observation for longer than unreadyPeriods, and returns the final verdict.
 func (a *assessor) settle(o observation) Verdict {
 	for range unreadyPeriods * checksPerPeriod {
 		a.assess(o)
@@ -41,7 +43,8 @@ func (a *assessor) settle(o observation) Verdict {
 	return a.assess(o)
 }
 
-// TestClientsStayWhenQuorumReturns: the members that have returned complete their reads first.
+// TestClientsStayWhenQuorumReturns checks that a member keeps its clients when a quorum returns, even though the
+// returning members complete their reads slightly earlier.
 func TestClientsStayWhenQuorumReturns(t *testing.T) {
 	stopped := transport.Contact{Stopped: true}
 	a := assessor{period: time.Second}
@@ -92,7 +95,8 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	}
 }
 
-// TestSlowLeaderSendsRenewalsAway: a follower that is as slow keeps them.
+// TestSlowLeaderSendsRenewalsAway checks that a slow leader stops serving lease renewals, while an equally slow
+// follower keeps serving them.
 func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 	o := follower(4*time.Second, waits(0), waits(0))
 	a := assessor{period: time.Second}
@@ -107,7 +111,8 @@ func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 	}
 }
 
-// TestRenewalsMoveWhileAllLinksAreSlow: with a round trip of 0.7 s, the leader waits 0.7 s and a follower 1.4 s.
+// TestRenewalsMoveWhileAllLinksAreSlow checks when renewals fail over if every link has a round trip of 0.7 s. The
+// leader then normally waits 0.7 s, and a follower 1.4 s.
 func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
 	const roundTrip = 700 * time.Millisecond
 
@@ -129,7 +134,8 @@ func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
 	}
 }
 
-// TestClosedLinkShowsNoBetterMember: the last reports of stuck peers are still recent, and have short round trips.
+// TestClosedLinkShowsNoBetterMember checks that disconnected peers do not count as better, although their last reports
+// are still recent and show short round trips.
 func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	stuck := waits(4 * time.Second)
 	o := follower(4*time.Second, stuck, stuck)
@@ -143,7 +149,8 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	}
 }
 
-// TestShortStallsKeepClients: the member is unready from 3 s on, but keeps its clients unless a stall reaches 7 s.
+// TestShortStallsKeepClients checks that a member is unready once a stall reaches 3 s, but keeps its clients unless the
+// stall reaches 7 s.
 func TestShortStallsKeepClients(t *testing.T) {
 	for _, others := range []transport.Contact{waits(0), {}} {
 		a := assessor{period: time.Second}
@@ -158,7 +165,8 @@ func TestShortStallsKeepClients(t *testing.T) {
 	}
 }
 
-// TestShortCutsOfAllKeepClients: between the cuts the members have contact, but too briefly for an election.
+// TestRepeatedPartitionsKeepClients partitions all members repeatedly. Between the partitions the members have contact,
+// but too briefly to elect a leader.
 func TestShortCutsOfAllKeepClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	for check := range 20 * checksPerPeriod {
@@ -175,7 +183,8 @@ func TestShortCutsOfAllKeepClients(t *testing.T) {
 	}
 }
 
-// TestSlowMemberKeepsClients: after one long wait its reads are slow, but within the limit, as behind a lossy link.
+// TestSlowMemberKeepsClients covers a member behind a lossy link. After one long wait, its reads stay slow but within
+// the limit.
 func TestSlowMemberKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	a.assess(follower(3*time.Second, waits(0), waits(0)))
@@ -185,7 +194,8 @@ func TestSlowMemberKeepsClients(t *testing.T) {
 	}
 }
 
-// TestLastToRecoverKeepsClients: the time in which all members were slow does not count against it.
+// TestLastToRecoverKeepsClients checks that the time during which all members were slow does not count against the
+// member that recovers last.
 func TestLastToRecoverKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	a.settle(follower(time.Minute, waits(time.Minute), waits(time.Minute)))
@@ -197,7 +207,8 @@ func TestLastToRecoverKeepsClients(t *testing.T) {
 	}
 }
 
-// TestPausedMemberKeepsClients: after each pause, the reports of its peers are only unread.
+// TestPausedMemberKeepsClients checks that a member whose process is repeatedly paused does not mistake its peers for
+// silent just because it has not read their reports yet.
 func TestPausedMemberKeepsClients(t *testing.T) {
 	unread := transport.Contact{Wait: 4 * time.Second}
 	o := follower(4*time.Second, unread, unread)
@@ -228,7 +239,8 @@ func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	}
 }
 
-// TestOutdatedReportDoesNotRecallClients: they return once a read of the member itself has completed.
+// TestOutdatedReportDoesNotRecallClients checks that a report from slow peers does not bring clients back to a stuck
+// member. They return only once one of the member's own reads has completed.
 func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
 	silent, slow := transport.Contact{}, waits(time.Minute)
 	a := assessor{period: time.Second}
@@ -264,7 +276,8 @@ func TestCauses(t *testing.T) {
 	}
 }
 
-// TestFullDiskThatBlocksTheLog: the cause stays Disk, because admin.Status.DiskFails depends on it.
+// TestFullDiskThatBlocksTheLog checks that the cause is Disk, not DiskFull, because admin.Status.DiskFails depends on
+// that.
 func TestFullDiskThatBlocksTheLog(t *testing.T) {
 	o := follower(3*time.Second, waits(0), waits(0))
 	o.logWrite = o.read
@@ -306,8 +319,9 @@ func TestMessageNamesObstacles(t *testing.T) {
 	}
 }
 
-// A slow leader transfers its leadership when it sends its clients away, and then knows no leader for a moment. If it
-// closed the streams of renewals at that moment, a short lease could end before its client has connected again.
+// TestRenewalsAreServedDuringATransfer covers a slow leader that transfers its leadership when it sends its clients
+// away, and then briefly knows no leader. If it closed the keep-alive streams at that moment, a short lease could
+// expire before its client has reconnected.
 func TestRenewalsAreServedDuringATransfer(t *testing.T) {
 	o := follower(8*time.Second, waits(0), waits(0))
 	o.status.Leader = 0
@@ -318,7 +332,8 @@ func TestRenewalsAreServedDuringATransfer(t *testing.T) {
 	}
 }
 
-// TestVerdictDoesNotFlap: reads take between 2 and 4 s for a while, and then are fast again.
+// TestVerdictDoesNotFlap lets reads take between 2 and 4 s for a while, and then makes them fast again. The verdict
+// must change only at the end.
 func TestVerdictDoesNotFlap(t *testing.T) {
 	for _, others := range []time.Duration{0, 2 * time.Second} {
 		a := assessor{period: time.Second}
@@ -343,7 +358,7 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 	}
 }
 
-// TestHealthyWithFirstRead: however long a member has waited for it.
+// TestHealthyWithFirstRead checks that a member is healthy as soon as its first read completes, however long that took.
 func TestHealthyWithFirstRead(t *testing.T) {
 	a := assessor{period: time.Second}
 	o := follower(time.Minute, waits(0), waits(0))

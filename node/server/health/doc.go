@@ -4,16 +4,17 @@
 //
 // # Health
 //
-// Health is what a member achieves. Twice a second it begins a linearizable read. Its wait is the age of that read
-// while it is unfinished, or of the oldest unfinished write to its log. Faults of a link, a disk or a processor show in
-// this one figure.
+// Health is measured end to end. Twice a second, the member starts a linearizable read. The member's "wait" is the age
+// of that read while it is unfinished, or the age of the oldest unfinished log write. Network, disk and CPU faults all
+// show up in this one number.
 //
 // A member becomes unhealthy when its wait reaches 3 s, which is longer than an election. It is healthy again once the
-// wait has stayed below 1 s for 2 s. All these times grow with an election timeout above 1 s.
+// wait has stayed below 1 s for 2 s. All these times scale with the election timeout if that is above 1 s.
 //
-// # Where clients are served best
+// # When clients should fail over
 //
-// Members send each other their latest waits and round trips (transport.Contact). An unhealthy member compares:
+// Members exchange their latest waits and round-trip times (transport.Contact). An unhealthy member compares its own
+// wait with the other voters' waits, to decide whether its clients would be better off elsewhere:
 //
 //	own wait  other voters      conclusion                 ready                       clients
 //	3 s       0 s, 0 s          others serve               no                          are sent away 4 s later
@@ -22,9 +23,10 @@
 //	3 s       2.5 s, 2.8 s      all are slow               until its read waits 7 s    stay
 //	3 s       stopped, stopped  there is no quorum         until its read waits 7 s    stay
 //
-// The comparison keeps a fault of all members from emptying the Service. Becoming unready costs the connected clients
-// nothing, so it happens early. Sending them away fails their running writes and Lock calls, so it waits until their
-// requests would time out anyway. A disk that stalls for 5 s only makes them wait.
+// The comparison prevents a fault that affects all members from removing every endpoint from the Service. Becoming
+// unready does not affect connected clients, so it happens early. Sending clients away fails their running writes and
+// Lock calls, so it is delayed until their requests would time out anyway. A disk that stalls for 5 s therefore only
+// delays the clients.
 //
-// Package gate sends the clients away. Package raft alone moves leadership (placement.go).
+// Package gate sends the clients away. Only package raft moves leadership (see its placement.go).
 package health

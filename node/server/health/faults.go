@@ -14,10 +14,11 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// faultLog logs the faults that the checks of health find.
+// faultLog logs the faults that the health checks find. Each logging.Fault logs when its fault begins, persists and
+// ends.
 type faultLog struct {
 	log   logr.Logger
-	limit time.Duration // see assessor.limit
+	limit time.Duration // the wait at which a member is unhealthy; see assessor.limit
 
 	own, quorum, space, alarm, states logging.Fault
 	peers                             map[raft.MemberID]*logging.Fault
@@ -27,8 +28,8 @@ func newFaultLog(log logr.Logger, limit time.Duration) *faultLog {
 	return &faultLog{log: log, limit: limit, peers: map[raft.MemberID]*logging.Fault{}}
 }
 
-// update logs the result of a check. A member outside a cluster has no faults: package membership logs what it waits
-// for.
+// update logs the result of a health check. It logs nothing for a member that is not in a cluster, because package
+// membership logs what such a member is waiting for.
 func (l *faultLog) update(o observation, v *Verdict) {
 	s := o.status
 	if s.Suffrage(s.Self) == 0 || s.Removed {
@@ -109,11 +110,12 @@ func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict)
 	}
 	fault := l.peers[x.ID]
 
-	// A fault begins at the limit, but ends only well below it. Otherwise a wait that varies around 3 s would log a
-	// beginning and an end again and again.
+	// A fault begins at the limit, but ends only well below it. Otherwise a wait that hovers around 3 s would log the
+	// beginning and end of a fault over and over.
 	clearlyHealthy := l.limit / 2
 
-	// A fault of the whole cluster makes every peer wait, and so does a start.
+	// Report a peer's long wait only if this member is fine, because a cluster-wide fault makes every peer wait. A peer
+	// that is still starting reports MaxWait, and is ignored too.
 	servesItself := v.Unhealthy == nil && v.expected < clearlyHealthy
 	waitsAlone := servesItself && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
 	switch {

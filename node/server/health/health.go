@@ -9,30 +9,30 @@ import (
 	"strings"
 )
 
-// Check is one condition that a probe reports by name.
+// Check is one named condition of a probe.
 type Check struct {
 	Name string
-	// Run returns why the condition does not hold, or nil.
+	// Run returns nil if the condition holds, and otherwise the reason why it does not.
 	Run func(context.Context) error
 }
 
-// Member provides the state that is reported.
+// Member provides the state that the probe endpoints report.
 type Member struct {
-	// Live are the checks of /livez: if one fails, the process should be restarted. Ready are the checks of /readyz: if
-	// one fails, the member should receive no requests.
+	// Live holds the checks for /livez. If one fails, the process should be restarted. Ready holds the checks for
+	// /readyz. If one fails, the member should receive no requests.
 	Live, Ready []Check
 	// Alarms returns the active alarms, with etcd's names.
 	Alarms func() []string
-	// CheckRead returns why a client cannot read now, as the reason in /health, or nil. serializable checks only reads
-	// of this member's own state.
+	// CheckRead returns nil if clients can read now, and otherwise the reason that /health reports. If serializable is
+	// true, it checks only reads of this member's local state.
 	CheckRead func(ctx context.Context, serializable bool) error
 	// Versions is the response to /version.
 	Versions Versions
-	// CountHealth is called with the result of each request of /health. It may be nil.
+	// CountHealth is called with the result of each /health request. It may be nil.
 	CountHealth func(healthy bool)
 }
 
-// UnusableMember returns the state of a member that cannot use its data directory.
+// UnusableMember returns the probe state for a member that cannot use its data directory.
 func UnusableMember(problem error, versions Versions) Member {
 	return Member{
 		Ready:     []Check{{Name: "data_corruption", Run: func(context.Context) error { return problem }}},
@@ -42,7 +42,8 @@ func UnusableMember(problem error, versions Versions) Member {
 	}
 }
 
-// MigratingMember describes a member that is alive, but serves no clients yet.
+// MigratingMember returns the probe state for a member that is alive but is still migrating data, and so serves no
+// clients yet.
 func MigratingMember(reason error, versions Versions) Member {
 	return Member{
 		Ready:     []Check{{Name: "migration", Run: func(context.Context) error { return reason }}},
@@ -52,14 +53,14 @@ func MigratingMember(reason error, versions Versions) Member {
 	}
 }
 
-// Versions are the versions that /version reports, under etcd's names.
+// Versions is the response to /version, with etcd's field names.
 type Versions struct {
 	Server  string `json:"etcdserver"`
 	Cluster string `json:"etcdcluster"`
 	Storage string `json:"storage"`
 }
 
-// Register adds the paths to a multiplexer.
+// Register adds the probe and version endpoints to mux.
 func Register(mux *http.ServeMux, m Member) {
 	registerProbe(mux, "/livez", m.Live)
 	registerProbe(mux, "/readyz", m.Ready)
@@ -71,8 +72,8 @@ func Register(mux *http.ServeMux, m Member) {
 	})
 }
 
-// registerProbe serves all checks together, without those named in the parameter "exclude", and each check under its
-// own path.
+// registerProbe serves the combined result of the checks at path, skipping any that the query parameter "exclude"
+// lists. It also serves each check separately at path/NAME.
 func registerProbe(mux *http.ServeMux, path string, checks []Check) {
 	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 		excluded := r.URL.Query()["exclude"]
@@ -87,8 +88,8 @@ func registerProbe(mux *http.ServeMux, path string, checks []Check) {
 	}
 }
 
-// serveChecks responds with 200 "ok", preceded by one line per check if the client requests "verbose", or with 503 and
-// these lines.
+// serveChecks runs the checks. If all pass, it responds with 200 and "ok", preceded by one line per check if the query
+// has "verbose". Otherwise it responds with 503 and those lines.
 func serveChecks(w http.ResponseWriter, r *http.Request, checks []Check) {
 	var lines strings.Builder
 	failed := false
@@ -121,8 +122,8 @@ type healthResponse struct {
 	Reason string `json:"reason"`
 }
 
-// health reports whether clients can use the member. "exclude" names alarms to ignore. "serializable=true" checks only
-// reads of this member's own state.
+// health serves /health, which reports whether clients can use the member. The query parameter "exclude" lists alarms
+// to ignore, and "serializable=true" checks only reads of this member's local state.
 func (m Member) health(w http.ResponseWriter, r *http.Request) {
 	response := m.checkHealth(r)
 	healthy := response.Health == "true"

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// exchange is a request, and the response that it must get.
+// exchange is an HTTP request and its expected response.
 type exchange struct {
 	request string // method and target
 	status  int
-	body    string // without the newlines at its end
+	body    string // without trailing newlines
 }
 
 func checkExchanges(t *testing.T, h http.Handler, all ...exchange) {
@@ -41,7 +41,7 @@ func fixedCheck(name string, result error) Check {
 	return Check{Name: name, Run: func(context.Context) error { return result }}
 }
 
-// unreadyMember is alive, and fails one of its two checks for readiness.
+// unreadyMember returns a member that is alive, but fails one of its two readiness checks.
 func unreadyMember() Member {
 	return Member{
 		Live:  []Check{fixedCheck("loop", nil)},
@@ -56,7 +56,7 @@ func TestProbesRunTheirChecks(t *testing.T) {
 		exchange{"GET /readyz?exclude=leader", 200, "ok"},
 		exchange{"GET /readyz?exclude=leader&verbose", 200, "[+]disk ok\nok"},
 		exchange{"GET /readyz?exclude=disk", 503, "[-]leader failed: m1 is down"},
-		// The exclusions of earlier requests have no lasting effect.
+		// Exclusions in earlier requests have no lasting effect.
 		exchange{"GET /readyz", 503, "[-]leader failed: m1 is down\n[+]disk ok"},
 		exchange{"GET /readyz/disk", 200, "ok"},
 		exchange{"GET /readyz/leader", 503, "[-]leader failed: m1 is down"},
@@ -65,7 +65,7 @@ func TestProbesRunTheirChecks(t *testing.T) {
 	)
 }
 
-// TestHealthReportsAlarmsBeforeReads: the member has two alarms, and can read only its own state.
+// TestHealthReportsAlarmsBeforeReads uses a member that has two alarms and can only read its local state.
 func TestHealthReportsAlarmsBeforeReads(t *testing.T) {
 	m := Member{
 		Alarms: func() []string { return []string{"NOSPACE", "CORRUPT"} },
@@ -86,7 +86,8 @@ func TestHealthReportsAlarmsBeforeReads(t *testing.T) {
 	)
 }
 
-// TestMembersWithoutStoreStayAlive: a restart would repair neither, so only readiness fails. A migration is no alarm.
+// TestMembersWithoutStoreStayAlive checks that an unusable member and a migrating member fail only readiness, because a
+// restart would help neither. A migration must not be reported as an alarm.
 func TestMembersWithoutStoreStayAlive(t *testing.T) {
 	versions := Versions{Server: "1", Cluster: "2", Storage: "3"}
 	alive := exchange{"GET /livez", 200, "ok"}

@@ -5,7 +5,7 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// RegisterMetrics adds the metrics of the probes.
+// RegisterMetrics registers the health and readiness metrics.
 func (r *Readiness) RegisterMetrics(to *metrics.Registry) {
 	to.Flag("raftsman_ready",
 		"1 while this member is ready to serve clients, as /readyz reports it.",
@@ -43,7 +43,8 @@ func (r *Readiness) countHealth(healthy bool) {
 	}
 }
 
-// RegisterArchiveMetrics adds the metrics of the archive. status returns nil unless this member uploads one.
+// RegisterArchiveMetrics registers the backup archive's metrics. status must return nil unless this member is uploading
+// to the archive.
 func RegisterArchiveMetrics(r *metrics.Registry, status func() *admin.Archive) {
 	gauge := func(name, help string, read func(*admin.Archive, metrics.Series)) {
 		m := metrics.Metric{Name: name, Type: metrics.TypeGauge, Help: help + " Only a leader that archives has it."}

@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/metrics/metricstest"
 )
 
-// TestArchiveMetricsFollowStatus: a value that is not known is absent, because an age of 0 would satisfy every alert.
+// TestArchiveMetricsFollowStatus checks the metrics for each archive status. An unknown value must be absent, because
+// an age of 0 would silence every alert.
 func TestArchiveMetricsFollowStatus(t *testing.T) {
 	const (
 		rpo      = "raftsman_archive_rpo_seconds"

@@ -16,11 +16,14 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// Verdict returns the result of the last check of the member's health.
+// Verdict returns the result of the most recent health check.
 func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
 
-// Monitor checks the member's health until ctx ends, and logs its own and its peers' faults. After each verdict it
-// calls checked, which must not block.
+// Monitor checks the member's health periodically until ctx ends, and logs this member's and its peers' faults. It
+// calls checked, which must not block, after each verdict.
+//
+// Two probes run continuously in the background: a linearizable read, and a request that needs only an answer from the
+// leader. Each check passes their current waits, and the peers' reports, to an assessor.
 func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func()) {
 	confirmations := probe{period: r.period, request: runner.Commands{Runner: r.runner}.ConfirmLeader}
 	reads := probe{period: r.period, request: r.read, succeeded: make(chan struct{}, 1)}
@@ -47,7 +50,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 
 		status := r.runner.Status()
 		if firstRead != nil && status.Suffrage(status.Self) == 0 {
-			confirmations.reset() // the time before a member has joined is no wait
+			confirmations.reset() // time before the member has joined a cluster does not count as waiting
 			reads.reset()
 		}
 
@@ -70,20 +73,21 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 
 		r.verdict.Store(&v)
 		if o.caughtUp && !r.hasCaughtUp() {
-			close(r.caughtUp) // after the verdict, so that the clients which it lets in find a healthy member
+			close(r.caughtUp) // after storing the verdict, so that the first clients find a healthy member
 		}
 		checked()
 
-		r.UnreadyReason() // updates gRPC's health service
+		r.UnreadyReason() // called for its side effect: it updates the gRPC health service
 
-		// An isolated member has closed its connections itself. Warnings about them would bury the cause in its log.
+		// A disabled member has closed its peer connections itself. Warnings about them would bury the real cause in
+		// the log.
 		if r.disabled.Err() == nil {
 			faults.update(o, &v)
 		}
 	}
 }
 
-// read waits for what a client's linearizable read waits for.
+// read is the read probe. It waits for the same barrier as a client's linearizable read.
 func (r *Readiness) read(ctx context.Context) error {
 	if r.hasCaughtUp() && r.runner.Status().IsDiverged() {
 		return outcome.ErrDiverged
@@ -99,14 +103,14 @@ func byID(peers []transport.PeerStatus) map[raft.MemberID]transport.PeerStatus {
 	return all
 }
 
-// probe repeats a request, and measures for how long it has been waiting for a success.
+// probe repeats a request, and measures how long it has been waiting for the request to succeed.
 type probe struct {
 	period    time.Duration
 	request   func(context.Context) error
-	succeeded chan struct{} // if not nil, receives a value after a success, unless it holds one
+	succeeded chan struct{} // optional; signaled without blocking after each success
 
-	began    atomic.Pointer[time.Time] // of the first attempt since the last success; nil before that attempt
-	last     atomic.Int64              // the wait for the last success, in nanoseconds
+	began    atomic.Pointer[time.Time] // start of the first attempt since the last success; nil before that attempt
+	last     atomic.Int64              // how long the last success took, in nanoseconds
 	measured time.Duration
 }
 
@@ -115,7 +119,7 @@ func (p *probe) run(ctx context.Context) {
 		p.began.CompareAndSwap(nil, new(time.Now()))
 		err := p.request(ctx)
 		if errors.Is(err, outcome.ErrNoLeader) || errors.Is(err, outcome.ErrUnknown) {
-			continue // the request has timed out, and a pause would delay the first success
+			continue // the request timed out; retry immediately so as not to delay the next success
 		}
 
 		if err == nil {
@@ -130,15 +134,15 @@ func (p *probe) run(ctx context.Context) {
 	}
 }
 
-// reset makes the present wait begin now.
+// reset restarts the current wait from zero.
 func (p *probe) reset() {
 	if began := p.began.Load(); began != nil {
 		p.began.CompareAndSwap(began, new(time.Now()))
 	}
 }
 
-// measure returns the present wait. It grows by at most a period from call to call: a process that was suspended must
-// not send its clients away at the moment at which it can serve them again.
+// measure returns the current wait. The result grows by at most one period per call, so that a process that was
+// suspended does not send its clients away just when it can serve them again.
 func (p *probe) measure() time.Duration {
 	var age time.Duration
 	if began := p.began.Load(); began != nil {

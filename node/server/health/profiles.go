@@ -5,7 +5,7 @@ import (
 	"net/http/pprof"
 )
 
-// Profiles returns the pages of Go's profiler, below /debug/pprof/.
+// Profiles returns a handler that serves Go's profiler under /debug/pprof/.
 func Profiles() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)

@@ -18,38 +18,38 @@ import (
 )
 
 const (
-	// stuckAfter is how long the main loop may make no progress before the member counts as stuck.
+	// stuckAfter is how long the main loop may make no progress before the liveness probe fails.
 	stuckAfter = 15 * time.Second
-	// applierStuckAfter is how long the applier may work without a write to the store before it counts as stuck. What
-	// an entry reads without writing is bounded, and takes seconds.
+	// applierStuckAfter is how long the applier may work without writing to the store before the liveness probe fails.
+	// The reading that an entry does between writes is bounded, and takes only seconds.
 	applierStuckAfter = time.Minute
 )
 
 // Readiness decides whether a member serves clients. It is safe for concurrent use.
 //
-// After a start the store may lack acknowledged writes: some are only in the log, and only a leader knows which entries
-// of the log are committed. So the member first requests a read index, as a linearizable read does, and applies
-// everything up to it (Monitor). Until then it takes no clients (package gate). So without a quorum a restarted member
-// does not serve clients, as in etcd.
+// After a restart, the store may lack acknowledged writes. Some are only in the log, and only a leader knows which log
+// entries are committed. The member therefore first requests a read index, as a linearizable read does, and applies
+// everything up to that index (see Monitor). Until it has caught up in this way, it accepts no clients (see package
+// gate). As in etcd, a restarted member without a quorum does not serve clients.
 type Readiness struct {
 	runner          *runner.Runner
 	store           *kv.Store
-	period          time.Duration // see checksPerPeriod
+	period          time.Duration // see Period
 	verdict         atomic.Pointer[Verdict]
 	grpc            *health.Server
 	healthFailures  atomic.Uint64
 	healthSuccesses atomic.Uint64
 
-	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
-	stopping context.Context // ends when clients' streams must end
+	caughtUp chan struct{}   // closed once the member has applied everything committed before it started
+	stopping context.Context // canceled when client streams must end
 	stop     context.CancelFunc
 	draining atomic.Bool
-	disabled context.Context // ends when the member rejects clients permanently
+	disabled context.Context // canceled when the member permanently rejects clients
 	disable  context.CancelFunc
-	updating sync.Mutex // orders the updates of grpc
+	updating sync.Mutex // serializes updates of the gRPC health service
 }
 
-// NewReadiness creates the readiness of a member that has just started.
+// NewReadiness returns the Readiness for a member that has just started.
 func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Duration) *Readiness {
 	stopping, stop := context.WithCancel(context.Background())
 	disabled, disable := context.WithCancel(context.Background())
@@ -77,10 +77,11 @@ func (r *Readiness) hasCaughtUp() bool {
 	}
 }
 
-// CaughtUp returns a channel that is closed once this member has applied what was committed before it started.
+// CaughtUp returns a channel that is closed once this member has applied everything that was committed before it
+// started.
 func (r *Readiness) CaughtUp() <-chan struct{} { return r.caughtUp }
 
-// Period returns the unit of the times in which health is judged: the election timeout, and at least a second.
+// Period returns the time unit for the health thresholds. It is the election timeout, but at least one second.
 func (r *Readiness) Period() time.Duration { return r.period }
 
 // Disable makes the member reject all requests permanently.
@@ -89,22 +90,22 @@ func (r *Readiness) Disable() { r.disable() }
 // Disabled returns a channel that Disable closes.
 func (r *Readiness) Disabled() <-chan struct{} { return r.disabled.Done() }
 
-// Drain makes the member permanently not ready. It still serves requests.
+// Drain makes the member permanently report that it is not ready. The member still serves requests.
 func (r *Readiness) Drain() { r.draining.Store(true) }
 
-// Stopping returns a channel that is closed when clients' streams must end.
+// Stopping returns a channel that is closed when client streams must end.
 func (r *Readiness) Stopping() <-chan struct{} { return r.stopping.Done() }
 
-// Stop ends clients' streams and the watchers of gRPC's health service.
+// Stop ends the client streams, and the watches on the gRPC health service.
 func (r *Readiness) Stop() {
 	r.stop()
 	r.grpc.Shutdown()
 }
 
-// Serving returns nil for a voter of a cluster that was opened to clients. Errors: outcome.ErrLearner, ErrNotOpen or
-// ErrDiverged.
+// Serving returns nil if this member is a voter in a cluster that is open to clients. Otherwise it returns
+// outcome.ErrLearner, ErrNotOpen or ErrDiverged.
 func (r *Readiness) Serving() error {
-	if r.disabled.Err() != nil { // before ErrLearner, which permits serializable reads
+	if r.disabled.Err() != nil { // check this first, because ErrLearner still permits serializable reads
 		return outcome.ErrNotOpen
 	}
 
@@ -126,8 +127,8 @@ func (r *Readiness) Serving() error {
 	return nil
 }
 
-// UnreadyReason returns why the member is not ready, or "" if it is ready. It also updates gRPC's health service,
-// which notifies its watchers.
+// UnreadyReason returns why the member is not ready, or "" if it is ready. It also updates the gRPC health service,
+// which notifies that service's watchers.
 func (r *Readiness) UnreadyReason() string {
 	r.updating.Lock()
 	defer r.updating.Unlock()
@@ -162,7 +163,7 @@ func (r *Readiness) unreadyReason() string {
 	return ""
 }
 
-// GRPC returns gRPC's health service. It reports the same state as /readyz.
+// GRPC returns the standard gRPC health service, which reports the same state as /readyz.
 func (r *Readiness) GRPC() healthpb.HealthServer { return grpcHealth{r.grpc, r} }
 
 type grpcHealth struct {
@@ -170,7 +171,7 @@ type grpcHealth struct {
 	readiness *Readiness
 }
 
-// Check returns the current state.
+// Check refreshes the readiness state and returns it.
 func (h grpcHealth) Check(
 	ctx context.Context,
 	request *healthpb.HealthCheckRequest,
@@ -179,7 +180,7 @@ func (h grpcHealth) Check(
 	return h.Server.Check(ctx, request)
 }
 
-// Member returns the state that the probes report. The checks have etcd's names.
+// Member returns the state that the probe endpoints report. The checks have the same names as in etcd.
 func (r *Readiness) Member(v Versions) Member {
 	return Member{
 		Live:        []Check{{Name: "serializable_read", Run: r.checkLive}},
@@ -193,9 +194,11 @@ func (r *Readiness) Member(v Versions) Member {
 
 func (r *Readiness) checkLive(context.Context) error { return checkProgress(r.runner.Status()) }
 
-// checkProgress fails if the main loop or the applier makes no progress. All members apply the same entries, so one
-// entry must not make them restart again and again: an iteration that writes may take any time, and so may an entry
-// that was in the log at the start, because the restart has not helped then.
+// checkProgress is the liveness check. It fails if the main loop or the applier makes no progress.
+//
+// All members apply the same entries, so a single slow entry must not put them all into a restart loop. There is
+// therefore no time limit while the applier keeps writing to the store. There is also none for an entry that was
+// already in the log at startup, because a restart has evidently not helped with it.
 func checkProgress(status *runner.Status) error {
 	if stalled := time.Since(status.LastTick); stalled > stuckAfter {
 		return fmt.Errorf("the main loop has made no progress for %v", stalled)
@@ -206,8 +209,8 @@ func checkProgress(status *runner.Status) error {
 	return nil
 }
 
-// checks returns etcd's checks of /readyz. linearizable_read fails whenever the member should receive no requests. The
-// others fail only for one reason each.
+// checks returns the /readyz checks, with etcd's names. linearizable_read fails whenever the member should receive no
+// requests. Each of the other checks fails for one specific reason.
 func (r *Readiness) checks() []Check {
 	return []Check{
 		{Name: "data_corruption", Run: r.checkNotDiverged},
@@ -238,7 +241,7 @@ func (r *Readiness) checkNotLearner(context.Context) error {
 	return nil
 }
 
-// checkLocalRead returns why clients cannot read this member's own state. A learner's state can be read.
+// checkLocalRead returns an error if clients cannot read this member's local state. A learner's state can be read.
 func (r *Readiness) checkLocalRead() error {
 	if r.runner.Status().Rebuilding {
 		return errors.New("the store is being rebuilt from a peer's snapshot")
@@ -252,7 +255,7 @@ func (r *Readiness) checkLocalRead() error {
 	return nil
 }
 
-// checkRead returns why a client's read would fail, or nil. The errors have the wording of etcd's /health.
+// checkRead returns an error if a client's read would fail. The errors use the wording of etcd's /health endpoint.
 func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	if !serializable && r.runner.Status().Leader == 0 {
 		return errors.New("RAFT NO LEADER")

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Restrict serves the pages only to allowed clients. All others, such as the kubelet, get the verdict of /livez and
-// /readyz without the reasons, which name members and files.
+// Restrict serves pages only to the clients for which allowed returns true. Other clients, such as the kubelet, get
+// only the overall result of /livez and /readyz. They do not get the reasons, which reveal member names and file paths.
 func Restrict(pages http.Handler, m Member, allowed func(*tls.ConnectionState) bool) http.Handler {
 	probes := map[string][]Check{"/livez": m.Live, "/readyz": m.Ready}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -13,19 +13,21 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Audit writes the audit log, and counts denied calls. It is safe for concurrent use.
+// Audit writes the audit log, and counts denied calls. The log contains administrative calls, denied calls and
+// deletions of multiple keys. Lines that anyone can trigger without credentials are rate-limited. Audit is safe for
+// concurrent use.
 type Audit struct {
-	// AllWrites logs every write, not only the deletions of several keys. Set it before the first call.
+	// AllWrites logs every write, not only deletions of multiple keys. Set it before the first call.
 	AllWrites bool
 
 	log     logr.Logger
 	denials *reasonCounter
-	// Anyone who can connect can cause denials, so their lines have a bounded rate. Administrative calls have a limit
-	// of their own: a misconfigured application must not hide them.
+	// Anyone who can connect can cause denials, so their log lines are rate-limited. Denied administrative calls have a
+	// separate limit, so that a misconfigured application cannot crowd them out.
 	deniedAdminLogs *logging.Limit
 	deniedDataLogs  *logging.Limit
-	// unauthenticatedLogs bound the other lines that need no credentials. Each audited method has its own limit, so
-	// that a flood of AuthStatus does not hide AuthEnable.
+	// unauthenticatedLogs rate-limits the other lines that can be triggered without credentials. Each audited method
+	// has its own limit, so that a flood of AuthStatus calls cannot hide an AuthEnable call.
 	unauthenticatedLogs map[string]*logging.Limit
 	deletionLogs        map[deletionClass]*logging.Limit
 }
@@ -49,18 +51,19 @@ func NewAudit(log logr.Logger) *Audit {
 	}
 }
 
-// RegisterMetrics adds the count of denied calls.
+// RegisterMetrics registers the counter for denied calls.
 func (a *Audit) RegisterMetrics(r *metrics.Registry) {
 	a.denials.register(r, "raftsman_denied_requests_total", "Calls, logins and new watchers that this member denied.")
 }
 
-// RecordWatcher handles a new watcher that was rejected. Its stream continues, so no interceptor sees the error.
+// RecordWatcher records that a new watcher was rejected. The handler must call it, because the stream continues and so
+// no interceptor sees the error.
 func (a *Audit) RecordWatcher(ctx context.Context, err error) {
 	a.recordRejected(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
 }
 
-// record handles a call whose handler has returned. It logs the call if its rule says so, or if it was denied. The
-// line of an authenticated call that was not denied is never left out.
+// record records a call whose handler has returned. It logs the call if the method is audited, or if the call was
+// denied. An authenticated call that was not denied is never dropped by a rate limit.
 func (a *Audit) record(ctx context.Context, method string, r rule, request any, err error) {
 	switch {
 	case a.denials.count(err):
@@ -72,8 +75,8 @@ func (a *Audit) record(ctx context.Context, method string, r rule, request any, 
 	}
 }
 
-// recordRejected handles a call that has not reached its handler. The error need not be a denial: any caller can cancel
-// its call while the member confirms the refusal.
+// recordRejected records a call that did not reach its handler. The error is not necessarily a denial, because any
+// caller can cancel its call while the member is confirming the denial (see ConfirmDenial).
 func (a *Audit) recordRejected(ctx context.Context, method string, r rule, request any, err error) {
 	switch {
 	case a.denials.count(err):
@@ -83,8 +86,8 @@ func (a *Audit) recordRejected(ctx context.Context, method string, r rule, reque
 	}
 }
 
-// isAuthenticated reports whether a call that has reached its handler has proved who its caller is. In a method that is
-// open to any caller, a name proves nothing: it may come from a certificate that names no user.
+// isAuthenticated reports whether a call that reached its handler has proved its caller's identity. For a method that
+// is open to any caller, a caller name proves nothing, because it may come from a certificate whose name is not a user.
 func isAuthenticated(ctx context.Context, method string, r rule, err error) bool {
 	if r.callers == anyCaller {
 		return method == pb.Auth_Authenticate_FullMethodName && err == nil
@@ -108,7 +111,8 @@ func (a *Audit) logDenied(ctx context.Context, method string, r rule, request an
 	}
 }
 
-// auditLine returns the keys and values for a call. Without a valid token, the caller is the user of the certificate.
+// auditLine returns the log keys and values for a call. Without a valid token, the caller is the user in the
+// certificate.
 func auditLine(ctx context.Context, method string, request any, err error) []any {
 	caller := cmp.Or(CallerOf(ctx).Name, certificateUser(ctx), "anonymous")
 	line := []any{
@@ -127,8 +131,8 @@ func auditLine(ctx context.Context, method string, request any, err error) []any
 	return line
 }
 
-// auditTarget describes the object of a request. It selects single fields, so that no password is logged, and shortens
-// them, because refused callers choose them, too.
+// auditTarget describes the object that a request acts on. It selects individual fields so that no password is logged.
+// It truncates them because unauthorized callers control their contents too.
 func auditTarget(request any) string {
 	switch r := request.(type) {
 	case *pb.AuthUserGrantRoleRequest:

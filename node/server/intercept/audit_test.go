@@ -17,10 +17,10 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// floodCalls is more than a limit on log lines allows at once.
+// floodCalls is a number of calls that exceeds the burst of a log rate limit.
 const floodCalls = 3 * logging.BurstLines
 
-// auditedMember has an Authorizer and its log. Root is its only user.
+// auditedMember is a fake member with an Authorizer whose log lines are captured. Its only user is root.
 type auditedMember struct {
 	authorizer *Authorizer
 	state      *auth.State
@@ -43,8 +43,8 @@ func newAuditedMember(t *testing.T, authEnabled bool) *auditedMember {
 func (m *auditedMember) AuthState() *auth.State        { return m.state }
 func (m *auditedMember) CatchUp(context.Context) error { return m.catchUpErr }
 
-// flood calls a method whose handler returns result, and returns the number of new lines. name is the name in the
-// caller's certificate; empty for no certificate.
+// flood makes floodCalls calls to a method whose handler returns result, and returns how many lines they logged. name
+// is the user in the caller's certificate, or "" for no certificate.
 func (m *auditedMember) flood(name, method string, result error) int {
 	var info credentials.TLSInfo
 	if name != "" {
@@ -60,8 +60,8 @@ func (m *auditedMember) flood(name, method string, result error) int {
 	return len(m.lines) - before
 }
 
-// TestUnauthenticatedCallsAreAuditedAtBoundedRate tries every method. A caller that cancels its calls is never denied,
-// because the member cannot confirm the refusal.
+// TestUnauthenticatedCallsAreAuditedAtBoundedRate checks that no method lets an unauthenticated caller flood the log.
+// This includes callers that cancel their calls, which are never denied because the member cannot confirm the denial.
 func TestUnauthenticatedCallsAreAuditedAtBoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
@@ -83,7 +83,8 @@ func TestUnauthenticatedCallsAreAuditedAtBoundedRate(t *testing.T) {
 	})
 }
 
-// TestFloodHidesNoChange: the calls of users are all logged, also those that may have taken effect despite an error.
+// TestFloodHidesNoChange checks that a flood of anonymous calls does not suppress the audit lines for authenticated
+// calls, including calls that may have taken effect despite an error.
 func TestFloodHidesNoChange(t *testing.T) {
 	for _, authEnabled := range []bool{false, true} {
 		m := newAuditedMember(t, authEnabled)

@@ -15,17 +15,23 @@ import (
 	"raftsman.dev/node/server/etcderr"
 )
 
+// This file writes the audit log for key-value writes. By default it logs only requests that deleted multiple keys, or
+// may have done so, which lets an administrator find out who deleted data by mistake, and at which revision. With
+// Audit.AllWrites it logs every write.
+
 const (
-	// alwaysLoggedKeys is the smallest deletion whose line has no rate limit. A client must first write these keys,
-	// which costs the member far more than the line.
+	// alwaysLoggedKeys is the number of deleted keys from which a deletion is logged without a rate limit. This cannot
+	// be abused, because a client must first write that many keys, which costs the member far more than the log line.
 	alwaysLoggedKeys = 1000
-	// maxListedWrites bounds the operations in one line. A transaction can have thousands.
+	// maxListedWrites limits the operations that are listed in one line. A transaction can have thousands.
 	maxListedWrites = 5
 )
 
-// deletionClass selects the rate limit of a deletion. Some applications delete a few keys thousands of times a second.
-// Without a limit, their lines would push the mistake out of the log files. With a single limit, they would use it up.
-// So each order of magnitude has its own limit: deletions of 3 keys cannot hide a deletion of 30.
+// deletionClass selects the rate limit for logging a deletion.
+//
+// Some applications delete a few keys thousands of times per second. Without a limit, their lines would rotate an
+// accidental deletion out of the log files. With a single limit, they would exhaust it. Each order of magnitude
+// therefore has its own limit, so that deletions of 3 keys cannot hide a deletion of 30.
 type deletionClass struct {
 	method    string
 	magnitude int64 // 1, 10 or 100 keys; 0 if the outcome is unknown
@@ -42,7 +48,8 @@ func newDeletionLimits() map[deletionClass]*logging.Limit {
 	return limits
 }
 
-// write is one operation of a request. It has no field for a value, so that no value can reach the log.
+// write describes one operation in a request. It deliberately has no field for the value, so that values cannot be
+// logged.
 type write struct {
 	verb     string // put, delete or revoke
 	key, end []byte
@@ -60,13 +67,14 @@ func (w write) String() string {
 	return fmt.Sprintf("%s %.200q", w.verb, w.key)
 }
 
-// RecordRevoke handles the result of LeaseRevoke. Its response has no count of keys that an interceptor could read.
+// RecordRevoke records the result of a LeaseRevoke. The handler must call it, because the response contains no count of
+// deleted keys for an interceptor to read.
 func (a *Audit) RecordRevoke(ctx context.Context, lease, deleted, revision int64, err error) {
 	writes := []write{{verb: "revoke", lease: lease, deleted: deleted}}
 	a.logWrites(ctx, pb.Lease_LeaseRevoke_FullMethodName, writes, revision, err)
 }
 
-// recordWrites handles a call whose handler has returned, if it is a Put, a DeleteRange or a Txn.
+// recordWrites records a finished Put, DeleteRange or Txn. It ignores other calls.
 func (a *Audit) recordWrites(ctx context.Context, method string, request, response any, err error) {
 	writes := a.appendWrites(nil, request, response)
 	if len(writes) == 0 {
@@ -80,8 +88,8 @@ func (a *Audit) recordWrites(ctx context.Context, method string, request, respon
 	a.logWrites(ctx, method, writes, revision, err)
 }
 
-// appendWrites appends the deletes that a request has executed, and with AllWrites also its puts. Without a response,
-// it appends those that the request may have executed.
+// appendWrites appends the deletes that the request executed, and also its puts if AllWrites is set. If there is no
+// response, it appends all operations that the request may have executed.
 func (a *Audit) appendWrites(writes []write, request, response any) []write {
 	switch r := request.(type) {
 	case *pb.PutRequest:
@@ -106,7 +114,8 @@ func (a *Audit) appendWrites(writes []write, request, response any) []write {
 	return writes
 }
 
-// appendBranch is appendWrites for one branch of a transaction. results is empty, or has one element for each of ops.
+// appendBranch calls appendWrites for the operations in a transaction's success or failure list. results is either
+// empty, or has one element per operation.
 func (a *Audit) appendBranch(writes []write, ops []*pb.RequestOp, results []*pb.ResponseOp) []write {
 	for i, op := range ops {
 		var result *pb.ResponseOp
@@ -126,7 +135,7 @@ func (a *Audit) appendBranch(writes []write, ops []*pb.RequestOp, results []*pb.
 	return writes
 }
 
-// logWrites logs a request that has deleted several keys or may have done so, and with AllWrites any other write.
+// logWrites logs a request that deleted multiple keys or may have done so. If AllWrites is set, it logs any write.
 func (a *Audit) logWrites(ctx context.Context, method string, writes []write, revision int64, err error) {
 	unknown := err != nil
 	if unknown && !mayBeApplied(err) {
@@ -163,8 +172,8 @@ func (a *Audit) logWrites(ctx context.Context, method string, writes []write, re
 	log.Info("audit", line...)
 }
 
-// mayBeApplied reports whether a write can take effect despite its error. For example, a client that interrupts a long
-// deletion does not take the entry out of the log.
+// mayBeApplied reports whether a write may take effect despite its error. For example, a client that cancels a long
+// deletion does not remove the entry from the log.
 func mayBeApplied(err error) bool {
 	_, applied := errors.AsType[*etcderr.AppliedError](err)
 	abandoned := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
@@ -173,7 +182,7 @@ func mayBeApplied(err error) bool {
 		errors.Is(err, outcome.ErrStopped)
 }
 
-// magnitudeOf rounds down to a power of ten: 31 becomes 10. It keeps 0.
+// magnitudeOf rounds n down to a power of ten, so 31 becomes 10. It returns 0 for 0.
 func magnitudeOf(n int64) int64 {
 	if n < 10 {
 		return min(n, 1)
@@ -181,8 +190,8 @@ func magnitudeOf(n int64) int64 {
 	return 10 * magnitudeOf(n/10)
 }
 
-// describeWrites lists the operations that have deleted the most keys. Among equals, a range precedes a single key:
-// with an unknown outcome there are no counts.
+// describeWrites lists the operations that deleted the most keys. Ties go to ranges before single keys, which matters
+// when the outcome is unknown and there are no counts.
 func describeWrites(writes []write) string {
 	slices.SortStableFunc(writes, func(a, b write) int {
 		return cmp.Or(cmp.Compare(b.deleted, a.deleted), cmp.Compare(min(len(b.end), 1), min(len(a.end), 1)))

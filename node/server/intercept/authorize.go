@@ -9,22 +9,22 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// Authorizer identifies the caller of every request, enforces the rule of its method, and writes the audit log.
+// Authorizer identifies the caller of every request, enforces the method's access rule, and writes the audit log.
 type Authorizer struct {
 	Users  Users
 	Logins *login.Service
 	Audit  *Audit
-	// CertificatesNameUsers makes a caller without a token the user that its certificate names. Otherwise such a caller
-	// is no user, as in etcd without --client-cert-auth.
+	// CertificatesNameUsers identifies a caller without a token as the user in its certificate. Otherwise such a caller
+	// is anonymous, as in etcd without --client-cert-auth.
 	CertificatesNameUsers bool
 }
 
-// Users provides the users and roles of a member.
+// Users provides a member's users and roles.
 type Users interface {
-	// AuthState returns this member's current users and roles: see kv.Store.Auth.
+	// AuthState returns this member's current users and roles; see kv.Store.Auth.
 	AuthState() *auth.State
-	// CatchUp returns once this member has applied everything that was committed when it was called. It is not counted
-	// as a read.
+	// CatchUp returns once this member has applied everything that was committed at the time of the call. It is not
+	// counted as a read in the metrics.
 	CatchUp(ctx context.Context) error
 }
 
@@ -68,7 +68,8 @@ func (a *Authorizer) Stream(
 	return err
 }
 
-// admit returns a context with the caller, and an error if the caller is not among the allowed ones.
+// admit identifies the caller and adds it to the context. It returns an error if the caller is not among the allowed
+// callers.
 func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Context, error) {
 	switch allowed {
 	case noCaller:
@@ -96,7 +97,7 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	}
 }
 
-// Check passes the caller's rights in a state to permits, unless authentication is disabled.
+// Check calls permits with the caller's rights in the given state. It returns nil if authentication is disabled.
 func Check(ctx context.Context, state *auth.State, permits func(auth.Rights) error) error {
 	if !state.Enabled() {
 		return nil
@@ -108,13 +109,13 @@ func Check(ctx context.Context, state *auth.State, permits func(auth.Rights) err
 	return permits(rights)
 }
 
-// Authorize is Check on this member's current state, with ConfirmRefusal.
+// Authorize runs Check against this member's current state, and confirms a denial with ConfirmDenial.
 func Authorize(ctx context.Context, users Users, permits func(auth.Rights) error) error {
 	return ConfirmRefusal(ctx, users, func() error { return Check(ctx, users.AuthState(), permits) })
 }
 
-// ConfirmRefusal calls try. If that refuses the caller, it catches up and calls it once more: this member may not have
-// applied a grant that another member has already acknowledged.
+// ConfirmDenial calls try. If try denies access, ConfirmDenial catches up with the log and calls try once more, because
+// this member may not yet have applied a grant that another member has already acknowledged.
 func ConfirmRefusal(ctx context.Context, users Users, try func() error) error {
 	if err := try(); err == nil || !auth.IsRefusal(err) {
 		return err

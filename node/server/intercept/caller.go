@@ -15,23 +15,23 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// callerKey is the context key of a request's caller.
+// callerKey is the context key for a request's caller.
 type callerKey struct{}
 
-// WithCaller returns the context of a request whose caller is identified.
+// WithCaller returns a context that carries the request's caller.
 func WithCaller(ctx context.Context, caller auth.Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, caller)
 }
 
-// CallerOf returns the caller that Authorizer has identified. A stream keeps its caller when the token expires.
+// CallerOf returns the caller that the Authorizer identified. A stream keeps its caller even after the token expires.
 func CallerOf(ctx context.Context) auth.Caller {
 	caller, _ := ctx.Value(callerKey{}).(auth.Caller)
 	return caller
 }
 
-// identify returns the caller of a request: the user of its token, or without a token the user of its certificate. It
-// also runs while authentication is disabled, which may change before the request ends. An invalid token is no error
-// here: its caller matches no user.
+// identify returns a request's caller. That is the token's user, or the certificate's user if there is no token. It
+// runs even while authentication is disabled, because authentication may be enabled before the request ends. An invalid
+// token is not an error here, but yields a caller that matches no user.
 func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 	if FromMember(ctx) {
 		return forwardedCaller(ctx), nil
@@ -53,7 +53,7 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 	return caller, nil
 }
 
-// holderOf returns the caller who has shown nothing but a certificate with a name.
+// certificateCaller returns the caller for a client that has presented only a certificate with the given name.
 func (a *Authorizer) holderOf(name string) auth.Caller {
 	if !a.CertificatesNameUsers {
 		return auth.Caller{}
@@ -61,7 +61,7 @@ func (a *Authorizer) holderOf(name string) auth.Caller {
 	return auth.Caller{Name: name}
 }
 
-// TokenOf returns the token of a request, if it has one.
+// TokenOf returns the request's auth token, if it has one.
 func TokenOf(ctx context.Context) (string, bool) {
 	tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
 	if len(tokens) == 0 {
@@ -73,8 +73,8 @@ func TokenOf(ctx context.Context) (string, bool) {
 	return strings.TrimPrefix(tokens[0], "Bearer "), true
 }
 
-// certificateUser returns the user that the connection's verified certificate names, or "". For a call of the JSON
-// gateway, that is the connection of the HTTP client.
+// certificateUser returns the user name in the connection's verified client certificate, or "". For a call through the
+// JSON gateway, it uses the HTTP client's connection.
 func certificateUser(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {

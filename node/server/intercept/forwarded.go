@@ -13,20 +13,20 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// MemberCredentials returns the credentials of the server for requests that other members forward. It must serve only
-// connections of members: FromMember is true for all its requests.
+// MemberCredentials returns the gRPC credentials for the server that handles requests forwarded by other members.
+// FromMember is true for all requests to that server, so the server must accept connections only from members.
 func MemberCredentials() credentials.TransportCredentials {
 	return memberCredentials{insecure.NewCredentials()}
 }
 
-// FromMember reports whether another member has forwarded the request over the peer port. This follows from the
-// connection; nothing that a client sends can change it.
+// FromMember reports whether another member forwarded the request over the peer port. This is a property of the
+// connection, so a client cannot forge it.
 func FromMember(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && p.AuthInfo == memberInfo{}
 }
 
-// memberCredentials mark connections as coming from members. The peer port has authenticated them already.
+// memberCredentials marks connections as coming from members. The peer port has already authenticated them.
 type memberCredentials struct {
 	credentials.TransportCredentials
 }
@@ -41,11 +41,12 @@ type memberInfo struct{}
 // AuthType implements credentials.AuthInfo.
 func (memberInfo) AuthType() string { return "member" }
 
-// forwardedCallerKey is the metadata key for the caller of a forwarded request: its number (8 bytes, big-endian), then
-// its name. It is ignored on the client port.
+// forwardedCallerKey is the metadata key for the original caller of a forwarded request. The value is
+// auth.Caller.Number (8 bytes, big-endian) followed by the caller's name. The key is ignored on the client port.
 const forwardedCallerKey = "raftsman-caller-bin"
 
-// WithForwardedCaller returns the context in which a request is forwarded to the leader.
+// WithForwardedCaller returns the context for forwarding a request to the leader. It adds the caller to the outgoing
+// metadata.
 func WithForwardedCaller(ctx context.Context) context.Context {
 	caller := CallerOf(ctx)
 	return metadata.AppendToOutgoingContext(ctx, forwardedCallerKey,

@@ -14,39 +14,40 @@ import (
 	"raftsman.dev/node/server/etcderr"
 )
 
-// Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
-// interceptor that returns errors.
+// Guard is the interceptor that enforces a client's leader requirement, and converts all errors to gRPC statuses. It
+// must come before every interceptor that returns errors.
 //
-// Clients can require a leader (metadata "hasleader: true", as etcd's clients send it). Without a leader their requests
-// are rejected, and their open streams end when the leader has been missing for a while.
+// A client can require a leader with the metadata "hasleader: true", as etcd's clients do. While there is no leader,
+// its requests are rejected, and its open streams are ended once the leader has been missing for missedLimit checks.
 type Guard struct {
 	leader     func() (known bool, changed <-chan struct{})
 	rejections *reasonCounter
 
 	mu         sync.Mutex
-	missed     int             // consecutive checks that found no leader
+	missed     int             // number of consecutive checks that found no leader
 	changed    <-chan struct{} // closed if the leader has changed since the last check
-	leaderLost context.Context // ends together with the open streams that require a leader
+	leaderLost context.Context // canceled to end the open streams that require a leader
 	endStreams context.CancelFunc
 }
 
-// missedLimit is how many consecutive checks must find no leader before streams end, as in etcd.
+// missedLimit is how many consecutive checks must find no leader before streams are ended, as in etcd.
 const missedLimit = 3
 
-// NewGuard creates a guard. leader reports whether this member knows a leader, and when that changes.
+// NewGuard creates a guard. The leader function reports whether this member knows a leader, and returns a channel that
+// is closed when that changes.
 func NewGuard(leader func() (known bool, changed <-chan struct{})) *Guard {
 	g := &Guard{leader: leader, rejections: newReasonCounter(rejectionReasons())}
 	g.leaderLost, g.endStreams = context.WithCancel(context.Background())
 	return g
 }
 
-// RegisterMetrics adds the count of rejected calls.
+// RegisterMetrics registers the counter for rejected calls.
 func (g *Guard) RegisterMetrics(r *metrics.Registry) {
 	g.rejections.register(r, "raftsman_rejected_requests_total",
 		"Calls that this member rejected because of its state or a limit.")
 }
 
-// Finish counts the error of a call, and converts it to a gRPC status.
+// Finish counts a call's error in the metrics, and converts it to a gRPC status.
 func (g *Guard) Finish(err error) error {
 	g.rejections.count(err)
 	return etcderr.ToStatus(err)
@@ -72,7 +73,7 @@ func (g *Guard) CheckLeader() {
 }
 
 // missedLocked returns how many checks have found no leader since a leader was last known. A leader may come and go
-// between two checks, and the election after it must not count as the end of a long outage.
+// between two checks, and the election that follows must not count as the continuation of a long outage.
 func (g *Guard) missedLocked() int {
 	select {
 	case <-g.changed:
@@ -88,28 +89,28 @@ func RequiresLeader(ctx context.Context) bool {
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
-// ResumesStreams reports whether the client is known to open a watch or a stream of renewals again after it has ended.
-// A client that requires a leader must be prepared for that on etcd too. etcd's Go client always does it, and is
-// recognized by the version that it sends with every call.
+// ResumesStreams reports whether the client is known to reopen a watch or keep-alive stream that the server ends. A
+// client that requires a leader must be prepared for that with etcd too. etcd's Go client always reopens streams, and
+// is recognized by the API version that it sends with every call.
 func ResumesStreams(ctx context.Context) bool {
 	isGoClient := len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
 	return isGoClient || RequiresLeader(ctx)
 }
 
-// electionGrace is how long a request that requires a leader waits for the end of an election.
+// electionGrace is how long a request that requires a leader waits for an election to finish.
 const electionGrace = 500 * time.Millisecond
 
-// awaitLeader reports whether a leader is known, or becomes known within electionGrace. When the leader's process ends,
-// its clients reconnect to the followers at the moment at which these elect the next leader. An error would end their
-// watches. Once the leader has been missing for an election timeout, requests no longer wait.
+// awaitLeader reports whether a leader is known, or becomes known within electionGrace. The wait is needed because when
+// the leader's process exits, its clients reconnect to the followers just as those are electing the next leader, and an
+// error would end their watches. Once the leader has been missing for an election timeout, requests no longer wait.
 func (g *Guard) awaitLeader(ctx context.Context) bool {
 	known, changed := g.leader()
 	if known {
 		return true
 	}
 
-	// One check may fall into an election of any length. Only two checks prove that a whole election timeout has
-	// passed.
+	// A single check may happen to fall into a very short election. Only two checks prove that a whole election timeout
+	// has passed.
 	g.mu.Lock()
 	recent := g.missedLocked() <= 1
 	g.mu.Unlock()
@@ -144,20 +145,20 @@ func (g *Guard) Unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, han
 	return response, g.finishCall(ctx, err)
 }
 
-// finishCall is Finish for the error of a handler. It logs an exceeded limit.
+// finishCall is like Finish, but also logs the error if it was caused by a limit.
 func (g *Guard) finishCall(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
 
 	if account, exceeded := grpclimit.Account(ctx), exceededLimit(err); account != nil && exceeded != nil {
-		_ = account.LogRejection(exceeded) // it returns its argument
+		_ = account.LogRejection(exceeded) // returns its argument
 	}
 	return g.Finish(err)
 }
 
-// Stream is the interceptor for streams. A stream that requires a leader ends when the leader is lost: the cause of its
-// context is then etcd's error.
+// Stream is the interceptor for streams. A stream that requires a leader is canceled when the leader is lost, with
+// etcd's "no leader" error as the context's cause.
 func (g *Guard) Stream(
 	srv any,
 	stream grpc.ServerStream,
@@ -181,12 +182,12 @@ func (g *Guard) Stream(
 
 	err := handle(srv, contextStream{stream, ctx})
 	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx) // the handler may have returned "canceled", which clients take for their own doing
+		err = context.Cause(ctx) // a client would assume that it caused the handler's "canceled" itself
 	}
 	return g.finishCall(stream.Context(), err)
 }
 
-// WithContext returns a stream with another context.
+// WithContext returns a wrapper around stream whose Context method returns ctx.
 func WithContext(ctx context.Context, stream grpc.ServerStream) grpc.ServerStream {
 	return contextStream{stream, ctx}
 }

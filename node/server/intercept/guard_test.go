@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// TestRequestWaitsForElection: a request that requires a leader survives a short election. It fails after the grace
-// period if there is no leader by then, and at once if the leader has been missing for long.
+// TestRequestWaitsForElection checks that a request that requires a leader survives a short election. Without a leader
+// it fails after the grace period, or immediately if the leader has been missing for a long time.
 func TestRequestWaitsForElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		election, cancel := context.WithTimeout(t.Context(), electionGrace/5)
@@ -24,6 +24,7 @@ func TestRequestWaitsForElection(t *testing.T) {
 			t.Error("a request failed during a short election")
 		}
 
+		// From here on, no leader is ever elected.
 		election = t.Context()
 		for _, want := range []time.Duration{electionGrace, electionGrace, 0} {
 			began := time.Now()
@@ -35,8 +36,8 @@ func TestRequestWaitsForElection(t *testing.T) {
 	})
 }
 
-// TestShortLeadershipEndsOutage: the checks of one outage do not count for the next, even if no check saw the leader
-// between them.
+// TestShortLeadershipEndsOutage checks that failed leader checks from one outage do not count towards the next outage,
+// even if no check saw the leader in between.
 func TestShortLeadershipEndsOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		changed := make(chan struct{})
@@ -46,7 +47,7 @@ func TestShortLeadershipEndsOutage(t *testing.T) {
 			g.CheckLeader()
 		}
 
-		close(changed) // a leader was elected, and its process has ended
+		close(changed) // a leader was elected, and then exited
 		changed = make(chan struct{})
 
 		began := time.Now()
@@ -62,7 +63,8 @@ func TestShortLeadershipEndsOutage(t *testing.T) {
 	})
 }
 
-// TestStreamReportsLostLeader: also if its handler returns only the error of its context.
+// TestStreamReportsLostLeader checks that a stream ends with "no leader" even if its handler returns only the context's
+// error.
 func TestStreamReportsLostLeader(t *testing.T) {
 	hasLeader := true
 	g := NewGuard(func() (bool, <-chan struct{}) { return hasLeader, nil })

@@ -13,8 +13,12 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// IdentityOf returns whose share a new connection uses: the share of its certificate's user. While
-// authentication is disabled there are no users, so the name in the certificate counts, or else the client's address.
+// This file maps clients to the users of admission control (fair.User), which determine whose share of the memory, the
+// processors and the write queue a connection or a login uses.
+
+// IdentityOf returns the admission user for a new connection, which is the user in its certificate. While
+// authentication is disabled there are no users, so it uses the name in the certificate, or else the client's IP
+// address.
 func (a *Authorizer) IdentityOf(c net.Conn) fair.User {
 	var name string
 	if secure, ok := c.(*tls.Conn); ok {
@@ -27,15 +31,15 @@ func (a *Authorizer) IdentityOf(c net.Conn) fair.User {
 	}
 
 	if name == "" {
-		name, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // a TCP address has a port
+		name, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // a TCP address always has a port
 	}
 	return fair.User{Name: name, Class: fair.Normal}
 }
 
-// MemberIdentity returns the identity of the connections over which members forward requests.
+// MemberIdentity returns the admission user for the connections over which members forward requests.
 func MemberIdentity(net.Conn) fair.User { return fair.User{Name: "other members", Class: fair.System} }
 
-// userIdentity returns the identity of a caller while authentication is enabled.
+// userIdentity returns the admission user for a caller while authentication is enabled.
 func userIdentity(state *auth.State, caller auth.Caller) fair.User {
 	rights, err := state.RightsOf(caller)
 	switch {
@@ -47,7 +51,7 @@ func userIdentity(state *auth.State, caller auth.Caller) fair.User {
 	return fair.User{Name: caller.Name, Class: fair.Normal}
 }
 
-// chargeToCaller moves the connection of a request to the share of its caller, if that is a user.
+// chargeToCaller transfers the request's connection to the caller's share, if the caller is an authenticated user.
 func (a *Authorizer) chargeToCaller(ctx context.Context, caller auth.Caller) {
 	state := a.Users.AuthState()
 	if !state.Enabled() || FromMember(ctx) {
@@ -60,12 +64,14 @@ func (a *Authorizer) chargeToCaller(ctx context.Context, caller auth.Caller) {
 	}
 }
 
-// LoginSource names what a client cannot change at will: its certificate, and its IPv4 address or IPv6 network. The
-// logins from one source have one share of the processors, so a client that guesses passwords delays itself, and the
-// user whose name it guesses can log in from elsewhere. Logins as root have a second share, because an administrator
-// may be behind the same proxy. A share for every name would give a client as many shares as it invents names.
+// LoginSource returns the name of the processor share that a login attempt uses. It is derived from what a client
+// cannot change at will: its certificate, and its IPv4 address or IPv6 /64 network. A client that guesses passwords
+// therefore delays only itself, and the targeted user can still log in from elsewhere.
+//
+// Logins as root get a second share per source, because an administrator may be behind the same proxy as an attacker.
+// There is no share per user name, because a client could then get more shares by inventing names.
 func LoginSource(ctx context.Context, user string) string {
-	address, _ := netip.ParseAddrPort(remoteOf(ctx)) // all invalid addresses are one source
+	address, _ := netip.ParseAddrPort(remoteOf(ctx)) // all invalid addresses count as one source
 	ip := address.Addr().Unmap()
 	network, _ := ip.Prefix(min(ip.BitLen(), 64))
 

@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// requestTypes are the methods whose duration etcd reports, with its value of the label type.
+// requestTypes lists the methods whose duration etcd reports, with etcd's value for the label "type".
 var requestTypes = map[string]string{
 	pb.KV_Range_FullMethodName:                  "Range",
 	pb.KV_Put_FullMethodName:                    "Put",
@@ -44,13 +44,14 @@ var requestTypes = map[string]string{
 	pb.Auth_RoleRevokePermission_FullMethodName: "AuthRoleRevokePermission",
 }
 
-// requestMetrics are etcd's own metrics of calls, which are documented at register. The unary ones reuse the durations
-// that the Observer measures for its log of slow requests, so they add no clock reading to a call.
+// requestMetrics holds etcd's own request metrics; the help texts in register describe them. The metrics for unary
+// calls reuse the durations that the Observer measures for the slow request log, so they need no additional clock
+// reads.
 type requestMetrics struct {
 	unary   clientVersions
 	streams clientVersions
 
-	byMethod     map[string]metrics.Outcomes // has the keys of requestTypes, and does not change
+	byMethod     map[string]metrics.Outcomes // has the same keys as requestTypes; never modified
 	readOnlyTxns metrics.Outcomes
 	ranges       metrics.Outcomes
 
@@ -77,7 +78,7 @@ func newRequestMetrics() *requestMetrics {
 	return m
 }
 
-// observe records a unary call that has ended.
+// observe records a finished unary call.
 func (m *requestMetrics) observe(t *timeline, method string, request any, took time.Duration, err error) {
 	success := err == nil
 	if isReadOnlyTxn(request) {
@@ -96,8 +97,8 @@ func (m *requestMetrics) observe(t *timeline, method string, request any, took t
 	}
 }
 
-// isReadOnlyTxn reports whether a request is a transaction that has only ranges. As in etcd, a transaction with a
-// nested transaction does not count as read-only.
+// isReadOnlyTxn reports whether the request is a transaction that contains only ranges. As in etcd, a transaction that
+// contains a nested transaction does not count as read-only.
 func isReadOnlyTxn(request any) bool {
 	txn, ok := request.(*pb.TxnRequest)
 	mayWrite := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
@@ -147,11 +148,11 @@ func (m *requestMetrics) register(r *metrics.Registry) {
 		m.snapshots)
 }
 
-// minorVersions is how many versions of the API, from 3.0 on, have their own series.
+// minorVersions is how many API versions, starting at 3.0, get their own series.
 const minorVersions = 32
 
 // clientVersions counts calls by the API version that the client reports, such as 3.7. The set of versions is fixed,
-// because otherwise any client could fill the member's memory with series, even before it is authenticated.
+// because otherwise even an unauthenticated client could fill the member's memory with series.
 type clientVersions struct {
 	byMinor [minorVersions]atomic.Uint64
 	unknown atomic.Uint64

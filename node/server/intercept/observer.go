@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// Observer counts and times the calls of a gRPC server, and logs the slow ones. Its interceptors must precede the
+// Observer counts and times the calls to a gRPC server, and logs slow calls. Its interceptors must come before the
 // Guard's, so that they see the status that the client receives.
 type Observer struct {
 	log      logr.Logger
@@ -28,13 +28,13 @@ type Observer struct {
 	countUnary  grpc.UnaryServerInterceptor
 	countStream grpc.StreamServerInterceptor
 
-	// Lock and Campaign are counted, but not timed. They wait until another client gives way, which etcd's alert
-	// etcdGRPCRequestsSlow would take for a slow member.
+	// Lock and Campaign calls are counted but not timed. They block until another client releases the lock or resigns,
+	// which would trigger etcd's alert etcdGRPCRequestsSlow.
 	waitingCalls *grpcprom.ServerMetrics
 	countWaiting grpc.UnaryServerInterceptor
 }
 
-// NewObserver returns an observer. work is called for every unary call, and must be cheap.
+// NewObserver returns an Observer. It calls work for every unary call, so work must be cheap.
 func NewObserver(log logr.Logger, work func() Work) *Observer {
 	var buckets []float64
 	for _, bound := range requestBounds {
@@ -57,7 +57,7 @@ func NewObserver(log logr.Logger, work func() Work) *Observer {
 	}
 }
 
-// requestBounds are the default buckets of Prometheus, which etcd uses, and four finer ones.
+// requestBounds holds the default Prometheus buckets, which etcd uses, plus four smaller buckets.
 var requestBounds = []time.Duration{
 	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond,
 	5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
@@ -65,20 +65,22 @@ var requestBounds = []time.Duration{
 	2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
 }
 
-// AddMethods starts the series of keys, watchers and leases at 0, so that a rate includes their first failure. The many
-// administrative methods would triple the size of a scrape, and appear with their first call.
+// AddMethods initializes the series for the KV, Watch and Lease services to 0, so that a rate includes their first
+// failure. Other methods appear only with their first call, because the many administrative methods would triple the
+// size of a scrape.
 func (o *Observer) AddMethods(services map[string]grpc.ServiceInfo) {
 	for _, name := range []string{"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease"} {
 		o.calls.InitializeMetrics(serviceInfo{name: services[name]})
 	}
 }
 
-// serviceInfo is a part of a server's services.
+// serviceInfo presents a subset of a server's services to the metrics library.
 type serviceInfo map[string]grpc.ServiceInfo
 
 func (s serviceInfo) GetServiceInfo() map[string]grpc.ServiceInfo { return s }
 
-// WriteDurations returns the durations of puts, deletes and transactions, including transactions that only read.
+// WriteDurations returns the histogram for the durations of puts, deletes and transactions, including read-only
+// transactions.
 func (o *Observer) WriteDurations() *metrics.Histogram { return o.writes }
 
 // Unary is the interceptor for unary requests.
@@ -127,7 +129,7 @@ func (o *Observer) Stream(
 	return err
 }
 
-// RegisterMetrics adds the metrics of the calls.
+// RegisterMetrics registers the gRPC call metrics.
 func (o *Observer) RegisterMetrics(r *metrics.Registry) {
 	byMethod := func(name string, kind metrics.Type, help string, labels ...string) metrics.Metric {
 		labels = append([]string{"grpc_type", "grpc_service", "grpc_method"}, labels...)

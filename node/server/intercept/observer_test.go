@@ -51,7 +51,7 @@ func TestSlowRequestsAreLoggedAtBoundedRate(t *testing.T) {
 	})
 }
 
-// TestWaitInQueueIsLoggedAsAdmission: a read that waits for memory must not look like a slow store.
+// TestWaitInQueueIsLoggedAsAdmission checks that a read that waits for memory is not logged as if the store were slow.
 func TestWaitInQueueIsLoggedAsAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory := fair.New("memory", 1, "bytes")
@@ -73,7 +73,8 @@ func TestWaitInQueueIsLoggedAsAdmission(t *testing.T) {
 	})
 }
 
-// TestWaitingCallsAreNotTimed: etcd's alert for slow requests reads the durations of all unary methods.
+// TestWaitingCallsAreNotTimed checks that blocking calls are counted but not timed, because etcd's alert for slow
+// requests uses the durations of all unary methods.
 func TestWaitingCallsAreNotTimed(t *testing.T) {
 	for method, wantTimed := range map[string]float64{
 		v3lockpb.Lock_Lock_FullMethodName:             0,
@@ -98,8 +99,8 @@ func TestWaitingCallsAreNotTimed(t *testing.T) {
 	}
 }
 
-// TestDenialsAreAuditedAtBoundedRate: a flood of denied reads hides neither a failed login, nor a call that succeeds,
-// nor its own size.
+// TestDenialsAreAuditedAtBoundedRate checks that a flood of denied reads hides neither a failed login nor a successful
+// call, and that the log reports how many lines were omitted.
 func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string
@@ -130,8 +131,8 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 	})
 }
 
-// TestRejectionsByReason: errors that clients receive under one status are counted apart, and the error of a command is
-// no rejection.
+// TestRejectionsByReason checks that errors with the same gRPC status are counted under separate reasons, and that a
+// command's own error does not count as a rejection.
 func TestRejectionsByReason(t *testing.T) {
 	g := NewGuard(func() (bool, <-chan struct{}) { return true, nil })
 	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, limit.ErrKeptBytes, kv.ErrCompacted} {
@@ -144,7 +145,7 @@ func TestRejectionsByReason(t *testing.T) {
 	expectReasons(t, r, map[string]float64{"too_many_proposals": 1, "no_memory": 1, "too_costly": 1})
 }
 
-// expectReasons checks the only metric of a registry. Reasons that are not named must be 0.
+// expectReasons checks the series of the registry's only metric. Reasons that are not in want must be 0.
 func expectReasons(t *testing.T, r *metrics.Registry, want map[string]float64) {
 	t.Helper()
 	for series, got := range metricstest.Scrape(t, r) {
@@ -160,7 +161,7 @@ func expectReasons(t *testing.T, r *metrics.Registry, want map[string]float64) {
 	}
 }
 
-// BenchmarkObserver measures what the metrics and the stages add to a put on the member that receives it.
+// BenchmarkObserver measures the overhead that metrics and stage timing add to a put on the member that receives it.
 func BenchmarkObserver(b *testing.B) {
 	o, info := newPutObserver(logr.Discard())
 	handle := func(ctx context.Context, _ any) (any, error) {

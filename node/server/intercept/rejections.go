@@ -16,13 +16,13 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// reason is a value of the label "reason", with a test for the errors that it counts.
+// reason is a value of the metric label "reason", with a predicate that selects the errors to count under it.
 type reason struct {
 	label   string
 	matches func(error) bool
 }
 
-// anyOf returns a test for errors that match one of the given ones.
+// anyOf returns a predicate that reports whether an error matches any of errs.
 func anyOf(errs ...error) func(error) bool {
 	return func(err error) bool {
 		for _, target := range errs {
@@ -34,7 +34,7 @@ func anyOf(errs ...error) func(error) bool {
 	}
 }
 
-// rejectionReasons are the reasons for which a member rejects the calls of permitted callers.
+// rejectionReasons returns the reasons for which a member rejects calls from authorized callers.
 func rejectionReasons() []reason {
 	tooCostly := func(err error) bool { return errors.As(err, new(limit.Error)) }
 	return []reason{
@@ -50,11 +50,11 @@ func rejectionReasons() []reason {
 	}
 }
 
-// exceededLimit returns the limit from which an error comes, for the log. It returns nil for other errors, and for the
-// limits of package admission, which logs its own.
+// exceededLimit returns an error for the log that describes the limit that caused err. It returns nil if err was not
+// caused by a limit, or was caused by package admission, which does its own logging.
 func exceededLimit(err error) error {
 	switch {
-	case errors.Is(err, rpctypes.ErrGRPCRequestTooLarge): // clients must get etcd's texts, which name no setting
+	case errors.Is(err, rpctypes.ErrGRPCRequestTooLarge): // etcd's message, which clients get, mentions no flag
 		return errors.New("the request is larger than --max-request-bytes")
 	case errors.Is(err, rpctypes.ErrGRPCTooManyOps):
 		return errors.New("the transaction has more operations than --max-txn-ops")
@@ -70,13 +70,13 @@ func lacksMemory(err error) bool {
 		errors.As(err, new(*admission.TooLargeError))
 }
 
-// denialReasons are the reasons for which a member denies access.
+// denialReasons returns the reasons for which a member denies access.
 func denialReasons() []reason {
 	return []reason{
 		{"no_user", anyOf(auth.ErrNoUser)},
 		{"invalid_token", anyOf(auth.ErrInvalidToken)},
 		{"wrong_password", anyOf(login.ErrFailed)},
-		{"permission_denied", anyOf(auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied)}, // the latter from the leader
+		{"permission_denied", anyOf(auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied)}, // or from the leader
 	}
 }
 
@@ -90,7 +90,7 @@ func newReasonCounter(reasons []reason) *reasonCounter {
 	return &reasonCounter{reasons: reasons, counts: make([]atomic.Uint64, len(reasons))}
 }
 
-// count counts an error under the first reason that matches it, and reports whether there is one.
+// count counts err under the first reason that matches, and reports whether any reason matched.
 func (c *reasonCounter) count(err error) bool {
 	if err == nil {
 		return false
@@ -105,7 +105,7 @@ func (c *reasonCounter) count(err error) bool {
 	return false
 }
 
-// register adds the counter, and lists the reasons at the end of its description.
+// register registers the counter, and appends the list of reasons to its help text.
 func (c *reasonCounter) register(r *metrics.Registry, name, help string) {
 	separator := " Reasons: "
 	for _, reason := range c.reasons {

@@ -10,19 +10,19 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// callers says which callers reach the handler of a method while authentication is enabled.
+// callers specifies which callers may reach a method's handler while authentication is enabled.
 type callers uint8
 
 const (
-	noCaller callers = iota // also while authentication is disabled
+	noCaller callers = iota // nobody, even while authentication is disabled
 	rootOnly
-	anyUser   // the handler checks the keys, leases or names in the request
-	anyCaller // the handler checks the caller, if necessary
-	probes    // like anyCaller, but a token is not even read
+	anyUser   // any authenticated user; the handler checks access to keys, leases or names
+	anyCaller // anyone; the handler checks the caller if necessary
+	probes    // like anyCaller, but the token is not even read
 )
 
-// rule says who may call a method, and whether its calls are written to the audit log. Writes are logged
-// by their effect instead: see Audit.logWrites.
+// rule specifies who may call a method, and whether its calls are written to the audit log. Key-value writes are
+// audited based on their effect instead; see Audit.logWrites.
 type rule struct {
 	callers callers
 	audited bool
@@ -30,7 +30,7 @@ type rule struct {
 
 const audited, notAudited = true, false
 
-// rules has a rule for every registered method. A method without one is refused.
+// rules contains the rule for every registered method. Calls to a method without a rule are denied.
 var rules = map[string]rule{
 	pb.KV_Range_FullMethodName:       {anyUser, notAudited},
 	pb.KV_RangeStream_FullMethodName: {anyUser, notAudited},
@@ -39,7 +39,7 @@ var rules = map[string]rule{
 	pb.KV_Txn_FullMethodName:         {anyUser, notAudited},
 	pb.KV_Compact_FullMethodName:     {rootOnly, audited},
 
-	// etcd's clients expect the refusal of each watcher, not of the stream.
+	// etcd's clients expect each watcher to be denied individually, not the whole stream.
 	pb.Watch_Watch_FullMethodName: {anyCaller, notAudited},
 
 	pb.Lease_LeaseGrant_FullMethodName:      {anyUser, notAudited},
@@ -63,7 +63,7 @@ var rules = map[string]rule{
 	pb.Cluster_MemberPromote_FullMethodName: {rootOnly, audited},
 
 	pb.Maintenance_Status_FullMethodName:     {anyUser, notAudited},
-	pb.Maintenance_Alarm_FullMethodName:      {rootOnly, audited}, // but see ruleFor
+	pb.Maintenance_Alarm_FullMethodName:      {rootOnly, audited}, // except for listing alarms; see ruleFor
 	pb.Maintenance_Defragment_FullMethodName: {rootOnly, audited},
 	pb.Maintenance_Hash_FullMethodName:       {rootOnly, audited},
 	pb.Maintenance_HashKV_FullMethodName:     {rootOnly, audited},
@@ -97,7 +97,7 @@ var rules = map[string]rule{
 	healthpb.Health_Watch_FullMethodName: {probes, notAudited},
 }
 
-// ruleFor returns the rule of a call. request is nil for a stream.
+// ruleFor returns the rule for a call. request is nil for a stream.
 func ruleFor(method string, request any) rule {
 	r, ok := request.(*pb.AlarmRequest)
 	if ok && method == pb.Maintenance_Alarm_FullMethodName && r.GetAction() == pb.AlarmRequest_GET {

@@ -18,7 +18,8 @@ type authDisabled struct{ intercept.Users }
 
 func (authDisabled) AuthState() *auth.State { return auth.New() }
 
-// TestEveryMethodHasARule covers CVE-2026-33413.
+// TestEveryMethodHasARule checks that the rule table matches the registered methods exactly. It guards against etcd's
+// CVE-2026-33413.
 func TestEveryMethodHasARule(t *testing.T) {
 	server := grpc.NewServer()
 	defer server.Stop()
@@ -41,7 +42,8 @@ func TestEveryMethodHasARule(t *testing.T) {
 	}
 }
 
-// TestMethodWithoutRuleIsRefused covers CVE-2026-33186: a path without its first slash.
+// TestMethodWithoutRuleIsDenied checks that a method path without its leading slash is denied. It guards against
+// CVE-2026-33186.
 func TestMethodWithoutRuleIsRefused(t *testing.T) {
 	a := &intercept.Authorizer{Users: authDisabled{}, Audit: intercept.NewAudit(logr.Discard())}
 	handle := func(context.Context, any) (any, error) { return nil, nil }

@@ -13,40 +13,41 @@ import (
 	"raftsman.dev/node/server/etcderr"
 )
 
-// slowRequest is the duration from which a unary call is logged, as in etcd.
+// slowRequest is the duration at which a unary call is logged as slow, as in etcd.
 const slowRequest = 300 * time.Millisecond
 
-// Work is the total time that a member has spent on two tasks which all requests share.
+// Work is the total time that a member has spent syncing its log and applying entries. All requests share this work.
 type Work struct {
 	LogSyncs time.Duration
 	Applies  time.Duration
 }
 
-// Stage is a part of the way of a unary call.
+// Stage is one phase of a unary RPC. The slow request log reports the time spent in each stage.
 type Stage int
 
 // The stages of a call.
 const (
-	StageAdmission   Stage = iota // waiting for the member to catch up, or in any queue; identifying the caller
+	StageAdmission   Stage = iota // waiting for startup or in an admission queue, and identifying the caller
 	StageReadIndex                // waiting until the store is up to date
 	StageRead                     // reading the store
-	StageReplication              // from the proposal until it is applied
+	StageReplication              // from proposing a write until it is applied
 	StageQueue                    // waiting for a lock, or to be elected
 	stages
 )
 
-// stageKeys are the keys of the stages in the log.
+// stageKeys holds the log key for each stage.
 var stageKeys = [stages]string{"admission", "readIndex", "read", "replication", "queue"}
 
-// timeline is the context of a unary call. It records the duration of each stage. Only the call's goroutine ends one.
+// timeline is the context of a unary call, and records the duration of each stage. Only the call's own goroutine may
+// end a stage.
 type timeline struct {
 	context.Context
 	began      time.Time
 	workBefore Work
 	recorded   time.Duration // the sum of spent
 	spent      [stages]time.Duration
-	hasRead    bool         // StageRead has ended, although it may have taken no measurable time
-	waited     atomic.Int64 // see fair.WaitedKey; since the end of the previous stage
+	hasRead    bool         // whether StageRead has ended, even if it took no measurable time
+	waited     atomic.Int64 // queue waits since the previous stage ended; see fair.WaitedKey
 }
 
 type timelineKey struct{}
@@ -62,15 +63,15 @@ func (t *timeline) Value(key any) any {
 	return t.Context.Value(key)
 }
 
-// recordWaits counts the waits in queues as admission. They happen within the other stages: a read waits for the memory
-// of its response, and a write for room before it is proposed.
+// recordWaits attributes the time spent in admission queues to StageAdmission. These waits happen during other stages:
+// for example, a read waits for response memory, and a write waits in the write queue before it is proposed.
 func (t *timeline) recordWaits() {
 	waited := time.Duration(t.waited.Swap(0))
 	t.spent[StageAdmission] += waited
 	t.recorded += waited
 }
 
-// EndStage adds the time since the end of the previous stage to a stage. It does nothing for a stream.
+// EndStage attributes the time since the previous stage ended to stage s. It does nothing for a stream.
 func EndStage(ctx context.Context, s Stage) {
 	if t, ok := ctx.Value(timelineKey{}).(*timeline); ok {
 		t.recordWaits()
@@ -81,8 +82,9 @@ func EndStage(ctx context.Context, s Stage) {
 	}
 }
 
-// logSlow logs a slow call with its stages, and with the member's work that has ended during the call. That work shows
-// whether this member's disk, its store or else its peers have delayed the replication. Keys are not logged.
+// logSlow logs a slow call with the duration of each stage, and with the log syncs and applies that the member finished
+// during the call. Those show whether replication was delayed by this member's disk, by its store, or else by its
+// peers. Keys are never logged.
 func (o *Observer) logSlow(t *timeline, method string, took time.Duration, err error) {
 	omitted, allowed := o.slowLogs.Allow()
 	if !allowed {
@@ -112,7 +114,7 @@ func (o *Observer) logSlow(t *timeline, method string, took time.Duration, err e
 
 func formatDuration(d time.Duration) string { return d.Round(100 * time.Microsecond).String() }
 
-// remoteOf returns the address of a call's connection.
+// remoteOf returns the client address of the call's connection.
 func remoteOf(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		return p.Addr.String()
@@ -120,7 +122,7 @@ func remoteOf(ctx context.Context) string {
 	return ""
 }
 
-// resultOf returns "ok", or the error as the client receives it.
+// resultOf returns "ok", or the error message that the client receives.
 func resultOf(err error) string {
 	if err == nil {
 		return "ok"
