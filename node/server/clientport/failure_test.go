@@ -23,6 +23,6 @@ func TestOnlyUnexpectedEndIsFailure(t *testing.T) {
 	p.reportFailure(&net.OpError{Op: "accept", Err: syscall.EINVAL})
 
 	if len(failures) != 1 || !errors.Is(failures[0], syscall.EINVAL) {
-		t.Errorf("the failures are %v, want only %v", failures, syscall.EINVAL)
+		t.Errorf("reported failures = %v, want only %v", failures, syscall.EINVAL)
 	}
 }

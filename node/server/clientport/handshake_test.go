@@ -60,8 +60,14 @@ func connect(t *testing.T, config *tls.Config) net.Conn {
 func TestHandshakeKeepsTLSConn(t *testing.T) {
 	keeper, client := newKeeper(t)
 	conn, trusted, err := Handshake(keeper, admission.New(admission.Config{}))(connect(t, client))
-	if _, secure := conn.(*tls.Conn); err != nil || !trusted || !secure {
-		t.Fatalf("the handshake returns a %T, trusted %v: %v", conn, trusted, err)
+	if err != nil {
+		t.Fatalf("Handshake: error = %v, want nil", err)
+	}
+	if !trusted {
+		t.Error("Handshake: trusted = false, want true")
+	}
+	if _, secure := conn.(*tls.Conn); !secure {
+		t.Errorf("Handshake returned a %T, want a *tls.Conn", conn)
 	}
 }
 
@@ -77,18 +83,24 @@ func TestAcceptedTLSReportsCertificate(t *testing.T) {
 	}
 
 	conn, info, err := creds.ServerHandshake(secure)
-	if err != nil || conn != secure {
-		t.Fatalf("the credentials return another connection: %v", err)
+	if err != nil {
+		t.Fatalf("ServerHandshake with TLS: error = %v, want nil", err)
+	}
+	if conn != secure {
+		t.Fatal("ServerHandshake returned a different connection, want the one that was passed in")
 	}
 	state, _ := info.(credentials.TLSInfo)
 	chains := state.State.VerifiedChains
 	if len(chains) != 1 || chains[0][0].Subject.CommonName != "root" {
-		t.Errorf("the handlers see %+v, want the certificate of root", info)
+		t.Errorf("AuthInfo = %+v, want the verified certificate of root", info)
 	}
 
 	plain := connect(t, nil)
 	_, info, err = creds.ServerHandshake(plain)
-	if _, isTLS := info.(credentials.TLSInfo); err != nil || isTLS {
-		t.Errorf("a connection in plain text has a %T: %v", info, err)
+	if err != nil {
+		t.Errorf("ServerHandshake with plain text: error = %v, want nil", err)
+	}
+	if _, isTLS := info.(credentials.TLSInfo); isTLS {
+		t.Errorf("AuthInfo of a plain-text connection is a %T, want no TLS info", info)
 	}
 }

@@ -48,7 +48,7 @@ func TestTransitions(t *testing.T) {
 		"the partition has gone": {CutOff, facts{healthy, nil, true, 0}, Serving},
 	} {
 		if got := c.from.next(c.facts, time.Second); got != c.want {
-			t.Errorf("%s: state %d follows state %d, want %d", name, got, c.from, c.want)
+			t.Errorf("%s: next state after %d = %d, want %d", name, c.from, got, c.want)
 		}
 	}
 }
@@ -137,22 +137,22 @@ func TestWhichCallsEnd(t *testing.T) {
 				}
 			}
 			if got != c.want {
-				t.Errorf("%s with %v is ended by %s, want %s", c.method, c.client, got, c.want)
+				t.Errorf("%s with metadata %v was ended by %s, want %s", c.method, c.client, got, c.want)
 			}
 
 			// During a partition, new calls are rejected unless they do not need the cluster.
 			*member = voter{verdict: noContact}
 			g.Update()
 			isPlainWatch := c.method == pb.Watch_Watch_FullMethodName && c.client == nil
-			wantRefusal := c.want != never && !isPlainWatch
-			if refused := len(beginCall(ctx, g, c.method)) > 0; refused != wantRefusal {
-				t.Errorf("a new call of %s is refused: %v", c.method, refused)
+			wantRejected := c.want != never && !isPlainWatch
+			if rejected := len(beginCall(ctx, g, c.method)) > 0; rejected != wantRejected {
+				t.Errorf("new call of %s during a partition: rejected = %v, want %v", c.method, rejected, wantRejected)
 			}
 
 			*member = voter{verdict: healthy}
 			g.Update()
 			if len(beginCall(ctx, g, c.method)) > 0 {
-				t.Errorf("%s ends although the member serves again", c.method)
+				t.Errorf("new call of %s was ended after the member recovered, want it to keep running", c.method)
 			}
 		})
 	}
@@ -198,13 +198,16 @@ func TestRoundsOfAway(t *testing.T) {
 			{30 * time.Second, nil},
 		} {
 			if err := g.AwaitAccept(t.Context()); !errors.Is(err, outcome.ErrUseOtherMember) {
-				t.Fatalf("the round that ends after %v begins with %v", round.end, err)
+				t.Fatalf("start of the round ending at %v: error = %v, want ErrUseOtherMember", round.end, err)
 			}
 
 			<-time.After(time.Second) // gRPC's first reconnect backoff
 			err := g.AwaitAccept(t.Context())
-			if !errors.Is(err, round.want) || time.Since(began) != round.end {
-				t.Fatalf("got %v after %v, want %v after %v", err, time.Since(began), round.want, round.end)
+			if !errors.Is(err, round.want) {
+				t.Fatalf("round ending at %v: error = %v, want %v", round.end, err, round.want)
+			}
+			if got := time.Since(began); got != round.end {
+				t.Fatalf("the round ended at %v, want %v", got, round.end)
 			}
 		}
 	})

@@ -29,7 +29,7 @@ func TestSlowApplier(t *testing.T) {
 		}
 
 		if err := checkProgress(status); (err == nil) != c.live {
-			t.Errorf("%s: not live because %v", name, err)
+			t.Errorf("%s: checkProgress = %v, want live = %v", name, err, c.live)
 		}
 	}
 }

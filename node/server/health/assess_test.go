@@ -52,7 +52,7 @@ func TestClientsStayWhenQuorumReturns(t *testing.T) {
 
 	for i, read := range []time.Duration{time.Minute, time.Minute, 0, 0, 0, 0, 0} {
 		if v := a.assess(follower(read, waits(0), waits(0))); v.SendsClientsAway() {
-			t.Errorf("check %d sends the clients away", i)
+			t.Errorf("check %d: SendsClientsAway = true, want false", i)
 		}
 	}
 }
@@ -71,26 +71,29 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		observation
 		unhealthy, away bool
 	}{
-		"an election":               {follower(2*time.Second, silent, well), false, false},
-		"others serve":              {follower(long, well, well), true, true},
-		"cut from the leader":       {follower(long, silent, well), true, true},
-		"cut from all":              {follower(long, silent, silent), true, true},
-		"two of five are cut off":   {follower(long, silent, silent, silent, slow), true, true},
-		"only the leader is fast":   {follower(long, well, slow), true, false},
-		"one has recovered first":   {follower(time.Minute, well, waits(long)), true, false},
-		"its own link is slow":      {follower(long, farFromThis, farFromThis), true, true},
-		"all links are slow":        {follower(long, farFromAll, farFromAll), true, false},
-		"all are slow":              {follower(long, slow, slow), true, false},
-		"all are unhealthy":         {follower(time.Minute, waits(long), waits(long)), true, false},
-		"the others have stopped":   {follower(long, stopped, stopped), true, false},
-		"one is silent, one down":   {follower(long, silent, stopped), true, false},
-		"another member has booted": {follower(long, stopped, waits(transport.MaxWait)), true, false},
-		"the only member":           {follower(long), true, false},
+		"an election":              {follower(2*time.Second, silent, well), false, false},
+		"others serve":             {follower(long, well, well), true, true},
+		"cut from the leader":      {follower(long, silent, well), true, true},
+		"cut from all":             {follower(long, silent, silent), true, true},
+		"two of five are cut off":  {follower(long, silent, silent, silent, slow), true, true},
+		"only the leader is fast":  {follower(long, well, slow), true, false},
+		"one has recovered first":  {follower(time.Minute, well, waits(long)), true, false},
+		"its own link is slow":     {follower(long, farFromThis, farFromThis), true, true},
+		"all links are slow":       {follower(long, farFromAll, farFromAll), true, false},
+		"all are slow":             {follower(long, slow, slow), true, false},
+		"all are unhealthy":        {follower(time.Minute, waits(long), waits(long)), true, false},
+		"the others have stopped":  {follower(long, stopped, stopped), true, false},
+		"one is silent, one down":  {follower(long, silent, stopped), true, false},
+		"another member restarted": {follower(long, stopped, waits(transport.MaxWait)), true, false},
+		"the only member":          {follower(long), true, false},
 	} {
 		a := assessor{period: time.Second}
 		v := a.settle(c.observation)
-		if (v.Unhealthy != nil) != c.unhealthy || v.SendsClientsAway() != c.away {
-			t.Errorf("%s: %+v, want unhealthy %v and clients sent away %v", name, v.Unhealthy, c.unhealthy, c.away)
+		if got := v.Unhealthy != nil; got != c.unhealthy {
+			t.Errorf("%s: unhealthy = %v (%+v), want %v", name, got, v.Unhealthy, c.unhealthy)
+		}
+		if got := v.SendsClientsAway(); got != c.away {
+			t.Errorf("%s: SendsClientsAway = %v, want %v", name, got, c.away)
 		}
 	}
 }
@@ -101,13 +104,13 @@ func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 	o := follower(4*time.Second, waits(0), waits(0))
 	a := assessor{period: time.Second}
 	if !a.settle(o).ReachesLeader {
-		t.Error("the follower ends its renewals")
+		t.Error("slow follower: ReachesLeader = false, want true")
 	}
 
 	o.status.Leader = o.status.Self
 	o.status.Role = raft.RoleLeader
 	if a.settle(o).ReachesLeader {
-		t.Error("the leader keeps its renewals")
+		t.Error("slow leader: ReachesLeader = true, want false")
 	}
 }
 
@@ -129,7 +132,7 @@ func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
 
 		a := assessor{period: time.Second}
 		if got := a.assess(o).RenewElsewhere; got != c.want {
-			t.Errorf("%s: RenewElsewhere is %v", name, got)
+			t.Errorf("%s: RenewElsewhere = %v, want %v", name, got, c.want)
 		}
 	}
 }
@@ -145,7 +148,7 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 
 	a := assessor{period: time.Second}
 	if a.settle(o).OthersServe {
-		t.Error("others serve, although they wait as long")
+		t.Error("OthersServe = true although the peers wait just as long, want false")
 	}
 }
 
@@ -157,8 +160,11 @@ func TestShortStallsKeepClients(t *testing.T) {
 		for _, stall := range []time.Duration{6 * time.Second, 6 * time.Second, 8 * time.Second} {
 			for age := time.Duration(0); age <= stall; age += time.Second / checksPerPeriod {
 				v := a.assess(follower(age, others, others))
-				if (age >= 3*time.Second && v.unready == "") || v.SendsClientsAway() != (age >= 7*time.Second) {
-					t.Fatalf("after %v of %v: %+v, unready: %q", age, stall, v.Unhealthy, v.unready)
+				if age >= 3*time.Second && v.unready == "" {
+					t.Fatalf("%v into a stall of %v: the member is ready, want unready", age, stall)
+				}
+				if got, want := v.SendsClientsAway(), age >= 7*time.Second; got != want {
+					t.Fatalf("%v into a stall of %v: SendsClientsAway = %v, want %v", age, stall, got, want)
 				}
 			}
 		}
@@ -178,7 +184,7 @@ func TestShortCutsOfAllKeepClients(t *testing.T) {
 		o := follower(time.Minute, others, others)
 		o.status.Leader = 0
 		if v := a.assess(o); v.SendsClientsAway() {
-			t.Fatalf("check %d sends the clients away", check)
+			t.Fatalf("check %d: SendsClientsAway = true, want false", check)
 		}
 	}
 }
@@ -190,7 +196,7 @@ func TestSlowMemberKeepsClients(t *testing.T) {
 	a.assess(follower(3*time.Second, waits(0), waits(0)))
 
 	if v := a.settle(follower(2*time.Second, waits(0), waits(0))); v.SendsClientsAway() {
-		t.Error("sends its clients away, although it serves them")
+		t.Error("SendsClientsAway = true although the member still serves reads, want false")
 	}
 }
 
@@ -202,7 +208,7 @@ func TestLastToRecoverKeepsClients(t *testing.T) {
 
 	for i := range unreadyPeriods * checksPerPeriod {
 		if v := a.assess(follower(time.Minute, waits(0), waits(0))); v.SendsClientsAway() {
-			t.Fatalf("check %d sends the clients away", i)
+			t.Fatalf("check %d: SendsClientsAway = true, want false", i)
 		}
 	}
 }
@@ -219,7 +225,7 @@ func TestPausedMemberKeepsClients(t *testing.T) {
 
 	a := assessor{period: time.Second}
 	if v := a.settle(o); v.SendsClientsAway() {
-		t.Error("sends its clients to members that are as slow")
+		t.Error("SendsClientsAway = true although the peers are just as slow, want false")
 	}
 }
 
@@ -229,13 +235,13 @@ func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	o.status.Last = 1
 	for range 5 {
 		if v := a.settle(o); v.Unhealthy != nil {
-			t.Fatalf("while a large entry is on its way: %+v", v.Unhealthy)
+			t.Fatalf("with a slow commit but fast reads: Unhealthy = %+v, want nil", v.Unhealthy)
 		}
 	}
 
 	o.confirmation, o.read = time.Second, time.Second
 	if a.assess(o).Unhealthy == nil {
-		t.Error("healthy, although writes have stopped long ago, and now reads too")
+		t.Error("with a slow commit and slow reads: Unhealthy = nil, want unhealthy")
 	}
 }
 
@@ -246,11 +252,15 @@ func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	a.settle(follower(time.Minute, silent, silent))
 
-	if v := a.settle(follower(time.Minute, slow, slow)); !v.SendsClientsAway() || v.OthersServe {
-		t.Errorf("while it is stuck: %+v, others serve: %v", v.Unhealthy, v.OthersServe)
+	stuck := a.settle(follower(time.Minute, slow, slow))
+	if !stuck.SendsClientsAway() {
+		t.Error("while the member is stuck: SendsClientsAway = false, want true")
+	}
+	if stuck.OthersServe {
+		t.Error("while the peers are slow: OthersServe = true, want false")
 	}
 	if v := a.assess(follower(0, slow, slow)); v.SendsClientsAway() {
-		t.Error("sends its clients to members that are as slow")
+		t.Error("after a read has completed: SendsClientsAway = true, want false")
 	}
 }
 
@@ -270,8 +280,11 @@ func TestCauses(t *testing.T) {
 		a := assessor{period: time.Second}
 		v := a.assess(o)
 		cutOff := want == admin.CauseNetwork || want == admin.CauseNoLeader
-		if v.Unhealthy == nil || v.Unhealthy.Cause != want || v.ReachesLeader == cutOff {
-			t.Errorf("%+v, reaches its leader: %v; want the cause %s", v.Unhealthy, v.ReachesLeader, want)
+		if v.Unhealthy == nil || v.Unhealthy.Cause != want {
+			t.Errorf("Unhealthy = %+v, want cause %s", v.Unhealthy, want)
+		}
+		if v.ReachesLeader == cutOff {
+			t.Errorf("cause %s: ReachesLeader = %v, want %v", want, v.ReachesLeader, !cutOff)
 		}
 	}
 }
@@ -283,7 +296,7 @@ func TestFullDiskThatBlocksTheLog(t *testing.T) {
 	o.logWrite = o.read
 	o.diskFull = true
 	if u := diagnose(o); u.Cause != admin.CauseDisk || !strings.Contains(u.Message, "full") {
-		t.Errorf("got %+v", u)
+		t.Errorf("diagnose = %+v, want cause Disk and a message that mentions the full disk", u)
 	}
 }
 
@@ -314,7 +327,7 @@ func TestMessageNamesObstacles(t *testing.T) {
 		o.peers[3] = transport.PeerStatus{Obstacle: c.c}
 
 		if got := diagnose(o).Message; got != c.want {
-			t.Errorf("got %q, want %q", got, c.want)
+			t.Errorf("message = %q, want %q", got, c.want)
 		}
 	}
 }
@@ -328,7 +341,7 @@ func TestRenewalsAreServedDuringATransfer(t *testing.T) {
 
 	a := assessor{period: time.Second}
 	if v := a.assess(o); !v.ReachesLeader {
-		t.Error("renewals are refused, although no request waits for a leader yet")
+		t.Error("ReachesLeader = false although no request is waiting for a leader yet, want true")
 	}
 }
 
@@ -343,8 +356,15 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 		for _, seconds := range []int{4, 2, 2, 3, 2} {
 			for i := range seconds*checksPerPeriod + 1 {
 				v := check(time.Duration(i) * time.Second / checksPerPeriod)
-				if v.Unhealthy == nil || v.SendsClientsAway() != (others == 0) || (v.unready != "") != (others == 0) {
-					t.Fatalf("others wait %v: %+v, unready: %q", others, v.Unhealthy, v.unready)
+				if v.Unhealthy == nil {
+					t.Fatalf("peers wait %v: the member became healthy between slow reads", others)
+				}
+				othersAreFast := others == 0
+				if got := v.SendsClientsAway(); got != othersAreFast {
+					t.Fatalf("peers wait %v: SendsClientsAway = %v, want %v", others, got, othersAreFast)
+				}
+				if got := v.unready != ""; got != othersAreFast {
+					t.Fatalf("peers wait %v: unready = %v, want %v", others, got, othersAreFast)
 				}
 			}
 		}
@@ -353,7 +373,7 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 			check(0)
 		}
 		if a.last.Unhealthy != nil {
-			t.Errorf("others wait %v: still %+v", others, a.last.Unhealthy)
+			t.Errorf("peers wait %v: Unhealthy after fast reads = %+v, want nil", others, a.last.Unhealthy)
 		}
 	}
 }
@@ -366,7 +386,7 @@ func TestHealthyWithFirstRead(t *testing.T) {
 	a.assess(o)
 
 	if v := a.assess(follower(0, waits(0), waits(0))); v.Unhealthy != nil {
-		t.Errorf("after its first read the member is unhealthy: %+v", v.Unhealthy)
+		t.Errorf("after the first read: Unhealthy = %+v, want nil", v.Unhealthy)
 	}
 }
 
@@ -383,7 +403,7 @@ func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
 		a := assessor{period: time.Second}
 		a.settle(o)
 		if got := a.delay(o); got != want {
-			t.Errorf("the delay is %v, want %v", got, want)
+			t.Errorf("delay = %v, want %v", got, want)
 		}
 	}
 }
@@ -392,6 +412,6 @@ func TestSuspensionCountsAsOnePeriod(t *testing.T) {
 	p := probe{period: time.Second}
 	p.began.Store(new(time.Now().Add(-time.Minute)))
 	if got := p.measure(); got != time.Second {
-		t.Errorf("the wait is %v", got)
+		t.Errorf("wait after a one-minute suspension = %v, want 1s", got)
 	}
 }

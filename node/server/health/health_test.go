@@ -26,7 +26,7 @@ func checkExchanges(t *testing.T, h http.Handler, all ...exchange) {
 
 		body := strings.TrimRight(response.Body.String(), "\n")
 		if response.Code != want.status || body != want.body {
-			t.Errorf("%s: %d %q, want %d %q", want.request, response.Code, body, want.status, want.body)
+			t.Errorf("%s = %d %q, want %d %q", want.request, response.Code, body, want.status, want.body)
 		}
 	}
 }
@@ -128,6 +128,6 @@ func TestProfilesOnlyOnRequest(t *testing.T) {
 	response := httptest.NewRecorder()
 	Profiles().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/debug/pprof/goroutine?debug=1", nil))
 	if !strings.Contains(response.Body.String(), t.Name()) {
-		t.Errorf("the profile of goroutines lacks this test: %d %s", response.Code, response.Body)
+		t.Errorf("goroutine profile = %d %s, want it to contain %s", response.Code, response.Body, t.Name())
 	}
 }

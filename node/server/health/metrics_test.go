@@ -35,7 +35,7 @@ func TestArchiveMetricsFollowStatus(t *testing.T) {
 		RegisterArchiveMetrics(r, func() *admin.Archive { return c.status })
 		got := metricstest.Scrape(t, r)
 		if !maps.Equal(got, c.want) {
-			t.Errorf("%+v: %v, want %v", c.status, got, c.want)
+			t.Errorf("status %+v: metrics = %v, want %v", c.status, got, c.want)
 		}
 	}
 }

@@ -75,7 +75,8 @@ func TestUnauthenticatedCallsAreAuditedAtBoundedRate(t *testing.T) {
 
 					loggedIn := method == pb.Auth_Authenticate_FullMethodName && result == nil
 					if lines := m.flood(c.name, method, result); lines > logging.BurstLines && !loggedIn {
-						t.Errorf("%+v, %s with the result %v: %d lines", c, method, result, lines)
+						t.Errorf("%+v, %s with result %v: logged %d lines, want at most %d",
+							c, method, result, lines, logging.BurstLines)
 					}
 				}
 			}
@@ -90,7 +91,7 @@ func TestFloodHidesNoChange(t *testing.T) {
 		m := newAuditedMember(t, authEnabled)
 		m.flood("", pb.Auth_AuthStatus_FullMethodName, nil)
 		if m.flood("", pb.Auth_AuthEnable_FullMethodName, nil) == 0 {
-			t.Error("anonymous calls of one method hide the calls of another")
+			t.Error("AuthEnable was not logged after a flood of AuthStatus calls")
 		}
 
 		for method, r := range rules {
@@ -101,13 +102,13 @@ func TestFloodHidesNoChange(t *testing.T) {
 
 			for _, result := range []error{nil, context.Canceled} {
 				if lines := m.flood(auth.Root, method, result); lines != floodCalls {
-					t.Errorf("%s with the result %v: %d lines for %d calls", method, result, lines, floodCalls)
+					t.Errorf("%s as root with result %v: logged %d lines, want %d", method, result, lines, floodCalls)
 				}
 			}
 		}
 
 		if lines := m.flood("", pb.Auth_Authenticate_FullMethodName, nil); lines != floodCalls {
-			t.Errorf("%d lines for %d logins", lines, floodCalls)
+			t.Errorf("successful logins: logged %d lines, want %d", lines, floodCalls)
 		}
 	}
 }

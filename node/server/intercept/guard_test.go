@@ -21,15 +21,18 @@ func TestRequestWaitsForElection(t *testing.T) {
 
 		g := NewGuard(func() (bool, <-chan struct{}) { return election.Err() != nil, election.Done() })
 		if !g.awaitLeader(t.Context()) {
-			t.Error("a request failed during a short election")
+			t.Error("awaitLeader during a short election = false, want true")
 		}
 
 		// From here on, no leader is ever elected.
 		election = t.Context()
 		for _, want := range []time.Duration{electionGrace, electionGrace, 0} {
 			began := time.Now()
-			if g.awaitLeader(t.Context()) || time.Since(began) != want {
-				t.Errorf("without a leader, a request ended after %v, want a failure after %v", time.Since(began), want)
+			if g.awaitLeader(t.Context()) {
+				t.Error("awaitLeader without a leader = true, want false")
+			}
+			if got := time.Since(began); got != want {
+				t.Errorf("awaitLeader without a leader took %v, want %v", got, want)
 			}
 			g.CheckLeader()
 		}
@@ -58,7 +61,7 @@ func TestShortLeadershipEndsOutage(t *testing.T) {
 
 		g.CheckLeader()
 		if streams.Err() != nil {
-			t.Error("the first check of the second election has ended the streams")
+			t.Error("the first check of the second outage ended the streams, want them to stay open")
 		}
 	})
 }
@@ -81,6 +84,6 @@ func TestStreamReportsLostLeader(t *testing.T) {
 		return s.Context().Err()
 	})
 	if !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
-		t.Errorf("the stream ends with %v", err)
+		t.Errorf("Stream: error = %v, want ErrGRPCNoLeader", err)
 	}
 }

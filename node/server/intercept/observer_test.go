@@ -46,7 +46,7 @@ func TestSlowRequestsAreLoggedAtBoundedRate(t *testing.T) {
 		}
 
 		if len(lines) != logging.BurstLines {
-			t.Errorf("%d lines, want %d", len(lines), logging.BurstLines)
+			t.Errorf("logged %d lines, want %d", len(lines), logging.BurstLines)
 		}
 	})
 }
@@ -67,8 +67,11 @@ func TestWaitInQueueIsLoggedAsAdmission(t *testing.T) {
 			return nil, memory.Ticket(fair.User{}).Admit(ctx, fair.Request{Cost: 1, Timeout: time.Minute})
 		})
 
-		if err != nil || len(lines) != 1 || !strings.Contains(lines[0], `"admission"="2s" "read"="1s"`) {
-			t.Errorf("%v; the log has %q", err, lines)
+		if err != nil {
+			t.Errorf("Unary: error = %v, want nil", err)
+		}
+		if want := `"admission"="2s" "read"="1s"`; len(lines) != 1 || !strings.Contains(lines[0], want) {
+			t.Errorf("log = %q, want one line that contains %s", lines, want)
 		}
 	})
 }
@@ -93,8 +96,11 @@ func TestWaitingCallsAreNotTimed(t *testing.T) {
 			name, _, _ := strings.Cut(series, "{")
 			sums[name] += value
 		}
-		if sums["grpc_server_handled_total"] != 1 || sums["grpc_server_handling_seconds_count"] != wantTimed {
-			t.Errorf("%s: want one call counted and %g timed, got %v", method, wantTimed, sums)
+		if got := sums["grpc_server_handled_total"]; got != 1 {
+			t.Errorf("%s: counted %g calls, want 1", method, got)
+		}
+		if got := sums["grpc_server_handling_seconds_count"]; got != wantTimed {
+			t.Errorf("%s: timed %g calls, want %g", method, got, wantTimed)
 		}
 	}
 }
@@ -117,11 +123,11 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 		record(pb.KV_Range_FullMethodName, auth.ErrNoUser)
 
 		if len(lines) != logging.BurstLines+3 {
-			t.Fatalf("%d lines, want %d", len(lines), logging.BurstLines+3)
+			t.Fatalf("logged %d lines, want %d", len(lines), logging.BurstLines+3)
 		}
 		for i, want := range []string{`Auth/Authenticate"`, `Auth/UserAdd" "result"="ok"`, `"omitted"=80`} {
 			if line := lines[logging.BurstLines+i]; !strings.Contains(line, want) {
-				t.Errorf("%s\nlacks %s", line, want)
+				t.Errorf("log line = %s, want it to contain %s", line, want)
 			}
 		}
 
@@ -151,13 +157,13 @@ func expectReasons(t *testing.T, r *metrics.Registry, want map[string]float64) {
 	for series, got := range metricstest.Scrape(t, r) {
 		reason := strings.Split(series, `"`)[1]
 		if got != want[reason] {
-			t.Errorf("%s is %g, want %g", series, got, want[reason])
+			t.Errorf("%s = %g, want %g", series, got, want[reason])
 		}
 		delete(want, reason)
 	}
 
 	if len(want) > 0 {
-		t.Errorf("no series for %v", want)
+		t.Errorf("the metric has no series for these expected reasons: %v", want)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 	}
 
 	if len(unused) > 0 {
-		t.Errorf("rules for methods that are not registered: %v", unused)
+		t.Errorf("rules for unregistered methods = %v, want none", unused)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestMethodWithoutRuleIsRefused(t *testing.T) {
 	for method, want := range map[string]error{"/etcdserverpb.KV/Put": nil, "etcdserverpb.KV/Put": auth.ErrDenied} {
 		_, err := a.Unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handle)
 		if !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", method, err, want)
+			t.Errorf("%s: error = %v, want %v", method, err, want)
 		}
 	}
 }
