@@ -166,7 +166,7 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	q := fromWatchCreate(r)
 	q.Authorize = w.authorize
 
-	err := intercept.ConfirmRefusal(ctx, w.services, func() error { return w.add(ctx, q) })
+	err := intercept.ConfirmDenial(ctx, w.services, func() error { return w.add(ctx, q) })
 	if errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
 	}

@@ -49,22 +49,22 @@ func (g *Gate) serve(ctx context.Context, method string, request any, handle fun
 		return handle(ctx)
 	}
 
-	var unmet context.Context
+	var endCall context.Context
 	switch {
 	case mustStayOpen(ctx, method):
-		unmet = g.lastingCalls.context()
+		endCall = g.lastingCalls.context()
 	case n == needsLeader:
-		unmet = g.leaderCalls.context()
+		endCall = g.leaderCalls.context()
 	default:
-		unmet = g.clusterCalls.context()
+		endCall = g.clusterCalls.context()
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(unmet, cancel)()
+	defer context.AfterFunc(endCall, cancel)()
 
 	err := handle(ctx)
-	if err != nil && unmet.Err() != nil {
+	if err != nil && endCall.Err() != nil {
 		return g.cfg.Finish(g.unhealthy()) // a client would assume that it caused "canceled" itself
 	}
 	return err
@@ -78,7 +78,7 @@ func (g *Gate) admit(ctx context.Context, n needs) error {
 
 	state := g.State()
 	switch {
-	case !state.refusesCalls() || n.metBy(g.cfg.Member.Verdict()):
+	case !state.rejectsCalls() || n.metBy(g.cfg.Member.Verdict()):
 		return nil
 	case state == CutOff && n == needsWrite && admission.HTTPCallOf(ctx) == nil:
 		// The client keeps sending a third of its writes here. This error makes it retry them at another member.

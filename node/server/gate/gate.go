@@ -101,7 +101,7 @@ func (g *Gate) Update() {
 
 	verdict := g.cfg.Member.Verdict()
 	previous := g.State()
-	now := facts{
+	now := stateInputs{
 		verdict:  verdict,
 		serving:  g.cfg.Member.Serving(),
 		caughtUp: !g.mu.since.IsZero(),
@@ -116,8 +116,8 @@ func (g *Gate) Update() {
 
 	drained := state == CutOff || (state == Away && time.Since(g.mu.since) >= drainTime)
 	g.clusterCalls.set(drained)
-	g.leaderCalls.set(drained && (!verdict.ReachesLeader || now.refusesAll()))
-	g.lastingCalls.set(drained && now.refusesAll())
+	g.leaderCalls.set(drained && (!verdict.ReachesLeader || now.rejectsAll()))
+	g.lastingCalls.set(drained && now.rejectsAll())
 	g.slowRenewals.set(verdict.RenewElsewhere)
 
 	// Publish the state last, so that a call that sees Serving cannot see the signals of the previous state.

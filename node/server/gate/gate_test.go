@@ -28,26 +28,26 @@ var (
 
 func TestTransitions(t *testing.T) {
 	for name, c := range map[string]struct {
-		from  State
-		facts facts
-		want  State
+		from   State
+		inputs stateInputs
+		want   State
 	}{
-		"a long catch-up":        {Starting, facts{othersServe, nil, false, time.Hour}, Starting},
-		"a cluster that forms":   {Starting, facts{healthy, outcome.ErrNotOpen, true, time.Hour}, Starting},
-		"a voter has caught up":  {Starting, facts{healthy, nil, true, 0}, Serving},
-		"a new learner":          {Starting, facts{healthy, outcome.ErrLearner, true, time.Second}, Starting},
-		"a learner that stays":   {Starting, facts{healthy, outcome.ErrLearner, true, 3 * time.Second}, Serving},
-		"all are slow":           {Serving, facts{allAreSlow, nil, true, time.Hour}, Serving},
-		"a state that differs":   {Serving, facts{allAreSlow, outcome.ErrDiverged, true, 0}, Away},
-		"the contact is lost":    {Serving, facts{noContact, nil, true, time.Hour}, Away},
-		"clients are moving":     {Away, facts{noContact, nil, true, drainTime}, Away},
-		"clients have moved":     {Away, facts{noContact, nil, true, closingTime}, CutOff},
-		"others still serve":     {Away, facts{othersServe, nil, true, time.Hour}, Away},
-		"still no contact":       {CutOff, facts{noContact, nil, true, 0}, CutOff},
-		"the contact returns":    {CutOff, facts{othersServe, nil, true, 0}, Away},
-		"the partition has gone": {CutOff, facts{healthy, nil, true, 0}, Serving},
+		"a long catch-up":        {Starting, stateInputs{othersServe, nil, false, time.Hour}, Starting},
+		"a cluster that forms":   {Starting, stateInputs{healthy, outcome.ErrNotOpen, true, time.Hour}, Starting},
+		"a voter has caught up":  {Starting, stateInputs{healthy, nil, true, 0}, Serving},
+		"a new learner":          {Starting, stateInputs{healthy, outcome.ErrLearner, true, time.Second}, Starting},
+		"a learner that stays":   {Starting, stateInputs{healthy, outcome.ErrLearner, true, 3 * time.Second}, Serving},
+		"all are slow":           {Serving, stateInputs{allAreSlow, nil, true, time.Hour}, Serving},
+		"a state that differs":   {Serving, stateInputs{allAreSlow, outcome.ErrDiverged, true, 0}, Away},
+		"the contact is lost":    {Serving, stateInputs{noContact, nil, true, time.Hour}, Away},
+		"clients are moving":     {Away, stateInputs{noContact, nil, true, drainTime}, Away},
+		"clients have moved":     {Away, stateInputs{noContact, nil, true, closingTime}, CutOff},
+		"others still serve":     {Away, stateInputs{othersServe, nil, true, time.Hour}, Away},
+		"still no contact":       {CutOff, stateInputs{noContact, nil, true, 0}, CutOff},
+		"the contact returns":    {CutOff, stateInputs{othersServe, nil, true, 0}, Away},
+		"the partition has gone": {CutOff, stateInputs{healthy, nil, true, 0}, Serving},
 	} {
-		if got := c.from.next(c.facts, time.Second); got != c.want {
+		if got := c.from.next(c.inputs, time.Second); got != c.want {
 			t.Errorf("%s: next state after %d = %d, want %d", name, c.from, got, c.want)
 		}
 	}

@@ -19,7 +19,7 @@ type needs uint8
 
 const (
 	needsNothing    needs = iota // reads only local state, or is an administrative call
-	needsSoundStore              // follows the local store, however far that lags
+	needsLocalStore              // follows the local store, however far that lags
 	needsLeader                  // is answered by the leader, however far the local store lags
 	needsRead                    // needs an up-to-date store
 	needsWrite                   // like needsRead, but clients retry it only if it definitely had no effect
@@ -27,7 +27,7 @@ const (
 
 // metBy reports whether a member that is sending its clients away can still serve a call with these needs.
 func (n needs) metBy(v *health.Verdict) bool {
-	return n == needsNothing || n == needsSoundStore || (n == needsLeader && v.ReachesLeader)
+	return n == needsNothing || n == needsLocalStore || (n == needsLeader && v.ReachesLeader)
 }
 
 // needsOf classifies a call. request is nil for a stream.
@@ -59,7 +59,7 @@ func needsOf(ctx context.Context, method string, request any) needs {
 		// Some client libraries cannot tell a rejected watch from a watch without events. Accept the watch, as etcd
 		// does.
 		if !intercept.ResumesStreams(ctx) {
-			return needsSoundStore
+			return needsLocalStore
 		}
 		return needsRead
 

@@ -38,7 +38,7 @@ const (
 )
 
 // stateInputs holds everything that a state transition depends on.
-type facts struct {
+type stateInputs struct {
 	verdict  *health.Verdict
 	serving  error         // the result of Member.Serving
 	caughtUp bool          // whether the member has caught up since it started
@@ -47,20 +47,20 @@ type facts struct {
 
 // rejectsAll reports whether the member rejects all clients: its cluster is not open yet, it was removed, or its state
 // has diverged.
-func (f facts) refusesAll() bool {
+func (f stateInputs) rejectsAll() bool {
 	return f.serving != nil && !errors.Is(f.serving, outcome.ErrLearner)
 }
 
 // next returns the next state, which may be s itself. period is the result of Member.Period.
-func (s State) next(f facts, period time.Duration) State {
+func (s State) next(f stateInputs, period time.Duration) State {
 	isLearner := errors.Is(f.serving, outcome.ErrLearner)
 
 	switch {
-	case s == Starting && (!f.caughtUp || f.refusesAll()):
+	case s == Starting && (!f.caughtUp || f.rejectsAll()):
 		return Starting
 	case s == Starting && isLearner && f.lasted < promotionPeriods*period:
 		return Starting
-	case f.refusesAll():
+	case f.rejectsAll():
 		return Away
 	case !f.verdict.SendsClientsAway():
 		return Serving
@@ -75,4 +75,4 @@ func (s State) next(f facts, period time.Duration) State {
 // AcceptsConnections reports whether new gRPC connections are served in this state.
 func (s State) AcceptsConnections() bool { return s == Serving || s == CutOff }
 
-func (s State) refusesCalls() bool { return s == Away || s == CutOff }
+func (s State) rejectsCalls() bool { return s == Away || s == CutOff }

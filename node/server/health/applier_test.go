@@ -10,7 +10,7 @@ import (
 
 // TestSlowApplierFailsLivenessOnlyIfStuck checks that a member with a slow applier is restarted only if a restart may
 // help.
-func TestSlowApplier(t *testing.T) {
+func TestSlowApplierFailsLivenessOnlyIfStuck(t *testing.T) {
 	const long = 6 * time.Minute
 	for name, c := range map[string]struct {
 		applier runner.ApplierStatus

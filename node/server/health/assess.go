@@ -117,7 +117,7 @@ func (o observation) obstacles() string {
 type assessor struct {
 	period time.Duration
 
-	promptFor   time.Duration // how long the wait has been below one period
+	fastFor     time.Duration // how long the wait has been below one period
 	caughtUp    bool          // from the previous observation
 	commit      raft.Index    // from the previous observation
 	uncommitted time.Duration // how long the entry after commit has been waiting to be committed
@@ -148,9 +148,9 @@ func (a *assessor) recordWait(o observation) time.Duration {
 		wait = max(wait, a.uncommitted)
 	}
 
-	a.promptFor += a.period / checksPerPeriod
+	a.fastFor += a.period / checksPerPeriod
 	if wait >= a.period {
-		a.promptFor = 0
+		a.fastFor = 0
 	}
 	return wait
 }
@@ -173,7 +173,7 @@ func (a *assessor) assess(o observation) Verdict {
 	}
 
 	// The wait for the first read after startup says nothing about later reads, so it needs no recovery time.
-	recovering := a.caughtUp && a.last.Unhealthy != nil && a.promptFor < recentPeriods*a.period
+	recovering := a.caughtUp && a.last.Unhealthy != nil && a.fastFor < recentPeriods*a.period
 	switch {
 	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
 		v.Unhealthy = new(diagnose(o))
@@ -243,7 +243,7 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 // othersAreBetter reports whether most of the other voters that are in contact have a wait below threshold, or a much
 // faster link. A single better voter is not enough, because it would get all the clients. For example, on slow links
 // the leader always waits less than its followers, and some member is always the first to finish a large deletion.
-func (a *assessor) othersAreBetter(o observation, prompt time.Duration) bool {
+func (a *assessor) othersAreBetter(o observation, threshold time.Duration) bool {
 	// While the leader's own link is slow, all members have the same wait, so use the round-trip times to find out
 	// whose link is slow. Ignore disconnected peers: each end of a broken link would compare its own bad state with the
 	// other end's last report from before the break.
@@ -256,7 +256,7 @@ func (a *assessor) othersAreBetter(o observation, prompt time.Duration) bool {
 	for id, p := range o.peers {
 		switch {
 		case !o.voters().Has(id) || !a.inContact(o, p):
-		case p.Contact.Wait < prompt || muchCloser(p):
+		case p.Contact.Wait < threshold || muchCloser(p):
 			better++
 		default:
 			others++
@@ -319,41 +319,41 @@ func (a *assessor) quorumRoundTrip(o observation) time.Duration {
 }
 
 func starting() admin.Unhealthy {
-	return because(admin.CauseStarting, "it has not applied all entries that were committed before it started")
+	return unhealthyBecause(admin.CauseStarting, "it has not applied all entries that were committed before it started")
 }
 
 // diagnose returns the cause of a member's bad health, which is the earliest stage at which its requests are stuck.
 func diagnose(o observation) admin.Unhealthy {
 	s := o.status
-	awaitsAnswer := o.confirmation > o.read/2
+	awaitsLeaderAnswer := o.confirmation > o.read/2
 	switch {
 	case s.IsDiverged():
-		return because(admin.CauseStore, "its state differs from the majority's")
+		return unhealthyBecause(admin.CauseStore, "its state differs from the majority's")
 	case s.Rebuilding:
-		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
+		return unhealthyBecause(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
 	case o.logWrite > o.read/2 && o.diskFull: // not CauseDiskFull, because this member acknowledges nothing
-		return because(admin.CauseDisk, "its disk is full, and does not complete the writes to the log in time")
+		return unhealthyBecause(admin.CauseDisk, "its disk is full, and does not complete the writes to the log in time")
 	case o.logWrite > o.read/2:
-		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
+		return unhealthyBecause(admin.CauseDisk, "its disk does not complete the writes to the log in time")
 	case s.Leader == 0 && o.incompatibility() != "":
-		return because(admin.CauseNoLeader, o.incompatibility())
+		return unhealthyBecause(admin.CauseNoLeader, o.incompatibility())
 	case s.Leader == 0:
-		return because(admin.CauseNoLeader, "no leader is known"+o.obstacles())
-	case awaitsAnswer && s.Leads():
-		return because(admin.CauseNetwork, "it is the leader, but no quorum answers in time"+o.obstacles())
-	case awaitsAnswer:
-		return because(admin.CauseNetwork,
+		return unhealthyBecause(admin.CauseNoLeader, "no leader is known"+o.obstacles())
+	case awaitsLeaderAnswer && s.Leads():
+		return unhealthyBecause(admin.CauseNetwork, "it is the leader, but no quorum answers in time"+o.obstacles())
+	case awaitsLeaderAnswer:
+		return unhealthyBecause(admin.CauseNetwork,
 			fmt.Sprintf("the leader %s does not answer it in time%s", s.Name(s.Leader), o.obstacles()))
 	case o.diskFull:
-		return because(admin.CauseDiskFull, "its disk is full, so it cannot store the committed entries")
+		return unhealthyBecause(admin.CauseDiskFull, "its disk is full, so it cannot store the committed entries")
 	case s.Lost > 0:
-		return because(admin.CauseLagging, "its store waits for lost entries of the log")
+		return unhealthyBecause(admin.CauseLagging, "its store waits for lost entries of the log")
 	case s.Applier.Busy > 0 || s.Applied < min(s.Commit, s.Durable):
-		return because(admin.CauseLagging, "its store does not apply the committed entries in time")
+		return unhealthyBecause(admin.CauseLagging, "its store does not apply the committed entries in time")
 	}
-	return because(admin.CauseLagging, "it does not receive the committed entries in time")
+	return unhealthyBecause(admin.CauseLagging, "it does not receive the committed entries in time")
 }
 
-func because(cause admin.Cause, message string) admin.Unhealthy {
+func unhealthyBecause(cause admin.Cause, message string) admin.Unhealthy {
 	return admin.Unhealthy{Cause: cause, Message: message}
 }

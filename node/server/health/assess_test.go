@@ -12,7 +12,7 @@ import (
 )
 
 // reportsWait returns a recent report from a peer whose requests wait for d.
-func waits(d time.Duration) transport.Contact { return transport.Contact{Recent: true, Wait: d} }
+func reportsWait(d time.Duration) transport.Contact { return transport.Contact{Recent: true, Wait: d} }
 
 // follower returns an observation for member 1, whose probe read has been waiting for the given time. Member 2 is the
 // leader. contacts holds the reports from members 2, 3 and so on.
@@ -51,7 +51,7 @@ func TestClientsStayWhenQuorumReturns(t *testing.T) {
 	a.settle(follower(time.Minute, stopped, stopped))
 
 	for i, read := range []time.Duration{time.Minute, time.Minute, 0, 0, 0, 0, 0} {
-		if v := a.assess(follower(read, waits(0), waits(0))); v.SendsClientsAway() {
+		if v := a.assess(follower(read, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
 			t.Errorf("check %d: SendsClientsAway = true, want false", i)
 		}
 	}
@@ -59,8 +59,8 @@ func TestClientsStayWhenQuorumReturns(t *testing.T) {
 
 func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	const long = 4 * time.Second
-	well := waits(0)
-	slow := waits(2 * time.Second)
+	fast := reportsWait(0)
+	slow := reportsWait(2 * time.Second)
 	silent := transport.Contact{}
 	stopped := transport.Contact{Stopped: true}
 	farFromThis := transport.Contact{Recent: true, Wait: long, RoundTrip: time.Second}
@@ -71,20 +71,20 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		observation
 		unhealthy, away bool
 	}{
-		"an election":              {follower(2*time.Second, silent, well), false, false},
-		"others serve":             {follower(long, well, well), true, true},
-		"cut from the leader":      {follower(long, silent, well), true, true},
+		"an election":              {follower(2*time.Second, silent, fast), false, false},
+		"others serve":             {follower(long, fast, fast), true, true},
+		"cut from the leader":      {follower(long, silent, fast), true, true},
 		"cut from all":             {follower(long, silent, silent), true, true},
 		"two of five are cut off":  {follower(long, silent, silent, silent, slow), true, true},
-		"only the leader is fast":  {follower(long, well, slow), true, false},
-		"one has recovered first":  {follower(time.Minute, well, waits(long)), true, false},
+		"only the leader is fast":  {follower(long, fast, slow), true, false},
+		"one has recovered first":  {follower(time.Minute, fast, reportsWait(long)), true, false},
 		"its own link is slow":     {follower(long, farFromThis, farFromThis), true, true},
 		"all links are slow":       {follower(long, farFromAll, farFromAll), true, false},
 		"all are slow":             {follower(long, slow, slow), true, false},
-		"all are unhealthy":        {follower(time.Minute, waits(long), waits(long)), true, false},
+		"all are unhealthy":        {follower(time.Minute, reportsWait(long), reportsWait(long)), true, false},
 		"the others have stopped":  {follower(long, stopped, stopped), true, false},
 		"one is silent, one down":  {follower(long, silent, stopped), true, false},
-		"another member restarted": {follower(long, stopped, waits(transport.MaxWait)), true, false},
+		"another member restarted": {follower(long, stopped, reportsWait(transport.MaxWait)), true, false},
 		"the only member":          {follower(long), true, false},
 	} {
 		a := assessor{period: time.Second}
@@ -101,7 +101,7 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 // TestSlowLeaderSendsRenewalsAway checks that a slow leader stops serving lease renewals, while an equally slow
 // follower keeps serving them.
 func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
-	o := follower(4*time.Second, waits(0), waits(0))
+	o := follower(4*time.Second, reportsWait(0), reportsWait(0))
 	a := assessor{period: time.Second}
 	if !a.settle(o).ReachesLeader {
 		t.Error("slow follower: ReachesLeader = false, want true")
@@ -127,7 +127,7 @@ func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
 		"this member gets no answer":     {5 * roundTrip, 2 * roundTrip, true},
 		"the other follower is late too": {time.Minute, 5 * roundTrip, false},
 	} {
-		o := follower(c.own, waits(roundTrip), waits(c.otherFollower))
+		o := follower(c.own, reportsWait(roundTrip), reportsWait(c.otherFollower))
 		o.confirmation = c.own
 
 		a := assessor{period: time.Second}
@@ -140,7 +140,7 @@ func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
 // TestClosedLinkShowsNoBetterMember checks that disconnected peers do not count as better, although their last reports
 // are still recent and show short round trips.
 func TestClosedLinkShowsNoBetterMember(t *testing.T) {
-	stuck := waits(4 * time.Second)
+	stuck := reportsWait(4 * time.Second)
 	o := follower(4*time.Second, stuck, stuck)
 	for id := range o.peers {
 		o.peers[id] = transport.PeerStatus{Contact: stuck}
@@ -155,7 +155,7 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 // TestShortStallsKeepClients checks that a member is unready once a stall reaches 3 s, but keeps its clients unless the
 // stall reaches 7 s.
 func TestShortStallsKeepClients(t *testing.T) {
-	for _, others := range []transport.Contact{waits(0), {}} {
+	for _, others := range []transport.Contact{reportsWait(0), {}} {
 		a := assessor{period: time.Second}
 		for _, stall := range []time.Duration{6 * time.Second, 6 * time.Second, 8 * time.Second} {
 			for age := time.Duration(0); age <= stall; age += time.Second / checksPerPeriod {
@@ -173,12 +173,12 @@ func TestShortStallsKeepClients(t *testing.T) {
 
 // TestRepeatedPartitionsKeepClients partitions all members repeatedly. Between the partitions the members have contact,
 // but too briefly to elect a leader.
-func TestShortCutsOfAllKeepClients(t *testing.T) {
+func TestRepeatedPartitionsKeepClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	for check := range 20 * checksPerPeriod {
 		others := transport.Contact{}
 		if check%(4*checksPerPeriod) == 0 {
-			others = waits(time.Minute)
+			others = reportsWait(time.Minute)
 		}
 
 		o := follower(time.Minute, others, others)
@@ -193,9 +193,9 @@ func TestShortCutsOfAllKeepClients(t *testing.T) {
 // the limit.
 func TestSlowMemberKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
-	a.assess(follower(3*time.Second, waits(0), waits(0)))
+	a.assess(follower(3*time.Second, reportsWait(0), reportsWait(0)))
 
-	if v := a.settle(follower(2*time.Second, waits(0), waits(0))); v.SendsClientsAway() {
+	if v := a.settle(follower(2*time.Second, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
 		t.Error("SendsClientsAway = true although the member still serves reads, want false")
 	}
 }
@@ -204,10 +204,10 @@ func TestSlowMemberKeepsClients(t *testing.T) {
 // member that recovers last.
 func TestLastToRecoverKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
-	a.settle(follower(time.Minute, waits(time.Minute), waits(time.Minute)))
+	a.settle(follower(time.Minute, reportsWait(time.Minute), reportsWait(time.Minute)))
 
 	for i := range unreadyPeriods * checksPerPeriod {
-		if v := a.assess(follower(time.Minute, waits(0), waits(0))); v.SendsClientsAway() {
+		if v := a.assess(follower(time.Minute, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
 			t.Fatalf("check %d: SendsClientsAway = true, want false", i)
 		}
 	}
@@ -231,7 +231,7 @@ func TestPausedMemberKeepsClients(t *testing.T) {
 
 func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	a := assessor{period: time.Second}
-	o := follower(0, waits(0), waits(0))
+	o := follower(0, reportsWait(0), reportsWait(0))
 	o.status.Last = 1
 	for range 5 {
 		if v := a.settle(o); v.Unhealthy != nil {
@@ -248,7 +248,7 @@ func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 // TestOutdatedReportDoesNotRecallClients checks that a report from slow peers does not bring clients back to a stuck
 // member. They return only once one of the member's own reads has completed.
 func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
-	silent, slow := transport.Contact{}, waits(time.Minute)
+	silent, slow := transport.Contact{}, reportsWait(time.Minute)
 	a := assessor{period: time.Second}
 	a.settle(follower(time.Minute, silent, silent))
 
@@ -264,7 +264,7 @@ func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
 	}
 }
 
-func TestCauses(t *testing.T) {
+func TestDiagnosisFindsCause(t *testing.T) {
 	for want, change := range map[admin.Cause]func(*observation){
 		admin.CauseLagging:  func(*observation) {},
 		admin.CauseDisk:     func(o *observation) { o.logWrite, o.read = o.read, 0 },
@@ -274,7 +274,7 @@ func TestCauses(t *testing.T) {
 		admin.CauseStore:    func(o *observation) { o.status.Rebuilding = true },
 		admin.CauseStarting: func(o *observation) { o.caughtUp, o.read = false, 0 },
 	} {
-		o := follower(3*time.Second, waits(0), waits(0))
+		o := follower(3*time.Second, reportsWait(0), reportsWait(0))
 		change(&o)
 
 		a := assessor{period: time.Second}
@@ -292,7 +292,7 @@ func TestCauses(t *testing.T) {
 // TestFullDiskThatBlocksTheLog checks that the cause is Disk, not DiskFull, because admin.Status.DiskFails depends on
 // that.
 func TestFullDiskThatBlocksTheLog(t *testing.T) {
-	o := follower(3*time.Second, waits(0), waits(0))
+	o := follower(3*time.Second, reportsWait(0), reportsWait(0))
 	o.logWrite = o.read
 	o.diskFull = true
 	if u := diagnose(o); u.Cause != admin.CauseDisk || !strings.Contains(u.Message, "full") {
@@ -336,7 +336,7 @@ func TestMessageNamesObstacles(t *testing.T) {
 // away, and then briefly knows no leader. If it closed the keep-alive streams at that moment, a short lease could
 // expire before its client has reconnected.
 func TestRenewalsAreServedDuringATransfer(t *testing.T) {
-	o := follower(8*time.Second, waits(0), waits(0))
+	o := follower(8*time.Second, reportsWait(0), reportsWait(0))
 	o.status.Leader = 0
 
 	a := assessor{period: time.Second}
@@ -350,8 +350,10 @@ func TestRenewalsAreServedDuringATransfer(t *testing.T) {
 func TestVerdictDoesNotFlap(t *testing.T) {
 	for _, others := range []time.Duration{0, 2 * time.Second} {
 		a := assessor{period: time.Second}
-		check := func(read time.Duration) Verdict { return a.assess(follower(read, waits(others), waits(others))) }
-		a.settle(follower(3*time.Second, waits(others), waits(others)))
+		check := func(read time.Duration) Verdict {
+			return a.assess(follower(read, reportsWait(others), reportsWait(others)))
+		}
+		a.settle(follower(3*time.Second, reportsWait(others), reportsWait(others)))
 
 		for _, seconds := range []int{4, 2, 2, 3, 2} {
 			for i := range seconds*checksPerPeriod + 1 {
@@ -381,11 +383,11 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 // TestHealthyWithFirstRead checks that a member is healthy as soon as its first read completes, however long that took.
 func TestHealthyWithFirstRead(t *testing.T) {
 	a := assessor{period: time.Second}
-	o := follower(time.Minute, waits(0), waits(0))
+	o := follower(time.Minute, reportsWait(0), reportsWait(0))
 	o.caughtUp = false
 	a.assess(o)
 
-	if v := a.assess(follower(0, waits(0), waits(0))); v.Unhealthy != nil {
+	if v := a.assess(follower(0, reportsWait(0), reportsWait(0))); v.Unhealthy != nil {
 		t.Errorf("after the first read: Unhealthy = %+v, want nil", v.Unhealthy)
 	}
 }

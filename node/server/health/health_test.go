@@ -108,15 +108,15 @@ func TestRestrictHidesReasons(t *testing.T) {
 	m := unreadyMember()
 	hasTLS := func(state *tls.ConnectionState) bool { return state != nil }
 
-	const refusal = "this page requires a client certificate"
+	const forbidden = "this page requires a client certificate"
 	checkExchanges(t, Restrict(pagesOf(m), m, hasTLS),
 		exchange{"GET /livez?verbose", 200, "ok"},
 		exchange{"GET /readyz", 503, "failed"},
 		// Exclusions and single checks would reveal which check fails.
 		exchange{"GET /readyz?exclude=leader", 503, "failed"},
-		exchange{"GET /readyz/leader", 403, refusal},
-		exchange{"GET /version", 403, refusal},
-		exchange{"POST /livez", 403, refusal},
+		exchange{"GET /readyz/leader", 403, forbidden},
+		exchange{"GET /version", 403, forbidden},
+		exchange{"POST /livez", 403, forbidden},
 		exchange{"GET https://member/readyz/leader", 503, "[-]leader failed: m1 is down"},
 	)
 }

@@ -111,12 +111,12 @@ func Check(ctx context.Context, state *auth.State, permits func(auth.Rights) err
 
 // Authorize runs Check against this member's current state, and confirms a denial with ConfirmDenial.
 func Authorize(ctx context.Context, users Users, permits func(auth.Rights) error) error {
-	return ConfirmRefusal(ctx, users, func() error { return Check(ctx, users.AuthState(), permits) })
+	return ConfirmDenial(ctx, users, func() error { return Check(ctx, users.AuthState(), permits) })
 }
 
 // ConfirmDenial calls try. If try denies access, ConfirmDenial catches up with the log and calls try once more, because
 // this member may not yet have applied a grant that another member has already acknowledged.
-func ConfirmRefusal(ctx context.Context, users Users, try func() error) error {
+func ConfirmDenial(ctx context.Context, users Users, try func() error) error {
 	if err := try(); err == nil || !auth.IsRefusal(err) {
 		return err
 	}

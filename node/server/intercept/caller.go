@@ -39,7 +39,7 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 
 	token, ok := TokenOf(ctx)
 	if !ok {
-		return a.holderOf(certificateUser(ctx)), nil
+		return a.certificateCaller(certificateUser(ctx)), nil
 	}
 
 	caller, err := a.Logins.Verify(a.Users.AuthState(), token)
@@ -54,7 +54,7 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 }
 
 // certificateCaller returns the caller for a client that has presented only a certificate with the given name.
-func (a *Authorizer) holderOf(name string) auth.Caller {
+func (a *Authorizer) certificateCaller(name string) auth.Caller {
 	if !a.CertificatesNameUsers {
 		return auth.Caller{}
 	}

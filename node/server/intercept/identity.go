@@ -27,7 +27,7 @@ func (a *Authorizer) IdentityOf(c net.Conn) fair.User {
 		}
 	}
 	if state := a.Users.AuthState(); state.Enabled() {
-		return userIdentity(state, a.holderOf(name))
+		return userIdentity(state, a.certificateCaller(name))
 	}
 
 	if name == "" {

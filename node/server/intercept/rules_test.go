@@ -44,7 +44,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 
 // TestMethodWithoutRuleIsDenied checks that a method path without its leading slash is denied. It guards against
 // CVE-2026-33186.
-func TestMethodWithoutRuleIsRefused(t *testing.T) {
+func TestMethodWithoutRuleIsDenied(t *testing.T) {
 	a := &intercept.Authorizer{Users: authDisabled{}, Audit: intercept.NewAudit(logr.Discard())}
 	handle := func(context.Context, any) (any, error) { return nil, nil }
 	for method, want := range map[string]error{"/etcdserverpb.KV/Put": nil, "etcdserverpb.KV/Put": auth.ErrDenied} {
